@@ -17,6 +17,7 @@ mod settings; // settings of connections
 mod span; // the span of a call
 mod transport; // one attempt
 
+pub use self::deadline::limit_time;
 pub use answer::{AnswerBody, is_answer, is_unsent};
 pub use attempts::Repeatable;
 pub use channel::{CALLS_MAX, GrpcChannel, GrpcOptions, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, REDIAL};

@@ -1,15 +1,20 @@
 //! Reads the trait of a service. Every mistake becomes an error at the tokens that cause it.
-use proc_macro2::TokenStream;
+use proc_macro2::{Span, TokenStream};
 use quote::ToTokens;
 use syn::{
     Attribute, Error, FnArg, GenericArgument, Ident, ItemTrait, LitStr, Pat, PathArguments, Result, ReturnType,
-    Signature, TraitItem, TraitItemFn, Type, ext::IdentExt, parse::Parser,
+    Signature, TraitItem, TraitItemFn, Type, ext::IdentExt, parse::Parser, parse_quote_spanned, spanned::Spanned,
 };
+
+/// Several arguments travel as a tuple, and serde has none that is longer.
+const ARGUMENTS_MAX: usize = 16;
 
 pub(crate) struct Service {
     /// The trait, without its methods.
     pub(crate) item: ItemTrait,
     pub(crate) methods: Vec<Method>,
+    /// The place of the option `standard_msgpack`.
+    pub(crate) standard_msgpack: Option<Span>,
 }
 
 pub(crate) struct Method {
@@ -17,34 +22,59 @@ pub(crate) struct Method {
     pub(crate) item: TraitItemFn,
     /// `Service.Method`.
     pub(crate) wire_name: String,
-    pub(crate) kind: Kind,
+    pub(crate) is_repeatable: bool,
+    /// The receiver is `self: Arc<Self>`.
+    pub(crate) takes_arc: bool,
+    pub(crate) returns: Returns,
     pub(crate) parameters: Vec<Parameter>,
     /// The whole return type.
     pub(crate) output: Type,
     /// The type that the client receives.
     pub(crate) reply: Type,
+    /// The type of the error, with the option `typed_error`.
+    pub(crate) error: Option<Type>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Once,
-    Repeatable,
-    Watch,
+pub(crate) enum Returns {
+    Reply,
+    Replies,
+    Watched,
+}
+
+/// The options in a method's attributes `rpc`.
+#[derive(Default)]
+struct Options {
+    name: Option<String>,
+    repeatable: bool,
+    watch: bool,
+    typed_error: bool,
 }
 
 pub(crate) enum Parameter {
     Context,
     Argument(Ident, Box<Type>),
+    /// A stream of requests, with the type of its items.
+    Requests(Ident, Box<Type>),
 }
 
 impl Service {
     pub(crate) fn read(options: TokenStream, item: TokenStream) -> Result<Self> {
-        let mut item: ItemTrait =
-            syn::parse2(item).map_err(|error| Error::new(error.span(), "`#[service]` belongs on a trait"))?;
+        let mut item: ItemTrait = syn::parse2(item).map_err(|error| {
+            Error::new(
+                error.span(),
+                "`#[service]` belongs on a trait, above attributes that copy it, such as `#[automock]`",
+            )
+        })?;
         let mut name = item.ident.unraw().to_string();
+        let mut standard_msgpack = None;
         let read_option = syn::meta::parser(|option| {
+            if option.path.is_ident("standard_msgpack") {
+                standard_msgpack = Some(option.path.span());
+                return Ok(());
+            }
             if !option.path.is_ident("name") {
-                return Err(option.error("the only option of a service is `name = \"…\"`"));
+                return Err(option.error("beside `standard_msgpack`, the only option of a service is `name = \"…\"`"));
             }
             name = wire_name(&option.value()?.parse()?)?;
             Ok(())
@@ -68,13 +98,13 @@ impl Service {
             &item.ident,
             "a service needs a method, such as `async fn ping(&self) -> Result<()>;`",
         )?;
-        Ok(Self { item, methods })
+        Ok(Self { item, methods, standard_msgpack })
     }
 }
 
 impl Method {
     fn read(service: &str, mut item: TraitItemFn) -> Result<Self> {
-        let (name, kind) = take_options(&mut item.attrs)?;
+        let options = take_options(&mut item.attrs)?;
         let signature = &item.sig;
         require(signature.asyncness.is_some(), signature.fn_token, "a method of a service is `async fn`")?;
         require(
@@ -90,54 +120,79 @@ impl Method {
         let ReturnType::Type(_, output) = &signature.output else {
             return Err(Error::new_spanned(&signature.ident, text));
         };
-        let mut reply = first_type_in(output, "Result").ok_or_else(|| Error::new_spanned(output, text))?;
-        match (kind, first_type_in(reply, "Watched")) {
-            (Kind::Watch, Some(value)) => reply = value,
-            (Kind::Watch, None) => {
-                return Err(Error::new_spanned(reply, "a `watch` method returns `Result<Watched<Value>>`"));
-            }
-            (_, Some(_)) => {
-                return Err(Error::new_spanned(reply, "a method that returns `Watched` needs `#[rpc(watch)]`"));
-            }
-            (_, None) => {}
-        }
+        require(matches!(ungrouped(output), Type::Path(_)), output, text)?;
+        let (returns, reply) = returned(output, &options)?;
+        let error = options
+            .typed_error
+            .then(|| parse_quote_spanned!(output.span()=> <#output as ::proconsul_rpc::__private::Fallible>::Error));
+        let is_repeatable = options.repeatable || options.watch;
         Ok(Self {
-            wire_name: format!("{service}.{}", name.unwrap_or_else(|| upper_camel_case(&signature.ident))),
-            kind,
-            parameters: parameters(signature)?,
+            wire_name: format!("{service}.{}", options.name.unwrap_or_else(|| upper_camel_case(&signature.ident))),
+            is_repeatable,
+            takes_arc: takes_arc(signature)?,
+            returns,
+            parameters: parameters(signature, is_repeatable)?,
             output: Type::clone(output),
-            reply: reply.clone(),
+            reply,
+            error,
             item,
         })
     }
 }
 
-/// Removes the attributes `rpc`, and returns the name and the kind that they give.
-fn take_options(attributes: &mut Vec<Attribute>) -> Result<(Option<String>, Kind)> {
-    let mut name = None;
-    let mut kind = Kind::Once;
+/// Returns what a method returns, and the type of each reply. The compiler resolves an alias of `Result`.
+fn returned(output: &Type, options: &Options) -> Result<(Returns, Type)> {
+    let first = generic_types(output).next().unwrap_or(output);
+    match (options.watch, first_type_in(first, "Watched"), first_type_in(first, "Streaming")) {
+        (true, Some(value), _) => Ok((Returns::Watched, value.clone())),
+        (true, None, _) => Err(Error::new_spanned(first, "a `watch` method returns `Result<Watched<Value>>`")),
+        (false, Some(_), _) => Err(Error::new_spanned(first, "a method that returns `Watched` needs `#[rpc(watch)]`")),
+        (false, None, Some(item)) => {
+            let text =
+                "with `typed_error`, the stream has the method's error too: `Result<Streaming<Item, Error>, Error>`";
+            require(!options.typed_error || generic_types(first).count() == 2, first, text)?;
+            Ok((Returns::Replies, item.clone()))
+        }
+        (false, None, None) => {
+            let text = "a reply needs a concrete type; a stream of replies is `Result<Streaming<Item>>`";
+            require(!matches!(first, Type::ImplTrait(_)), first, text)?;
+            let aliased =
+                || parse_quote_spanned!(output.span()=> <#output as ::proconsul_rpc::__private::Fallible>::Reply);
+            Ok((Returns::Reply, first_type_in(output, "Result").cloned().unwrap_or_else(aliased)))
+        }
+    }
+}
+
+/// Removes the attributes `rpc`, and returns their options.
+fn take_options(attributes: &mut Vec<Attribute>) -> Result<Options> {
+    let mut options = Options::default();
     for attribute in attributes.extract_if(.., |attribute| attribute.path().is_ident("rpc")) {
         attribute.parse_nested_meta(|option| {
-            if option.path.is_ident("name") {
-                name = Some(wire_name(&option.value()?.parse()?)?);
-            } else if option.path.is_ident("watch") {
-                kind = Kind::Watch;
-            } else if !option.path.is_ident("repeatable") {
-                return Err(option.error("the options of a method are `repeatable`, `watch` and `name = \"…\"`"));
-            } else if kind == Kind::Once {
-                kind = Kind::Repeatable;
+            match option.path.get_ident().map(Ident::to_string).as_deref() {
+                Some("name") => options.name = Some(wire_name(&option.value()?.parse()?)?),
+                Some("repeatable") => options.repeatable = true,
+                Some("watch") => options.watch = true,
+                Some("typed_error") => options.typed_error = true,
+                _ => {
+                    return Err(option
+                        .error("the options of a method are `typed_error`, `repeatable`, `watch` and `name = \"…\"`"));
+                }
             }
             Ok(())
         })?;
     }
-    Ok((name, kind))
+    Ok(options)
 }
 
-fn parameters(signature: &Signature) -> Result<Vec<Parameter>> {
-    let text = "a method takes `&self`, because its calls run at the same time: keep changing state in a `Mutex`";
+fn takes_arc(signature: &Signature) -> Result<bool> {
+    let text = "a method takes `&self` or `self: Arc<Self>`, because its calls run at the same time: keep changing state in a `Mutex`";
     let Some(receiver) = signature.receiver() else { return Err(Error::new_spanned(&signature.ident, text)) };
-    require(receiver.reference.is_some() && receiver.mutability.is_none(), receiver, text)?;
+    let is_arc = is_named(&receiver.ty, "Arc");
+    require(is_arc || (receiver.reference.is_some() && receiver.mutability.is_none()), receiver, text)?;
+    Ok(is_arc)
+}
 
+fn parameters(signature: &Signature, is_repeatable: bool) -> Result<Vec<Parameter>> {
     let mut parameters = Vec::new();
     for input in &signature.inputs {
         let FnArg::Typed(input) = input else { continue };
@@ -148,17 +203,35 @@ fn parameters(signature: &Signature) -> Result<Vec<Parameter>> {
                 Parameter::Context
             }
             (_, ty @ (Type::Reference(_) | Type::ImplTrait(_))) => {
-                let text =
-                    "an argument is decoded from the request, so it needs an owned type, such as `String` for `&str`";
+                let text = "an argument is decoded from the request, so it needs an owned type, such as `String` for `&str`, or `Streaming<Item>` for a stream";
                 return Err(Error::new_spanned(ty, text));
             }
-            (Pat::Ident(name), _) => Parameter::Argument(name.ident.clone(), input.ty.clone()),
+            (Pat::Ident(name), ty) => match first_type_in(ty, "Streaming") {
+                None => Parameter::Argument(name.ident.clone(), input.ty.clone()),
+                Some(item) => {
+                    let is_first = !parameters.iter().any(|earlier| matches!(earlier, Parameter::Requests(..)));
+                    require(is_first, ty, "a method has one stream of requests: make its items an enum")?;
+                    require(
+                        !is_repeatable,
+                        ty,
+                        "a stream of requests cannot be sent twice: remove `repeatable` or `watch`",
+                    )?;
+                    require(
+                        generic_types(ty).count() == 1,
+                        ty,
+                        "a stream of requests has no typed error: write `Streaming<Item>`",
+                    )?;
+                    Parameter::Requests(name.ident.clone(), Box::new(item.clone()))
+                }
+            },
             (pattern, _) => {
                 return Err(Error::new_spanned(pattern, "an argument needs a name, which the client uses too"));
             }
         };
         parameters.push(parameter);
     }
+    let count = parameters.iter().filter(|parameter| matches!(parameter, Parameter::Argument(..))).count();
+    require(count <= ARGUMENTS_MAX, &signature.ident, "a method has at most 16 arguments: put them into a struct")?;
     Ok(parameters)
 }
 
@@ -178,16 +251,30 @@ fn upper_camel_case(name: &Ident) -> String {
 }
 
 fn is_named(ty: &Type, name: &str) -> bool {
-    matches!(ty, Type::Path(path) if path.path.segments.last().is_some_and(|last| last.ident == name))
+    matches!(ungrouped(ty), Type::Path(path) if path.path.segments.last().is_some_and(|last| last.ident == name))
 }
 
 /// Returns the `T` of `name<T, …>`.
 fn first_type_in<'t>(ty: &'t Type, name: &str) -> Option<&'t Type> {
-    let Type::Path(path) = ty else { return None };
-    let last = path.path.segments.last().filter(|last| last.ident == name)?;
-    let PathArguments::AngleBracketed(arguments) = &last.arguments else { return None };
-    let GenericArgument::Type(first) = arguments.args.first()? else { return None };
-    Some(first)
+    generic_types(ty).next().filter(|_| is_named(ty, name))
+}
+
+/// Returns the `A` and `B` of `Name<A, B>`.
+fn generic_types(ty: &Type) -> impl Iterator<Item = &Type> {
+    let last = if let Type::Path(path) = ungrouped(ty) { path.path.segments.last() } else { None };
+    let arguments =
+        last.and_then(
+            |last| if let PathArguments::AngleBracketed(list) = &last.arguments { Some(&list.args) } else { None },
+        );
+    arguments
+        .into_iter()
+        .flatten()
+        .filter_map(|argument| if let GenericArgument::Type(ty) = argument { Some(ty) } else { None })
+}
+
+/// Removes the invisible brackets around a type that a `macro_rules` has passed in.
+fn ungrouped(ty: &Type) -> &Type {
+    if let Type::Group(group) = ty { ungrouped(&group.elem) } else { ty }
 }
 
 fn require(holds: bool, tokens: impl ToTokens, text: &str) -> Result<()> {

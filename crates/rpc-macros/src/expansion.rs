@@ -1,9 +1,9 @@
 //! Writes the trait of a service, its server and its client.
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
-use syn::{Attribute, Ident, Type, parse_quote, spanned::Spanned};
+use syn::{Attribute, Ident, Type, ext::IdentExt, parse_quote, spanned::Spanned};
 
-use crate::declaration::{Kind, Method, Parameter, Service};
+use crate::declaration::{Method, Parameter, Returns, Service};
 
 pub(crate) fn expand(service: &Service) -> TokenStream {
     let mut item = service.item.clone();
@@ -21,8 +21,35 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
     let client = format_ident!("{name}Client");
     let server_doc = format!("Serves an implementation of [`{name}`].");
     let client_doc = format!("Calls the methods of [`{name}`]. Clones share their connections.");
-    let handlers = service.methods.iter().map(|method| handler(name, method));
+    let handlers = service.methods.iter().map(|method| handler(name, &client, method));
     let calls = service.methods.iter().map(client_method);
+    let signatures = service.methods.iter().map(|method| signature(service, method));
+    let rows = service.methods.iter().map(|method| {
+        let conditions = attributes(method, &["cfg"]);
+        let constant = signature_name(method);
+        quote!(#(#conditions)* *Self::#constant)
+    });
+    // A method of the service keeps its name. `Client` has both functions too.
+    let is_free = |function| service.methods.iter().all(|method| method.item.sig.ident != function);
+    let with_options = is_free("with_options").then(|| {
+        quote! {
+            /// Returns a client whose calls have these options.
+            #[must_use]
+            #visibility fn with_options(&self, options: ::proconsul_rpc::CallOptions) -> Self {
+                Self(self.0.with_options(options))
+            }
+        }
+    });
+    let mock = is_free("mock").then(|| {
+        quote! {
+            /// Returns a client whose calls go to `service`, in memory.
+            #visibility async fn mock<Implementation: #name>(
+                service: impl ::proconsul_rpc::IntoShared<Implementation, #server<Implementation>>,
+            ) -> ::core::result::Result<Self, ::proconsul_rpc::BuildError> {
+                ::proconsul_rpc::Client::mock(#server::from_arc(service.into_shared())).await.map(Self)
+            }
+        }
+    });
     // A program often uses only one side of a service.
     quote! {
         #[allow(dead_code)]
@@ -34,9 +61,9 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
 
         #[allow(dead_code)]
         impl<Implementation: #name> #server<Implementation> {
-            /// Wraps an implementation.
-            #visibility fn new(service: Implementation) -> Self {
-                Self(::std::sync::Arc::new(service))
+            /// Wraps an implementation, or an `Arc` of one.
+            #visibility fn new(service: impl ::proconsul_rpc::IntoShared<Implementation, Self>) -> Self {
+                Self(service.into_shared())
             }
 
             /// Wraps an implementation that the program keeps using.
@@ -63,7 +90,14 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
                 Self(::core::clone::Clone::clone(client))
             }
 
+            #with_options
+            #mock
+            #(#signatures)*
             #(#calls)*
+        }
+
+        impl ::proconsul_rpc::ServiceClient for #client {
+            const SIGNATURES: &'static [::proconsul_rpc::__private::Signature] = &[#(#rows),*];
         }
     }
 }
@@ -79,43 +113,99 @@ fn declaration(method: &Method) -> TokenStream {
     quote!(#(#attributes)* #signature #body)
 }
 
+fn signature_name(method: &Method) -> Ident {
+    format_ident!("SIGNATURE_{}", method.item.sig.ident, span = Span::call_site())
+}
+
+/// Returns the constant that describes a method to its server, its client and its schema.
+fn signature(service: &Service, method: &Method) -> TokenStream {
+    let Method { wire_name, is_repeatable, .. } = method;
+    let private = quote!(::proconsul_rpc::__private);
+    // A type without serde's traits is reported here, at the user's own tokens.
+    let traced = |ty: &Type| quote_spanned!(ty.span()=> ::proconsul_rpc::__private::Traced::of::<#ty>());
+    let optional = |ty: Option<&Type>| {
+        ty.map(traced).map_or(quote!(::core::option::Option::None), |ty| quote!(::core::option::Option::Some(#ty)))
+    };
+    let (names, types) = arguments(method);
+    let parameters = names.iter().zip(types).map(|(name, ty)| {
+        let name = name.unraw().to_string();
+        let traced = traced(ty);
+        quote!(#private::Parameter { name: #name, is_option: #private::Is::<#ty>::OPTION, traced: #traced })
+    });
+    let codec = service
+        .standard_msgpack
+        .map_or(quote!(#private::Codec::Consul), |span| quote_spanned!(span=> ::proconsul_rpc::__standard_msgpack!()));
+    let returns = match method.returns {
+        Returns::Reply => quote!(Reply),
+        Returns::Replies => quote!(Replies),
+        Returns::Watched => quote!(Watched),
+    };
+    let requests = optional(requests(method).map(|(_, item)| item));
+    let reply = traced(&method.reply);
+    let error = optional(method.error.as_ref());
+    let conditions = attributes(method, &["cfg"]);
+    let constant = signature_name(method);
+    quote! {
+        #(#conditions)*
+        const #constant: &'static #private::Signature = {
+            use #private::NotOption as _;
+            &#private::Signature {
+                name: #wire_name,
+                is_repeatable: #is_repeatable,
+                codec: #codec,
+                parameters: &[#(#parameters),*],
+                requests: #requests,
+                returns: #private::Returns::#returns,
+                reply: #reply,
+                error: #error,
+            }
+        };
+    }
+}
+
 /// Returns the expression of the method's row and handler.
-fn handler(service: &Ident, method: &Method) -> TokenStream {
-    // These names cannot clash with the names of the user's arguments.
-    let this = Ident::new("service", Span::mixed_site());
-    let context = Ident::new("context", Span::mixed_site());
-    let Method { wire_name, reply, .. } = method;
+fn handler(service: &Ident, client: &Ident, method: &Method) -> TokenStream {
+    // These names cannot clash with the names of the user's arguments. Errors about them point at the user's return type.
+    let at_output = Span::mixed_site().located_at(method.output.span());
+    let [this, context, requests, result, error] =
+        ["service", "context", "requests", "result", "error"].map(|name| Ident::new(name, at_output));
+    let server = quote!(self);
+    let reply = &method.reply;
     let function = &method.item.sig.ident;
     let conditions = attributes(method, &["cfg"]);
-    let (names, types) = arguments(method);
+    let constant = signature_name(method);
     let passed = method.parameters.iter().map(|parameter| match parameter {
         Parameter::Context => quote!(&#context),
         Parameter::Argument(name, _) => quote!(#name),
+        Parameter::Requests(_, item) => quote_spanned!(item.span()=> #requests.typed::<#item>()),
     });
+    let receiver = if method.takes_arc { quote!(#this) } else { quote!(&#this) };
     let argument = argument_type(method);
-    let pattern = if names.is_empty() { quote!(_) } else { argument_value(method) };
-    let constructor = match method.kind {
-        Kind::Once => quote!(once),
-        Kind::Repeatable => quote!(repeatable),
-        Kind::Watch => quote!(watch),
+    let pattern = if arguments(method).0.is_empty() { quote!(_) } else { argument_value(method) };
+    let convert = match &method.error {
+        Some(ty) => {
+            quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::typed_error::<#ty>(#client::#constant, #error))
+        }
+        None => quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::boxed_error(#error)),
     };
-    let handling = quote!(<Implementation as #service>::#function(&#this, #(#passed),*).await);
-    // An error type that does not convert is reported at the user's return type.
-    let result = Ident::new("result", method.output.span());
-    let converted = quote_spanned!(method.output.span()=> let #result = #handling; ::proconsul_rpc::__private::boxed_error(#result));
-    let check = types
-        .iter()
-        .copied()
-        .chain([reply])
-        .map(|ty| quote_spanned!(ty.span()=> ::proconsul_rpc::__private::is_message::<#ty>();));
-    quote! {
+    let (constructor, convert_items) = match method.returns {
+        Returns::Reply => ("replying", None),
+        Returns::Watched => ("watching", None),
+        Returns::Replies => {
+            ("streaming", Some(quote_spanned!(at_output=> .map(|#result| #result.map_error(#convert)))))
+        }
+    };
+    let constructor = Ident::new(constructor, at_output);
+    quote_spanned! {at_output=>
         #(#conditions)*
         {
-            #(#check)*
-            let #this = ::std::sync::Arc::clone(&self.0);
-            ::proconsul_rpc::Method::#constructor::<#argument, #reply, _>(#wire_name, move |#context, #pattern| {
+            let #this = ::std::sync::Arc::clone(&#server.0);
+            ::proconsul_rpc::__private::#constructor::<#argument, #reply, _>(*#client::#constant, move |#context, #pattern, #requests| {
                 let #this = ::std::sync::Arc::clone(&#this);
-                async move { #converted }
+                async move {
+                    let #result = <Implementation as #service>::#function(#receiver, #(#passed),*).await;
+                    ::proconsul_rpc::__private::Fallible::into_result(#result) #convert_items .map_err(#convert)
+                }
             })
         }
     }
@@ -129,29 +219,56 @@ fn client_method(method: &Method) -> TokenStream {
         let text = format!("Calls `{wire_name}`.");
         kept.push(parse_quote!(#[doc = #text]));
     }
-    let (names, types) = arguments(method);
+    let parameters = method.parameters.iter().filter_map(|parameter| match parameter {
+        Parameter::Context => None,
+        Parameter::Argument(name, ty) => Some(quote!(#name: #ty)),
+        Parameter::Requests(name, item) => Some(quote!(#name: ::proconsul_rpc::Streaming<#item>)),
+    });
+    // The compiler reports an unfit type at the call and at the `await` too.
+    let at_output = Span::call_site().located_at(method.output.span());
     let argument = argument_type(method);
     let value = argument_value(method);
-    let this = quote!(self);
-    if method.kind == Kind::Watch {
-        return quote! {
-            #(#kept)*
-            pub fn #function(&self, #(#names: #types),*) -> ::proconsul_rpc::Changes<#reply> {
-                self.0.watch::<#argument, #reply>(#wire_name, #value)
-            }
-        };
-    }
-    let is_repeatable = method.kind == Kind::Repeatable;
-    // The compiler reports an unfit type at the call and at the `await` too.
-    let sending = quote_spanned! {function.span()=>
-        ::proconsul_rpc::__private::call::<#argument, #reply>(&#this.0, #wire_name, #value, #is_repeatable).await
+    let constant = signature_name(method);
+    let error = match &method.error {
+        Some(ty) => quote_spanned!(at_output=> ::proconsul_rpc::TypedError<#ty>),
+        None => quote!(::proconsul_rpc::CallError),
     };
-    quote! {
+    let call = |function: &str, more| {
+        let function = Ident::new(function, at_output);
+        quote_spanned!(at_output=> ::proconsul_rpc::__private::#function::<#argument, #reply, #error>(&self.0, Self::#constant, #value, #more))
+    };
+    let requests = requests(method).map(|(name, item)| quote_spanned!(item.span()=> ::proconsul_rpc::__private::Upload::of::<#item>(Self::#constant, #name)));
+    let (output, sending) = match (method.returns, requests) {
+        (Returns::Watched, _) => {
+            let watching = call("watch", None);
+            return quote_spanned! {at_output=>
+                #(#kept)*
+                pub fn #function(&self, #(#parameters),*) -> ::proconsul_rpc::Changes<#reply, #error> {
+                    #watching
+                }
+            };
+        }
+        (Returns::Reply, None) => (quote!(#reply), call("call", None)),
+        (Returns::Reply, requests) => (quote!(#reply), call("upload", requests)),
+        (Returns::Replies, requests) => (
+            quote_spanned!(at_output=> ::proconsul_rpc::Streaming<#reply, #error>),
+            call("open", requests.or(Some(quote!(::proconsul_rpc::__private::Upload::NONE)))),
+        ),
+    };
+    quote_spanned! {at_output=>
         #(#kept)*
-        pub async fn #function(&self, #(#names: #types),*) -> ::core::result::Result<#reply, ::proconsul_rpc::CallError> {
-            #sending
+        pub async fn #function(&self, #(#parameters),*) -> ::core::result::Result<#output, #error> {
+            #sending.await
         }
     }
+}
+
+/// Returns the name and the item of the stream of requests.
+fn requests(method: &Method) -> Option<(&Ident, &Type)> {
+    method.parameters.iter().find_map(|parameter| match parameter {
+        Parameter::Requests(name, item) => Some((name, &**item)),
+        Parameter::Context | Parameter::Argument(..) => None,
+    })
 }
 
 /// Returns the one type that carries all arguments. An error about a tuple points at the method.
@@ -174,7 +291,7 @@ fn argument_value(method: &Method) -> TokenStream {
 
 fn arguments(method: &Method) -> (Vec<&Ident>, Vec<&Type>) {
     let pairs = method.parameters.iter().filter_map(|parameter| match parameter {
-        Parameter::Context => None,
+        Parameter::Context | Parameter::Requests(..) => None,
         Parameter::Argument(name, ty) => Some((name, &**ty)),
     });
     pairs.unzip()

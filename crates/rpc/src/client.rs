@@ -5,28 +5,36 @@ mod changes; // blocking queries as a stream
 mod channel; // the channel for tonic's clients
 mod connector; // connections that the user or a server in memory makes
 mod discovery; // keeps the router's list of servers current
+mod netrpc; // a net/rpc call, from its argument to the router
+mod options; // deadline, metadata, token and key of a call
 mod outgoing; // a call as layers see it
+mod streams; // calls with streams
 
 use std::{
     fmt::{self, Display},
     future::Future,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use bytes::Bytes;
-use proconsul_netrpc::{BODY_BYTES_MAX, Encode};
-use proconsul_router::{Cause, Destination, Router, SendError, SendOptions, ServerView};
+use parking_lot::RwLock;
+use proconsul_netrpc::Encode;
+use proconsul_router::{Cause, Router, SendError, ServerView};
+use proconsul_types::Secret;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinHandle;
 
 #[cfg(feature = "grpc")]
 pub use self::channel::Channel;
+use self::netrpc::Head;
 pub use self::{
     builder::{CALL_TIMEOUT, ClientBuilder, TOKEN_BYTES_MAX},
-    changes::Changes,
+    changes::{Changes, watch},
     discovery::LOOKUP_INTERVAL,
+    netrpc::call,
+    options::{CallOptions, METADATA_BYTES_MAX},
     outgoing::Outgoing,
+    streams::{Upload, open, upload},
 };
 use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, error_texts, method::encode};
 
@@ -35,13 +43,15 @@ use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, erro
 /// It keeps one connection to each server that it calls, and makes that connection at the first call. Repeatable calls are spread over the
 /// servers by their latency and load. All other calls go to one server, until that server fails or leaves. See [`Balance`](crate::Balance).
 #[derive(Clone)]
-pub struct Client(Arc<Shared>);
+pub struct Client(Arc<Shared>, Option<Arc<CallOptions>>);
 
 struct Shared {
     servers: Arc<Servers>,
     layers: Option<Next<Outgoing>>,
     /// Pings servers, and follows their list.
     maintenance: JoinHandle<()>,
+    /// The server of [`Client::mock`].
+    mock: OnceLock<crate::Server>,
 }
 
 impl Drop for Shared {
@@ -55,8 +65,10 @@ struct Servers {
     router: Router,
     datacenter: Arc<str>,
     timeout: Option<Duration>,
+    token: RwLock<Option<Arc<Secret>>>,
+    message_bytes_max: usize,
     #[cfg(feature = "grpc")]
-    grpc: channel::Transport,
+    grpc: proconsul_router::grpc::GrpcChannel,
 }
 
 impl Client {
@@ -83,7 +95,7 @@ impl Client {
         method: &'static str,
         argument: &dyn Encode,
     ) -> impl Future<Output = Result<R, CallError>> + Send + use<'c, R> {
-        self.send(method, encode_argument(argument), false)
+        self.call_encoded(Head::plain(method, false), encode(argument))
     }
 
     /// Calls a method that may run twice. After a failure of the connection, the call goes to another server.
@@ -95,12 +107,12 @@ impl Client {
         method: &'static str,
         argument: &dyn Encode,
     ) -> impl Future<Output = Result<R, CallError>> + Send + use<'c, R> {
-        self.send(method, encode_argument(argument), true)
+        self.call_encoded(Head::plain(method, true), encode(argument))
     }
 
     /// Follows the value that a method with `#[rpc(watch)]` returns for this argument.
     pub fn watch<A: Message, V: Message>(&self, method: &'static str, argument: A) -> Changes<V> {
-        Changes::new(self.clone(), method, argument)
+        Changes::new(self.clone(), Head::plain(method, true), argument)
     }
 
     /// Returns the known servers with their health.
@@ -108,17 +120,23 @@ impl Client {
         self.0.servers.router.view()
     }
 
-    async fn send<R: DeserializeOwned>(
-        &self,
-        method: &'static str,
-        body: Result<Vec<u8>, CallError>,
-        is_repeatable: bool,
-    ) -> Result<R, CallError> {
-        let reply = match &self.0.layers {
-            None => self.0.servers.call(method, &body?, is_repeatable).await?,
-            Some(layers) => Box::pin(Outgoing::call(layers.clone(), method, body?.into(), is_repeatable)).await?,
-        };
-        decode_reply(method, &reply)
+    /// Returns a client whose calls go to `service` in memory, for tests. Its server ends with the last clone of the client.
+    ///
+    /// ```
+    /// # use proconsul_rpc::{Client, Method, Result};
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// let client = Client::mock(Method::once("Shop.Price", async |_, _item: String| Ok(3))).await?;
+    /// assert_eq!(client.call::<u32>("Shop.Price", &"bread").await?, 3);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`BuildError`]: the name of a method is invalid, or is used twice.
+    pub async fn mock(service: impl crate::Service) -> Result<Self, BuildError> {
+        let server = crate::Server::builder().service(service).in_memory().await?;
+        let client = server.client().await?;
+        client.0.mock.get_or_init(|| server);
+        Ok(client)
     }
 }
 
@@ -134,60 +152,17 @@ impl crate::Server {
 }
 
 impl Servers {
-    async fn call(&self, method: &'static str, body: &[u8], is_repeatable: bool) -> Result<Bytes, CallError> {
-        let call = proconsul_router::Outgoing {
-            method,
-            body,
-            repeatable: is_repeatable,
-            timeout: self.timeout,
-            ..Default::default()
-        };
-        self.route(call, SendOptions::default()).await
+    fn token(&self, options: &CallOptions) -> Option<Arc<Secret>> {
+        options.token.clone().or_else(|| self.token.read().clone())
     }
-
-    /// Makes a call through the router. A blocking query stays with one server.
-    async fn route(
-        &self,
-        call: proconsul_router::Outgoing<'_>,
-        mut options: SendOptions<'_>,
-    ) -> Result<Bytes, CallError> {
-        options.is_sticky = call.waits;
-        self.router.send(Destination::Datacenter(&self.datacenter), call, options).await.map_err(call_error)
-    }
-}
-
-/// Makes the call of a generated client. Its bounds give the error message of [`Message`].
-pub fn call<'c, A: Message, R: Message>(
-    client: &'c Client,
-    method: &'static str,
-    argument: A,
-    is_repeatable: bool,
-) -> impl Future<Output = Result<R, CallError>> + Send + use<'c, A, R> {
-    client.send(method, encode_argument(&argument), is_repeatable)
-}
-
-fn encode_argument(argument: &dyn Encode) -> Result<Vec<u8>, CallError> {
-    let body = encode(argument)
-        .map_err(|error| CallError::NotRun(format!("the argument cannot be encoded: {error}").into()))?;
-    if body.len() > BODY_BYTES_MAX {
-        let text =
-            format!("the argument has {} bytes, and a server takes {BODY_BYTES_MAX}: send it in parts", body.len());
-        return Err(CallError::NotRun(text.into()));
-    }
-    Ok(body)
-}
-
-fn decode_reply<R: DeserializeOwned>(method: &str, reply: &[u8]) -> Result<R, CallError> {
-    proconsul_msgpack::from_slice(reply)
-        .map_err(|error| CallError::MayHaveRun(format!("the reply of {method} cannot be decoded: {error}").into()))
 }
 
 /// Judges whether a call may have run, by its last error and the number of its attempts that were sent.
-fn call_error(error: SendError) -> CallError {
+fn call_error(method: &str, error: SendError) -> CallError {
     let may_have_run = error.may_have_run();
     let cause: BoxError = match error.cause {
         Cause::Answered(text) => {
-            let last = error_texts::read(text.as_str());
+            let last = error_texts::read(method, text.as_str());
             return if error.attempts_sent > 1 { last.after_another_attempt() } else { last };
         }
         cause @ Cause::TimedOut(_) => cause.into(),

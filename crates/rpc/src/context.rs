@@ -81,7 +81,6 @@ impl fmt::Debug for Context {
 }
 
 /// Returns true for a key that gRPC itself sends.
-#[cfg(feature = "grpc")]
 pub(crate) fn is_of_grpc(key: &str) -> bool {
     key.starts_with("grpc-") || matches!(key, "content-type" | "te" | "user-agent")
 }

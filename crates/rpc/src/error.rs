@@ -1,8 +1,12 @@
 //! Errors of calls and of builders.
+mod typed; // the error of a method that declares its error type
+
 use std::{error::Error, fmt, io};
 
 use proconsul_router::{Cause, ErrorChain};
 
+pub use self::typed::TypedError;
+pub(crate) use self::typed::{Failure, FromFailure};
 use crate::OwnProtocol;
 
 /// Any error. `?` and `"text".into()` convert to it.
@@ -44,8 +48,12 @@ impl CallError {
         #[cfg(feature = "grpc")]
         if let Some(status) = cause.downcast_ref::<tonic::Status>() {
             return status.code() == tonic::Code::DeadlineExceeded;
+        } else if cause.is::<tower::timeout::error::Elapsed>() {
+            return true;
         }
-        cause.is::<Expired>() || matches!(cause.downcast_ref(), Some(Cause::TimedOut(_)))
+        cause.is::<Expired>()
+            || cause.is::<DeadlinePassed>()
+            || matches!(cause.downcast_ref(), Some(Cause::TimedOut(_)))
     }
 
     /// Returns the error of a call that has had an earlier attempt, whose outcome is unknown.
@@ -91,6 +99,10 @@ impl Error for CallError {
 #[derive(Debug, thiserror::Error)]
 #[error("the deadline has passed")]
 pub(crate) struct Expired(#[source] pub(crate) Cause);
+
+#[derive(Debug, thiserror::Error)]
+#[error("the deadline has passed")]
+pub(crate) struct DeadlinePassed;
 
 /// The error with which a layer refuses a caller. gRPC clients get `PERMISSION_DENIED`.
 #[derive(Debug, thiserror::Error)]
@@ -157,7 +169,10 @@ pub enum BuildError {
         error: io::Error,
     },
     /// A token cannot be put into a header.
-    #[error("the token cannot be sent: use 1 to {} visible ASCII characters", crate::TOKEN_BYTES_MAX)]
+    #[error(
+        "the token cannot be sent: use 1 to {} visible ASCII characters, and spaces between them",
+        crate::TOKEN_BYTES_MAX
+    )]
     Token,
     /// A client has two ways to connect.
     #[error("`connect_with` and `in_memory` make the connections themselves: use only one of them, and not `tls`")]

@@ -5,7 +5,7 @@ use proconsul_netrpc::Fault;
 use proconsul_router::ErrorChain;
 use proconsul_types::WireText;
 
-use crate::{BoxError, CallError, method::Signature};
+use crate::{BoxError, CallError, error::DeadlinePassed, method::Signature};
 
 /// Beginning of every error of the RPC system itself, in Go's net/rpc too.
 const OF_THE_SYSTEM: &str = "rpc: ";
@@ -16,8 +16,11 @@ const REFUSED: &str = "rpc: refused: ";
 const DECLARED: &str = "; the server's method takes (";
 
 /// Beginnings of the errors that a server sends before any handler runs.
-const BEFORE_THE_HANDLER: [&str; 4] =
-    [REFUSED, "rpc: can't find ", "rpc: service/method request ill-formed: ", "rpc: request body "];
+const BEFORE_THE_HANDLER: [&str; 2] = [REFUSED, "rpc: request body "];
+
+/// The same, followed by the name of the method. A Go handler may pass on such an error about another method.
+const UNKNOWN_METHOD: [&str; 3] =
+    ["rpc: can't find method ", "rpc: can't find service ", "rpc: service/method request ill-formed: "];
 
 /// Returns the error of a call that has not reached its handler.
 pub(crate) fn refused(why: impl Display) -> Fault {
@@ -32,6 +35,13 @@ pub(crate) fn is_refused(fault: &Fault) -> bool {
 pub(crate) fn undecodable(signature: &Signature, why: impl Display) -> Fault {
     let names: Vec<_> = signature.parameters.iter().map(|parameter| parameter.name).collect();
     refused(format_args!("the argument of {} cannot be decoded: {why}{DECLARED}{})", signature.name, names.join(", ")))
+}
+
+/// Returns true for the same refusal by a server of 0.1.3, which does not name its arguments.
+pub(crate) fn is_undecodable_in_0_1_3(method: &str, error: &CallError) -> bool {
+    let CallError::NotRun(cause) = error else { return false };
+    let text = cause.to_string();
+    text.starts_with(&format!("{REFUSED}the argument of {method} cannot be decoded")) && !text.contains(DECLARED)
 }
 
 /// Returns the error of a call that a layer has ended while or after its handler ran.
@@ -50,9 +60,12 @@ pub(crate) fn of_handler(method: &str, error: &BoxError) -> Fault {
 }
 
 /// Reads the error that a server has responded with.
-pub(crate) fn read(text: &str) -> CallError {
-    if BEFORE_THE_HANDLER.iter().any(|beginning| text.starts_with(beginning)) {
+pub(crate) fn read(method: &str, text: &str) -> CallError {
+    let is_unknown = text.strip_suffix(method).is_some_and(|beginning| UNKNOWN_METHOD.contains(&beginning));
+    if is_unknown || BEFORE_THE_HANDLER.iter().any(|beginning| text.starts_with(beginning)) {
         CallError::NotRun(text.into())
+    } else if text == format!("{OF_THE_SYSTEM}{method} was not answered before its deadline") {
+        CallError::MayHaveRun(DeadlinePassed.into())
     } else if text.starts_with(OF_THE_SYSTEM) {
         CallError::MayHaveRun(text.into())
     } else {

@@ -82,3 +82,42 @@ pub fn within_call<F: Future>(future: F) -> impl Future<Output = Option<F::Outpu
         }
     })
 }
+
+/// Runs a gRPC handler, and then the body of its response, as a part of the call.
+#[cfg(feature = "grpc")]
+pub(crate) async fn around_grpc<E>(
+    deadline: Option<Instant>,
+    handling: impl Future<Output = Result<http::Response<tonic::body::Body>, E>> + Unpin,
+) -> Result<http::Response<tonic::body::Body>, E> {
+    let mut scope = Scope::new(deadline);
+    let response = scope.around(handling).await?;
+    Ok(response.map(|body| tonic::body::Body::new(ScopedBody { body, scope })))
+}
+
+#[cfg(feature = "grpc")]
+struct ScopedBody {
+    body: tonic::body::Body,
+    scope: Scope,
+}
+
+#[cfg(feature = "grpc")]
+impl http_body::Body for ScopedBody {
+    type Data = bytes::Bytes;
+    type Error = tonic::Status;
+
+    fn poll_frame(
+        self: std::pin::Pin<&mut Self>,
+        cx: &mut std::task::Context<'_>,
+    ) -> std::task::Poll<Option<Result<http_body::Frame<Self::Data>, Self::Error>>> {
+        let Self { body, scope } = self.get_mut();
+        scope.enter(|| std::pin::Pin::new(body).poll_frame(cx))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> http_body::SizeHint {
+        self.body.size_hint()
+    }
+}

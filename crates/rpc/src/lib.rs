@@ -23,18 +23,26 @@ mod watched; // values that blocking queries wait for
 pub use certificates::{Certificates, TestCa};
 #[cfg(feature = "grpc")]
 pub use client::Channel;
-pub use client::{CALL_TIMEOUT, Changes, Client, ClientBuilder, LOOKUP_INTERVAL, Outgoing, TOKEN_BYTES_MAX};
+pub use client::{
+    CALL_TIMEOUT, CallOptions, Changes, Client, ClientBuilder, LOOKUP_INTERVAL, METADATA_BYTES_MAX, Outgoing,
+    TOKEN_BYTES_MAX,
+};
 pub use codec::MESSAGE_BYTES_MAX;
 pub use context::Context;
-pub use error::{BoxError, BuildError, CallError, Denied, Result};
+pub use error::{BoxError, BuildError, CallError, Denied, Result, TypedError};
+#[cfg(feature = "grpc")]
+pub use http::HeaderMap;
 pub use inherited::within_call;
 pub use layers::{Next, Response};
 pub use limit_callers::{LimitCallers, LimitedCallers, RateLimited};
-pub use method::{Message, Method, Service};
+pub use method::{IntoShared, Message, Method, Service};
 pub use proconsul_layers::{CallerRates, LimitMode};
+pub use proconsul_msgpack::EncodeError;
+pub use proconsul_mux::driver::Registry;
 pub use proconsul_mux::{Route, driver::OwnProtocol};
-pub use proconsul_netrpc::server::Limits;
+pub use proconsul_netrpc::{Encode, server::Limits};
 pub use proconsul_router::Balance;
+pub use proconsul_router::ServerView;
 /// Declares a net/rpc service as a trait. For `trait Greeter` it also writes `GreeterServer`, for [`ServerBuilder::service`], and
 /// `GreeterClient`, which has the same methods.
 ///
@@ -53,19 +61,25 @@ pub use proconsul_router::Balance;
 /// }
 /// ```
 ///
-/// A method is an `async fn` that takes `&self` and returns a `Result`, whose error is anything that converts to [`BoxError`]. Arguments
-/// and replies are serde types ([`Message`]). A parameter `&`[`Context`] is filled in by the server.
+/// A method is an `async fn` that takes `&self` or `self: Arc<Self>`, and returns a `Result` whose error converts to [`BoxError`]. One
+/// argument and the reply may be a [`Streaming`]. Other arguments and
+/// replies are serde types ([`Message`]). A parameter `&`[`Context`] is filled in by the server.
 ///
 /// | option | effect |
 /// |---|---|
 /// | `repeatable` | The method may run twice, so the client sends it to another server after any failure of the connection. |
 /// | `watch` | The method returns a [`Watched`] value, and the client gets its [`Changes`]. |
+/// | `typed_error` | The error is a serde type with `Display`, and the client gets its value in a [`TypedError`]. |
+/// | `standard_msgpack` | On the service, with the feature `standard-msgpack`: messages are standard MessagePack. |
 /// | `name = "…"` | The name on the wire. The default is the Rust name in upper camel case, as in `KV.Put`. |
 ///
 /// On the wire, one argument is sent as it is, several as a list, and none as an empty map.
 pub use proconsul_rpc_macros::service;
+#[cfg(feature = "tls")]
+pub use proconsul_tls::PeerCertificate;
 /// Spans of your own, and the tracer of the process. Every server continues its callers' traces, and every client passes the current one on.
 pub use proconsul_trace as trace;
+pub use proconsul_yamux::Config as YamuxConfig;
 pub use schema::{Schema, SchemaError, ServiceClient};
 pub use server::{Incoming, Listener, OwnConnection, Server, ServerBuilder};
 pub use stream::{ItemSender, Streaming};
@@ -75,6 +89,7 @@ pub use telemetry::join_opentelemetry;
 #[cfg(feature = "tls")]
 pub use tokio_rustls::rustls;
 pub use watched::Watched;
+pub use {futures_util::Stream, tower_layer, tower_service};
 #[cfg(feature = "grpc")]
 pub use {
     proconsul_grpc_server::{GrpcServerSettings, Handler as GrpcHandler},
@@ -87,14 +102,22 @@ pub use {
 #[doc = include_str!("../../../docs/develop/own-rpc-system.md")]
 struct Guide;
 
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/develop/streams.md")]
+struct StreamsGuide;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/develop/versions.md")]
+struct VersionsGuide;
+
 /// For the code that [`service`] writes; not part of the interface.
 #[doc(hidden)]
 pub mod __private {
     pub use crate::{
-        client::call,
+        client::{Upload, call, open, upload, watch},
         codec::Codec,
         method::{
-            Is, NoArgument, NotOption, Parameter, Returns, Signature, boxed_error, is_message, replying, streaming,
+            Fallible, Is, NoArgument, NotOption, Parameter, Returns, Signature, boxed_error, replying, streaming,
             typed_error, watching,
         },
         schema::Traced,

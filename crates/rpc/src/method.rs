@@ -31,7 +31,8 @@ use crate::{
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the argument or the reply of a method",
     label = "this needs serde's `Serialize` and `Deserialize`, and `Send`",
-    note = "add `#[derive(serde::Serialize, serde::Deserialize)]` to `{Self}`"
+    note = "add `#[derive(serde::Serialize, serde::Deserialize)]` to `{Self}`",
+    note = "a stream is written `Streaming<Item>`, without an alias, and a `typed_error` needs these derives too"
 )]
 pub trait Message: Serialize + DeserializeOwned + Send + 'static {}
 
@@ -143,10 +144,50 @@ impl<'de> Deserialize<'de> for NoArgument {
     }
 }
 
-/// Compiles only for a [`Message`]. The macro calls it with the span of the user's type.
-pub const fn is_message<T: Message>() {}
+/// An implementation of a service, or an `Arc` of one, for the generated server `S`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` does not implement this service",
+    label = "pass an implementation of the trait, or an `Arc` of one"
+)]
+pub trait IntoShared<Implementation, S> {
+    /// Returns the implementation.
+    fn into_shared(self) -> Arc<Implementation>;
+}
+
+impl<Implementation, S: Service> IntoShared<Implementation, S> for Implementation {
+    fn into_shared(self) -> Arc<Self> {
+        Arc::new(self)
+    }
+}
+
+impl<Implementation, S: Service> IntoShared<Implementation, S> for Arc<Implementation> {
+    fn into_shared(self) -> Self {
+        self
+    }
+}
+
+/// The parts of a `Result`, which the macro cannot see behind an alias.
+#[diagnostic::on_unimplemented(message = "a method returns `Result<Reply>` or an alias of it, and `{Self}` is neither")]
+pub trait Fallible {
+    /// The type of `Ok`.
+    type Reply;
+    /// The type of `Err`.
+    type Error;
+
+    /// Returns itself.
+    fn into_result(self) -> Result<Self::Reply, Self::Error>;
+}
+
+impl<T, E> Fallible for Result<T, E> {
+    type Reply = T;
+    type Error = E;
+
+    fn into_result(self) -> Self {
+        self
+    }
+}
 
 /// Converts the error of a handler. The macro calls it with the span of the user's return type.
-pub fn boxed_error<T>(result: Result<T, impl Into<BoxError>>) -> Result<T> {
-    result.map_err(Into::into)
+pub fn boxed_error(error: impl Into<BoxError>) -> BoxError {
+    error.into()
 }

@@ -17,7 +17,7 @@ use proconsul_types::Stop;
 #[cfg(feature = "grpc")]
 pub use self::grpc::GrpcRoutes;
 #[cfg(feature = "grpc")]
-pub(crate) use self::grpc::{NOT_RUN_KEY, TOKEN_KEY, status_of};
+pub(crate) use self::grpc::{TOKEN_KEY, status_of};
 pub use self::netrpc::Requests;
 pub use self::{builder::ServerBuilder, incoming::Incoming, listener::Listener, own_connection::OwnConnection};
 pub(crate) use self::{caller::Caller, port::Port};

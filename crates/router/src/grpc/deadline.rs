@@ -25,6 +25,14 @@ pub(super) fn read(headers: &HeaderMap) -> Option<Duration> {
     Some(unit.saturating_mul(count))
 }
 
+/// Gives a request this time limit, unless it has a shorter one.
+#[doc(hidden)]
+pub fn limit_time(headers: &mut HeaderMap, limit: Duration) {
+    if read(headers).is_none_or(|own| own > limit) {
+        headers.insert(TIMEOUT_KEY, to_header(limit));
+    }
+}
+
 /// Formats a time limit for the header, in the finest unit in which it has room.
 pub(super) fn to_header(limit: Duration) -> HeaderValue {
     let units =

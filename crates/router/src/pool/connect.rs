@@ -3,8 +3,12 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use proconsul_mux::{Route, driver::dial::DialError};
-use proconsul_types::Secret;
+use proconsul_netrpc::{
+    Extras,
+    client::{CallError, Responded},
+};
 
 use crate::{Cause, Io, Peer, RpcSession};
 
@@ -63,9 +67,30 @@ pub struct Call<'a> {
     pub caller: Option<SocketAddr>,
 }
 
-/// Additions to the header of one request.
-#[derive(Clone, Debug, Default)]
+/// Additions to the header of one call's requests, and the body of its error, for which a [`Cause`] has no room.
+#[derive(Debug, Default)]
 pub struct RequestExtras {
-    /// A token in place of the session's.
-    pub token: Option<Arc<Secret>>,
+    /// Its token takes the place of the session's.
+    pub header: Extras,
+    /// The last response with an error.
+    pub failed: Mutex<Option<Responded>>,
+}
+
+impl RequestExtras {
+    /// Returns the reply of a response, or keeps the body of its error.
+    ///
+    /// # Errors
+    /// [`Cause::Answered`].
+    pub fn reply_of(&self, response: Responded) -> Result<Bytes, Cause> {
+        if response.error.is_empty() {
+            return Ok(response.body);
+        }
+        Err(CallError::Answered(self.failed.lock().insert(response).error.clone()).into())
+    }
+
+    /// Returns the body of the response that `cause` stands for.
+    pub fn body_of(&self, cause: &Cause) -> Option<Bytes> {
+        let Responded { error, body } = self.failed.lock().take()?;
+        matches!(cause, Cause::Answered(text) if error == *text.as_str()).then_some(body)
+    }
 }

@@ -202,16 +202,18 @@ impl RpcSession {
             Some(idle) => idle,
             None => Client::new(CallStream::new(self.open().await?)).reading_with(CallStream::poll_read_all),
         };
-        let token = extras.and_then(|extras| extras.token.as_ref()).or(self.token.as_ref());
-        let client = progress.stream.insert(idle.with_token(token.cloned()));
-        match client.pass_on(call.method, call.body, call.timeout, call.caller).await {
-            Ok(reply) => {
+        let client = progress.stream.insert(idle.with_token(self.token.clone()));
+        match client
+            .exchange(call.method, call.body, call.timeout, call.caller, extras.map(|extras| &extras.header))
+            .await
+        {
+            Ok(response) if response.error.is_empty() => {
                 progress.keep(self.idle_streams_max);
-                Ok(reply)
+                Ok(response.body)
             }
-            Err(error @ client::CallError::Answered(_)) => {
+            Ok(response) => {
                 progress.finish();
-                Err(error.into())
+                extras.unwrap_or(&RequestExtras::default()).reply_of(response)
             }
             Err(error) => {
                 drop(progress);

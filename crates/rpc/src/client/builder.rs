@@ -19,6 +19,7 @@ use super::{
     Client, Outgoing, Servers, Shared,
     connector::{Connector, Open},
     discovery::{Discovery, Lists},
+    options::is_sendable,
 };
 use crate::{BoxError, BuildError, Next, Response, Server, layers::Layers, server::Port};
 
@@ -44,6 +45,7 @@ pub struct ClientBuilder {
     layers: Layers<Outgoing>,
     token: Option<Arc<Secret>>,
     timeout: Option<Duration>,
+    message_bytes_max: usize,
     options: RouterOptions,
     balance: Balance,
     #[cfg(feature = "grpc")]
@@ -62,6 +64,7 @@ impl Default for ClientBuilder {
             layers: Layers::default(),
             token: None,
             timeout: Some(CALL_TIMEOUT),
+            message_bytes_max: crate::MESSAGE_BYTES_MAX,
             options: RouterOptions::default(),
             balance: Balance::default(),
             #[cfg(feature = "grpc")]
@@ -120,6 +123,16 @@ impl ClientBuilder {
         Self { timeout: timeout.into(), ..self }
     }
 
+    /// Limits the encoded size of a net/rpc request, and of each item of a stream, as
+    /// [on the server](crate::ServerBuilder::netrpc_message_bytes_max).
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().netrpc_message_bytes_max(64 << 20);
+    /// ```
+    pub fn netrpc_message_bytes_max(self, bytes: usize) -> Self {
+        Self { message_bytes_max: bytes.min(crate::codec::MESSAGE_BYTES_CEILING), ..self }
+    }
+
     /// Sets how long a call keeps trying after its first failure, such as while all servers restart. The default is 7 s. With zero, no
     /// call has a second attempt.
     pub fn hold(mut self, hold: Duration) -> Self {
@@ -139,7 +152,7 @@ impl ClientBuilder {
     }
 
     /// Adds a tower layer to the calls of both RPC systems. The first layer is the outermost one. A layer sees a call once, with all the
-    /// attempts of the router behind it.
+    /// attempts of the router behind it. Streams and watches pass the layers, but do not wait inside them.
     pub fn layer<L>(mut self, layer: L) -> Self
     where
         L: Layer<Next<Outgoing>, Service: Clone + Send + Sync + 'static> + Send + 'static,
@@ -187,10 +200,12 @@ impl ClientBuilder {
 
         let servers = Arc::new(Servers {
             #[cfg(feature = "grpc")]
-            grpc: super::channel::Transport::new(&router, &datacenter, self.token.as_deref(), self.http2),
+            grpc: router.grpc(&datacenter, self.http2),
             router: router.clone(),
             datacenter,
             timeout: self.timeout,
+            token: self.token.into(),
+            message_bytes_max: self.message_bytes_max,
         });
         let dispatching = Arc::clone(&servers);
         let layers = self.layers.around(move |call: Outgoing| call.dispatch(Arc::clone(&dispatching)));
@@ -201,7 +216,7 @@ impl ClientBuilder {
             let files = ready(());
             tokio::join!(router.run(), discovery.follow(self.lists), files);
         });
-        Ok(Client(Arc::new(Shared { servers, layers, maintenance })))
+        Ok(Client(Arc::new(Shared { servers, layers, maintenance, mock: Default::default() }), None))
     }
 
     /// Gives each server in memory an address whose port is its position in the list, from 1.
@@ -225,10 +240,6 @@ impl ClientBuilder {
         }
         Ok((DATACENTER.into(), None))
     }
-}
-
-fn is_sendable(token: &str) -> bool {
-    (1..=TOKEN_BYTES_MAX).contains(&token.len()) && token.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 impl fmt::Debug for ClientBuilder {

@@ -7,13 +7,18 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt, stream::BoxStream};
-use proconsul_router::{CALL_BACKOFF, Outgoing, SendOptions, TimeLimits};
+use proconsul_router::CALL_BACKOFF;
 use tokio::time::sleep;
 
-use super::{Client, decode_reply, encode_argument};
+use super::{
+    Client,
+    netrpc::{Head, QueryKind},
+};
 use crate::{
     CallError, Message,
-    watched::{Current, JITTER_PART, Query, Version},
+    error::FromFailure,
+    method::Signature,
+    watched::{Current, Query, Version},
 };
 
 /// Pause after an unchanged reply, so that a server that never waits is not called in a tight loop.
@@ -22,14 +27,26 @@ const UNCHANGED_REPLY_PAUSE: Duration = Duration::from_millis(250);
 /// The current value of a [`Watched`](crate::Watched), and then each change.
 ///
 /// When its server is lost, the stream goes on with another one. It never ends: after an error it pauses, and tries again when it is
-/// polled. Dropping it frees the query on the server. Its queries do not pass the client's layers, because they wait for minutes.
+/// polled. Dropping it frees the query on the server. Each query passes the client's layers, and then waits outside them.
 #[must_use = "nothing is asked until the stream is polled"]
-pub struct Changes<V>(BoxStream<'static, Result<V, CallError>>);
+pub struct Changes<V, E = CallError>(BoxStream<'static, Result<V, E>>);
 
-impl<V: Message> Changes<V> {
-    pub(super) fn new<A: Message>(client: Client, method: &'static str, argument: A) -> Self {
+/// Makes the watch of a generated client.
+pub fn watch<A: Message, V: Message, E: FromFailure>(
+    client: &Client,
+    signature: &Signature,
+    argument: A,
+) -> Changes<V, E> {
+    Changes::new(client.clone(), Head::of(signature, &[]), argument)
+}
+
+impl<V: Message, E: From<CallError>> Changes<V, E> {
+    pub(super) fn new<A: Message>(client: Client, head: Head, argument: A) -> Self
+    where
+        E: FromFailure,
+    {
         let query = Query { argument, index: 0, digest: 0, max_query_time: 0 };
-        let follower = Follower { client, method, query, failures: 0 };
+        let follower = Follower { client, head, query, failures: 0 };
         let changes = futures_util::stream::unfold(follower, |mut follower| async move {
             let change = follower.next_change().await;
             follower.failures = if change.is_ok() { 0 } else { follower.failures.saturating_add(1) };
@@ -42,34 +59,35 @@ impl<V: Message> Changes<V> {
     ///
     /// # Errors
     /// No server was reached, the handler or a layer has returned an error, or the server is behind the value that was seen last.
-    pub async fn changed(&mut self) -> Result<V, CallError> {
-        self.0.next().await.unwrap_or_else(|| Err(CallError::NotRun("the stream has ended".into())))
+    pub async fn changed(&mut self) -> Result<V, E> {
+        self.0.next().await.unwrap_or_else(|| Err(CallError::NotRun("the stream has ended".into()).into()))
     }
 }
 
 struct Follower<A> {
     client: Client,
-    method: &'static str,
+    head: Head,
     query: Query<A>,
     /// Number of errors since the last value.
     failures: u32,
 }
 
 impl<A: Message> Follower<A> {
-    async fn next_change<V: Message>(&mut self) -> Result<V, CallError> {
+    async fn next_change<V: Message, E: FromFailure>(&mut self) -> Result<V, E> {
         if self.failures > 0 {
             // The reader's last item is an error, so even the value from before that error is a change. The index stays as the floor.
             self.query.digest = 0;
             sleep(CALL_BACKOFF.pause(self.failures, fastrand::u64(..))).await;
         }
         loop {
-            let Current { index, digest, value } = self.ask().await?;
+            let Current { index, digest, value } = self.ask::<V, E>().await?;
             let seen = self.query.seen();
             if index < seen.index {
                 return Err(CallError::Failed(format!(
                     "the server has only index {index} of {}, after {}",
-                    self.method, seen.index
-                )));
+                    self.head.method, seen.index
+                ))
+                .into());
             }
             if (Version { index, digest }).is_news_after(seen) {
                 self.query.index = index;
@@ -80,24 +98,22 @@ impl<A: Message> Follower<A> {
         }
     }
 
-    async fn ask<V: Message>(&mut self) -> Result<Current<V>, CallError> {
-        let TimeLimits { default_query_time: wait, hold, .. } = TimeLimits::default();
-        let body = encode_argument(&self.query)?;
-        let timeout = Some(wait + wait / JITTER_PART + hold);
-        let call = Outgoing { method: self.method, body: &body, repeatable: true, waits: true, timeout, caller: None };
-        decode_reply(self.method, &self.client.0.servers.route(call, SendOptions::default()).await?)
+    async fn ask<V: Message, E: FromFailure>(&mut self) -> Result<Current<V>, E> {
+        let kind = if self.query.seen() == Version::default() { QueryKind::First } else { QueryKind::Waiting };
+        let body = self.head.codec.encode(&self.query);
+        self.client.call_encoded(Head { query: Some(kind), ..self.head }, body).await
     }
 }
 
-impl<V> Stream for Changes<V> {
-    type Item = Result<V, CallError>;
+impl<V, E> Stream for Changes<V, E> {
+    type Item = Result<V, E>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.0.poll_next_unpin(cx)
     }
 }
 
-impl<V> fmt::Debug for Changes<V> {
+impl<V, E> fmt::Debug for Changes<V, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Changes").finish_non_exhaustive()
     }

@@ -4,20 +4,19 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use http::HeaderValue;
 use proconsul_router::{
-    Router,
-    grpc::{BalanceKey, GrpcChannel, Http2Settings, Repeatable, may_have_run, with_outcome},
+    grpc::{BalanceKey, Repeatable, limit_time, may_have_run, with_outcome},
     key_of,
 };
-use proconsul_types::Secret;
 use tonic::{Code, Status, body::Body};
 use tower_service::Service;
 
 use super::{
-    Client, Outgoing,
+    CallOptions, Client, Outgoing, Servers,
     outgoing::{NotRunPasses, Request},
 };
 use crate::{
-    CallError, Response,
+    BoxError, CallError, Response,
+    error::DeadlinePassed,
     layers::{FOREIGN_RESPONSE, Passes, Reply, Stopped},
     server::{TOKEN_KEY, status_of},
 };
@@ -70,21 +69,24 @@ impl Channel {
         if let Some(key) = key {
             request.extensions_mut().insert(key);
         }
+        let options = client.options();
         let Some(layers) = client.0.layers.clone() else {
-            return client.0.servers.grpc.send(request, is_repeatable).await;
+            return client.0.servers.send_grpc(request, is_repeatable, &options).await;
         };
-        let passes = Passes::default();
         let not_run = NotRunPasses::default();
         let call = Outgoing {
             request: Request::Grpc(Box::new(request)),
             is_repeatable,
-            passes: passes.clone(),
+            options,
+            passes: Passes::default(),
             not_run: not_run.clone(),
         };
-        match layers.run(call, passes).await {
+        match call.pass(layers).await {
             Ok(Response(Reply::Grpc(response))) => Ok(*response),
             Ok(_) => Err(with_outcome(Status::internal(FOREIGN_RESPONSE), true)),
-            Err(Stopped { error, passes }) => Err(with_outcome(status_of(error), not_run.may_have_run(passes))),
+            Err(Stopped { error, passes }) => {
+                Err(with_outcome(status_with_deadline(error, status_of), not_run.may_have_run(passes)))
+            }
         }
     }
 }
@@ -115,31 +117,41 @@ impl From<Status> for CallError {
     }
 }
 
-/// The connections of all channels of a client.
-pub(super) struct Transport {
-    channel: GrpcChannel,
-    token: Option<HeaderValue>,
+/// Returns the status for an error of a call's options or of a layer.
+fn status_with_deadline(error: BoxError, otherwise: fn(BoxError) -> Status) -> Status {
+    if error.is::<DeadlinePassed>() { Status::deadline_exceeded(error.to_string()) } else { otherwise(error) }
 }
 
-impl Transport {
-    /// `token` has visible ASCII characters only, which the builder has checked.
-    pub(super) fn new(router: &Router, datacenter: &str, token: Option<&Secret>, settings: Http2Settings) -> Self {
-        let mut token = token.and_then(|token| HeaderValue::from_str(token.reveal()).ok());
-        token.iter_mut().for_each(|token| token.set_sensitive(true));
-        Self { channel: router.grpc(datacenter, settings), token }
-    }
-
-    pub(super) async fn send(
+impl Servers {
+    pub(super) async fn send_grpc(
         &self,
         mut request: http::Request<Body>,
         is_repeatable: bool,
+        options: &CallOptions,
     ) -> Result<http::Response<Body>, Status> {
-        if let Some(token) = &self.token {
-            request.headers_mut().entry(TOKEN_KEY).or_insert_with(|| token.clone());
-        }
+        let invalid = |error: BoxError| Status::invalid_argument(error.to_string());
+        self.apply(options, &mut request).map_err(|error| with_outcome(status_with_deadline(error, invalid), false))?;
         if is_repeatable {
             request.extensions_mut().insert(Repeatable::default());
         }
-        Ok(self.channel.clone().call(request).await?.map(Body::new))
+        Ok(self.grpc.clone().call(request).await?.map(Body::new))
+    }
+
+    /// Puts the options into a request. What the request has already stays, except a later deadline.
+    fn apply(&self, options: &CallOptions, request: &mut http::Request<Body>) -> Result<(), BoxError> {
+        let headers = request.headers_mut();
+        if let Some(limit) = options.check(None)? {
+            limit_time(headers, limit);
+        }
+        if let Some(token) = self.token(options) {
+            headers.entry(TOKEN_KEY).or_insert(HeaderValue::from_str(token.reveal())?).set_sensitive(true);
+        }
+        for (key, value) in &options.metadata {
+            headers.try_entry(key)?.or_insert(HeaderValue::from_str(value)?);
+        }
+        if let Some(key) = options.key {
+            request.extensions_mut().get_or_insert(BalanceKey(key));
+        }
+        Ok(())
     }
 }

@@ -5,21 +5,33 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::timeout_at;
 
-use super::Servers;
+use super::{
+    CallOptions, Servers,
+    netrpc::{Head, QueryKind, Returned},
+    streams::Opened,
+};
 use crate::{
     CallError, Next, Response,
+    error::{DeadlinePassed, Failure},
     layers::{Calling, FOREIGN_RESPONSE, Passes, Reply, Stopped},
 };
+
+/// The router gets this much time after a deadline, to report whether the call was sent.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(5);
 
 /// A call on its way through the [layers of a client](crate::ClientBuilder::layer). Behind them, a net/rpc call fails with a [`CallError`],
 /// and a gRPC call with a `Status`.
 pub struct Outgoing {
     pub(super) request: Request,
     pub(super) is_repeatable: bool,
+    pub(super) options: CallOptions,
     pub(super) passes: Passes,
     pub(super) not_run: NotRunPasses,
 }
@@ -39,8 +51,17 @@ impl NotRunPasses {
     }
 }
 
+/// What the last pass of a net/rpc call leaves for its caller, beside the result that the layers see.
+pub(super) enum Aside {
+    Stream(Box<Opened>),
+    /// A query that will wait is not sent yet, so that it uses up neither the time nor the permits of the layers.
+    Query(CallOptions),
+    /// The text and the body of an error.
+    TypedError(String, Bytes),
+}
+
 pub(super) enum Request {
-    NetRpc(&'static str, Bytes),
+    NetRpc(Head, Bytes, Arc<Mutex<Option<Aside>>>),
     #[cfg(feature = "grpc")]
     Grpc(Box<http::Request<tonic::body::Body>>),
 }
@@ -49,7 +70,7 @@ impl Outgoing {
     /// Returns the called method: `Service.Method` for net/rpc, and `/package.Service/Method` for gRPC.
     pub fn method(&self) -> &str {
         match &self.request {
-            Request::NetRpc(method, _) => method,
+            Request::NetRpc(head, ..) => head.method,
             #[cfg(feature = "grpc")]
             Request::Grpc(request) => request.uri().path(),
         }
@@ -63,13 +84,14 @@ impl Outgoing {
     /// Copies a net/rpc call, for a layer that retries. A gRPC request is a stream, and has no copy.
     pub fn try_clone(&self) -> Option<Self> {
         let request = match &self.request {
-            Request::NetRpc(method, body) => Request::NetRpc(method, body.clone()),
+            Request::NetRpc(head, body, aside) => Request::NetRpc(*head, body.clone(), Arc::clone(aside)),
             #[cfg(feature = "grpc")]
             Request::Grpc(_) => return None,
         };
         Some(Self {
             request,
             is_repeatable: self.is_repeatable,
+            options: self.options.clone(),
             passes: self.passes.clone(),
             not_run: self.not_run.clone(),
         })
@@ -84,33 +106,70 @@ impl Outgoing {
         }
     }
 
+    /// Sets [options](CallOptions) of the call, on both RPC systems. A layer can shorten the caller's deadline, but not extend it.
+    ///
+    /// ```
+    /// use proconsul_rpc::{CallOptions, Client, Outgoing};
+    ///
+    /// let tag = |call: Outgoing| call.with_options(CallOptions::new().metadata("tenant", "bakery"));
+    /// let builder = Client::builder().layer(tower::util::MapRequestLayer::new(tag));
+    /// ```
+    #[must_use]
+    pub fn with_options(self, options: CallOptions) -> Self {
+        Self { options: self.options.and(options.begun()), ..self }
+    }
+
+    /// Sends the call through the layers. Its deadline also ends a wait inside them, such as for a permit.
+    pub(super) async fn pass(self, layers: Next<Self>) -> Result<Response, Stopped> {
+        let passes = self.passes.clone();
+        let deadline = self.options.ends_at();
+        let running = layers.run(self, passes.clone());
+        let Some(deadline) = deadline else { return running.await };
+        let result = timeout_at(deadline + DEADLINE_MARGIN, running).await;
+        result.unwrap_or_else(|_| Err(Stopped { error: DeadlinePassed.into(), passes: passes.close() }))
+    }
+
     /// Makes a net/rpc call through the layers.
     pub(super) async fn call(
         layers: Next<Self>,
-        method: &'static str,
+        servers: &Servers,
+        head: Head,
         body: Bytes,
-        is_repeatable: bool,
-    ) -> Result<Bytes, CallError> {
-        let passes = Passes::default();
+        options: CallOptions,
+    ) -> Result<Returned, Failure> {
         let not_run = NotRunPasses::default();
+        let aside = Arc::default();
         let call = Self {
-            request: Request::NetRpc(method, body),
-            is_repeatable,
-            passes: passes.clone(),
+            request: Request::NetRpc(head, body.clone(), Arc::clone(&aside)),
+            is_repeatable: head.is_repeatable,
+            options,
+            passes: Passes::default(),
             not_run: not_run.clone(),
         };
-        let Stopped { error, passes } = match layers.run(call, passes).await {
-            Ok(Response(Reply::NetRpc(reply))) => return Ok(reply),
-            Ok(_) => return Err(CallError::MayHaveRun(FOREIGN_RESPONSE.into())),
-            Err(stopped) => stopped,
-        };
-        Err(match error.downcast::<CallError>() {
+        let result = call.pass(layers).await.map_err(|stopped| Self::judge(stopped, &not_run));
+        let aside = aside.lock().take();
+        match (result, aside) {
+            (Ok(_), Some(Aside::Stream(opened))) => Ok(Returned::Stream(opened)),
+            (Ok(_), Some(Aside::Query(options))) => {
+                Box::pin(servers.call(head, &body, &options.without_time_limits())).await
+            }
+            (Ok(Response(Reply::NetRpc(reply))), _) => Ok(Returned::Reply(reply)),
+            (Ok(_), _) => Err(Failure::unknown(FOREIGN_RESPONSE)),
+            (Err(error), Some(Aside::TypedError(text, value))) if text == error.to_string() => {
+                Err(Failure { error, value: Some(value) })
+            }
+            (Err(error), _) => Err(error.into()),
+        }
+    }
+
+    fn judge(Stopped { error, passes }: Stopped, not_run: &NotRunPasses) -> CallError {
+        match error.downcast::<CallError>() {
             Ok(error) if not_run.may_have_run(passes) => error.after_another_attempt(),
             Ok(error) if error.may_have_run() => CallError::NotRun(error),
             Ok(error) => *error,
             Err(error) if not_run.may_have_run(passes) => CallError::MayHaveRun(error),
             Err(error) => CallError::NotRun(error),
-        })
+        }
     }
 
     /// Sends a call that has passed the layers.
@@ -118,19 +177,45 @@ impl Outgoing {
         Box::pin(async move {
             self.passes.count()?;
             Ok(Response(match self.request {
-                Request::NetRpc(method, body) => {
-                    let result = servers.call(method, &body, self.is_repeatable).await;
+                Request::NetRpc(head, body, aside) => {
+                    let result = send_netrpc(&servers, head, &body, self.options, &aside).await;
                     Reply::NetRpc(result.inspect_err(|error| self.not_run.record(error.may_have_run()))?)
                 }
                 #[cfg(feature = "grpc")]
                 Request::Grpc(request) => {
                     let record =
                         |status: &_| self.not_run.record(proconsul_router::grpc::may_have_run(status).unwrap_or(true));
-                    Reply::Grpc(Box::new(servers.grpc.send(*request, self.is_repeatable).await.inspect_err(record)?))
+                    Reply::Grpc(Box::new(
+                        servers.send_grpc(*request, self.is_repeatable, &self.options).await.inspect_err(record)?,
+                    ))
                 }
             }))
         })
     }
+}
+
+/// Sends a net/rpc call that has passed the layers, and returns what they see of its result.
+async fn send_netrpc(
+    servers: &Servers,
+    head: Head,
+    body: &[u8],
+    options: CallOptions,
+    aside: &Mutex<Option<Aside>>,
+) -> Result<Bytes, CallError> {
+    let (result, left) = if head.query == Some(QueryKind::Waiting) {
+        (Ok(Bytes::new()), Some(Aside::Query(options)))
+    } else {
+        match servers.call(head, body, &options).await {
+            Ok(Returned::Reply(reply)) => (Ok(reply), None),
+            Ok(Returned::Stream(opened)) => (Ok(Bytes::new()), Some(Aside::Stream(opened))),
+            Err(Failure { error, value }) => {
+                let left = value.map(|value| Aside::TypedError(error.to_string(), value));
+                (Err(error), left)
+            }
+        }
+    };
+    *aside.lock() = left;
+    result
 }
 
 impl fmt::Debug for Outgoing {

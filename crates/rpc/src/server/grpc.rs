@@ -8,7 +8,6 @@ mod routes; // layers that see HTTP, and the services behind them
 use std::{convert::Infallible, sync::Arc};
 
 use futures_util::FutureExt;
-pub(crate) use proconsul_grpc_server::NOT_RUN_KEY;
 use proconsul_grpc_server::{Connection, GrpcServerSettings, Handler, Mark, Peer, Surface, reflection};
 use proconsul_router::ErrorChain;
 use proconsul_types::{GrpcListener, Secret, Stop};
@@ -162,8 +161,12 @@ impl Handler for BehindLayers {
 
 /// Starts a handler, which finds its context among the request's extensions.
 pub(super) fn dispatch(handler: &dyn Handler, context: Context, mut request: http::Request<Body>) -> Calling {
+    let deadline = context.deadline;
     request.extensions_mut().insert(context);
-    Box::pin(handler.call(request).map(|Ok(response)| Ok(Response(Reply::Grpc(Box::new(response))))))
+    Box::pin(
+        crate::inherited::around_grpc(deadline, handler.call(request))
+            .map(|Ok(response)| Ok(Response(Reply::Grpc(Box::new(response))))),
+    )
 }
 
 /// Returns the status for the error of a layer.

@@ -45,6 +45,27 @@ const CASES: &[(&str, &str)] = &[
         "#[service]\ntrait A {\nasync fn b(&self)\n-> Result<(), u8>; //\n}",
         "`std::error::Error` is not implemented for `u8`",
     ),
+    (
+        "#[service]\ntrait A {\nasync fn b(&self, c: Streaming<u8>, d: Streaming<u8>) -> Result<()>; //\n}",
+        "one stream of requests",
+    ),
+    (
+        "#[service]\ntrait A {\n#[rpc(repeatable)]\nasync fn b(&self, c: Streaming<u8>) -> Result<()>; //\n}",
+        "cannot be sent twice",
+    ),
+    (
+        "#[service]\ntrait A {\nasync fn b(&self, c: Streaming<Server>) -> Result<()>; //\n}",
+        "Server` cannot be the argument",
+    ),
+    ("#[service]\ntrait A {\nasync fn b(&self) -> Result<impl Stream<Item = u8>>; //\n}", "`Result<Streaming<Item>>`"),
+    (
+        "#[service]\ntrait A {\n#[rpc(typed_error)]\nasync fn b(&self) -> Result<(), std::io::Error>; //\n}",
+        "cannot be the argument or the reply",
+    ),
+    (
+        "#[service]\ntrait A {\n#[rpc(typed_error)]\nasync fn b(&self) -> Result<Streaming<u8>, u8>; //\n}",
+        "has the method's error too",
+    ),
     ("fn a() {\nlet _ = Server::builder().service(1_u8); //\n}", "`u8` is not a net/rpc service"),
 ];
 
@@ -106,7 +127,8 @@ fn every_error_points_at_the_mistake_and_the_first_explains_it() {
 
 #[test]
 fn the_names_of_arguments_do_not_clash_with_generated_code() {
-    let program = "#[service]\npub trait A {\nasync fn r#type(&self, service: u8, context: u8, reply: u8, c: &Context) -> Result<()>;\n\
+    let program = "#[service]\npub trait A {\nasync fn r#type(&self, service: u8, context: u8, reply: u8, requests: u8, error: u8, c: &Context) -> Result<()>;\n\
+        async fn mock(&self) -> Result<()>;\nasync fn with_options(&self) -> Result<()>;\n\
         #[cfg(false)]\nasync fn absent(&self) -> Result<()>;\n}";
     assert_eq!(errors(program), [""; 0]);
 }

@@ -165,6 +165,20 @@ async fn errors_of_a_server_say_whether_the_handler_has_run() {
     client.call::<()>("Status.Ping", &()).await.unwrap();
 }
 
+#[tokio::test]
+async fn a_client_reads_a_stream_and_gets_typed_errors_as_text() {
+    let Some(mut command) = greeter() else { return };
+    let server = Server::builder()
+        .service(crate::jobs::JobsServer::new(crate::jobs::Queue::default()))
+        .bind(ANY_PORT)
+        .await
+        .unwrap();
+    command.args(["-jobs", &server.address().to_string()]);
+    let output = timeout(MINUTE, spawn_blocking(move || command.output())).await.unwrap().unwrap().unwrap();
+    let expected = "<nil>\nbackup is queued already\n<nil>\n25 50 75 100 <nil>\nthere is no job 9\n";
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{output:?}");
+}
+
 /// Runs the Go client with `flags` against a server from `builder`.
 async fn assert_go_calls(builder: ServerBuilder, flags: &[&str]) {
     let Some(mut command) = greeter() else { return };

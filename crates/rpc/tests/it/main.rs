@@ -10,6 +10,13 @@ mod failover; // lost, stopped and discovered servers
 mod fixture; // the services under test
 mod go; // a Go client and a Go server
 mod grpc; // tonic's services, health and reflection
+#[path = "../../examples/jobs.rs"]
+mod jobs; // the example
 mod layers; // tower on both sides
+mod options; // options of one call, and inherited deadlines
+mod schema; // schemas, and breaking changes
+mod standard; // standard MessagePack, and Python
+mod streams; // streams and typed errors
 mod tls; // certificates, and protocols of the user's own
+mod versions; // old and new programs together
 mod watches; // blocking queries

@@ -3,6 +3,7 @@
 //
 //	greeter -listen 127.0.0.1:0
 //	greeter -call HOST:PORT [-plain] [-certs FOLDER]
+//	greeter -jobs HOST:PORT
 package main
 
 import (
@@ -51,14 +52,17 @@ func main() {
 	call := flag.String("call", "", "call the server at this address")
 	plain := flag.Bool("plain", false, "call without yamux")
 	certs := flag.String("certs", "", "call with mTLS: the folder of ca.pem, client.pem and client-key.pem")
+	jobs := flag.String("jobs", "", "read a stream of the example `jobs` at this address")
 	flag.Parse()
 	switch {
 	case *listen != "":
 		serve(*listen)
 	case *call != "":
 		greet(dial(*call, *plain, *certs))
+	case *jobs != "":
+		followJob(*jobs)
 	default:
-		log.Fatal("give -listen or -call")
+		log.Fatal("give -listen, -call or -jobs")
 	}
 }
 

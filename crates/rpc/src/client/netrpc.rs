@@ -1,0 +1,165 @@
+//! A net/rpc call, from its encoded argument to the router.
+use bytes::Bytes;
+use proconsul_msgpack::EncodeError;
+use proconsul_netrpc::{Arity, Extras, Form};
+use proconsul_router::{Destination, RequestExtras, SendOptions, TimeLimits};
+use serde::de::DeserializeOwned;
+
+use super::{CallOptions, Client, Outgoing, Servers, call_error, streams::Opened};
+use crate::{
+    CallError, Message,
+    codec::Codec,
+    error::{Failure, FromFailure},
+    error_texts,
+    layers::FOREIGN_RESPONSE,
+    method::{Returns, Signature, arguments},
+    watched::JITTER_PART,
+};
+
+/// A call without its body and its options.
+#[derive(Clone, Copy)]
+pub(super) struct Head {
+    pub(super) method: &'static str,
+    pub(super) codec: Codec,
+    pub(super) is_repeatable: bool,
+    pub(super) form: Form,
+    pub(super) query: Option<QueryKind>,
+}
+
+/// A query of a watch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum QueryKind {
+    /// The server responds at once.
+    First,
+    Waiting,
+}
+
+pub(super) enum Returned {
+    Reply(Bytes),
+    Stream(Box<Opened>),
+}
+
+impl Head {
+    /// Returns the head of a call by name.
+    pub(super) fn plain(method: &'static str, is_repeatable: bool) -> Self {
+        Self { method, codec: Codec::Consul, is_repeatable, form: Form::default(), query: None }
+    }
+
+    /// Returns the head of a generated client's call. It has the number of arguments, unless `body` shows that there is one.
+    pub(super) fn of(signature: &Signature, body: &[u8]) -> Self {
+        let is_evident =
+            signature.parameters.len() == 1 && signature.returns != Returns::Watched && !arguments::is_ambiguous(body);
+        let form = Form { arguments: (!is_evident).then(|| signature.arity()), streams: signature.streams() };
+        Self { codec: signature.codec, form, ..Self::plain(signature.name, signature.is_repeatable) }
+    }
+
+    pub(super) fn decode<R: DeserializeOwned>(&self, reply: &[u8]) -> Result<R, Failure> {
+        self.codec
+            .decode(reply)
+            .map_err(|error| Failure::unknown(format!("the reply of {} cannot be decoded: {error}", self.method)))
+    }
+
+    /// Returns the call without its last argument, if that is optional and not the only one.
+    fn shortened(mut self, body: &[u8]) -> Option<(Self, Vec<u8>)> {
+        let Arity { all, .. } = self.form.arguments.as_mut().filter(|arity| arity.all > arity.required.max(1))?;
+        let [before, argument, after] =
+            if self.query.is_some() { arguments::split_query(body)? } else { [&[], body, &[]] };
+        let argument = arguments::join(&arguments::split(argument, *all)?, *all - 1);
+        *all -= 1;
+        Some((self, [before, &argument, after].concat()))
+    }
+}
+
+/// Makes the call of a generated client.
+pub fn call<'c, A: Message, R: Message, E: FromFailure>(
+    client: &'c Client,
+    signature: &Signature,
+    argument: A,
+) -> impl Future<Output = Result<R, E>> + Send + use<'c, A, R, E> {
+    let body = signature.codec.encode(&argument);
+    client.call_encoded(Head::of(signature, body.as_deref().unwrap_or_default()), body)
+}
+
+impl Client {
+    /// Makes a call with one reply.
+    pub(super) async fn call_encoded<R: DeserializeOwned, E: FromFailure>(
+        &self,
+        head: Head,
+        body: Result<Vec<u8>, EncodeError>,
+    ) -> Result<R, E> {
+        let reply = self.send(head, body).await.and_then(|returned| match returned {
+            Returned::Reply(reply) => head.decode(&reply),
+            Returned::Stream(_) => Err(Failure::unknown(FOREIGN_RESPONSE)),
+        });
+        reply.map_err(|failure| E::from_failure(head.codec, failure))
+    }
+
+    pub(super) async fn send(&self, head: Head, body: Result<Vec<u8>, EncodeError>) -> Result<Returned, Failure> {
+        let body =
+            body.map_err(|error| CallError::NotRun(format!("the argument cannot be encoded: {error}").into()))?;
+        let max = self.0.servers.message_bytes_max;
+        if body.len() > max {
+            let text = format!(
+                "the argument has {} bytes, and the limit is {max}: send it in parts, or raise netrpc_message_bytes_max on both sides",
+                body.len()
+            );
+            return Err(CallError::NotRun(text.into()).into());
+        }
+        let options = if head.query.is_some() { self.options().without_time_limits() } else { self.options() };
+        match &self.0.layers {
+            None => self.0.servers.call(head, &body, &options).await,
+            Some(layers) => Box::pin(Outgoing::call(layers.clone(), &self.0.servers, head, body.into(), options)).await,
+        }
+    }
+}
+
+impl Servers {
+    /// Makes a call that has passed the layers. A server of 0.1.3 refuses arguments that it does not know, so it is called again without
+    /// the optional ones.
+    pub(super) async fn call(&self, head: Head, body: &[u8], options: &CallOptions) -> Result<Returned, Failure> {
+        let is_too_long = |result: &Result<_, Failure>| {
+            result.as_ref().is_err_and(|failure| error_texts::is_undecodable_in_0_1_3(head.method, &failure.error))
+        };
+        let result = self.route(head, body, options).await;
+        let mut shortened = is_too_long(&result).then(|| head.shortened(body)).flatten();
+        while let Some((head, body)) = shortened {
+            let again = Box::pin(self.route(head, &body, options)).await;
+            if !is_too_long(&again) {
+                return again;
+            }
+            shortened = head.shortened(&body);
+        }
+        result
+    }
+
+    async fn route(&self, head: Head, body: &[u8], options: &CallOptions) -> Result<Returned, Failure> {
+        let waits = head.query.is_some();
+        let TimeLimits { default_query_time: wait, hold, .. } = TimeLimits::default();
+        let timeout = options
+            .check(if waits { Some(wait + wait / JITTER_PART + hold) } else { self.timeout })
+            .map_err(CallError::NotRun)?;
+        let header = Extras { token: self.token(options), metadata: options.metadata.clone(), form: head.form };
+        let extras = RequestExtras { header, ..RequestExtras::default() };
+        let call = proconsul_router::Outgoing {
+            method: head.method,
+            body,
+            repeatable: head.is_repeatable,
+            waits,
+            timeout,
+            caller: None,
+        };
+        let mut sending = SendOptions::default();
+        sending.key = options.key;
+        sending.is_sticky = waits;
+        sending.extras = Some(&extras);
+
+        let to = Destination::Datacenter(&self.datacenter);
+        let result = if head.form.streams == 0 {
+            self.router.send(to, call, sending).await.map(Returned::Reply)
+        } else {
+            let begin = |stream, _| Opened::begin(stream, head.method, body, &extras, options.ends_at());
+            Box::pin(self.router.open_stream(to, call, sending, begin)).await.map(Returned::Stream)
+        };
+        result.map_err(|error| Failure { value: extras.body_of(&error.cause), error: call_error(head.method, error) })
+    }
+}

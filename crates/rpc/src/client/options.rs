@@ -1,0 +1,219 @@
+//! Options of single calls, on both RPC systems.
+use std::{fmt, sync::Arc, time::Duration};
+
+use proconsul_types::Secret;
+use tokio::time::Instant;
+
+use super::{Client, TOKEN_BYTES_MAX};
+use crate::{BuildError, Result, context::is_of_grpc, error::DeadlinePassed, inherited};
+
+/// Limit on the metadata of one call. An entry counts with its key, its value and 32 bytes, as in HTTP/2. Together with the longest
+/// token it fits the 16 KiB of a request's header.
+pub const METADATA_BYTES_MAX: usize = 6 * 1024;
+
+const ENTRY_BYTES: usize = 32;
+
+/// A longer timeout could overflow the clock.
+const TIMEOUT_MAX: Duration = Duration::from_secs(3 * 365 * 24 * 3600);
+
+/// A deadline, metadata, a token and a key for balancing, for [`Client::with_options`] and the same function of a generated client.
+///
+/// A call with an invalid token or invalid metadata fails, and has not run.
+#[derive(Clone, Default)]
+#[must_use = "pass the options to `with_options`"]
+pub struct CallOptions {
+    timeout: Option<Duration>,
+    deadline: Option<Instant>,
+    /// The deadline of the handler that makes the call. It only shortens other limits.
+    inherited: Option<Instant>,
+    pub(super) token: Option<Arc<Secret>>,
+    pub(super) key: Option<u64>,
+    pub(super) metadata: Vec<(String, String)>,
+}
+
+impl CallOptions {
+    /// Returns options that change nothing.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Limits the time of each call, with its attempts and its streams, in place of the client's timeout. A watch has no time limit.
+    ///
+    /// ```
+    /// let options = proconsul_rpc::CallOptions::new().timeout(std::time::Duration::from_secs(2));
+    /// ```
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout.min(TIMEOUT_MAX)), ..self }
+    }
+
+    /// As [`timeout`](Self::timeout), with one point in time for all calls. With both, the earlier one holds.
+    ///
+    /// ```
+    /// # use std::time::{Duration, Instant};
+    /// let options = proconsul_rpc::CallOptions::new().deadline(Instant::now() + Duration::from_secs(2));
+    /// ```
+    pub fn deadline(self, deadline: impl Into<Instant>) -> Self {
+        Self { deadline: Some(deadline.into()), ..self }
+    }
+
+    /// Sends this token in place of the client's.
+    ///
+    /// ```
+    /// let options = proconsul_rpc::CallOptions::new().token("Bearer example");
+    /// ```
+    pub fn token(self, token: impl Into<Box<str>>) -> Self {
+        Self { token: Some(Arc::new(Secret::new(token))), ..self }
+    }
+
+    /// Sends the calls to the server of a key. A key stays with its server for as long as that server is listed and healthy.
+    ///
+    /// ```
+    /// let options = proconsul_rpc::CallOptions::new().key("customer-7");
+    /// ```
+    pub fn key(self, key: impl AsRef<[u8]>) -> Self {
+        Self { key: Some(proconsul_router::key_of(key.as_ref())), ..self }
+    }
+
+    /// Sets a value for [`Context::metadata`](crate::Context::metadata). A key has ASCII letters of either case, digits, `-`, `_` and `.`,
+    /// and a value has visible ASCII characters and spaces between them. See also [`METADATA_BYTES_MAX`].
+    ///
+    /// ```
+    /// let options = proconsul_rpc::CallOptions::new().metadata("request-id", "7f3a");
+    /// ```
+    pub fn metadata(mut self, key: impl AsRef<str>, value: impl Into<String>) -> Self {
+        let key = key.as_ref().to_ascii_lowercase();
+        self.metadata.retain(|(earlier, _)| *earlier != key);
+        self.metadata.push((key, value.into()));
+        self
+    }
+
+    /// Returns these options with those that `later` sets. A deadline can only become earlier.
+    pub(super) fn and(self, later: Self) -> Self {
+        let merged = Self {
+            timeout: later.timeout.or(self.timeout),
+            deadline: earlier(later.deadline, self.deadline),
+            token: later.token.or(self.token),
+            key: later.key.or(self.key),
+            ..self
+        };
+        later.metadata.into_iter().fold(merged, |options, (key, value)| options.metadata(key, value))
+    }
+
+    /// Turns the timeout into a deadline, for a call that begins now.
+    pub(super) fn begun(mut self) -> Self {
+        self.deadline = earlier(self.deadline, self.timeout.take().map(|timeout| Instant::now() + timeout));
+        self
+    }
+
+    pub(super) fn without_time_limits(self) -> Self {
+        Self { timeout: None, deadline: None, inherited: None, ..self }
+    }
+
+    pub(super) fn ends_at(&self) -> Option<Instant> {
+        earlier(self.deadline, self.inherited)
+    }
+
+    /// Checks the options, and returns the time that the call has left. `default` holds for a call without a deadline of its own.
+    pub(super) fn check(&self, default: Option<Duration>) -> Result<Option<Duration>> {
+        if self.token.as_ref().is_some_and(|token| !is_sendable(token.reveal())) {
+            return Err(BuildError::Token.into());
+        }
+        let mut bytes = 0;
+        for (key, value) in &self.metadata {
+            bytes += key.len() + value.len() + ENTRY_BYTES;
+            if bytes > METADATA_BYTES_MAX {
+                return Err(format!(
+                    "the metadata has more than {METADATA_BYTES_MAX} bytes: send large values as arguments"
+                )
+                .into());
+            }
+            check_entry(key, value).map_err(|why| format!("the metadata {key:?} cannot be sent: {why}"))?;
+        }
+        let left = self.ends_at().map(|end| end.saturating_duration_since(Instant::now()));
+        if left == Some(Duration::ZERO) {
+            return Err(DeadlinePassed.into());
+        }
+        Ok(earlier(left, default.filter(|_| self.deadline.is_none())))
+    }
+}
+
+fn check_entry(key: &str, value: &str) -> Result<(), &'static str> {
+    const OF_THE_TRANSPORT: [&str; 8] = [
+        "connection",
+        "content-length",
+        "host",
+        "keep-alive",
+        "proxy-connection",
+        "transfer-encoding",
+        "upgrade",
+        "x-consul-token",
+    ];
+    if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
+        Err("a key consists of ASCII letters, digits, `-`, `_` and `.`")
+    } else if is_of_grpc(key) || OF_THE_TRANSPORT.contains(&key) {
+        Err("its key is reserved, so choose another")
+    } else if !is_header_value(value) {
+        Err("use visible ASCII characters, and spaces between them")
+    } else {
+        Ok(())
+    }
+}
+
+fn is_header_value(text: &str) -> bool {
+    text.trim_ascii() == text && text.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')
+}
+
+pub(super) fn is_sendable(token: &str) -> bool {
+    (1..=TOKEN_BYTES_MAX).contains(&token.len()) && is_header_value(token)
+}
+
+pub(super) fn earlier<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
+    one.into_iter().chain(other).min()
+}
+
+impl Client {
+    /// Returns a client whose calls have these options, on top of this client's. It shares the connections, so make one for each call.
+    ///
+    /// ```
+    /// # async fn example(client: proconsul_rpc::Client) -> proconsul_rpc::Result<()> {
+    /// let options = proconsul_rpc::CallOptions::new().metadata("tenant", "bakery");
+    /// let price: u32 = client.with_options(options).call("Shop.Price", &"bread").await?;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn with_options(&self, options: CallOptions) -> Self {
+        Self(Arc::clone(&self.0), Some(Arc::new(self.1.as_deref().cloned().unwrap_or_default().and(options))))
+    }
+
+    /// Replaces the [token](crate::ClientBuilder::token) of this client and of all its clones, from their next call on. That includes
+    /// the next query of each watch.
+    ///
+    /// ```
+    /// # fn example(client: proconsul_rpc::Client) -> proconsul_rpc::Result<()> {
+    /// client.set_token("Bearer renewed")?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`BuildError::Token`]. The earlier token stays.
+    pub fn set_token(&self, token: impl Into<Box<str>>) -> Result<(), BuildError> {
+        let token = Some(Secret::new(token)).filter(|token| is_sendable(token.reveal())).ok_or(BuildError::Token)?;
+        *self.0.servers.token.write() = Some(Arc::new(token));
+        Ok(())
+    }
+
+    /// Returns the options of a call that begins now.
+    pub(super) fn options(&self) -> CallOptions {
+        CallOptions { inherited: inherited::deadline(), ..self.1.as_deref().cloned().unwrap_or_default() }.begun()
+    }
+}
+
+/// Leaves out the token and the metadata, which may hold credentials.
+impl fmt::Debug for CallOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CallOptions")
+            .field("timeout", &self.timeout)
+            .field("deadline", &self.deadline)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,80 @@
+//! The error of a method that declares its error type.
+use bytes::Bytes;
+
+use crate::{BoxError, CallError, Message, codec::Codec, method::ErrorBody};
+
+/// The error of a method with `#[rpc(typed_error)]`.
+///
+/// ```
+/// use proconsul_rpc::TypedError;
+///
+/// enum ShopError { SoldOut }
+///
+/// fn advice(error: TypedError<ShopError>) -> &'static str {
+///     match error {
+///         TypedError::Declared(ShopError::SoldOut) => "come back tomorrow",
+///         TypedError::Call(error) if error.may_have_run() => "look at your orders",
+///         TypedError::Call(_) => "try again",
+///     }
+/// }
+/// ```
+// Exhaustive like `Result`: further outcomes of a call belong into `CallError`.
+#[derive(Debug, thiserror::Error)]
+pub enum TypedError<E> {
+    /// The handler has returned this value.
+    #[error("{0}")]
+    Declared(E),
+    /// Any other error. A handler's error that this program cannot decode, such as a newer variant, is [`CallError::Failed`] with its text.
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+impl<E> TypedError<E> {
+    /// Returns the value that the handler has returned.
+    pub fn declared(&self) -> Option<&E> {
+        if let Self::Declared(error) = self { Some(error) } else { None }
+    }
+
+    /// Returns false only if the call is known to have had no effect.
+    pub fn may_have_run(&self) -> bool {
+        !matches!(self, Self::Call(CallError::NotRun(_)))
+    }
+}
+
+/// The error of a call, with the body of its response.
+#[derive(Debug)]
+pub struct Failure {
+    pub(crate) error: CallError,
+    pub(crate) value: Option<Bytes>,
+}
+
+impl Failure {
+    pub(crate) fn unknown(cause: impl Into<BoxError>) -> Self {
+        CallError::MayHaveRun(cause.into()).into()
+    }
+}
+
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Self {
+        Self { error, value: None }
+    }
+}
+
+/// The error type of a generated client's method.
+pub trait FromFailure: From<CallError> + Send + 'static {
+    /// Decodes the value, if this type has one.
+    fn from_failure(codec: Codec, failure: Failure) -> Self;
+}
+
+impl FromFailure for CallError {
+    fn from_failure(_: Codec, failure: Failure) -> Self {
+        failure.error
+    }
+}
+
+impl<E: Message> FromFailure for TypedError<E> {
+    fn from_failure(codec: Codec, Failure { error, value }: Failure) -> Self {
+        let body = value.filter(|_| matches!(error, CallError::Failed(_))).and_then(|value| codec.decode(&value).ok());
+        body.map_or(Self::Call(error), |ErrorBody { value }| Self::Declared(value))
+    }
+}

@@ -1,0 +1,267 @@
+//! Streams of requests and of replies, and typed errors.
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use proconsul_rpc::{
+    CallError, CallOptions, Client, Denied, Incoming, Outgoing, Result, Server, ServerBuilder, Streaming, TypedError,
+    Watched,
+};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+use tower::{filter::FilterLayer, timeout::TimeoutLayer};
+
+use crate::fixture::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
+enum Trouble {
+    #[error("rpc: refused: {0} are too many")]
+    Full(u32),
+    #[error("a newer trouble")]
+    Newer,
+}
+
+#[proconsul_rpc::service]
+trait Pipes {
+    #[rpc(typed_error)]
+    async fn fail(&self, trouble: Trouble) -> Result<(), Trouble> {
+        Err(trouble)
+    }
+    #[rpc(typed_error, watch)]
+    async fn fail_to_watch(&self, trouble: Trouble) -> Result<Watched<u8>, Trouble> {
+        Err(trouble)
+    }
+    #[rpc(typed_error)]
+    async fn fail_later(&self, trouble: Trouble) -> Result<Streaming<u8, Trouble>, Trouble> {
+        Ok(Streaming::produce(async |items| {
+            items.send(1).await;
+            Err(trouble)
+        }))
+    }
+    async fn echo(&self, items: Streaming<Bytes>) -> Result<Streaming<Bytes>> {
+        Ok(items)
+    }
+    /// Counts up to ten, one in each second.
+    #[rpc(repeatable)]
+    async fn count(&self, panics_at: Option<u8>) -> Result<Streaming<u8>> {
+        Ok(Streaming::new(stream::iter(0..10).then(move |number| async move {
+            sleep(SECOND).await;
+            assert_ne!(Some(number), panics_at, "on purpose");
+            Ok(number)
+        })))
+    }
+    /// Sums carelessly: it takes an error for the end.
+    async fn sum(&self, pause: Duration, mut numbers: Streaming<u32>) -> Result<u32> {
+        let mut sum = 0;
+        while let Ok(Some(number)) = numbers.message().await {
+            sum += number;
+            sleep(pause).await;
+        }
+        Ok(sum)
+    }
+    async fn flood(self: Arc<Self>, bytes: usize) -> Result<Streaming<Bytes>>;
+    /// Gives the requests to the test, and waits.
+    async fn hand_over(&self, items: Streaming<Bytes>) -> Result<()>;
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
+enum OlderTrouble {
+    #[error("full")]
+    Full(u32),
+}
+
+#[proconsul_rpc::service(name = "Pipes")]
+trait Mistaken {
+    #[rpc(typed_error)]
+    async fn fail(&self, trouble: Trouble) -> Result<(), OlderTrouble>;
+    async fn count(&self) -> Result<Streaming<String>>;
+    async fn sum(&self, pause: Duration, numbers: Streaming<String>) -> Result<u32>;
+    async fn flood(&self, bytes: usize) -> Result<Bytes>;
+}
+
+#[derive(Default)]
+struct Plumber {
+    produced: AtomicUsize,
+    handed_over: std::sync::Mutex<Option<Streaming<Bytes>>>,
+}
+
+impl Pipes for Plumber {
+    async fn flood(self: Arc<Self>, bytes: usize) -> Result<Streaming<Bytes>> {
+        Ok(Streaming::of(std::iter::repeat_with(move || {
+            self.produced.fetch_add(bytes, SeqCst);
+            vec![7; bytes].into()
+        })))
+    }
+
+    async fn hand_over(&self, items: Streaming<Bytes>) -> Result<()> {
+        *self.handed_over.lock().unwrap() = Some(items);
+        std::future::pending().await
+    }
+}
+
+async fn start(builder: ServerBuilder) -> (Arc<Plumber>, Server, PipesClient) {
+    let plumber = Arc::new(Plumber::default());
+    let server = builder.service(PipesServer::new(Arc::clone(&plumber))).in_memory().await.unwrap();
+    let pipes = PipesClient::new(&server.client().await.unwrap());
+    (plumber, server, pipes)
+}
+
+async fn all<T, E>(opened: Result<Streaming<T, E>, E>) -> Result<Vec<T>, E> {
+    opened?.try_collect().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_typed_error_arrives_as_its_value_with_and_without_layers() {
+    for builder in [Server::builder(), Server::builder().layer(TimeoutLayer::new(MINUTE))] {
+        let (_, server, plain) = start(builder).await;
+        let layered = Client::builder().in_memory(&server).layer(TimeoutLayer::new(MINUTE)).build().await.unwrap();
+        for pipes in [plain, PipesClient::new(&layered)] {
+            let full = Trouble::Full(3);
+            assert_eq!(pipes.fail(full.clone()).await.unwrap_err().declared(), Some(&full));
+            assert_eq!(pipes.fail_to_watch(full.clone()).changed().await.unwrap_err().declared(), Some(&full));
+            let items: Vec<_> = pipes.fail_later(full).await.unwrap().collect().await;
+            assert!(matches!(items[..], [Ok(1), Err(TypedError::Declared(Trouble::Full(3)))]), "{items:?}");
+        }
+        let unknown = MistakenClient::new(&layered).fail(Trouble::Newer).await;
+        assert!(matches!(unknown, Err(TypedError::Call(CallError::Failed(text))) if text == "a newer trouble"));
+        assert!(matches!(layered.call::<()>("Pipes.Fail", &Trouble::Full(3)).await, Err(CallError::Failed(_))));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn items_of_every_size_pass_in_both_directions_on_many_streams() {
+    let server = Server::builder().service(PipesServer::new(Plumber::default())).bind(ANY_PORT).await.unwrap();
+    let pipes = &PipesClient::new(&Client::connect(server.address()).await.unwrap());
+    let echo = async |seed: u8| {
+        let items = [0, 1, 4091, 65_531, 262_144, 700_000, 2].map(|bytes| Bytes::from(vec![seed; bytes]));
+        assert!(all(pipes.echo(Streaming::of(items.clone())).await).await.unwrap() == items);
+    };
+    futures_util::future::join_all((0..24).map(echo)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_conversation_takes_turns_and_outlasts_the_timeout_of_calls() {
+    let pipes = PipesClient::mock(Plumber::default()).await.unwrap();
+    let (sender, mut sent) = tokio::sync::mpsc::channel(1);
+    let mut replies = pipes.echo(Streaming::new(stream::poll_fn(move |cx| sent.poll_recv(cx)))).await.unwrap();
+    drop(pipes);
+    for text in ["a", "b"] {
+        sleep(MINUTE * 10).await;
+        sender.send(Ok(Bytes::from(text))).await.unwrap();
+        assert_eq!(replies.message().await.unwrap().unwrap(), text);
+    }
+    drop(sender);
+    assert_eq!(replies.message().await.unwrap(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_streams_hold_little_delay_nothing_and_end_when_they_are_dropped() {
+    const STREAMS: usize = 20;
+    let (plumber, _server, pipes) = start(Server::builder().netrpc_streams_max(STREAMS)).await;
+    let holders = Arc::strong_count(&plumber);
+    let mut unread = futures_util::future::try_join_all((0..STREAMS).map(|_| pipes.flood(10_000))).await.unwrap();
+    sleep(MINUTE * 10).await;
+    assert!(plumber.produced.load(SeqCst) < STREAMS * 600_000);
+    assert_not_run(pipes.flood(1).await, "netrpc_streams_max");
+
+    let began = Instant::now();
+    assert!(pipes.fail(Trouble::Newer).await.unwrap_err().declared().is_some());
+    assert_eq!(unread.remove(0).take(200).try_collect::<Vec<_>>().await.unwrap().len(), 200);
+    assert_eq!(began.elapsed(), Duration::ZERO);
+    drop(unread);
+    sleep(SECOND).await;
+    assert_eq!(Arc::strong_count(&plumber), holders);
+    assert_eq!(pipes.sum(SECOND, Streaming::of([])).await.unwrap(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_waits_for_its_reader_and_never_looks_complete_when_it_is_cancelled() {
+    let (plumber, _server, pipes) = start(Server::builder()).await;
+    let source = Arc::new(Plumber::default());
+    let items = Arc::clone(&source).flood(10_000).await.unwrap();
+    let uploading = tokio::spawn(async move { pipes.hand_over(items).await });
+    sleep(SECOND).await;
+    let mut items = plumber.handed_over.lock().unwrap().take().unwrap();
+    items.message().await.unwrap();
+    sleep(MINUTE * 10).await;
+    assert!(source.produced.load(SeqCst) < 400_000);
+    uploading.abort();
+    assert!(all(Ok(items)).await.unwrap_err().to_string().contains("ended before"));
+    assert_eq!(Arc::strong_count(&source), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bad_item_ends_only_its_stream_with_the_cause() {
+    let (_, server, _) = start(Server::builder().netrpc_message_bytes_max(1000)).await;
+    let client = Client::builder().in_memory(&server).netrpc_message_bytes_max(2000).build().await.unwrap();
+    let pipes = PipesClient::new(&client);
+    let mistaken = MistakenClient::new(&client);
+    let bystander = pipes.count(None).await;
+
+    let of_size = |bytes| Streaming::of([vec![0; bytes].into()]);
+    assert_unknown(all(pipes.echo(of_size(1500)).await).await, "the limit is 1000");
+    assert_unknown(all(pipes.echo(of_size(2500)).await).await, "the limit is 2000");
+    assert_unknown(all(pipes.flood(1500).await).await, "the limit is 1000");
+    assert_unknown(all(pipes.count(Some(2)).await).await, "panic");
+    assert_unknown(all(mistaken.count().await).await, "cannot be decoded");
+    assert_unknown(mistaken.sum(SECOND, Streaming::of(["x".into()])).await, "expected a number, found a string");
+    assert_unknown(pipes.sum(SECOND, Streaming::new(stream::iter([Ok(1), Err("no disk".into())]))).await, "no disk");
+    assert_unknown(pipes.sum(SECOND, Streaming::produce(async |_| panic!("on purpose"))).await, "panic");
+    assert_not_run(mistaken.flood(1).await, "has a stream of replies");
+    assert_eq!(all(bystander).await.unwrap().len(), 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_get_the_grace_period_and_are_cut_after_it() {
+    for (grace, is_enough) in [(MINUTE, true), (SECOND * 3, false)] {
+        let (_, server, pipes) = start(Server::builder()).await;
+        let began = Instant::now();
+        let stopping = async {
+            sleep(SECOND).await;
+            server.stop(grace).await;
+        };
+        let (counted, sum, ()) =
+            tokio::join!(all(pipes.count(None).await), pipes.sum(SECOND, Streaming::of(0..10)), stopping);
+        if is_enough {
+            assert_eq!((counted.unwrap().len(), sum.unwrap()), (10, 45));
+            assert!(began.elapsed() < SECOND * 20);
+        } else {
+            assert_unknown(counted, "cut");
+            assert_unknown(sum, "cut");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deadline_ends_a_slow_stream_and_an_unread_one() {
+    let (plumber, _server, pipes) = start(Server::builder()).await;
+    let holders = Arc::strong_count(&plumber);
+    let hurried = pipes.with_options(CallOptions::new().timeout(SECOND * 3));
+    let unread = hurried.flood(10_000).await;
+    assert!(all(hurried.count(None).await).await.unwrap_err().is_timeout());
+    sleep(SECOND).await;
+    assert_eq!(Arc::strong_count(&plumber), holders);
+    assert!(all(unread).await.unwrap_err().is_timeout());
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_pass_the_layers_of_both_sides() {
+    let check = |call: Incoming| if call.context().token().is_some() { Ok(call) } else { Err(Denied::new("no token")) };
+    let (_, server, pipes) =
+        start(Server::builder().layer(FilterLayer::new(check)).layer(TimeoutLayer::new(SECOND * 5))).await;
+    assert_not_run(pipes.count(None).await, "no token");
+    assert_not_run(pipes.sum(SECOND, Streaming::produce(async |_| unreachable!())).await, "no token");
+
+    let sign = tower::util::MapRequestLayer::new(|call: Outgoing| call.with_options(CallOptions::new().token("t")));
+    let pipes = PipesClient::new(&Client::builder().in_memory(&server).layer(sign).build().await.unwrap());
+    assert_eq!(all(pipes.count(None).await).await.unwrap().len(), 10);
+    assert_unknown(pipes.sum(SECOND, Streaming::of(0..10)).await, "timed out");
+}
