@@ -8,6 +8,7 @@
 //!
 //! Source: `agent/consul/fsm/snapshot.go`, `snapshot_ce.go`; `golden/snapshots`.
 
+mod older; // records in the forms of older Consul
 mod records; // splits a stream of bytes into records
 mod restore; // converts records to tables
 mod save; // converts tables to records

@@ -8,6 +8,7 @@ use proconsul_structs::{peering, protobuf::ProtoMessage};
 use prost::Message;
 use serde::de::DeserializeOwned;
 
+use super::older;
 use super::records::{AnyItem, Item, Records, RecordsError};
 use crate::tables::{BadKey, Tables};
 use crate::{Record, Snapshot};
@@ -73,7 +74,7 @@ impl Restore {
         while let Some(item) = self.records.next_any()? {
             match item {
                 AnyItem::Known(Item::Header { header, .. }) => self.snapshot.index = header.last_index,
-                AnyItem::Known(Item::Record { kind, value }) => restore(&mut self.snapshot.tables, kind, value)?,
+                AnyItem::Known(Item::Record { kind, value }) => restore(&mut self.snapshot, kind, value)?,
                 AnyItem::Newer { byte, value, .. } => self.snapshot.tables.restore_newer_record(byte, value),
             }
         }
@@ -94,15 +95,20 @@ impl Restore {
 }
 
 /// Restores one record.
-fn restore(tables: &mut Tables, kind: MessageType, value: &[u8]) -> Result<(), RestoreError> {
+fn restore(Snapshot { tables, index }: &mut Snapshot, kind: MessageType, value: &[u8]) -> Result<(), RestoreError> {
     let refused = |cause: &dyn std::fmt::Display| RestoreError::Refused { kind, cause: cause.to_string() };
     let key = |cause: BadKey| refused(&cause);
     let text = |cause: &'static str| refused(&cause);
+    let malformed = |cause| RestoreError::Malformed { kind, cause };
     match kind {
         MessageType::Kvs => tables.restore_kv(decode(kind, value)?).map_err(|cause| refused(&cause)),
         MessageType::Tombstone => tables.restore_tombstone(&decode(kind, value)?).map_err(|cause| refused(&cause)),
-        MessageType::Register => tables.restore_registration(decode(kind, value)?).map_err(text),
-        MessageType::ServiceVirtualIp => tables.restore_virtual_ip(decode(kind, value)?).map_err(text),
+        MessageType::Register => {
+            tables.restore_registration(older::registration(value, *index).map_err(malformed)?).map_err(text)
+        }
+        MessageType::ServiceVirtualIp => {
+            tables.restore_virtual_ip(older::virtual_ip(value).map_err(malformed)?).map_err(text)
+        }
         MessageType::FreeVirtualIp => tables.restore_free_virtual_ip(&decode(kind, value)?).map_err(text),
         MessageType::Index => {
             tables.restore_index(&decode(kind, value)?);

@@ -176,3 +176,47 @@ fn entries_make_the_same_tables_before_and_after() {
     assert_eq!(self::restored(&bytes).expect("it restores").tables, next);
     assert_eq!(Tables::new(), self::restored(&saved(&Snapshot::default())).expect("an empty one restores").tables);
 }
+
+fn map<const N: usize>(fields: [(&str, Value); N]) -> Value {
+    Value::Map(fields.into_iter().map(|(key, value)| (key.into(), value)).collect())
+}
+
+/// Restores a snapshot at index 7 that has these records.
+fn with_records(records: &[(MessageType, Value)]) -> Tables {
+    let mut bytes = proconsul_msgpack::to_vec(&SnapshotHeader { last_index: 7 }).expect("it is short");
+    for (kind, value) in records {
+        bytes.push((*kind).into());
+        proconsul_msgpack::encode_into(&mut bytes, value).expect("it is short");
+    }
+    restored(&bytes).expect("Consul restores it").tables
+}
+
+#[test]
+fn virtual_ips_of_consul_1_12_keep_their_services() {
+    let record = |service, ip: &str| (MessageType::ServiceVirtualIp, map([("Service", service), ("IP", ip.into())]));
+    let services = [("web", "\0\0\0\x08"), ("db", "\0\0\0\x09")].map(|(name, ip)| (map([("Name", name.into())]), ip));
+    let older = with_records(&services.clone().map(|(name, ip)| record(name, ip)));
+    assert_eq!(older.saved_virtual_ips().count(), 2);
+    assert_eq!(older, with_records(&services.map(|(name, ip)| record(map([("ServiceName", name)]), ip))));
+}
+
+#[test]
+fn a_node_of_consul_1_8_gets_the_snapshots_index_and_no_invalid_coordinate() {
+    let coordinate = map([("Node", "n".into()), ("Coord", map([("Height", Value::F64(f64::NAN))]))]);
+    let tables = with_records(&[
+        (MessageType::Register, map([("Node", "n".into())])),
+        (MessageType::CoordinateBatchUpdate, Value::List(vec![coordinate])),
+    ]);
+    let indexes = tables.saved_registrations().next().expect("the node").raft_index;
+    assert_eq!((indexes.create_index, indexes.modify_index, tables.saved_coordinates().count()), (7, 7, 0));
+}
+
+#[test]
+fn a_registration_is_completed_as_consul_completes_it() {
+    let service = map([("ID", "web-1".into()), ("Service", "web".into())]);
+    let check = map([("Node", "n".into()), ("CheckID", "c".into()), ("ServiceID", "web-1".into())]);
+    let tables =
+        with_records(&[(MessageType::Register, map([("Node", "n".into()), ("Service", service), ("Check", check)]))]);
+    let check = tables.saved_registrations().find_map(|record| record.check).expect("the check");
+    assert_eq!([check.service_name.to_string(), check.status.to_string()], ["web", "critical"]);
+}

@@ -58,7 +58,8 @@ impl Tables {
     /// Restores coordinates. Coordinates of missing nodes are skipped: nothing would ever remove them.
     pub(crate) fn restore_coordinates(&mut self, coordinates: Vec<Coordinate>) {
         for coordinate in coordinates {
-            if self.has_node(Peer::LOCAL, &coordinate.node) {
+            // Old versions of Consul stored invalid points.
+            if coordinate.coord.as_ref().is_some_and(Point::is_valid) && self.has_node(Peer::LOCAL, &coordinate.node) {
                 self.coordinates.insert(Arc::new(coordinate));
             }
         }

@@ -8,7 +8,7 @@ use super::{StoredCheck, StoredInstance, Tables};
 use crate::fold::fold;
 use crate::peer::Peer;
 use proconsul_structs::catalog::RegisterRequest;
-use proconsul_structs::check::HealthCheck;
+use proconsul_structs::check::{CRITICAL, HealthCheck};
 use proconsul_structs::internal::{FreeVirtualIp, ServiceVirtualIp};
 use proconsul_structs::node::Node;
 use proconsul_structs::raft::ChunkingState;
@@ -56,9 +56,10 @@ impl Tables {
             return Err("it names no node");
         }
         let RegisterRequest { service, check, checks, .. } = record;
-        if service.is_none() && check.is_none() {
-            self.restore_node(node);
-        } else if let Some(service) = service {
+        if (service.is_none() && check.is_none()) || !self.has_node(Peer::named(&node.peer_name), &node.node) {
+            self.restore_node(node.clone());
+        }
+        if let Some(service) = service {
             self.restore_service(&node, service)?;
         }
         check.into_iter().chain(checks.into_iter().flatten()).try_for_each(|check| self.restore_check(check))
@@ -84,10 +85,21 @@ impl Tables {
         Ok(())
     }
 
-    fn restore_check(&mut self, check: HealthCheck) -> Result<(), &'static str> {
+    fn restore_check(&mut self, mut check: HealthCheck) -> Result<(), &'static str> {
         let peer = Peer::named(&check.peer_name);
         if self.nodes.by_name(peer, &check.node).is_none() {
             return Err(NODE_MISSING);
+        }
+        // A registration fills in these fields, so only a check of an old Consul lacks them.
+        if check.status.is_empty() {
+            check.status = CRITICAL.into();
+        }
+        if check.service_name.is_empty()
+            && let Some(service) =
+                self.services.get(peer, &check.node, &check.service_id).filter(|_| !check.service_id.is_empty())
+        {
+            check.service_name = service.name().clone();
+            check.service_tags = service.tags().clone();
         }
         let index = check.raft_index.modify_index;
         self.indexes.touch(peer, |it| it.checks = it.checks.max(index));
