@@ -17,7 +17,6 @@ mod machine; // the replicated state
 #[cfg(feature = "engine")]
 mod node; // tasks of a running server
 mod options; // settings
-#[cfg(feature = "engine")]
 mod peers_file; // peers.json
 #[cfg(feature = "engine")]
 mod raft; // handle of a running server

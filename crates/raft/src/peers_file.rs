@@ -2,7 +2,7 @@
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::{Configuration, Server};
+use crate::{Configuration, Position, Server};
 
 /// Name of the file in Raft's directory.
 pub(crate) const NAME: &str = "peers.json";
@@ -30,4 +30,12 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Configuration, String> {
     let server = |Listed { id, address, non_voter }| Server { id, address, voter: !non_voter };
     let configuration = Configuration { servers: listed.into_iter().map(server).collect() };
     configuration.check().map(|()| configuration)
+}
+
+/// Checks that the server `id`, whose log ends at `last`, can recover with these servers.
+pub(crate) fn check(peers: &Configuration, id: &str, last: Position) -> Result<(), String> {
+    if last.index == 0 {
+        return Err("this server has no data to recover; remove the file".to_owned());
+    }
+    peers.server(id).map(drop).ok_or_else(|| format!("it does not list this server, {id}"))
 }

@@ -80,10 +80,9 @@ fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<Opened, StartError> {
         return Err(StartError::SnapshotMissing { directory: directory.clone(), index: recovered.start.index });
     }
     let path = directory.join(peers_file::NAME);
-    let peers = read_file(&**disk, &path)?.map(|bytes| match peers_file::parse(&bytes)? {
-        _ if recovered.last.index == 0 => Err("this server has no data to recover; remove the file".to_owned()),
-        peers if peers.server(&options.id).is_none() => Err(format!("it does not list this server, {}", options.id)),
-        peers => Ok(peers),
+    let peers = read_file(&**disk, &path)?.map(|bytes| {
+        let peers = peers_file::parse(&bytes)?;
+        peers_file::check(&peers, &options.id, recovered.last).map(|()| peers)
     });
     let peers = peers.transpose().map_err(|reason| StartError::Peers { path, reason })?;
     let floor = promises::load_floor(&**disk, directory)?;

@@ -20,16 +20,21 @@ mod switch; // the swap of the two programs' files
 mod wal; // the log store `wal/`
 
 #[cfg(feature = "engine")]
-pub use export::export;
+pub use export::{export, replay};
 pub use import::{import, inspect, is_consuls};
+#[doc(hidden)]
+pub use switch::is_unfinished;
 
-use std::fmt;
+use std::{fmt, path::Path};
 
-use super::Vote;
-use crate::{Configuration, Position};
+use super::{StorageError, Vote};
+use crate::{Configuration, Position, peers_file};
 
 /// Names in a `raft` directory that keep proconsul from opening its log there.
 pub(super) const FOREIGN_NAMES: [&str; 3] = [boltdb::FILE, wal::DIRECTORY, switch::JOURNAL];
+
+/// Consul deletes a `peers.json` unread if this file is missing.
+const PEERS_INFO: &str = "peers.info";
 
 /// Keys of hashicorp/raft's stable store.
 const CURRENT_TERM: &[u8] = b"CurrentTerm";
@@ -44,6 +49,8 @@ pub enum LogStore {
     Wal,
     /// BoltDB, in `raft.db`.
     BoltDb,
+    /// The log store was deleted, and Consul would start from its snapshot.
+    Deleted,
 }
 
 impl fmt::Display for LogStore {
@@ -51,6 +58,7 @@ impl fmt::Display for LogStore {
         f.write_str(match self {
             Self::Wal => "raft-wal",
             Self::BoltDb => "BoltDB",
+            Self::Deleted => "no log store",
         })
     }
 }
@@ -77,4 +85,20 @@ pub struct Summary {
     pub snapshot_bytes: u64,
     /// A running Consul has the directory locked. Only [`inspect`] succeeds then.
     pub is_locked: bool,
+    /// The servers in `peers.json`, which replace the configuration at the start after an import.
+    peers: Option<Configuration>,
+}
+
+#[doc(hidden)]
+impl Summary {
+    /// Returns the configuration that the server starts with after the import.
+    pub fn next_configuration(&self) -> &Configuration {
+        self.peers.as_ref().unwrap_or(&self.configuration)
+    }
+
+    /// Checks that the server `id` accepts the `peers.json` in `raft`, if there is one.
+    pub fn check_peers(&self, raft: &Path, id: &str) -> Result<(), StorageError> {
+        let checked = self.peers.iter().try_for_each(|peers| peers_file::check(peers, id, self.last));
+        checked.map_err(|cause| source::invalid_peers(raft, cause))
+    }
 }

@@ -3,7 +3,7 @@ use std::{
     any::Any,
     fs,
     io::{self, ErrorKind},
-    os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt},
+    os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
     path::Path,
 };
 
@@ -32,7 +32,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Returns the names in a directory, in any order.
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
 
-    /// Renames a file or directory within its directory, atomically.
+    /// Renames a file or directory atomically. It stays in its directory, except below a mount point or a symbolic link.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file, or a directory with its content. Open files stay readable.
@@ -41,6 +41,18 @@ pub trait Disk: Send + Sync + 'static {
     /// Gives a file a second name. [`ErrorKind::Unsupported`], or any other error, makes the caller copy the file.
     fn link(&self, _existing: &Path, _new: &Path) -> io::Result<()> {
         Err(ErrorKind::Unsupported.into())
+    }
+
+    /// Returns true if a file system is mounted at this name, which then cannot be renamed.
+    #[doc(hidden)]
+    fn is_mount_point(&self, _path: &Path) -> bool {
+        false
+    }
+
+    /// Returns true if this name is a symbolic link.
+    #[doc(hidden)]
+    fn is_symlink(&self, _path: &Path) -> bool {
+        false
     }
 
     /// Holds the lock of this name until the result is dropped. [`ErrorKind::WouldBlock`] says that it is taken.
@@ -109,6 +121,22 @@ impl Disk for FileSystem {
 
     fn link(&self, existing: &Path, new: &Path) -> io::Result<()> {
         fs::hard_link(existing, new)
+    }
+
+    fn is_mount_point(&self, path: &Path) -> bool {
+        let Some(path) = fs::canonicalize(path).ok().filter(|_| !path.is_symlink()) else { return false };
+        let Ok(mounts) = fs::read("/proc/self/mountinfo") else {
+            // The device does not reveal a bind mount, which only Linux has.
+            let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
+            return device(&path) != device(parent(&path));
+        };
+        let escape = |text: String, special: char| text.replace(special, &format!("\\{:03o}", u32::from(special)));
+        let listed = ['\\', ' ', '\t', '\n'].into_iter().fold(path.to_string_lossy().into_owned(), escape);
+        String::from_utf8_lossy(&mounts).lines().any(|mount| mount.split(' ').nth(4) == Some(&listed))
+    }
+
+    fn is_symlink(&self, path: &Path) -> bool {
+        path.is_symlink()
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send + Sync>> {
@@ -218,7 +246,7 @@ pub(super) fn failed_sync(error: io::Error) -> io::Error {
     io::Error::other(format!("fsync failed: {error}; check the disk, then start the server again"))
 }
 
-fn parent(path: &Path) -> &Path {
+pub(super) fn parent(path: &Path) -> &Path {
     Some(path.parent().unwrap_or(path)).filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 

@@ -49,13 +49,24 @@ pub enum StorageError {
     /// A file of Consul's log store, or of its newest snapshot, is damaged or missing.
     #[error(
         "Consul's file {path} is damaged: {damage}. Nothing was changed. If Consul starts on this directory, let it catch up, run \
-         `consul snapshot save`, stop it and try again. Otherwise replace the server: see docs/run/data-directory.md"
+         `consul snapshot save -stale FILE` against this server, and try again. \
+         Otherwise replace the server: see docs/run/data-directory.md"
     )]
     ConsulDamaged {
         /// The file.
         path: PathBuf,
         /// Place and kind of the damage.
         damage: String,
+    },
+    /// A switch between the programs could lose data, or could not be finished.
+    #[error("{path} cannot be switched: {cause}. Nothing was changed. {remedy}")]
+    CannotSwitch {
+        /// The file or directory.
+        path: PathBuf,
+        /// The obstacle.
+        cause: String,
+        /// What the operator can do.
+        remedy: String,
     },
     /// The directory has a log of each program, and only the operator can know which is current.
     #[error(
@@ -75,6 +86,11 @@ pub enum StorageError {
 }
 
 impl StorageError {
+    #[doc(hidden)]
+    pub fn cannot_switch(path: &Path, cause: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self::CannotSwitch { path: path.to_owned(), cause: cause.into(), remedy: remedy.into() }
+    }
+
     pub(super) fn damaged(path: &Path, damage: impl Into<String>) -> Self {
         Self::Damaged { path: path.to_owned(), damage: damage.into() }
     }

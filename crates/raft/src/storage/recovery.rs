@@ -112,7 +112,8 @@ pub(super) fn recover(
 /// Creates vote and log. The log's directory appears last and whole, so that a file that is missing later was lost.
 fn create(disk: &dyn Disk, raft: &Path, segment_bytes: u64) -> Result<(), StorageError> {
     let vote: Vote = document::load(disk, &raft.join(VOTE))?.unwrap_or_default();
-    if vote != Vote::default() || !names(disk, &raft.join(SNAPSHOTS))?.is_empty() {
+    let has_snapshots = names(disk, &raft.join(SNAPSHOTS))?.iter().any(|name| name != "lost+found");
+    if vote != Vote::default() || has_snapshots {
         return Err(StorageError::Missing(raft.join(LOG)));
     }
     document::save(disk, &raft.join(VOTE), &vote)?;

@@ -64,8 +64,22 @@ struct JsonServer {
 
 impl SnapshotMeta {
     pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
+        let meta_crc = crc32fast::hash(&self.encode_consuls()?);
+        Ok(serde_json::to_vec(&Json { meta_crc, ..self.json() })?)
+    }
+
+    /// Encodes a description without a checksum of its own, which is the mark of a snapshot that belongs to Consul.
+    pub(super) fn encode_consuls(&self) -> io::Result<Vec<u8>> {
+        Ok(serde_json::to_vec(&self.json())?)
+    }
+
+    pub(super) fn is_consuls(bytes: &[u8]) -> bool {
+        serde_json::from_slice::<Json>(bytes).is_ok_and(|json| json.meta_crc == 0)
+    }
+
+    fn json(&self) -> Json {
         let server = |Server { id, address, voter }| JsonServer { suffrage: u8::from(!voter), id, address };
-        let mut json = Json {
+        Json {
             version: VERSION,
             id: self.id.clone(),
             index: self.last.index,
@@ -78,9 +92,7 @@ impl SnapshotMeta {
             size: self.size,
             crc: STANDARD.encode(self.checksum.to_be_bytes()),
             meta_crc: 0,
-        };
-        json.meta_crc = crc32fast::hash(&serde_json::to_vec(&json)?);
-        Ok(serde_json::to_vec(&json)?)
+        }
     }
 
     pub(super) fn decode(bytes: &[u8], path: &Path) -> Result<Self, StorageError> {

@@ -50,7 +50,7 @@ struct Store {
 /// Name of a snapshot's directory. The number counts up, so that the order does not depend on a clock.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
-    last: Position,
+    pub(super) last: Position,
     number: u64,
 }
 

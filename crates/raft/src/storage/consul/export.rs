@@ -5,15 +5,17 @@
 use std::{io, path::Path, sync::Arc, time::Duration};
 
 use super::{
-    CURRENT_TERM, LAST_VOTE_CANDIDATE, LAST_VOTE_TERM, LogStore, Summary,
+    CURRENT_TERM, LAST_VOTE_CANDIDATE, LAST_VOTE_TERM, LogStore, PEERS_INFO, Summary,
     bolt_writer::BoltWriter,
-    boltdb,
+    boltdb, import,
     snapshot::{self, storage_error},
     source::Change,
     switch::{self, Program, staged},
 };
+use crate::StateMachine;
 use crate::storage::{
-    Disk, Log, LogReader, Snapshots, StorageError, disk, error::At, promises, reconcile, recovery, snapshots::SNAPSHOTS,
+    Disk, Log, LogReader, Recovered, SnapshotMeta, Snapshots, StorageError, disk, error::At, promises, reconcile,
+    recovery, snapshots::SNAPSHOTS,
 };
 
 /// Bytes of entries that are in memory at a time.
@@ -21,8 +23,6 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Length of a segment that opening the log may have to create. It is set aside empty.
 const SEGMENT_BYTES: u64 = 4096;
 
-/// Consul deletes a `peers.json` unread if this file is missing.
-const PEERS_INFO: &str = "peers.info";
 const PEERS_INFO_TEXT: &str = "With this file in place, Consul recovers a lost quorum from a peers.json beside it.\n";
 
 /// Replaces the log and the snapshots of a stopped proconsul server by a log store and a snapshot that Consul opens, and sets
@@ -39,37 +39,22 @@ pub fn export(
     raft: &Path,
     wait: &mut dyn FnMut(Duration),
 ) -> Result<Option<Summary>, StorageError> {
-    if switch::is_unfinished(&**disk, raft)? {
-        let _lock = recovery::lock(&**disk, raft)?;
-        switch::finish(&**disk, raft)?;
-    }
-    if switch::owner(&**disk, raft)? != Some(Program::Proconsul) {
-        return Ok(None);
-    }
-    let (mut log, mut recovered) = Log::open(Arc::clone(disk), raft, SEGMENT_BYTES)?;
-    let snapshots = Snapshots::open(Arc::clone(disk), raft)?;
+    let Some((log, recovered, meta)) = open(disk, raft)? else { return Ok(None) };
     let disk = &**disk;
-    let saved = reconcile(&mut log, &mut recovered, &snapshots).map_err(|error| storage_error(error, raft))?;
-    if saved.index < recovered.start.index {
-        return Err(StorageError::Missing(raft.join(SNAPSHOTS)));
-    }
-    if recovered.last < promises::load_floor(disk, raft)?.position() {
-        return Err(StorageError::BelowVoteFloor(raft.to_owned()));
-    }
-    let meta = snapshots.newest();
     let mut summary = Summary {
         store: LogStore::BoltDb,
         vote: recovered.vote,
         start: recovered.start,
         last: recovered.start,
-        snapshot: saved,
+        snapshot: meta.as_ref().map(|meta| meta.last).unwrap_or_default(),
         configuration: meta.as_ref().map(|meta| meta.configuration.clone()).unwrap_or_default(),
         log_bytes: 0,
         snapshot_bytes: meta.as_ref().map_or(0, |meta| meta.size),
         is_locked: false,
+        peers: None,
     };
     switch::stage(disk, raft, || {
-        snapshot::stage(disk, raft, meta.as_ref(), &mut |_| ())?;
+        snapshot::stage(disk, raft, meta.as_ref(), Program::Consul, &mut |_| ())?;
         let path = staged(raft, boltdb::FILE);
         let writer = BoltWriter::new(disk.create(&path).at(&path)?);
         write_store(writer, &log.reader(), &mut summary).map_err(|error| storage_error(error, &path))?;
@@ -85,6 +70,48 @@ pub fn export(
     }
     switch::commit(disk, raft, Program::Consul)?;
     Ok(Some(summary))
+}
+
+/// Fills `machine` with what Consul would read after [`export`]: the newest snapshot, and all later entries. It blocks.
+///
+/// # Errors
+/// The outer error is one that [`export`] has too. The inner error says why the snapshot or an entry was not applied.
+#[doc(hidden)]
+pub fn replay(disk: &Arc<dyn Disk>, raft: &Path, machine: &dyn StateMachine) -> Result<io::Result<()>, StorageError> {
+    let Some((log, _, meta)) = open(disk, raft)? else { return Ok(Ok(())) };
+    let fill = || {
+        let mut applied = meta.map_or(Ok(0), |meta| import::restore(&**disk, raft, &meta, Some(machine)))?;
+        loop {
+            let batch = log.reader().read(applied + 1..u64::MAX, BATCH_BYTES)?;
+            let Some(last) = batch.last() else { return Ok(()) };
+            applied = last.index;
+            batch.into_iter().try_for_each(|entry| import::apply(machine, entry))?;
+        }
+    };
+    Ok(fill())
+}
+
+/// Opens the log and the newest snapshot as a start would, and checks that they can be handed to Consul.
+fn open(disk: &Arc<dyn Disk>, raft: &Path) -> Result<Option<(Log, Recovered, Option<SnapshotMeta>)>, StorageError> {
+    if switch::is_unfinished(&**disk, raft)? {
+        let _lock = recovery::lock(&**disk, raft)?;
+        switch::finish(&**disk, raft)?;
+    }
+    if switch::owner(&**disk, raft)? != Some(Program::Proconsul) {
+        return Ok(None);
+    }
+    switch::check(&**disk, raft, Program::Consul)?;
+    let (mut log, mut recovered) = Log::open(Arc::clone(disk), raft, SEGMENT_BYTES)?;
+    let snapshots = Snapshots::open(Arc::clone(disk), raft)?;
+    let disk = &**disk;
+    let saved = reconcile(&mut log, &mut recovered, &snapshots).map_err(|error| storage_error(error, raft))?;
+    if saved.index < recovered.start.index {
+        return Err(StorageError::Missing(raft.join(SNAPSHOTS)));
+    }
+    if recovered.last < promises::load_floor(disk, raft)?.position() {
+        return Err(StorageError::BelowVoteFloor(raft.to_owned()));
+    }
+    Ok(Some((log, recovered, snapshots.newest())))
 }
 
 fn write_store(mut writer: BoltWriter, log: &LogReader, summary: &mut Summary) -> io::Result<()> {

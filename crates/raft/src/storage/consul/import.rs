@@ -14,7 +14,7 @@ use super::{
 use crate::{
     Entry, Position, StateMachine,
     storage::{
-        Disk, StorageError, disk, document,
+        Disk, SnapshotMeta, StorageError, disk, document,
         error::At,
         frame::{self, SALT_BYTES},
         log::{LOG, VOTE},
@@ -26,7 +26,7 @@ use crate::{
 /// Size of Consul's files from which on the progress is logged.
 const PROGRESS_BYTES_MIN: u64 = 128 << 20;
 
-/// Returns true if the directory has a log of Consul, or will have one when an interrupted switch is finished.
+/// Returns true if the directory has a log or only snapshots of Consul, or will have them when an interrupted switch is finished.
 ///
 /// # Errors
 /// It has a log of each program, or the disk failed.
@@ -53,26 +53,37 @@ pub fn inspect(
         Err(StorageError::LockedByConsul(_)) => true,
         locks => locks.map(|_| false)?,
     };
+    switch::check(disk, raft, Program::Proconsul)?;
     let source = Source::open(disk, raft)?;
-    let mut restored_index = 0;
-    if let Some(meta) = &source.snapshot {
-        let (reader, path) = snapshot::open(disk, raft, meta).map_err(snapshot::as_consuls)?;
-        let restored = reader.parse(|state| machine.map(|machine| machine.read(state)).transpose());
-        let image = restored.map_err(|error| snapshot::as_consuls(snapshot::storage_error(error, &path)))?;
-        restored_index = meta.last.index;
-        if let Some((machine, image)) = machine.zip(image) {
-            machine.replace(restored_index, image);
-        }
-    }
+    let restored = source.snapshot.as_ref().map(|meta| restore(disk, raft, meta, machine));
+    let restored_index = restored.transpose().map_err(snapshot::as_consuls)?.unwrap_or(0);
     let summary = source.read_log(disk, is_locked, &mut |change| match (change, machine) {
-        (Change::Append(entry), Some(machine)) if entry.index > restored_index => {
-            // A copy, so that the state does not pin the buffer of a whole segment.
-            let entry = Entry { data: Bytes::copy_from_slice(&entry.data), ..entry };
-            machine.apply(&[entry]).map(drop).map_err(io::Error::other).at(raft)
-        }
+        (Change::Append(entry), Some(machine)) if entry.index > restored_index => apply(machine, entry).at(raft),
         _ => Ok(()),
     })?;
     Ok(Some(Summary { is_locked, ..summary }))
+}
+
+/// Verifies a snapshot, fills `machine` from it, and returns its index.
+pub(super) fn restore(
+    disk: &dyn Disk,
+    raft: &Path,
+    meta: &SnapshotMeta,
+    machine: Option<&dyn StateMachine>,
+) -> Result<u64, StorageError> {
+    let (reader, path) = snapshot::open(disk, raft, meta)?;
+    let restored = reader.parse(|state| machine.map(|machine| machine.read(state)).transpose());
+    let image = restored.map_err(|error| snapshot::storage_error(error, &path))?;
+    if let Some((machine, image)) = machine.zip(image) {
+        machine.replace(meta.last.index, image);
+    }
+    Ok(meta.last.index)
+}
+
+pub(super) fn apply(machine: &dyn StateMachine, entry: Entry) -> io::Result<()> {
+    // A copy, so that the state does not pin the buffer of a whole segment.
+    let entry = Entry { data: Bytes::copy_from_slice(&entry.data), ..entry };
+    machine.apply(&[entry]).map(drop).map_err(io::Error::other)
 }
 
 /// Replaces the log store and the snapshots of a stopped Consul server by proconsul's, and sets Consul's aside as `NAME.consul`. It
@@ -82,8 +93,8 @@ pub fn inspect(
 /// Consul would afterwards find no log here, and would vote as if it never had one.
 ///
 /// # Errors
-/// A running server has the directory locked, Consul's files are damaged, or the disk failed. Nothing is lost, and the call may be
-/// repeated.
+/// A running server has the directory locked, Consul's files are damaged or cannot be switched safely, or the disk failed. Nothing is
+/// lost, and the call may be repeated.
 pub fn import(
     disk: &dyn Disk,
     raft: &Path,
@@ -97,13 +108,14 @@ pub fn import(
     if !is_consuls(disk, raft)? {
         return Ok(None);
     }
-    let _consuls_locks = source::lock(disk, raft)?;
+    let consuls_locks = source::lock(disk, raft)?;
+    switch::check(disk, raft, Program::Proconsul)?;
+    // Consul's locks keep a second import out too. The own lock comes as late as it can, as it leaves a file behind.
+    let early_lock = consuls_locks.is_empty().then(|| recovery::lock(disk, raft)).transpose()?;
     let source = Source::open(disk, raft)?;
     let mut progress = Progress { total_bytes: source.size(disk), done_bytes: 0, logged_tenths: 0 };
     tracing::info!(directory = %raft.display(), mib = progress.total_bytes >> 20, "importing Consul's Raft data");
     let (summary, _lock) = switch::stage(disk, raft, || {
-        let staging = snapshot::stage(disk, raft, source.snapshot.as_ref(), &mut |bytes| progress.advance(bytes));
-        staging.map_err(snapshot::as_consuls)?;
         let mut log = LogBuilder::create(disk, staged(raft, LOG), segment_bytes)?;
         let summary = source.read_log(disk, false, &mut |change| match change {
             Change::Restart(start) => log.restart(start),
@@ -115,7 +127,14 @@ pub fn import(
         // Consul stores no commit index. As after its restart, entries beyond the snapshot wait for a leader.
         log.finish(summary.snapshot.index)?;
         document::save(disk, &staged(raft, VOTE), &summary.vote)?;
-        let lock = recovery::lock(disk, raft)?;
+        let meta = source.snapshot.clone().map(|meta| {
+            let configuration_at = Position { term: summary.snapshot.term, ..meta.configuration_at };
+            SnapshotMeta { last: summary.snapshot, configuration_at, ..meta }
+        });
+        let staging =
+            snapshot::stage(disk, raft, meta.as_ref(), Program::Proconsul, &mut |bytes| progress.advance(bytes));
+        staging.map_err(snapshot::as_consuls)?;
+        let lock = early_lock.map_or_else(|| recovery::lock(disk, raft), Ok)?;
         before_switch().at(raft)?;
         Ok((summary, lock))
     })?;

@@ -1,8 +1,11 @@
 //! Decides which of the entries in Consul's log store make the log.
 //!
-//! hashicorp/raft does not always clear its log store when a snapshot replaces the log. So the store may have entries from before a gap,
-//! and uncommitted entries that the snapshot contradicts. The log is the last run of consecutive entries, if that run agrees with the
-//! snapshot. Otherwise the log is empty, and continues the snapshot.
+//! Consul starts from its snapshot, and applies every stored entry with a higher index, whatever its term. So all those entries are
+//! kept. Earlier entries only serve followers that lag: the last consecutive run of them is kept, if it agrees with the snapshot.
+//!
+//! Raft's terms never fall along a log, but Consul's can: the current term is in the log store, so after that was deleted, entries of
+//! term 1 follow a snapshot of term 5. An uncommitted tail behind a received snapshot looks the same. Such a conflict is resolved by
+//! lowering the snapshot's term, which is safe only if no other server compares its log with this one. The caller decides that.
 use crate::Position;
 
 /// Fate of a stored entry.
@@ -19,47 +22,73 @@ pub(super) struct Step {
 pub(super) struct Sequence {
     snapshot: Position,
     last: Position,
-    /// The snapshot contradicts the stored entries, so none of the remaining ones was committed.
-    is_contradicted: bool,
+    conflict: Option<String>,
+}
+
+/// The end of the log.
+#[derive(Debug)]
+pub(super) struct Finished {
+    /// Position of the snapshot, whose term may have been lowered.
+    pub(super) snapshot: Position,
+    /// The log ends before the snapshot, and must begin again after it.
+    pub(super) must_restart: bool,
+    /// Describes the first term of the log store that does not fit the snapshot's.
+    pub(super) conflict: Option<String>,
 }
 
 impl Sequence {
     pub(super) fn new(snapshot: Position) -> Self {
-        Self { snapshot, last: Position::default(), is_contradicted: false }
+        Self { snapshot, last: Position::default(), conflict: None }
     }
 
     /// Adds the next stored entry. The error describes the damage: entries after the snapshot are missing or out of order.
     pub(super) fn add(&mut self, entry: Position) -> Result<Step, String> {
-        let snapshot = self.snapshot;
-        let follows = |last: Position| last.index.checked_add(1) == Some(entry.index);
-        let contradicts = if follows(snapshot) {
-            entry.term < snapshot.term
-        } else {
-            entry.index == snapshot.index && entry.term != snapshot.term
-        };
-        if self.is_contradicted || contradicts {
-            let restart_after = (!self.is_contradicted).then_some(snapshot);
-            self.is_contradicted = true;
-            self.last = snapshot;
-            return Ok(Step { restart_after, is_kept: false });
+        if entry.index == 0 || entry.term == 0 {
+            return Err(format!("it has an entry at {entry}"));
         }
-        let step = if follows(self.last) && entry.term >= self.last.term {
+        let follows = |last: Position| last.index == entry.index - 1;
+        let is_in_snapshot = entry.index <= self.snapshot.index;
+        let is_too_high = is_in_snapshot && entry.term > self.snapshot.term;
+        let is_too_low =
+            (entry.index == self.snapshot.index || follows(self.snapshot)) && entry.term < self.snapshot.term;
+        if is_too_high || is_too_low {
+            self.note_conflict(|| format!("entry {} has term {}", entry.index, entry.term));
+        }
+        let step = if is_in_snapshot && self.conflict.is_some() {
+            return Ok(Step { restart_after: None, is_kept: false });
+        } else if follows(self.last) && entry.term >= self.last.term {
             Step { restart_after: None, is_kept: true }
-        } else if entry.index <= snapshot.index {
+        } else if is_in_snapshot {
             // A log knows the term of the entry before its first. Here that term is lost, so this entry takes that place.
             Step { restart_after: Some(entry), is_kept: false }
-        } else if follows(snapshot) {
-            Step { restart_after: Some(snapshot), is_kept: true }
+        } else if follows(self.snapshot) {
+            self.snapshot.term = self.snapshot.term.min(entry.term);
+            Step { restart_after: Some(self.snapshot), is_kept: true }
         } else {
-            return Err(format!("the entry at {entry} does not continue the log after {}", self.last.max(snapshot)));
+            let last_index = self.last.index.max(self.snapshot.index);
+            return Err(format!("the entry at {entry} does not continue the log after index {last_index}"));
         };
         self.last = entry;
         Ok(step)
     }
 
-    /// Returns the snapshot's position if the log ends before it, and must begin again after it.
-    pub(super) fn finish(self) -> Option<Position> {
-        (self.last.index < self.snapshot.index).then_some(self.snapshot)
+    /// Ends the log of a store whose current term is `current_term`.
+    pub(super) fn finish(mut self, current_term: u64) -> Finished {
+        if self.last.index <= self.snapshot.index && current_term < self.snapshot.term {
+            self.note_conflict(|| format!("the current term is {current_term}"));
+            self.snapshot.term = current_term.max(1);
+        }
+        Finished {
+            snapshot: self.snapshot,
+            must_restart: self.last.index < self.snapshot.index,
+            conflict: self.conflict,
+        }
+    }
+
+    /// Gives up the entries so far, none of which is beyond the snapshot.
+    fn note_conflict(&mut self, describe: impl FnOnce() -> String) {
+        self.conflict.get_or_insert_with(describe);
+        self.last = Position::default();
     }
 }
 
@@ -67,8 +96,11 @@ impl Sequence {
 mod tests {
     use super::*;
 
-    /// Returns the start and the indexes of the log. Positions are pairs of term and index.
-    fn log(snapshot: (u64, u64), stored: &[(u64, u64)]) -> Result<((u64, u64), Vec<u64>), String> {
+    /// Term and index.
+    type Pair = (u64, u64);
+
+    /// Returns the start and the indexes of the log, and whether it has a conflict. The current term is 4.
+    fn log(snapshot: Pair, stored: &[Pair]) -> Result<(Pair, Vec<u64>, bool), String> {
         let at = |(term, index)| Position { term, index };
         let mut sequence = Sequence::new(at(snapshot));
         let mut log = ((0, 0), Vec::new());
@@ -77,7 +109,9 @@ mod tests {
             step.restart_after.inspect(|start| log = ((start.term, start.index), Vec::new()));
             log.1.extend(step.is_kept.then_some(entry.1));
         }
-        Ok(sequence.finish().map_or(log, |start| ((start.term, start.index), Vec::new())))
+        let Finished { snapshot, must_restart, conflict } = sequence.finish(4);
+        let (start, kept) = if must_restart { ((snapshot.term, snapshot.index), Vec::new()) } else { log };
+        Ok((start, kept, conflict.is_some()))
     }
 
     #[test]
@@ -92,10 +126,21 @@ mod tests {
             ("behind a received snapshot", (3, 9), &[(1, 1), (2, 2)], (3, 9), &[]),
             ("continued after a gap", (3, 9), &[(1, 1), (2, 2), (3, 10)], (3, 9), &[10]),
             ("a gap before a later snapshot", (3, 6), &[(1, 1), (3, 5), (3, 6), (3, 7)], (3, 5), &[6, 7]),
-            ("contradicted at the snapshot", (3, 2), &[(1, 1), (2, 2), (4, 3)], (3, 2), &[]),
-            ("contradicted after the snapshot", (3, 2), &[(2, 3), (2, 4)], (3, 2), &[]),
         ] {
-            assert_eq!(log(snapshot, stored), Ok((start, kept.to_vec())), "{case}");
+            assert_eq!(log(snapshot, stored), Ok((start, kept.to_vec(), false)), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_conflict_of_terms_costs_no_entry_after_the_snapshot_and_raises_no_term() {
+        for (case, snapshot, stored, start, kept) in [
+            ("a deleted log", (3, 2), &[(1, 3), (4, 4)][..], (1, 2), &[3, 4][..]),
+            ("a deleted log, and no entry since", (7, 2), &[], (4, 2), &[]),
+            ("a fall right after the snapshot", (3, 2), &[(1, 1), (3, 2), (2, 3)], (2, 2), &[3]),
+            ("another term at the snapshot", (3, 2), &[(1, 1), (2, 2), (4, 3)], (3, 2), &[3]),
+            ("a later term before the snapshot", (3, 9), &[(1, 1), (4, 2)], (3, 9), &[]),
+        ] {
+            assert_eq!(log(snapshot, stored), Ok((start, kept.to_vec(), true)), "{case}");
         }
     }
 

@@ -4,9 +4,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::switch::staged;
+use super::switch::{Program, staged_snapshots};
+use crate::Position;
 use crate::storage::{
-    Disk, SnapshotMeta, SnapshotReader, StorageError, disk,
+    Disk, SnapshotMeta, SnapshotReader, StorageError,
+    disk::{self, TEMPORARY},
     error::At,
     recovery::names,
     snapshots::{META, Name, SNAPSHOTS, STATE},
@@ -15,21 +17,44 @@ use crate::storage::{
 /// Bytes of one read of the state.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Describes Consul's newest snapshot. Consul falls back to an older snapshot if the newest is damaged. That may lose entries which the
-/// server has acknowledged, so damage is an error here.
-pub(super) fn newest_of_consul(disk: &dyn Disk, raft: &Path) -> Result<Option<SnapshotMeta>, StorageError> {
-    let listed = names(disk, &raft.join(SNAPSHOTS))?;
-    let Some((_, id)) = listed.into_iter().filter_map(|name| Some((Name::parse(&name)?, name))).max() else {
-        return Ok(None);
+/// Lists Consul's snapshots in its own order, the newest last: by term, by index, and then by name as a text.
+pub(super) fn list(disk: &dyn Disk, raft: &Path) -> Result<Vec<(Position, String)>, StorageError> {
+    let directory = raft.join(SNAPSHOTS);
+    // Consul takes a directory of any name, if its description has that name as its ID.
+    let described = |name: &str| {
+        let meta = SnapshotMeta::decode_consuls(&description(disk, &directory.join(name))?, &directory).ok()?;
+        (meta.id == name && !name.ends_with(TEMPORARY)).then_some(meta.last)
     };
-    let path = raft.join(SNAPSHOTS).join(&id).join(META);
+    let position = |name: &str| Name::parse(name).map(|name| name.last).or_else(|| described(name));
+    let mut listed: Vec<_> =
+        names(disk, &directory)?.into_iter().filter_map(|name| Some((position(&name)?, name))).collect();
+    listed.sort_unstable();
+    Ok(listed)
+}
+
+/// Returns the `meta.json` in a directory; `None`: the directory is no snapshot.
+pub(super) fn description(disk: &dyn Disk, snapshot: &Path) -> Option<Vec<u8>> {
+    disk::read(disk, &snapshot.join(META)).ok()?
+}
+
+/// Describes a listed snapshot. Consul falls back to an older snapshot if it cannot open the newest. That may lose entries which the
+/// server has acknowledged, so it is an error here.
+pub(super) fn describe(disk: &dyn Disk, raft: &Path, last: Position, id: &str) -> Result<SnapshotMeta, StorageError> {
+    let directory = raft.join(SNAPSHOTS).join(id);
+    if disk.is_symlink(&directory) {
+        return Err(StorageError::consul_damaged(&directory, "it is a symbolic link, which Consul skips"));
+    }
+    let path = directory.join(META);
     let bytes =
         disk::read(disk, &path).at(&path)?.ok_or_else(|| StorageError::consul_damaged(&path, "it is missing"))?;
     let meta = SnapshotMeta::decode_consuls(&bytes, &path).map_err(as_consuls)?;
-    if !id.starts_with(&format!("{}-{}-", meta.last.term, meta.last.index)) || meta.configuration_at > meta.last {
-        return Err(StorageError::consul_damaged(&path, "its term and indexes do not fit the name of its directory"));
+    if meta.id != id || meta.last != last || meta.configuration_at > last {
+        return Err(StorageError::consul_damaged(
+            &path,
+            "its ID, term and indexes do not fit the name of its directory",
+        ));
     }
-    Ok(Some(SnapshotMeta { id, ..meta }))
+    Ok(meta)
 }
 
 /// Gives damage the remedy for a file of Consul.
@@ -55,17 +80,21 @@ pub(super) fn open(
     }
 }
 
-/// Stages a directory of snapshots that has only this one, verified, with a description that both programs read. The state is a hard
+/// Stages a directory of snapshots that has only this one, verified, with a description for the program `to`. The state is a hard
 /// link where the file system has those, so it needs no space. `advance` gets the number of bytes that were read.
 pub(super) fn stage(
     disk: &dyn Disk,
     raft: &Path,
     meta: Option<&SnapshotMeta>,
+    to: Program,
     advance: &mut dyn FnMut(u64),
 ) -> Result<(), StorageError> {
-    let directory = staged(raft, SNAPSHOTS);
+    let directory = staged_snapshots(disk, raft);
     let Some(meta) = meta else { return disk::create_directories(disk, &directory).at(&directory) };
-    let directory = directory.join(&meta.id);
+    // A recovery by `peers.json` may write a snapshot at the same position, which must win. Consul compares the last parts of the
+    // names as texts, and proconsul as numbers; 0 is the lowest in both orders.
+    let staged = SnapshotMeta { id: format!("{}-{}-0", meta.last.term, meta.last.index), ..meta.clone() };
+    let directory = directory.join(&staged.id);
     disk::create_directories(disk, &directory).at(&directory)?;
     let path = directory.join(STATE);
     let (mut reader, original) = open(disk, raft, meta)?;
@@ -79,7 +108,8 @@ pub(super) fn stage(
     }
     copy.iter().try_for_each(|file| file.sync()).at(&path)?;
     let path = directory.join(META);
-    meta.encode().and_then(|bytes| disk::write_synced(disk, &path, &bytes)).at(&path)?;
+    let encoded = if to == Program::Consul { staged.encode_consuls() } else { staged.encode() };
+    encoded.and_then(|bytes| disk::write_synced(disk, &path, &bytes)).at(&path)?;
     disk::sync_directory(disk, &directory).at(&directory)
 }
 

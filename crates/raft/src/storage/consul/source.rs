@@ -6,17 +6,20 @@ use std::{
 };
 
 use super::{
-    CURRENT_TERM, LAST_VOTE_CANDIDATE, LAST_VOTE_TERM, LogStore, Summary,
+    CURRENT_TERM, LAST_VOTE_CANDIDATE, LAST_VOTE_TERM, LogStore, PEERS_INFO, Summary,
     bolt::Bolt,
     boltdb::{self, BoltDb},
-    sequence::Sequence,
+    sequence::{Finished, Sequence},
     snapshot,
     wal::{self, Wal},
 };
 use crate::{
-    Entry, Position,
-    storage::{Disk, SnapshotMeta, StorageError, Vote, disk, error::At, recovery::names},
+    Configuration, Entry, Position, peers_file,
+    storage::{Disk, SnapshotMeta, StorageError, Vote, disk, error::At, recovery::names, snapshots::SNAPSHOTS},
 };
+
+/// Kinds of the entries with which Raft protocols before version 3 changed the servers.
+const PEER_CHANGES: [u8; 2] = [2, 3];
 
 /// Receiver of a stored entry, with the file that has it.
 pub(super) type Visit<'a> = &'a mut dyn FnMut(Entry, &Path) -> Result<(), StorageError>;
@@ -57,13 +60,18 @@ impl StableStore {
 enum Entries {
     Wal(Wal),
     BoltDb(BoltDb),
+    Deleted,
 }
 
 /// Consul's log store and its newest snapshot.
 pub(super) struct Source {
+    raft: PathBuf,
     entries: Entries,
     stable: StableStore,
     pub(super) snapshot: Option<SnapshotMeta>,
+    /// Name of a snapshot with a higher index, which Consul ranks lower because of its term.
+    outranked: Option<String>,
+    peers: Option<Configuration>,
 }
 
 /// Takes the locks that Consul holds on its Bolt files while it runs.
@@ -82,15 +90,39 @@ pub(super) fn lock(disk: &dyn Disk, raft: &Path) -> Result<Vec<Box<dyn Any + Sen
     Ok(locks)
 }
 
+/// Reads the `peers.json` that waits for the next start.
+fn read_peers(disk: &dyn Disk, raft: &Path) -> Result<Option<Configuration>, StorageError> {
+    let path = raft.join(peers_file::NAME);
+    let Some(bytes) = disk::read(disk, &path).at(&path)? else { return Ok(None) };
+    if !names(disk, raft)?.iter().any(|name| name == PEERS_INFO) {
+        let cause = format!("Consul would delete it unread, because {PEERS_INFO} is missing");
+        let remedy = format!("Remove the file. To recover with it, create an empty {PEERS_INFO} beside it");
+        return Err(StorageError::cannot_switch(&path, cause, remedy));
+    }
+    peers_file::parse(&bytes).map(Some).map_err(|cause| invalid_peers(raft, cause))
+}
+
+pub(super) fn invalid_peers(raft: &Path, cause: String) -> StorageError {
+    StorageError::cannot_switch(&raft.join(peers_file::NAME), cause, "Correct or remove the file")
+}
+
 impl Source {
     /// Opens the store that Consul would open: an existing `raft.db` wins over `wal/`.
     pub(super) fn open(disk: &dyn Disk, raft: &Path) -> Result<Self, StorageError> {
-        let (entries, stable) = if names(disk, raft)?.iter().any(|name| name == boltdb::FILE) {
+        let stores = names(disk, raft)?;
+        let (entries, stable) = if stores.iter().any(|name| name == boltdb::FILE) {
             BoltDb::open(disk, raft).map(|(store, stable)| (Entries::BoltDb(store), stable))?
-        } else {
+        } else if stores.iter().any(|name| name == wal::DIRECTORY) {
+            // An empty `wal/` is damage, and no deleted log: its volume may not be mounted.
             Wal::open(disk, raft).map(|(store, stable)| (Entries::Wal(store), stable))?
+        } else {
+            (Entries::Deleted, StableStore::default())
         };
-        Ok(Self { entries, stable, snapshot: snapshot::newest_of_consul(disk, raft)? })
+        let mut listed = snapshot::list(disk, raft)?;
+        let snapshot = listed.pop().map(|(last, id)| snapshot::describe(disk, raft, last, &id)).transpose()?;
+        let snapshot_index = snapshot.as_ref().map_or(0, |meta| meta.last.index);
+        let outranked = listed.into_iter().rfind(|(last, _)| last.index > snapshot_index).map(|(_, id)| id);
+        Ok(Self { raft: raft.to_owned(), entries, stable, snapshot, outranked, peers: read_peers(disk, raft)? })
     }
 
     /// Returns the length of the files of log and snapshot, which is at least the size of their content.
@@ -98,6 +130,7 @@ impl Source {
         let log_bytes = match &self.entries {
             Entries::Wal(wal) => wal.size(disk),
             Entries::BoltDb(BoltDb(bolt)) => bolt.size(),
+            Entries::Deleted => 0,
         };
         log_bytes.saturating_add(self.snapshot.as_ref().map_or(0, |meta| meta.size))
     }
@@ -111,7 +144,11 @@ impl Source {
     ) -> Result<Summary, StorageError> {
         let snapshot = self.snapshot.as_ref();
         let mut summary = Summary {
-            store: if matches!(self.entries, Entries::Wal(_)) { LogStore::Wal } else { LogStore::BoltDb },
+            store: match self.entries {
+                Entries::Wal(_) => LogStore::Wal,
+                Entries::BoltDb(_) => LogStore::BoltDb,
+                Entries::Deleted => LogStore::Deleted,
+            },
             vote: Vote::default(),
             start: Position::default(),
             last: Position::default(),
@@ -120,8 +157,10 @@ impl Source {
             log_bytes: 0,
             snapshot_bytes: snapshot.map_or(0, |meta| meta.size),
             is_locked: false,
+            peers: self.peers.clone(),
         };
-        let mut sequence = Sequence::new(summary.snapshot);
+        let saved = summary.snapshot;
+        let mut sequence = Sequence::new(saved);
         let mut apply = |change: Change| {
             summary.note(&change);
             receive(change)
@@ -131,7 +170,14 @@ impl Source {
             if entry.kind == Entry::CONFIGURATION && entry.configuration().is_none() {
                 return Err(damaged(format!("entry {} is no configuration", entry.index)));
             }
-            let step = sequence.add(entry.position()).map_err(damaged)?;
+            if PEER_CHANGES.contains(&entry.kind) && entry.index > saved.index {
+                return Err(damaged(format!(
+                    "entry {} changes the servers by a Raft protocol before version 3",
+                    entry.index
+                )));
+            }
+            let step =
+                sequence.add(entry.position()).map_err(|gap| self.outranked_error().unwrap_or_else(|| damaged(gap)))?;
             step.restart_after.map(Change::Restart).into_iter().try_for_each(&mut apply)?;
             if step.is_kept { apply(Change::Append(entry)) } else { Ok(()) }
         };
@@ -139,16 +185,51 @@ impl Source {
             Entries::Wal(wal) => wal.for_each(disk, &mut visit)?,
             Entries::BoltDb(store) if is_live => store.for_each_live(disk, &mut visit)?,
             Entries::BoltDb(store) => store.for_each(&mut visit)?,
+            Entries::Deleted => {}
         }
-        sequence.finish().map(Change::Restart).into_iter().try_for_each(&mut apply)?;
+        let Finished { snapshot, must_restart, conflict } = sequence.finish(self.stable.current_term);
+        if must_restart {
+            apply(Change::Restart(snapshot))?;
+        }
+        if let Some(error) = self.outranked_error().filter(|_| summary.last.index == saved.index) {
+            return Err(error);
+        }
+        if let Some(conflict) = conflict.filter(|_| summary.next_configuration().servers.len() != 1) {
+            return Err(self.conflict_error(saved, &conflict));
+        }
+        summary.snapshot = snapshot;
         summary.vote = self.vote(&summary);
         Ok(summary)
+    }
+
+    /// With the snapshot's term this server could overwrite the others, and with a lower term its log would not match theirs.
+    fn conflict_error(&self, Position { term, index }: Position, conflict: &str) -> StorageError {
+        let cause = format!(
+            "its snapshot at index {index} has term {term}, but {conflict}, as after a deleted log store or a change of \
+             raft_logstore.backend. This server could overwrite the data of the others"
+        );
+        let remedy = format!(
+            "Let Consul run here, and repeat `consul operator raft transfer-leader` until `consul info` shows a term above {term}. \
+             Then use `consul snapshot save -stale FILE` against each server, and try again"
+        );
+        StorageError::cannot_switch(&self.raft, cause, remedy)
+    }
+
+    /// Returns the error for a log that does not continue the newest snapshot, if another snapshot may have the missing writes.
+    fn outranked_error(&self) -> Option<StorageError> {
+        let outranked = self.outranked.as_ref()?;
+        let newest = &self.snapshot.as_ref()?.id;
+        let cause =
+            format!("{outranked} has a higher index than {newest}, which Consul would start from because of its term");
+        let remedy = "Move the older of the two out of this directory: each name ends in its time. Then try again";
+        Some(StorageError::cannot_switch(&self.raft.join(SNAPSHOTS), cause, remedy))
     }
 
     /// Returns the vote with the candidate's ID. An address that the configuration lacks stays: it matches no candidate, so the server
     /// gives no second vote in that term.
     fn vote(&self, log: &Summary) -> Vote {
         let StableStore { current_term, vote_term, vote_candidate } = &self.stable;
+        // `Sequence` has seen to it that the last term is one of this log store, and not only the snapshot's.
         let term = log.last.term.max(*current_term).max(*vote_term);
         let candidate = log.configuration.servers.iter().find(|server| server.address == *vote_candidate);
         let candidate = candidate.map_or(vote_candidate, |server| &server.id);

@@ -4,17 +4,20 @@
 //! 2. The journal is written. From then on the switch has happened, and whoever finds the journal finishes it.
 //! 3. Each old file is renamed to `NAME.consul` or `NAME.proconsul`, and each new file gets its name.
 //! 4. The journal is removed.
+//!
+//! If an old file cannot be renamed, the renames and the journal are taken back. A `snapshots` that is a mount point or a symbolic link
+//! stays where it is, and its content is swapped: `snapshots.new` and `snapshots.consul` are then inside it.
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::{boltdb, wal};
+use super::{boltdb, snapshot, wal};
 use crate::storage::{
-    Disk, StorageError, disk, document,
+    Disk, SnapshotMeta, StorageError, disk, document,
     error::At,
     log::{LOG, VOTE},
     recovery::names,
-    snapshots::SNAPSHOTS,
+    snapshots::{Name, SNAPSHOTS},
 };
 
 pub(super) const JOURNAL: &str = "switch";
@@ -52,6 +55,35 @@ pub(super) fn staged(raft: &Path, name: &str) -> PathBuf {
     raft.join(format!("{name}{STAGED}"))
 }
 
+/// Returns the directory in which the new snapshot is written. It is on the file system of the old snapshots.
+pub(super) fn staged_snapshots(disk: &dyn Disk, raft: &Path) -> PathBuf {
+    let snapshots = raft.join(SNAPSHOTS);
+    let stays = disk.is_mount_point(&snapshots) || disk.is_symlink(&snapshots);
+    staged(if stays { &snapshots } else { raft }, SNAPSHOTS)
+}
+
+/// Refuses a layout on which a switch to the program `to` would go wrong.
+pub(super) fn check(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> {
+    for name in to.other().names().iter().chain(&[SNAPSHOTS]) {
+        let path = raft.join(name);
+        if *name != SNAPSHOTS && disk.is_mount_point(&path) {
+            let remedy = format!(
+                "Stop the server, and mount the volume at {} instead, with all files of that directory",
+                raft.display()
+            );
+            return Err(StorageError::cannot_switch(
+                &path,
+                "it is a mount point, and the new log would not be on its volume",
+                remedy,
+            ));
+        }
+        if disk.is_symlink(&path) && disk::found(disk.open_directory(&path)).at(&path)?.is_none() {
+            return Err(StorageError::cannot_switch(&path, "it is a symbolic link without a target", "Mount its disk"));
+        }
+    }
+    Ok(())
+}
+
 /// Returns the program whose log the directory has. An unfinished switch counts as finished.
 pub(super) fn owner(disk: &dyn Disk, raft: &Path) -> Result<Option<Program>, StorageError> {
     let listed = names(disk, raft)?;
@@ -62,12 +94,20 @@ pub(super) fn owner(disk: &dyn Disk, raft: &Path) -> Result<Option<Program>, Sto
     match (Program::Consul.names().iter().any(has), has(&LOG)) {
         (true, true) => Err(StorageError::TwoLogs(raft.to_owned())),
         (true, false) => Ok(Some(Program::Consul)),
-        (false, has_log) => Ok(has_log.then_some(Program::Proconsul)),
+        (false, true) => Ok(Some(Program::Proconsul)),
+        (false, false) => {
+            let newest = snapshot::list(disk, raft)?.pop().filter(|_| !has(&VOTE));
+            let description = newest.and_then(|(_, id)| snapshot::description(disk, &raft.join(SNAPSHOTS).join(id)));
+            Ok(description.filter(|bytes| SnapshotMeta::is_consuls(bytes)).map(|_| Program::Consul))
+        }
     }
 }
 
 /// Returns true if a crash has interrupted a switch.
-pub(super) fn is_unfinished(disk: &dyn Disk, raft: &Path) -> Result<bool, StorageError> {
+///
+/// # Errors
+/// The disk failed.
+pub fn is_unfinished(disk: &dyn Disk, raft: &Path) -> Result<bool, StorageError> {
     Ok(names(disk, raft)?.iter().any(|name| name == JOURNAL))
 }
 
@@ -77,49 +117,124 @@ pub(super) fn stage<T>(
     raft: &Path,
     write: impl FnOnce() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
+    // A process that was killed while it took a switch back may have removed the journal without a sync.
+    disk::sync_directory(disk, raft).at(raft)?;
     remove_all(disk, raft, STAGED)?;
     let written = write().and_then(|written| disk::sync_directory(disk, raft).at(raft).map(|()| written));
     written.inspect_err(|_| drop(remove_all(disk, raft, STAGED)))
 }
 
-/// Runs steps 2 to 4. The caller holds the directory's lock.
+/// Runs steps 2 to 4. The caller holds the directory's lock. After an error there is a journal, or the old files are in place.
 pub(super) fn commit(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> {
+    let begun = begin(disk, raft, to);
+    // The sync makes sure that no power cut brings back a journal whose staged files are gone.
+    if begun.is_err() && !is_unfinished(disk, raft)? && disk::sync_directory(disk, raft).is_ok() {
+        let _left_to_the_next_attempt = remove_all(disk, raft, STAGED);
+    }
+    begun.and_then(|()| finish(disk, raft))
+}
+
+/// Writes the journal, and sets the old files aside. Taking that back passes only through states from which [`finish`] can go on.
+fn begin(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> {
     // Files that an earlier switch in this direction has set aside are two switches old, and their names are needed.
     remove_all(disk, raft, to.other().ending())?;
+    let Renames { outgoing, .. } = Renames::remaining(disk, raft, to)?;
     document::save(disk, &raft.join(JOURNAL), &to)?;
-    finish(disk, raft)
+    for (done, (old, aside)) in outgoing.iter().enumerate() {
+        if let Err(error) = disk.rename(old, aside) {
+            outgoing[..done].iter().rev().try_for_each(|(old, aside)| rename(disk, aside, old))?;
+            remove_journal(disk, raft)?;
+            return Err(StorageError::cannot_switch(
+                old,
+                format!("renaming it failed: {error}"),
+                "Remove the cause, and try again",
+            ));
+        }
+        sync_rename(disk, old, aside)?;
+    }
+    Ok(())
 }
 
 /// Runs the steps that remain of 3 and 4, if there is a journal. The caller holds the directory's lock.
 pub(super) fn finish(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
-    let journal = raft.join(JOURNAL);
-    let Some(to) = document::load::<Program>(disk, &journal)? else { return Ok(()) };
+    let Some(to) = document::load::<Program>(disk, &raft.join(JOURNAL))? else { return Ok(()) };
     // A process that was killed may have left renames, the journal's too, that a power cut would still undo.
-    disk::sync_directory(disk, raft).at(raft)?;
-    let listed = names(disk, raft)?;
-    let is_incoming = |name: &&str| to.names().contains(name) || *name == SNAPSHOTS;
-    let incoming: Vec<_> = listed.iter().filter_map(|name| name.strip_suffix(STAGED)).filter(is_incoming).collect();
-    // `snapshots` is the old program's for as long as the new program's is still staged.
-    let is_outgoing = |name: &str| to.other().names().contains(&name) || incoming.contains(&name);
-    let rename = |from: &Path, to: &Path| disk::rename_durably(disk, from, to).at(from);
-    for name in listed.iter().filter(|name| is_outgoing(name)) {
-        rename(&raft.join(name), &raft.join(format!("{name}{}", to.other().ending())))?;
+    for directory in [raft, &raft.join(SNAPSHOTS)] {
+        disk::found(disk::sync_directory(disk, directory)).at(directory)?;
     }
-    for name in incoming {
-        rename(&staged(raft, name), &raft.join(name))?;
+    let Renames { outgoing, incoming } = Renames::remaining(disk, raft, to)?;
+    // Version 0.1.3 wrote its journal without looking for mount points.
+    if let Some((path, _)) = outgoing.iter().find(|(old, _)| disk.is_mount_point(old)) {
+        let remedy = "Unmount it, and try again: the unfinished switch has a copy of its data";
+        return Err(StorageError::cannot_switch(path, "it is a mount point", remedy));
     }
+    outgoing.iter().chain(&incoming).try_for_each(|(from, to)| rename(disk, from, to))?;
+    remove_all(disk, raft, STAGED)?;
+    remove_journal(disk, raft)
+}
+
+/// The renames of step 3, each from a path to a path.
+struct Renames {
+    outgoing: Vec<(PathBuf, PathBuf)>,
+    incoming: Vec<(PathBuf, PathBuf)>,
+}
+
+impl Renames {
+    /// Lists the renames that are not done yet, and creates the directory that they need. The snapshots in place are the old
+    /// program's for as long as the new program's are still staged.
+    fn remaining(disk: &dyn Disk, raft: &Path, to: Program) -> Result<Self, StorageError> {
+        let ending = to.other().ending();
+        let listed = names(disk, raft)?;
+        let is_new = |name: &&str| to.names().contains(name) || *name == SNAPSHOTS;
+        let new: Vec<_> = listed.iter().filter_map(|name| name.strip_suffix(STAGED)).filter(is_new).collect();
+        let old =
+            listed.iter().map(String::as_str).filter(|name| to.other().names().contains(name) || new.contains(name));
+        let mut outgoing: Vec<_> = old.map(|name| (raft.join(name), raft.join(format!("{name}{ending}")))).collect();
+        let mut incoming: Vec<_> = new.iter().map(|name| (staged(raft, name), raft.join(name))).collect();
+
+        let snapshots = raft.join(SNAPSHOTS);
+        let staged_inside = staged(&snapshots, SNAPSHOTS);
+        if let Some(id) = names(disk, &staged_inside)?.pop() {
+            let aside = snapshots.join(format!("{SNAPSHOTS}{ending}"));
+            disk::create_directories(disk, &aside).at(&aside)?;
+            // A volume may have other content, such as `lost+found`.
+            let is_snapshot = |name: &String| {
+                Name::parse(name).is_some() || snapshot::description(disk, &snapshots.join(name)).is_some()
+            };
+            let old = names(disk, &snapshots)?.into_iter().filter(is_snapshot);
+            outgoing.extend(old.map(|name| (snapshots.join(&name), aside.join(&name))));
+            incoming.push((staged_inside.join(&id), snapshots.join(&id)));
+        }
+        Ok(Self { outgoing, incoming })
+    }
+}
+
+fn rename(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), StorageError> {
+    disk.rename(from, to).at(from)?;
+    sync_rename(disk, from, to)
+}
+
+fn sync_rename(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), StorageError> {
+    let mut directories = vec![disk::parent(to), disk::parent(from)];
+    directories.dedup();
+    directories.into_iter().try_for_each(|directory| disk::sync_directory(disk, directory).at(directory))
+}
+
+fn remove_journal(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
+    let journal = raft.join(JOURNAL);
     disk.remove(&journal).and_then(|()| disk::sync_directory(disk, raft)).at(&journal)
 }
 
 /// Removes the files of either program that have this ending.
 fn remove_all(disk: &dyn Disk, raft: &Path, ending: &str) -> Result<(), StorageError> {
-    let known = [Program::Consul.names(), Program::Proconsul.names(), &[SNAPSHOTS]].concat();
-    let mut has_removed = false;
-    for name in names(disk, raft)? {
-        if name.strip_suffix(ending).is_some_and(|name| known.contains(&name)) {
-            disk.remove(&raft.join(&name)).at(&raft.join(&name))?;
-            has_removed = true;
+    let all = [Program::Consul.names(), Program::Proconsul.names(), &[SNAPSHOTS]].concat();
+    for (directory, known) in [(raft, &all[..]), (&raft.join(SNAPSHOTS), &[SNAPSHOTS])] {
+        for name in names(disk, directory)? {
+            if name.strip_suffix(ending).is_some_and(|name| known.contains(&name)) {
+                let path = directory.join(name);
+                disk.remove(&path).and_then(|()| disk::sync_directory(disk, directory)).at(&path)?;
+            }
         }
     }
-    if has_removed { disk::sync_directory(disk, raft).at(raft) } else { Ok(()) }
+    Ok(())
 }

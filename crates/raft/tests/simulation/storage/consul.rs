@@ -3,6 +3,8 @@
 //! raft-wal 0.4.1 with segments of 4 KiB, and raft-boltdb 2.2.2, wrote the fixtures with the same calls: entries 1 to 60 in term 1, 61 to
 //! 80 in term 2, a truncation after 70, 71 to 90 in term 3, a compaction up to 25, and a vote for `b:8300` in term 4. hashicorp/raft
 //! 1.7.3 wrote snapshots at 30 and 40. The BoltDB store has the times of go-msgpack 1.1.5; the binary's tests have those of Consul 1.21.
+mod histories; // deleted logs, recoveries and volumes
+
 use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
 
 use parking_lot::Mutex;
