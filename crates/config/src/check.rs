@@ -92,6 +92,7 @@ impl<'a> Checker<'a> {
             }
             _ => {}
         }
+        self.settings.added_keys.extend(crate::added::difference(self.file, path, table, &node.value));
         let (outer, problems) = (self.inherited, self.problems.len());
         self.inherited = if matches!(key.effect, Effect::None) { outer } else { key.effect };
         self.value(key, path, table, node);

@@ -257,6 +257,11 @@ pub(super) fn bootstrap_expect(to: &mut Settings, value: &Value) -> Result<(), S
     Ok(())
 }
 
+pub(super) fn log_backend(to: &mut Settings, value: &Value) -> Result<(), String> {
+    to.cluster_config().consul_uses_boltdb = text(value) == "boltdb";
+    Ok(())
+}
+
 pub(super) fn mixed_role(to: &mut Settings, value: &Value) -> Result<(), String> {
     to.cluster_config().mixed_role = match text(value) {
         "non-voter" => MixedRole::NonVoter,

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod acl; // setters of the `acl` block
+mod added; // keys that Consul 1.21 lacks
 mod addresses; // keys that hold addresses
 mod admin; // listeners of the admin interface
 mod agent; // the node's own services, checks and watches; rules of the command `agent`
@@ -121,6 +122,9 @@ pub struct Loaded {
     /// Faults of cloud auto-join entries.
     cloud_joins: Vec<PlacedProblem>,
     fingerprints: reload::Fingerprints,
+    /// The keys in use that Consul 1.21 lacks.
+    #[doc(hidden)]
+    pub added_keys: Vec<proconsul_server::migrate::Difference>,
     source: Source,
 }
 
@@ -315,6 +319,7 @@ fn examine_over(
             is_server,
             tls,
             cloud_joins,
+            added_keys: settings.added_keys,
             fingerprints: settings.fingerprints,
             source: Source { paths: paths.to_vec(), flags: flags.clone(), received: Arc::default() },
         },

@@ -53,6 +53,7 @@ pub(super) struct Settings {
     pub(super) local_script_checks: Option<bool>,
     pub(super) token_overrides: TokenOverrides,
     pub(super) fingerprints: Fingerprints,
+    pub(super) added_keys: Vec<proconsul_server::migrate::Difference>,
     /// Invalid values that were only warned of.
     pub(super) skipped: Vec<PlacedProblem>,
     /// The command is `agent`.
@@ -110,6 +111,7 @@ impl Settings {
             local_script_checks: None,
             token_overrides: TokenOverrides::new(),
             fingerprints: Fingerprints::default(),
+            added_keys: Vec::new(),
             skipped: Vec::new(),
             is_agent: false,
             is_server: false,

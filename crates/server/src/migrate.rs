@@ -3,14 +3,19 @@
 //! A server imports Consul's Raft data when it starts. [`inspect`] tells beforehand whether that will work, and [`to_consul`] is the way
 //! back. The files outside `raft/` have the same format in both programs. While the Raft data is proconsul's, a marker keeps Consul from
 //! starting: it is written before the import takes effect, and removed after the export has.
+mod differences; // what Consul will read differently
+mod owner; // the user that Consul runs as
+mod resources; // permissions and free space
+mod voters; // the other servers, asked directly
+
 use std::{
     fs, io,
-    os::unix::fs::{MetadataExt, lchown},
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
     time::Instant,
 };
 
+pub use differences::{Difference, differences};
 pub use proconsul_raft::storage::consul::{LogStore, Summary};
 use proconsul_raft::{
     Options,
@@ -18,6 +23,12 @@ use proconsul_raft::{
 };
 use proconsul_state::{Snapshot, Store};
 use proconsul_types::metric;
+#[doc(hidden)]
+pub use {
+    crate::gossip::check_keyrings,
+    resources::{check_access, check_space},
+    voters::{VoterStatus, ask_voters},
+};
 
 use crate::{
     ClusterConfig,
@@ -25,6 +36,9 @@ use crate::{
 };
 
 const RAFT: &str = "raft";
+const SNAPSHOTS: &str = "raft/snapshots";
+/// Free bytes that a server needs after the import, for its first entries.
+const SPARE_BYTES: u64 = 1 << 20;
 /// Reads before an error is believed. A running Consul may replace what is being read.
 const INSPECTIONS_MAX: usize = 3;
 
@@ -45,40 +59,70 @@ pub struct Inspected {
     pub identity_problem: Option<String>,
 }
 
-/// Reads and applies the Raft data of a Consul server in memory, as a start with `node_id` would. No file is changed, and Consul may be
-/// running. `None`: the directory has no Raft data of Consul. It blocks.
+/// Reads and applies the Raft data of a Consul server in memory. A start with `node_id` begins with this call. No file is changed, and
+/// Consul may be running. `None`: the directory has no Raft data of Consul. It blocks.
 ///
 /// # Errors
-/// The server would not start: it was offline for too long, a file is damaged or unreadable, or an entry cannot be applied. The text
-/// has the remedy.
+/// The server would not start: it was offline for too long, a file is damaged or inaccessible, an entry cannot be applied, or the
+/// import could lose data. The text has the remedy.
 pub fn inspect(config: &ClusterConfig, node_id: Option<&str>) -> io::Result<Option<Inspected>> {
     let data_dir = &config.data_dir;
+    let raft = data_dir.join(RAFT);
     data_dir::check_rejoin_age(data_dir, config.rejoin_age_max)?;
+    if consul::is_consuls(&FileSystem, &raft)? {
+        check_access(data_dir)?;
+    }
     let read = || {
         let store = Arc::new(Store::new());
-        let summary = consul::inspect(&FileSystem, &data_dir.join(RAFT), Some(&StoreMachine::new(Arc::clone(&store))))?;
+        let summary = consul::inspect(&FileSystem, &raft, Some(&StoreMachine::new(Arc::clone(&store))))?;
         Ok::<_, StorageError>(summary.map(|summary| (summary, store.snapshot())))
     };
     let Some((summary, state)) = (1..INSPECTIONS_MAX).fold(read(), |read_before, _| read_before.or_else(|_| read()))?
     else {
         return Ok(None);
     };
-    // Beside a log, loading the identity writes nothing.
-    let id = NodeIdentity::load(&FileSystem, data_dir, node_id, String::new())?.id;
-    let identity_problem = summary.configuration.server(&id).is_none().then(|| {
+    if config.consul_uses_boltdb && summary.store == LogStore::Wal {
+        let cause =
+            "with raft_logstore.backend = \"boltdb\", Consul would ignore this log, and start from its snapshot";
+        let remedy = "If Consul last ran on this log, remove that key. Otherwise move the directory away";
+        return Err(StorageError::cannot_switch(&raft.join("wal"), cause, remedy).into());
+    }
+    // Beside Consul's data, loading the identity writes nothing.
+    let identity = NodeIdentity::load(&FileSystem, data_dir, node_id, String::new())?;
+    identity.check_spelling(summary.next_configuration())?;
+    let id = identity.id;
+    summary.check_peers(&raft, &id)?;
+    let identity_problem = summary.next_configuration().server(&id).is_none().then(|| {
         format!("the node ID {id} is not part of the Raft configuration, so the server waits until a leader adds it")
     });
     Ok(Some(Inspected { summary, state, identity_problem }))
 }
 
 /// Imports the Raft data of Consul, if the directory has that. It blocks.
-pub(crate) fn import(data_dir: &Path) -> Result<(), StorageError> {
+pub(crate) fn import(config: &ClusterConfig, node_id: Option<&str>) -> io::Result<()> {
+    let data_dir = &config.data_dir;
     let raft = data_dir.join(RAFT);
     let _span = tracing::info_span!("import").entered();
     let began = Instant::now();
+    if is_consuls(data_dir) {
+        tracing::info!("verifying Consul's Raft data");
+    }
+    if let Some(inspected) = inspect(config, node_id)? {
+        check_space(data_dir, &inspected.summary, SPARE_BYTES, 0)?;
+    }
     let segment_bytes = Options::new("", "", raft.clone()).segment_bytes;
-    let imported = consul::import(&FileSystem, &raft, segment_bytes, &mut || data_dir::write_marker(data_dir))?;
-    if let Some(Summary { store, vote, last, snapshot, .. }) = imported {
+    let mut has_marked = false;
+    let imported = consul::import(&FileSystem, &raft, segment_bytes, &mut || {
+        has_marked = true;
+        data_dir::write_marker(data_dir)
+    });
+    if imported.is_err()
+        && has_marked
+        && let Err(error) = admit_consul(data_dir)
+    {
+        tracing::warn!(%error, "Consul starts on this directory only after `proconsul migrate to-consul`");
+    }
+    if let Some(Summary { store, vote, last, snapshot, .. }) = imported? {
         let took = began.elapsed();
         metrics::gauge!(metric::RAFT_IMPORT_DURATION.name).set(took.as_secs_f64() * 1000.0);
         tracing::info!(
@@ -92,8 +136,11 @@ pub(crate) fn import(data_dir: &Path) -> Result<(), StorageError> {
 /// Turns the data directory of a stopped server into one that Consul starts on, as the same voter and with the same log. `None`: the
 /// Raft data was Consul's already. It blocks, for up to a lease of the cluster's leader.
 ///
+/// Call [`differences`] first, as this function does not examine the data. Run as root, it gives the agent's files to Consul's user. That
+/// is all that it does on the directory of a client agent.
+///
 /// # Errors
-/// The directory has no Raft data, the server runs, Consul could not use its node ID, a file is damaged, or the disk failed. Nothing is
+/// No agent has run on the directory, the server runs, Consul could not use its node ID, a file is damaged, or the disk failed. Nothing is
 /// lost, and Consul does not start until a call has succeeded.
 pub fn to_consul(data_dir: &Path) -> io::Result<Option<Summary>> {
     let began = Instant::now();
@@ -107,30 +154,29 @@ pub fn to_consul(data_dir: &Path) -> io::Result<Option<Summary>> {
     let disk: Arc<dyn Disk> = Arc::new(FileSystem);
     let exported =
         consul::export(&disk, &raft, &mut |lease| std::thread::sleep(lease.saturating_sub(began.elapsed())))?;
-    if !consul::is_consuls(&FileSystem, &raft)? {
+    let is_client = !node_id.is_empty() && !raft.try_exists()? && !data_dir::is_marked(data_dir);
+    if !is_client && !consul::is_consuls(&FileSystem, &raft)? {
         let text = format!("{} has no Raft data: it is not the data_dir of a server that has run", data_dir.display());
         return Err(io::Error::new(io::ErrorKind::NotFound, text));
     }
-    if rustix::process::geteuid().is_root() {
-        // Under `sudo` the new files are root's, and private. Consul runs as the owner of the directory.
-        let owner = fs::metadata(&raft)?;
-        give_to(&raft, owner.uid(), owner.gid())?;
+    owner::hand_over(data_dir)?;
+    if !is_client {
+        admit_consul(data_dir)?;
     }
-    remove_durably(&FileSystem, &data_dir.join(data_dir::MARKER))?;
     Ok(exported)
 }
 
-/// Changes the owner of the files below `directory` that belong to root. It follows no symbolic link below it.
-fn give_to(directory: &Path, user: u32, group: u32) -> io::Result<()> {
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let metadata = entry.metadata()?;
-        if metadata.is_dir() {
-            give_to(&entry.path(), user, group)?;
-        }
-        if metadata.uid() == 0 && user != 0 {
-            lchown(entry.path(), Some(user), Some(group))?;
-        }
+/// Removes the marker, provided that Consul's files are durably in place.
+fn admit_consul(data_dir: &Path) -> io::Result<()> {
+    let raft = data_dir.join(RAFT);
+    fs::File::open(&raft)?.sync_all()?;
+    if consul::is_unfinished(&FileSystem, &raft)? || !consul::is_consuls(&FileSystem, &raft)? {
+        return Err(io::Error::other("the switch has taken effect"));
     }
-    Ok(())
+    remove_durably(&FileSystem, &data_dir.join(data_dir::MARKER))
+}
+
+/// Lists the paths in a directory; none if it cannot be listed.
+fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }

@@ -339,7 +339,7 @@ pub(super) static RPC: Keys = Keys(&[
 ]);
 
 pub(super) static RAFT_LOGSTORE: Keys = Keys(&[
-    key("backend", Text).needless(ONE_LOG_STORE),
+    key("backend", Text).applies(cluster::log_backend, "with `boltdb`, a raft-wal store of Consul is not imported"),
     key("disable_log_cache", Bool).needless(ONE_LOG_STORE),
     key("verification", Table(&RAFT_VERIFICATION))
         .harmful("proconsul checksums every log entry, and compares the servers' state stores instead (raft_store_check_interval)"),

@@ -35,6 +35,8 @@ pub struct ClusterConfig {
     pub rejoin_age_max: Duration,
     /// The `autopilot` block. A cluster's first leader stores it; later, the stored one counts.
     pub autopilot: AutopilotConfig,
+    /// `raft_logstore.backend` is `boltdb`. Consul would then not read a raft-wal store, so the import of one is refused.
+    pub consul_uses_boltdb: bool,
 }
 
 /// Way in which a server without data becomes part of a cluster.
@@ -78,6 +80,7 @@ impl ClusterConfig {
             leave_drain_time: Duration::from_secs(5),
             rejoin_age_max: Duration::from_secs(7 * 24 * 3600),
             autopilot: proconsul_services::autopilot::default_config(),
+            consul_uses_boltdb: false,
         }
     }
 

@@ -53,7 +53,8 @@ impl NodeIdentity {
         let bytes = read_side_file(&path)?.unwrap_or_default();
         let written = String::from_utf8_lossy(&bytes).trim().to_owned();
         let mut stored = written.to_ascii_lowercase();
-        let has_log = LOG_NAMES.iter().any(|name| data_dir.join("raft").join(name).exists());
+        let has_log = LOG_NAMES.iter().any(|name| data_dir.join("raft").join(name).exists())
+            || crate::migrate::is_consuls(data_dir);
         // An empty file in a directory that has been used is damage. In a new directory it is a placeholder.
         let was_emptied = path.exists() && data_dir.join("serf/local.snapshot").exists();
         let mut id = match configured {
@@ -82,13 +83,11 @@ impl NodeIdentity {
         Ok(Self { id, stored, address, path })
     }
 
-    /// Compares the id with the Raft configuration that the server has started with, and warns of what does not fit.
-    ///
-    /// # Errors
-    /// The configuration has this server's id in another spelling, so Raft would take the server for another one.
-    pub(crate) fn check(&self, configuration: &Configuration) -> io::Result<()> {
-        let Self { id, stored, path, .. } = self;
-        let (path, canonical) = (path.display(), canonical_id(id));
+    /// Checks that the Raft configuration does not have this server's id in another spelling, which Raft would take for another server.
+    pub(crate) fn check_spelling(&self, configuration: &Configuration) -> io::Result<()> {
+        let Self { id, path, .. } = self;
+        let path = path.display();
+        let canonical = canonical_id(id);
         if configuration.server(id).is_none()
             && let Some(own) = configuration.servers.iter().find(|server| canonical_id(&server.id) == canonical)
         {
@@ -98,6 +97,18 @@ impl NodeIdentity {
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
+        Ok(())
+    }
+
+    /// Compares the id with the Raft configuration that the server has started with, and warns of what does not fit.
+    ///
+    /// # Errors
+    /// The same as for [`check_spelling`](Self::check_spelling).
+    pub(crate) fn check(&self, configuration: &Configuration) -> io::Result<()> {
+        self.check_spelling(configuration)?;
+        let Self { id, stored, path, .. } = self;
+        let path = path.display();
+        let canonical = canonical_id(id);
         if let Some(mismatch) = self.mismatch(configuration) {
             tracing::warn!("{mismatch}");
         } else if !stored.is_empty() && canonical_id(stored) != canonical {

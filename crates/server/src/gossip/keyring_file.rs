@@ -23,16 +23,27 @@ impl KeyringFile {
     /// Reads the keys. Without a file, `given` is written as the first one. Once there is a file, it counts, as keys are rotated.
     /// A damaged file is an error: without it the node would gossip with a retired key, or unencrypted.
     pub(super) fn load_or_create(&self, given: Option<&[u8]>) -> io::Result<Keyring> {
+        let Some(keyring) = self.load(given)? else {
+            let keyring = Keyring::new(given).map_err(|error| self.invalid(&error))?;
+            if !keyring.is_empty() {
+                // The next start finds the same key in the configuration.
+                let _retried = self.write(&keyring);
+            }
+            return Ok(keyring);
+        };
+        let is_missing = |given: &[u8]| !keyring.keys().iter().any(|key| key.reveal() == given);
+        if given.is_some_and(is_missing) {
+            let path = self.path.display();
+            tracing::warn!(%path, "the keyring lacks the key of `encrypt`, and takes precedence: use `proconsul keyring` to change keys");
+        }
+        Ok(keyring)
+    }
+
+    /// Reads the keys, and writes nothing. `None`: there is no file.
+    pub(super) fn load(&self, given: Option<&[u8]>) -> io::Result<Option<Keyring>> {
         let text = match fs::read_to_string(&self.path) {
             Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let keyring = Keyring::new(given).map_err(|error| self.invalid(&error))?;
-                if !keyring.is_empty() {
-                    // The next start finds the same key in the configuration.
-                    let _retried = self.write(&keyring);
-                }
-                return Ok(keyring);
-            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(io::Error::new(error.kind(), self.invalid(&error))),
         };
         // The parser's own error may quote a key.
@@ -43,12 +54,7 @@ impl KeyringFile {
         let keys: Result<Vec<Vec<u8>>, _> = keys.iter().map(|key| STANDARD.decode(key)).collect();
         let keyring =
             Keyring::new(keys.map_err(|error| self.invalid(&error))?).map_err(|error| self.invalid(&error))?;
-        let is_missing = |given: &[u8]| !keyring.keys().iter().any(|key| key.reveal() == given);
-        if given.is_some_and(is_missing) {
-            let path = self.path.display();
-            tracing::warn!(%path, "the keyring lacks the key of `encrypt`, and takes precedence: use `proconsul keyring` to change keys");
-        }
-        Ok(keyring)
+        Ok(Some(keyring))
     }
 
     fn invalid(&self, error: &dyn std::fmt::Display) -> io::Error {

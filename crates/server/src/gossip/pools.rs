@@ -263,6 +263,17 @@ const LAN: Kind =
 const WAN: Kind =
     Kind { label: "wan", key: "ports.serf_wan", snapshot: "serf/remote.snapshot", keyring: "serf/remote.keyring" };
 
+/// Reads the keyring files as the start of the pools does, and writes nothing.
+///
+/// # Errors
+/// A file is damaged or unreadable.
+pub fn check_keyrings(config: &GossipConfig) -> std::io::Result<()> {
+    let Some(directory) = config.data_dir.as_deref().filter(|_| !config.disable_keyring_file) else { return Ok(()) };
+    let given = config.encrypt.as_ref().map(|key| key.reveal());
+    let mut kinds = [LAN].into_iter().chain(config.wan.as_ref().map(|_| WAN));
+    kinds.try_for_each(|kind| KeyringFile::new(directory.join(kind.keyring)).load(given).map(drop))
+}
+
 async fn start(
     config: &GossipConfig,
     pool: &PoolConfig,

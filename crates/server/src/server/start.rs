@@ -61,6 +61,12 @@ impl Server {
         basis.tls.set_ecdh_curves(setup.ecdh_curves.clone())?;
         basis.tls.set_expiry_thresholds(setup.expiry_thresholds);
 
+        // A keyring that stops the start must do so before Consul's data is imported.
+        setup
+            .gossip
+            .iter()
+            .try_for_each(crate::gossip::check_keyrings)
+            .map_err(|source| StartError::Keyring { source })?;
         let (storage, replica) = Storage::open(&basis, setup.cluster.as_ref(), restore).await?;
         let (membership, events) = Membership::join(&basis, &setup, &storage, replica).await?;
         let (backend, grpc) = Backend::assemble(&basis, &setup, &storage, &membership).await?;

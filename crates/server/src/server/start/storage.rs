@@ -1,7 +1,7 @@
 //! Step 1: the identity of the server, its state store and its log.
 use std::{io, sync::Arc};
 
-use proconsul_raft::storage::FileSystem;
+use proconsul_raft::storage::{FileSystem, StorageError};
 use proconsul_services::{Log, SessionClock, blocking::ParkedQueries};
 use proconsul_state::{Snapshot, Store};
 use uuid::Uuid;
@@ -87,11 +87,12 @@ impl Replica {
         identity: NodeIdentity,
         store: &Arc<Store>,
     ) -> Result<Self, StartError> {
-        let directory = cluster.data_dir.clone();
-        let importing = tokio::task::spawn_blocking(move || crate::migrate::import(&directory)).await;
-        importing
-            .map_err(|panic| unusable(panic.into()))?
-            .map_err(|error| StartError::Raft { source: error.into() })?;
+        let config = cluster.clone();
+        let node_id = basis.config.node_id.clone();
+        let importing = tokio::task::spawn_blocking(move || crate::migrate::import(&config, node_id.as_deref())).await;
+        importing.map_err(|panic| unusable(panic.into()))?.map_err(|error| StartError::Raft {
+            source: error.downcast::<StorageError>().map_or_else(Into::into, Into::into),
+        })?;
         let own =
             proconsul_raft::Server { id: identity.id.clone(), address: basis.advertised.to_string(), voter: true };
         let replicated =

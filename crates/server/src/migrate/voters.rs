@@ -1,0 +1,53 @@
+//! Asks the voters themselves, over the connections that a server would make. Autopilot's view of them is seconds old.
+use std::{error::Error, time::Duration};
+
+use futures_util::future::join_all;
+use proconsul_msgpack::{from_slice, to_vec};
+use proconsul_router::{Call, Connect, ErrorChain, Peer, TcpConnect, call_alone};
+use proconsul_structs::{
+    Method,
+    methods::status::{Leader, RaftStats},
+    status::EmptyReadRequest,
+};
+use proconsul_tls::Tls;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+use crate::{Config, forwarding::to_other_servers};
+
+/// Time limit for all responses of one voter.
+const TIME_MAX: Duration = Duration::from_secs(5);
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// What a voter reports about itself.
+#[derive(Clone, Debug)]
+pub struct VoterStatus {
+    /// Address of its leader; empty: it has none.
+    pub leader: String,
+    /// Term of its last entry.
+    pub last_term: u64,
+}
+
+/// Returns the status of the server at each address, or the reason why it gave none.
+pub async fn ask_voters(config: &Config, tls: &Tls, addresses: &[&str]) -> Vec<Result<VoterStatus, String>> {
+    let tcp = &to_other_servers(&config.datacenter, config.bind_addr, tls, None);
+    let asked = addresses.iter().map(|address| async move {
+        let status = timeout(TIME_MAX, ask(tcp, &config.datacenter, address)).await;
+        status.map_err(|_| format!("no response in {TIME_MAX:?}"))?.map_err(|error| ErrorChain(&*error).to_string())
+    });
+    join_all(asked).await
+}
+
+async fn ask(tcp: &TcpConnect, datacenter: &str, address: &str) -> Result<VoterStatus, Failure> {
+    let voter = Peer { datacenter: datacenter.into(), name: address.into(), address: address.parse()?, use_tls: false };
+    let leader = call::<Leader>(tcp, &voter).await?.to_string();
+    Ok(VoterStatus { leader, last_term: call::<RaftStats>(tcp, &voter).await?.last_term })
+}
+
+async fn call<M: Method<Reply: DeserializeOwned>>(tcp: &TcpConnect, voter: &Peer) -> Result<M::Reply, Failure> {
+    let body = to_vec(&EmptyReadRequest::default())?;
+    let call = Call { method: M::ROW.name, body: &body, timeout: None, repeatable: true, caller: None };
+    let stream = tcp.open(voter, proconsul_mux::Route::RpcSingle).await?;
+    Ok(from_slice(&call_alone(stream, call).await?)?)
+}
