@@ -1,7 +1,10 @@
 //! `proconsul migrate`: the way back to Consul. The way here needs no command, as a server imports Consul's data when it starts.
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::Subcommand;
-use proconsul_server::{Config, migrate};
+use proconsul_server::{
+    Config,
+    migrate::{self, Difference},
+};
 use serde_json::json;
 
 use crate::{
@@ -10,31 +13,61 @@ use crate::{
     print,
 };
 
+const NOT_DONE: &str = "the data directory was not handed to Consul";
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Rewrite the Raft data of a stopped server, so that Consul starts there as the same voter. Give --data-dir, or the agent's flags.
     #[command(args_override_self = true)]
-    ToConsul(Configuration),
+    ToConsul {
+        #[command(flatten)]
+        configuration: Configuration,
+        /// Go back even if traffic or access would change under Consul 1.21.
+        #[arg(long)]
+        force: bool,
+    },
 }
 
-pub(crate) fn run(Command::ToConsul(Configuration { paths, flags }): Command, json: bool) -> Result<()> {
-    // Only data_dir matters. A key that proconsul rejects must not block the way back.
+pub(crate) fn run(Command::ToConsul { configuration, force }: Command, json: bool) -> Result<()> {
+    let Configuration { paths, flags } = configuration;
+    // A key that proconsul rejects must not block the way back.
     let flags = Flags { mode: Mode::Validate, ..flags };
     let (loaded, errors) = config::examine(&paths, &flags, Config::dev());
     let Some(data_dir) = loaded.admin.data_dir else {
         let missing = "no data directory: give --data-dir, or the flags that the agent runs with";
         return errors.into_iter().next().map_or(Ok(None), Err).context(missing)?.context(missing);
     };
-    let exported = migrate::to_consul(&data_dir).context("the data directory was not handed to Consul")?;
+    let differences = [migrate::differences(&data_dir).context(NOT_DONE)?, loaded.added_keys].concat();
+    for difference in differences.iter().filter(|_| !json) {
+        let label = if difference.is_harmful { "harmful" } else { "warning" };
+        print::line(&print::printable(&format!("{label}  {difference}")));
+    }
+    let is_refused = !force && differences.iter().any(|difference| difference.is_harmful);
+    let exported = if is_refused { None } else { migrate::to_consul(&data_dir).context(NOT_DONE)? };
     if json {
         let raft = exported.as_ref().map(|it| json!({"term": it.vote.term, "last_index": it.last.index}));
-        print::value(&json!({"data_dir": data_dir.display().to_string(), "exported": raft}), true);
+        let describe = |it: &Difference| json!({"subject": it.subject, "effect": it.effect, "harmful": it.is_harmful});
+        let differences: Vec<_> = differences.iter().map(describe).collect();
+        let data_dir = data_dir.display().to_string();
+        print::value(
+            &json!({"ok": !is_refused, "data_dir": data_dir, "exported": raft, "differences": differences}),
+            true,
+        );
+    }
+    if is_refused {
+        bail!(
+            "{NOT_DONE}: traffic or access would change under Consul 1.21. Start proconsul and remove the harmful differences, or \
+             accept them with -force"
+        );
+    }
+    if json {
         return Ok(());
     }
     print::line(&match exported {
         Some(raft) => {
             format!("Wrote raft/raft.db, with term {} and the log up to index {}.", raft.vote.term, raft.last.index)
         }
+        None if !migrate::is_consuls(&data_dir) => "A client agent has no Raft data to rewrite.".to_owned(),
         None => "The Raft data is Consul's already.".to_owned(),
     });
     print::line(&format!("Start Consul on {}.", data_dir.display()));

@@ -192,6 +192,8 @@ causes! {
     DiskSpace = "disk-space",
     /// proconsul's TLS handshake with a server of the cluster fails.
     ServerHandshake = "server-handshake",
+    /// Vault, the CA of the mesh, cannot be used with the stored settings.
+    Vault = "vault",
     /// A check would have another status than it has now.
     CheckDiffers = "check-differs",
 }

@@ -2,13 +2,16 @@
 mod checks; // the host's network checks
 mod cluster; // the cluster, as the running agent sees it
 mod data; // the data directory
+mod quorum; // whether the cluster can spare this server
 
-use std::time::SystemTime;
+use std::{path::Path, time::SystemTime};
 
 use anyhow::Result;
 use clap::Args;
-use proconsul_structs::Token;
+use proconsul_state::{Snapshot, WatchSet};
+use proconsul_structs::{Token, connect_ca::CaConfiguration};
 use proconsul_tls::{Settings, Tls};
+use rustix::fs::{Access, access};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -81,10 +84,17 @@ fn examine(loaded: &Loaded, arguments: &Arguments) -> Result<Vec<Part>> {
     let server = &loaded.server;
     let (datacenter, node_name, domain) = (server.datacenter.clone(), server.node_name.clone(), server.domain.clone());
     let tls = Tls::load(Settings { datacenter, node_name, domain, ..server.tls.clone() })?;
-    let mut parts = vec![files(loaded), data::examine(loaded), certificates(&tls)];
+    let (data, inspected) = data::examine(loaded);
+    let mut parts = vec![files(loaded), data, certificates(&tls)];
+    let is_stopped_and_alone = inspected
+        .as_ref()
+        .is_some_and(|it| !it.summary.is_locked && it.summary.next_configuration().servers.len() == 1);
     let agent = cluster::agent_client(loaded, arguments);
     block_on(Box::pin(async {
-        parts.push(cluster::examine(loaded, &tls, agent.as_ref()).await);
+        parts.push(cluster::examine(loaded, &tls, agent.as_ref(), is_stopped_and_alone).await);
+        if let Some(inspected) = &inspected {
+            parts.extend(Box::pin(vault(loaded, &inspected.state)).await);
+        }
         parts.push(checks::examine(loaded, &tls, agent.as_ref().ok()).await);
         Ok(())
     }))?;
@@ -94,11 +104,35 @@ fn examine(loaded: &Loaded, arguments: &Arguments) -> Result<Vec<Part>> {
 fn files(loaded: &Loaded) -> Part {
     let role = if loaded.client.is_some() { "client agent" } else { "server" };
     let harmful = loaded.warnings.iter().filter(|it| it.harmful);
+    let outputs = [("log_file", &loaded.log.file), ("pid_file", &loaded.node.pid_file)];
+    let unwritable = outputs.into_iter().filter_map(|(key, path)| of_output(key, path.as_deref()?));
     Part {
         name: "files",
         summary: format!("valid for the {role} {} in {}", loaded.server.node_name, loaded.server.datacenter),
-        findings: harmful.map(|it| warning(Cause::NotInEffect, it.to_string(), "")).collect(),
+        findings: harmful.map(|it| warning(Cause::NotInEffect, it.to_string(), "")).chain(unwritable).collect(),
     }
+}
+
+/// The start fails unless it can write or create this file.
+fn of_output(key: &str, path: &Path) -> Option<Finding> {
+    let is_directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
+    let path = std::path::absolute(path).ok()?;
+    let written = if is_directory || path.exists() { &path } else { path.parent()? };
+    let error = access(written, Access::WRITE_OK).err()?;
+    Some(problem(Cause::Configuration, format!("{key}: {} is not writable: {error}", written.display()), ""))
+}
+
+/// Contacts Vault with the stored settings, as this server would when it leads. `None`: Vault is not the CA.
+async fn vault(loaded: &Loaded, state: &Snapshot) -> Option<Part> {
+    let (_, stored) = state.tables.records::<CaConfiguration>(&mut WatchSet::off());
+    let stored = stored.first().filter(|stored| stored.provider == "vault")?;
+    let primary = &loaded.features.primary_datacenter;
+    let is_primary = primary.is_empty() || *primary == loaded.server.datacenter;
+    let fault = loaded.features.connect.check_stored_vault(stored, is_primary).await.err();
+    let summary = if fault.is_some() { "cannot be used" } else { "accepts the stored settings" };
+    let finding = fault
+        .map(|fault| problem(Cause::Vault, format!("as the leader, this server could not use Vault: {fault}"), ""));
+    Some(Part { name: "vault", summary: summary.to_owned(), findings: Vec::from_iter(finding) })
 }
 
 fn certificates(tls: &Tls) -> Part {

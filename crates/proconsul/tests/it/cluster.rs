@@ -13,7 +13,7 @@ mod explain; // explain chain
 mod faults; // kills, pauses, restarts and the loss of a quorum
 mod identity; // ids, and starts that must not happen
 mod metrics; // metrics of clusters
-mod migrate; // Consul's data directory, and the way back
+pub(crate) mod migrate; // Consul's data directory, and the way back
 mod newer_fields; // config-entry fields of Consul 1.22 to 2.1
 mod operator; // operator commands and doctor
 mod peering; // peering commands

@@ -1,6 +1,7 @@
 //! Vault as the CA, with a real Vault from the `PATH`. Without one these tests say that they skip, or fail if
 //! `PROCONSUL_REQUIRE_VAULT` is set.
 mod servers; // Vault, and the servers that use it
+mod switch; // doctor migrate contacts Vault
 
 use std::net::TcpListener;
 

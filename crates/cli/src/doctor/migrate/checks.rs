@@ -10,7 +10,7 @@ use super::Part;
 use crate::{
     api::{Client, Fields, Request},
     config::Loaded,
-    doctor::finding::{Cause, Finding, note, problem, warning},
+    doctor::finding::{Cause, Finding, note, problem},
 };
 
 /// Characters of a check's output that a finding quotes.
@@ -49,7 +49,11 @@ fn compare(result: &Rehearsed, current: &Value) -> Option<Finding> {
     match (current["Status"].text(), result.status) {
         (theirs, _) if theirs == ours => None,
         ("", Status::Passing) => None,
-        ("", _) => Some(warning(Cause::CheckDiffers, what("of unknown status"), "see whether it passes under Consul")),
+        ("", _) => Some(problem(
+            Cause::CheckDiffers,
+            what("of unknown status"),
+            "run this while Consul runs, with a --token that may read it",
+        )),
         (theirs @ "critical", _) | (theirs, Status::Passing) => Some(note(Cause::CheckDiffers, what(theirs), "")),
         (theirs, _) => {
             Some(problem(Cause::CheckDiffers, what(theirs), "run this again, unless the output names a lasting cause"))

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 use tokio_rustls::TlsConnector;
 
-use super::{Arguments, Part};
+use super::{Arguments, Part, quorum};
 use crate::{
     api::{Client, Fields, Request},
     config::Loaded,
@@ -57,16 +57,23 @@ pub(super) fn agent_client(loaded: &Loaded, arguments: &Arguments) -> Result<Cli
     Ok(Client::new(flags.settings(token)?)?.within(TIME_MAX))
 }
 
-pub(super) async fn examine(loaded: &Loaded, tls: &Tls, agent: Result<&Client, &anyhow::Error>) -> Part {
+/// `is_stopped_and_alone`: the data directory shows that there is no agent to ask, and no other server.
+pub(super) async fn examine(
+    loaded: &Loaded,
+    tls: &Tls,
+    agent: Result<&Client, &anyhow::Error>,
+    is_stopped_and_alone: bool,
+) -> Part {
     let asked = match agent {
         Ok(agent) => Box::pin(ask(loaded, tls, agent)).await.map_err(|error| format!("{error:#}")),
         Err(error) => Err(format!("{error:#}")),
     };
     let (summary, findings) = asked.unwrap_or_else(|error| {
+        let severity = if is_stopped_and_alone { warning } else { problem };
         let change = "run this while the agent runs; if it does, give --http-addr, --token or certificates";
         (
             "not examined".to_owned(),
-            vec![warning(Cause::NotExamined, format!("the agent was not asked: {error}"), change)],
+            vec![severity(Cause::NotExamined, format!("the agent was not asked: {error}"), change)],
         )
     });
     Part { name: "cluster", summary, findings }
@@ -81,27 +88,30 @@ async fn ask(loaded: &Loaded, tls: &Tls, agent: &Client) -> Result<(String, Vec<
         return Ok(("has no leader".to_owned(), findings));
     }
     let peers = agent.json(Request::get("/v1/status/peers")).await?.texts();
+    let mut has_reached_one = false;
     for peer in &peers {
-        if let Err(error) = timeout(TIME_MAX, handshake(tls, &loaded.server.datacenter, peer)).await.unwrap_or(Ok(())) {
+        let Ok(Ok(stream)) = timeout(TIME_MAX, TcpStream::connect(peer)).await else { continue };
+        let Ok(shaken) = timeout(TIME_MAX, handshake(tls, &loaded.server.datacenter, stream)).await else { continue };
+        has_reached_one = true;
+        if let Err(error) = shaken {
             let what = format!("the TLS handshake with the server {peer} fails: {error:#}");
             findings.push(problem(Cause::ServerHandshake, what, format!("`proconsul doctor {peer}` explains it")));
         }
     }
+    if !has_reached_one {
+        findings.push(problem(Cause::NotExamined, "no server can be reached", "run this where the agent runs"));
+    }
     if loaded.client.is_none() {
-        // An unhealthy cluster has status 429, with the same body.
-        let health = agent.send(Request::get("/v1/operator/autopilot/health")).await?.json().unwrap_or_default();
-        findings.extend(of_tolerance(&health, &loaded.server.node_name));
+        findings.extend(quorum::examine(loaded, tls, agent, members.items(), leader.text()).await);
     }
     let ours = members.items().iter().filter(|member| !member["Tags"]["proconsul"].is_null()).count();
     let summary =
-        format!("has a leader and {} voters; {ours} of {} members run proconsul", peers.len(), members.items().len());
+        format!("has a leader and {} servers; {ours} of {} members run proconsul", peers.len(), members.items().len());
     Ok((summary, findings))
 }
 
-/// A server that cannot be reached is no failure here: autopilot reports that.
-async fn handshake(tls: &Tls, dc: &str, server: &str) -> Result<()> {
+async fn handshake(tls: &Tls, dc: &str, mut stream: TcpStream) -> Result<()> {
     let Some(dial) = tls.outgoing(Outgoing::TypeByte { dc })? else { return Ok(()) };
-    let Ok(mut stream) = TcpStream::connect(server).await else { return Ok(()) };
     stream.write_all(&[TLS_BYTE]).await?;
     let _closed = Box::pin(TlsConnector::from(dial.config).connect(dial.name, stream)).await?.shutdown().await;
     Ok(())
@@ -112,50 +122,4 @@ fn of_versions(members: &[Value]) -> Option<Finding> {
     let versions = Vec::from_iter(BTreeSet::from_iter(builds.filter_map(|build| build.split(':').next())));
     let what = format!("members run Consul {}, which is newer than proconsul is compatible with", versions.join(", "));
     (!versions.is_empty()).then(|| warning(Cause::NewerVersion, what, "read docs/run/newer-consul.md"))
-}
-
-/// Decides whether the cluster keeps its quorum while the server `node` is stopped.
-fn of_tolerance(health: &Value, node: &str) -> Option<Finding> {
-    let voters: Vec<_> = health["Servers"].items().iter().filter(|server| server["Voter"] == true).collect();
-    if voters.is_empty() {
-        return Some(warning(
-            Cause::NotExamined,
-            "the servers' health is not known",
-            "give a --token with operator:read",
-        ));
-    }
-    let others = || voters.iter().filter(|server| server["Name"] != node);
-    if others().filter(|server| server["Healthy"] == true).count() > voters.len() / 2 {
-        return None;
-    }
-    let what = "the cluster has no leader while this server is stopped";
-    let unhealthy: Vec<_> = others().filter(|server| server["Healthy"] != true).map(|it| it["Name"].text()).collect();
-    Some(if others().count() > voters.len() / 2 {
-        problem(Cause::NoTolerance, what, format!("wait until these servers are healthy: {}", unhealthy.join(", ")))
-    } else {
-        warning(Cause::NoTolerance, what, "plan for an outage of a few seconds")
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::doctor::finding::Severity;
-
-    #[test]
-    fn a_stop_that_costs_the_quorum_is_a_problem_only_if_waiting_would_help() {
-        for (healthy, expected) in [
-            (&[true, true, true][..], None),
-            (&[false, true, true], None),
-            (&[true, false, true], Some(Severity::Problem)),
-            (&[true], Some(Severity::Warning)),
-            (&[true, true], Some(Severity::Warning)),
-        ] {
-            let server = |(at, is_healthy): (usize, &bool)| json!({"Name": at.to_string(), "Voter": true, "Healthy": is_healthy});
-            let health = json!({"Servers": healthy.iter().enumerate().map(server).collect::<Value>()});
-            assert_eq!(of_tolerance(&health, "0").map(|finding| finding.severity), expected, "{healthy:?}");
-        }
-    }
 }

@@ -1,4 +1,8 @@
 //! Data directories of Consul 1.21.4: `doctor migrate`, the import, and the way back. `tests/released/README.md` says what they hold.
+mod back; // what Consul reads differently, and its user
+mod directories; // deleted logs, mounts, and refusals
+mod quorum; // the doctor's guard of the quorum
+
 use std::{
     fs,
     io::{Read as _, Write as _},
@@ -32,15 +36,23 @@ fn on_consuls_data(store: &str) -> Node {
 }
 
 /// Runs a command with the files of the node.
-fn with_files(node: &Node, command: &[&str]) -> Output {
+pub(crate) fn with_files(node: &Node, command: &[&str]) -> Output {
     let start = node.command();
     proconsul().args(command).arg("-config-file").arg(start.get_args().last().unwrap()).output().unwrap()
 }
 
 /// Returns the exit code of `doctor migrate`, and its report.
-fn doctor(node: &Node, flags: &[&str]) -> (Option<i32>, Value) {
+pub(crate) fn doctor(node: &Node, flags: &[&str]) -> (Option<i32>, Value) {
     let output = with_files(node, &[&["doctor", "migrate", "--json"], flags].concat());
     (code(&output), serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", err(&output))))
+}
+
+/// Gives the node an HTTP API, at an address that the doctor finds in its files.
+fn with_http(mut node: Node) -> Node {
+    let socket = node.data().with_file_name("http.sock");
+    node.config["addresses"] = json!({"http": format!("unix://{}", socket.display())});
+    node.config["ports"]["http"] = json!(8500);
+    node
 }
 
 fn listing(directory: &Path) -> String {
@@ -126,12 +138,9 @@ fn doctor_names_the_check_whose_status_would_differ_and_the_key_that_stops_the_s
             let _gone = write!(stream, "HTTP/1.1 {status} X\r\nContent-Length: 0\r\n\r\n");
         }
     });
-    let mut node = Node::new(1);
+    let mut node = with_http(Node::new(1));
     let check = |name: &str| json!({"name": name, "http": format!("http://{target}/{name}"), "interval": "24h"});
     node.config["checks"] = json!([check("picky"), check("steady")]);
-    let socket = node.data().with_file_name("http.sock");
-    node.config["addresses"] = json!({"http": format!("unix://{}", socket.display())});
-    node.config["ports"]["http"] = json!(8500);
     node.start();
     until(
         "the agent is asked",

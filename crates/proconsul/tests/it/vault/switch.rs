@@ -1,0 +1,26 @@
+//! `doctor migrate` contacts Vault with the settings in Consul's Raft data.
+use serde_json::json;
+
+use super::servers::Vault;
+use crate::cluster::{
+    migrate::{doctor, with_files},
+    servers::{Node, until},
+};
+
+#[test]
+fn the_doctor_says_no_unless_vault_accepts_the_stored_settings() {
+    let Some(vault) = Vault::start() else { return };
+    let mut node = Node::new(1);
+    node.config["connect"] = json!({"ca_provider": "vault", "ca_config": vault.config("root", "inter", json!({}))});
+    node.start();
+    until("a root", || node.says("rpc call ConnectCA.Roots"), |roots| roots.contains("BEGIN CERTIFICATE"));
+    node.kill();
+    node.config["connect"] = json!({});
+    assert!(with_files(&node, &["migrate", "to-consul"]).status.success());
+    let (exit, report) = doctor(&node, &[]);
+    assert!(exit == Some(0) && report["parts"]["vault"].is_string(), "{report}");
+
+    vault.put("sys/seal", json!({}));
+    let (exit, report) = doctor(&node, &[]);
+    assert!(exit == Some(1) && report["findings"].to_string().contains("could not use Vault"), "{report}");
+}
