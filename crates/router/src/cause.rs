@@ -165,7 +165,12 @@ impl Cause {
 
     /// Returns true if the server refused the connection or its certificate, rather than letting the dial time out.
     pub fn is_refused(&self) -> bool {
-        matches!(self, Self::Dial(error) if !matches!(error.cause, DialCause::TimedOut(_)))
+        let Self::Dial(error) = self else { return false };
+        match &error.cause {
+            DialCause::TimedOut(_) => false,
+            DialCause::Io(error) => error.kind() != io::ErrorKind::TimedOut,
+            _ => true,
+        }
     }
 
     /// Returns true if the server that was called has no leader itself.

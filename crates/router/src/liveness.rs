@@ -153,9 +153,10 @@ impl Liveness {
         let sent = now();
         let uploaded = self.state.lock().uploaded;
         ping.await.then(|| {
-            // The server has read all that was sent before the ping.
-            self.state.lock().uploaded.take_if(|latest| Some(*latest) == uploaded);
-            now() - sent
+            // A prompt pong shows that nothing is queued. A late one may have overtaken data that was waiting for its window.
+            let sample = now() - sent;
+            self.state.lock().uploaded.take_if(|latest| Some(*latest) == uploaded && sample < SILENCE);
+            sample
         })
     }
 

@@ -299,9 +299,10 @@ impl Inner {
                     None => session.call(PING).await.map(drop),
                 }
             };
-            let failed = |why: &dyn fmt::Display| no_greeting(self.name_of(to), "yamux", why);
+            let failed = |why: &dyn fmt::Display| no_greeting(self.name_of(to), "yamux", Some(why));
             match timeout(self.options.connect_timeout, greeting).await {
                 Ok(Ok(()) | Err(Cause::Answered(_))) => {}
+                Err(_) if self.greets => return Err(no_greeting(self.name_of(to), "yamux", None)),
                 Ok(Err(Cause::Frozen(_))) | Err(_) => return Err(late(to, began.elapsed())),
                 Ok(Err(Cause::Connection(error))) => return Err(failed(&ErrorChain(&*error))),
                 Ok(Err(_)) => return Err(failed(&"the server closed the connection")),
@@ -322,17 +323,21 @@ impl Inner {
 
 /// Error of a server that took too long to connect to.
 pub(crate) fn late(to: &Peer, limit: Duration) -> Cause {
-    let (server, cause) = (to.address.to_string(), DialCause::TimedOut(limit));
+    // A server that is known by name has a made-up address.
+    let server = if to.address.ip().is_unspecified() { to.name.to_string() } else { to.address.to_string() };
+    let cause = DialCause::TimedOut(limit);
     Cause::Dial(Arc::new(DialError { server, step: Step::Connect, cause }))
 }
 
-/// Error of a connection that failed before the server's first frame, and so before any call.
-pub(crate) fn no_greeting(server: String, protocol: &str, why: &dyn fmt::Display) -> Cause {
+/// Error of a connection that failed before the server's first frame, and so before any call. `None`: the server stayed silent.
+pub(crate) fn no_greeting(server: String, protocol: &str, why: Option<&dyn fmt::Display>) -> Cause {
+    let kind = if why.is_some() { io::ErrorKind::Other } else { io::ErrorKind::TimedOut };
+    let why = why.unwrap_or(&"the server has accepted the connection and stayed silent");
     let text = format!(
         "{why}, before its first frame of {protocol}; check that the server is up, has room for another connection, speaks this protocol \
          on this port, and uses TLS exactly if the client does"
     );
-    Cause::Dial(Arc::new(DialError { server, step: Step::Connect, cause: DialCause::Io(io::Error::other(text)) }))
+    Cause::Dial(Arc::new(DialError { server, step: Step::Connect, cause: DialCause::Io(io::Error::new(kind, text)) }))
 }
 
 impl fmt::Debug for Pool {

@@ -1,7 +1,9 @@
 //! Response bodies, which end with the call's deadline, and the statuses of calls without a response.
 use std::{
+    collections::VecDeque,
     error::Error,
     fmt,
+    future::poll_fn,
     pin::Pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
@@ -22,6 +24,7 @@ use tonic::{Code, Status};
 use super::{
     connection::{Connection, OwnedTask, Shared},
     overload::Overload,
+    replay::REPEATABLE_BYTES_MAX,
 };
 use crate::{
     Cause, ErrorChain, Policy, SendError,
@@ -31,6 +34,12 @@ use crate::{
 
 /// Metadata key with which a server's dispatch says that it has refused the call before any handler.
 pub(super) const NOT_RUN_KEY: &str = "proconsul-not-run";
+
+/// Size of gRPC's prefix of a message.
+pub(super) const PREFIX_BYTES: usize = 5;
+
+/// Most frames of a first message that are read before the caller gets the response.
+const READ_AHEAD_FRAMES_MAX: usize = 4096;
 
 /// Body of a channel's response. The call counts as in progress until it is dropped.
 pub struct AnswerBody {
@@ -44,6 +53,8 @@ pub struct AnswerBody {
 /// Dropping this cancels the call at the server.
 struct OpenStream {
     stream: RecvStream,
+    /// Data that was read before the caller got the response.
+    read_ahead: VecDeque<Bytes>,
     connection: Arc<Connection>,
     deadline: Option<Pin<Box<Sleep>>>,
     /// The mutex only makes the body `Sync`.
@@ -62,13 +73,50 @@ impl AnswerBody {
     ) -> Self {
         let liveness = Arc::clone(&connection.shared.liveness);
         let deadline = deadline.filter(|_| !stream.is_end_stream()).map(|at| Box::pin(sleep_until(at)));
-        let open =
-            OpenStream { stream, connection, deadline, failure: Mutex::new(None), upload, _in_flight: in_flight };
+        let open = OpenStream {
+            stream,
+            read_ahead: VecDeque::new(),
+            connection,
+            deadline,
+            failure: Mutex::new(None),
+            upload,
+            _in_flight: in_flight,
+        };
         Self { open: Some(Box::new(open)), liveness, overload: None, permit: None }
     }
 
     pub(super) fn liveness(&self) -> Arc<Liveness> {
         Arc::clone(&self.liveness)
+    }
+
+    /// Waits for the rest of a first message that has begun to arrive, so that a repeatable call can still move if a large reply is cut.
+    /// Headers alone are not held back, because a stream may send them long before its first message.
+    pub(super) async fn complete_first_message(&mut self) -> Result<(), Cause> {
+        let Some(open) = &mut self.open else { return Ok(()) };
+        let mut missing = None;
+        poll_fn(|cx| {
+            while missing != Some(0) && open.read_ahead.len() < READ_AHEAD_FRAMES_MAX {
+                let data = match open.poll_data(cx) {
+                    Poll::Pending if missing.is_some() => return Poll::Pending,
+                    Poll::Ready(Some(Ok(data))) => data,
+                    Poll::Ready(Some(Err(error))) if !error.is_reset() => {
+                        return Poll::Ready(Err(Cause::Grpc(Fact::Lost, status(&error, &open.connection.shared))));
+                    }
+                    // h2 reports a reset again at the next poll.
+                    _ => break,
+                };
+                let expected = missing.unwrap_or_else(|| match data[..] {
+                    [_compressed, a, b, c, d, ..] => {
+                        (u32::from_be_bytes([a, b, c, d]) as usize).min(REPEATABLE_BYTES_MAX) + PREFIX_BYTES
+                    }
+                    _ => 0,
+                });
+                missing = Some(expected.saturating_sub(data.len()));
+                open.read_ahead.push_back(data);
+            }
+            Poll::Ready(Ok(()))
+        })
+        .await
     }
 
     /// Makes the body fail with `UNAVAILABLE` when `failure` resolves.
@@ -87,17 +135,24 @@ impl AnswerBody {
 }
 
 impl OpenStream {
+    fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
+        self.stream.poll_data(cx).map_ok(|data| {
+            // This fails only on a stream that has closed.
+            let _closed = self.stream.flow_control().release_capacity(data.len());
+            data
+        })
+    }
+
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         // The deadline comes first, because a busy stream always has a frame ready.
         if self.deadline.as_mut().is_some_and(|deadline| deadline.poll_unpin(cx).is_ready()) {
             return Poll::Ready(Some(Err(deadline_exceeded(false))));
         }
-        let frame = match self.stream.poll_data(cx) {
-            Poll::Ready(Some(data)) => Some(data.map(|data| {
-                // This fails only on a stream that has closed.
-                let _closed = self.stream.flow_control().release_capacity(data.len());
-                Frame::data(data)
-            })),
+        if let Some(data) = self.read_ahead.pop_front() {
+            return Poll::Ready(Some(Ok(Frame::data(data))));
+        }
+        let frame = match self.poll_data(cx) {
+            Poll::Ready(Some(data)) => Some(data.map(Frame::data)),
             Poll::Ready(None) => ready!(self.stream.poll_trailers(cx)).transpose().map(|trailers| {
                 let mut trailers = trailers?;
                 trailers.remove(NOT_RUN_KEY);
@@ -137,7 +192,7 @@ impl HttpBody for AnswerBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.open.as_ref().is_none_or(|open| open.stream.is_end_stream())
+        self.open.as_ref().is_none_or(|open| open.read_ahead.is_empty() && open.stream.is_end_stream())
     }
 }
 

@@ -75,7 +75,7 @@ impl Connection {
         settings: &Http2Settings,
         began: Instant,
     ) -> Result<Self, Cause> {
-        let failed = |why: &dyn std::fmt::Display| no_greeting(server.to_owned(), "HTTP/2", why);
+        let failed = |why: &dyn std::fmt::Display| no_greeting(server.to_owned(), "HTTP/2", Some(why));
         let input = Arc::new(Mutex::new(Input { frames: FrameCounts::default(), latest: now() }));
         let shaken = settings.builder().handshake(Observed { io, input: Arc::clone(&input) }).await;
         let (sender, mut http2) = shaken.map_err(|error| failed(&error))?;

@@ -17,7 +17,11 @@ use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
 use tokio::{sync::oneshot, time::timeout};
 
 use super::{GrpcOptions, Http2Settings, connection::Connection};
-use crate::{Cause, Io, liveness::now, pool::Progress};
+use crate::{
+    Cause, Io,
+    liveness::now,
+    pool::{Progress, no_greeting},
+};
 
 pub(super) type Open = Box<dyn Fn() -> BoxFuture<'static, Result<Box<dyn Io>, Cause>> + Send + Sync>;
 
@@ -95,9 +99,15 @@ impl Connections {
         let this = Arc::clone(self);
         tokio::spawn(async move {
             let began = now();
-            let connect = async { Connection::start((this.open)().await?, &this.server, &this.settings, began).await };
-            let late = |_| Err(this.failure(DialCause::TimedOut(this.dial_timeout)));
-            let result = timeout(this.dial_timeout, connect).await.unwrap_or_else(late);
+            let result = match timeout(this.dial_timeout, (this.open)()).await {
+                Ok(Ok(io)) => {
+                    let left = this.dial_timeout.saturating_sub(now() - began);
+                    let started = timeout(left, Connection::start(io, &this.server, &this.settings, began)).await;
+                    started.unwrap_or_else(|_| Err(no_greeting(this.server.to_string(), "HTTP/2", None)))
+                }
+                Ok(Err(cause)) => Err(cause),
+                Err(_) => Err(this.failure(DialCause::TimedOut(this.dial_timeout))),
+            };
             let mut state = this.state.lock();
             state.dial = None;
             state.failures = if result.is_ok() { 0 } else { state.failures.saturating_add(1) };

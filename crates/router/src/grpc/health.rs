@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout_at};
 
 use super::{
+    answer::PREFIX_BYTES,
     connection::{Connection, OwnedTask},
     connections::Connections,
 };
@@ -19,8 +20,6 @@ const WATCHES_MAX: usize = 16;
 const STREAMS_PER_WATCH: usize = 4;
 /// Size of the largest report.
 const REPORT_BYTES_MAX: usize = 127;
-/// Size of gRPC's prefix of a message.
-const PREFIX_BYTES: usize = 5;
 /// Field 1 with the value `NOT_SERVING`.
 const NOT_SERVING: [u8; 2] = [0x08, 2];
 

@@ -137,6 +137,9 @@ impl Exchange for GrpcCall<'_> {
         let inner = &self.routed.router.0;
         let connections = inner.grpc.connections(attempt, &self.routed.settings);
         let mut response = self.request.attempt(&connections, attempt).await?;
+        if self.is_repeatable() {
+            response.body_mut().complete_first_message().await?;
+        }
         if !inner.policy.is_consul || !self.is_repeatable() {
             return Ok(response);
         }

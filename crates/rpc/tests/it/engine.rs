@@ -1,5 +1,7 @@
 //! The engine of a client: real clients and servers of both RPC systems, joined by simulated links on a virtual clock.
 mod balance; // policies, lists and health
+mod consul; // the policies of Consul's callers
+mod http2; // the gRPC transport
 mod link; // a network that delays, throttles, freezes and cuts
 mod outcomes; // what errors say about a call
 mod simulation; // seeded runs, and their invariants

@@ -2,6 +2,7 @@
 use std::time::{Duration, Instant};
 
 use proconsul_grpc_server::http2::{Event, PREFACE, Session, Violation};
+use proconsul_router::grpc::{FrameCounts, HealthReports};
 
 use super::pieces::pieces;
 
@@ -17,6 +18,7 @@ const FRAMES_PER_ROUND: usize = 4;
 /// neither the requests, nor the events, nor the server's bytes. The server writes whole frames, and a `GOAWAY` after a violation.
 pub fn http2(data: &[u8]) {
     let Some((&seed, bytes)) = data.split_first() else { return };
+    read_as_client(seed, bytes);
     let whole = converse(bytes, None);
     assert!(whole == converse(bytes, Some(seed)), "the outcome depends on where reads end");
     let (mut output, mut last_kind) = (&whole.output[..], None);
@@ -26,6 +28,17 @@ pub fn http2(data: &[u8]) {
         (output, last_kind) = (&output[9 + length..], Some(kind));
     }
     assert!(output.is_empty() && (whole.result.is_ok() || last_kind == Some(7)));
+}
+
+/// Gives the same bytes to the two readers of a client, whose results must not depend on where reads end either.
+fn read_as_client(seed: u8, bytes: &[u8]) {
+    let read = |pieces: Vec<&[u8]>| {
+        let mut frames = FrameCounts::default();
+        let mut reports = HealthReports::default();
+        pieces.iter().for_each(|piece| frames.feed(piece));
+        (frames, pieces.iter().try_for_each(|piece| reports.feed(piece)), reports)
+    };
+    assert_eq!(read(vec![bytes]), read(pieces(seed, bytes).collect()));
 }
 
 #[derive(PartialEq)]

@@ -104,7 +104,9 @@ async fn an_empty_list_holds_calls_also_at_the_start() {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_that_is_not_serving_is_avoided_while_another_one_serves() {
-    for (system, service) in [(System::Grpc, ""), (System::Grpc, "hashicorp.consul.dns.DNSService")] {
+    for (system, service) in
+        [(System::NetRpc, ""), (System::Grpc, ""), (System::Grpc, "hashicorp.consul.dns.DNSService")]
+    {
         let world = World::new(3).await;
         let client = world.builder().balance(Balance::RoundRobin).build().await.unwrap();
         let report = async |number: usize, status| {

@@ -109,3 +109,13 @@ async fn closed_connections_are_redialled_with_pauses_and_the_next_call_gets_no_
         Job::write(0).send(&client, system).await.unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_accepts_and_stays_silent_has_run_nothing_and_the_error_has_a_remedy() {
+    for system in SYSTEMS {
+        let world = World::new(1).await;
+        world.machines[0].freeze(true);
+        let error = Job::write(0).send(&world.client().await, system).await.unwrap_err();
+        assert!(!error.may_have_run() && error.to_string().contains("speaks this protocol"), "{error:?}");
+    }
+}

@@ -171,6 +171,7 @@ impl Simulation {
             millis: if is_patient { random.choice([1, 300, 2000]).unwrap() } else { 3_600_000 },
             error: PASSED_ON.get(random.usize(..PASSED_ON.len() * 4)).map(|text| (*text).to_owned()),
             padding: "x".repeat(if random.u8(..12) == 0 { 30_000 } else { 0 }),
+            reply_bytes: 0,
         };
         self.log.push(format!("call {id} at {delay:?}: {system:?}, {} ms, {} bytes", job.millis, job.padding.len()));
         let send = async move {

@@ -49,6 +49,8 @@ pub(crate) struct Job {
     pub(crate) millis: u32,
     pub(crate) error: Option<String>,
     pub(crate) padding: String,
+    /// Size of a gRPC reply.
+    pub(crate) reply_bytes: usize,
 }
 
 impl Job {
@@ -165,7 +167,7 @@ impl Machine {
         job.error.map_or(Ok(self.number), Err)
     }
 
-    async fn dial(self: Arc<Self>, route: Route) -> io::Result<DuplexStream> {
+    pub(crate) async fn dial(self: Arc<Self>, route: Route) -> io::Result<DuplexStream> {
         self.state.lock().dials += 1;
         let link = *self.link.borrow();
         if !link.has_proxy {
@@ -182,8 +184,10 @@ impl Machine {
 #[tonic::async_trait]
 impl DnsService for Machine {
     async fn query(&self, request: Request<QueryRequest>) -> Result<Response<QueryResponse>, Status> {
-        let result = self.run(proconsul_msgpack::from_slice(&request.get_ref().msg).unwrap()).await;
-        result.map(|number| Response::new(QueryResponse { msg: Bytes::from(vec![number]) })).map_err(|text| {
+        let job: Job = proconsul_msgpack::from_slice(&request.get_ref().msg).unwrap();
+        let length = job.reply_bytes.max(1);
+        let result = self.run(job).await;
+        result.map(|number| Response::new(QueryResponse { msg: Bytes::from(vec![number; length]) })).map_err(|text| {
             let mut status = Status::unavailable(text);
             status.metadata_mut().insert("proconsul-not-run", 1.into());
             status
