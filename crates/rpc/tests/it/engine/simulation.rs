@@ -2,6 +2,7 @@
 use std::{env, sync::Arc, time::Duration};
 
 use fastrand::Rng;
+use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use proconsul_rpc::{Balance, CallError, Client};
 use tokio::time::{Instant, sleep, timeout};
@@ -25,6 +26,7 @@ enum Invariant {
     RetriesStayWithinBudget,
     WatchEndsOnCurrentValue,
     HandlersGoWithTheirCaller,
+    CutStreamNeverLooksComplete,
 }
 
 /// Deliberate bugs of a client, put around the engine. Each has to break one invariant.
@@ -38,6 +40,7 @@ enum Bug {
     RetriesWithoutBudget,
     WatchStopsAtError,
     DetachesCalls,
+    TakesErrorForEnd,
 }
 
 /// The faults of a run, which decide what can be expected of its calls.
@@ -60,8 +63,8 @@ struct Call {
     began: Instant,
     /// The caller waits for the result.
     is_patient: bool,
-    /// `None`: the caller has gone.
-    result: Option<Result<usize, CallError>>,
+    /// `None`: the caller has gone. A reply is true unless it is a stream that lacks items.
+    result: Option<Result<bool, CallError>>,
 }
 
 type Violation = (Invariant, String);
@@ -103,9 +106,9 @@ impl Simulation {
             (0..self.world.machines.len()).for_each(|number| self.change_link(number));
         }
         let client = self.client().await;
-        let systems = self.random.choice([&SYSTEMS[..1], &SYSTEMS[1..], &SYSTEMS[..]]).unwrap();
+        let systems = self.random.choice([&SYSTEMS[..1], &SYSTEMS[..1], &SYSTEMS[1..], &SYSTEMS[..]]).unwrap();
         let watched = (systems[0] == System::NetRpc && self.random.u8(..3) == 0).then(|| self.watch(&client));
-        let count = if self.weather == Weather::AllFail { 10 } else { self.random.usize(1..=4) };
+        let count = if self.weather == Weather::AllFail { 10 } else { self.random.usize(1..=3) };
         let tasks: Vec<_> =
             (0..count).map(|id| tokio::spawn(self.call(id, client.clone(), systems[id % systems.len()]))).collect();
         let faults = if self.weather == Weather::AllFail { 0 } else { self.random.u32(1..=4) };
@@ -163,6 +166,7 @@ impl Simulation {
         let bug = *bug;
         let is_patient = random.u8(..6) > 0;
         let is_repeatable = *weather == Weather::AllFail || random.bool();
+        let is_stream = system == System::NetRpc && !is_repeatable && random.bool();
         let delay = MS * random.u32(..FAULTS_MILLIS);
         let patience = if is_patient { PATIENCE } else { MS * random.u32(..3000) };
         let job = Job {
@@ -173,14 +177,24 @@ impl Simulation {
             padding: "x".repeat(if random.u8(..12) == 0 { 30_000 } else { 0 }),
             reply_bytes: 0,
         };
-        self.log.push(format!("call {id} at {delay:?}: {system:?}, {} ms, {} bytes", job.millis, job.padding.len()));
+        self.log.push(format!(
+            "call {id} at {delay:?}: {system:?}, stream: {is_stream}, {} ms, {} bytes",
+            job.millis,
+            job.padding.len()
+        ));
         let send = async move {
             if bug == Some(Bug::RetriesWithoutBudget) {
                 for _ in 0..8 {
                     drop(timeout(MS * 100, job.clone().send(&client, system)).await);
                 }
             }
-            job.send(&client, system).await.map_err(|error| match error {
+            if is_stream {
+                let echoed = job.echo(&client, vec![1, 2, 3]).await?;
+                let echoed =
+                    echoed.filter(|item| std::future::ready(item.is_ok() || bug != Some(Bug::TakesErrorForEnd)));
+                return Ok(echoed.try_collect::<Vec<_>>().await? == [1, 2, 3]);
+            }
+            job.send(&client, system).await.map(|_| true).map_err(|error| match error {
                 CallError::Failed(text) if bug == Some(Bug::TrustsErrorTexts) && text.contains("refused") => {
                     CallError::NotRun(text.into())
                 }
@@ -221,6 +235,8 @@ impl Simulation {
             link.bytes_per_second = (self.random.u8(..5) == 0).then(|| self.random.u32(16_000..100_000));
             link.has_proxy = self.random.u8(..3) == 0;
             self.log.push(format!("server {number}: {link:?}"));
+            self.world.machines[number].state.lock().was_slow |=
+                link.round_trip > STOP_HEARD_AFTER || link.bytes_per_second.is_some();
         });
     }
 
@@ -272,6 +288,7 @@ impl Simulation {
             runs.iter().all(|run| run.gone_since.is_none_or(|gone| call.began <= gone)),
             Invariant::GoneServerGetsNoCall,
         )?;
+        require(!matches!(call.result, Some(Ok(false))), Invariant::CutStreamNeverLooksComplete)?;
         let is_answered = matches!(call.result, Some(Ok(_) | Err(CallError::Failed(_))));
         match self.weather {
             Weather::Slow if call.is_patient => {
@@ -336,6 +353,7 @@ fn each_check_finds_its_deliberate_bug() {
         (Bug::RetriesWithoutBudget, Invariant::RetriesStayWithinBudget),
         (Bug::WatchStopsAtError, Invariant::WatchEndsOnCurrentValue),
         (Bug::DetachesCalls, Invariant::HandlersGoWithTheirCaller),
+        (Bug::TakesErrorForEnd, Invariant::CutStreamNeverLooksComplete),
     ] {
         assert!((0..SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|(broken, _)| broken == invariant)), "{bug:?}");
     }

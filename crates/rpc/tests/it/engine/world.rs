@@ -2,7 +2,7 @@
 use std::{future::ready, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use proconsul_proto_public::pbdns::{
     QueryRequest, QueryResponse,
@@ -10,7 +10,7 @@ use proconsul_proto_public::pbdns::{
     dns_service_server::{DnsService, DnsServiceServer},
 };
 use proconsul_rpc::{
-    CallError, Changes, Channel, Client, ClientBuilder, Denied, Incoming, Method, Route, Server, Watched,
+    CallError, Changes, Channel, Client, ClientBuilder, Denied, Incoming, Method, Route, Server, Streaming, Watched,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -26,6 +26,9 @@ use super::link::{Link, relay};
 pub(crate) const MS: Duration = Duration::from_millis(1);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const SYSTEMS: [System; 2] = [System::NetRpc, System::Grpc];
+
+/// Time in which a client hears of a stop over a fast link.
+pub(crate) const STOP_HEARD_AFTER: Duration = Duration::from_millis(100);
 
 /// Errors that a handler may have got from its own calls, and that once meant something to a client.
 pub(crate) const PASSED_ON: [&str; 4] = [
@@ -71,6 +74,11 @@ impl Job {
         }
     }
 
+    /// Runs the job at the start of a stream that echoes these items.
+    pub(crate) async fn echo(self, client: &Client, items: Vec<u8>) -> Result<Streaming<u8, CallError>, CallError> {
+        EchoClient::new(client).echo(self, Streaming::of(items)).await
+    }
+
     pub(crate) async fn send_on(self, channel: Channel, limit: Option<Duration>) -> Result<usize, CallError> {
         let mut request =
             Request::new(QueryRequest { msg: proconsul_msgpack::to_vec(&self).unwrap().into(), protocol: 0 });
@@ -106,6 +114,8 @@ pub(crate) struct State {
     pub(crate) refuses: bool,
     /// Every handler takes the connections down with it.
     pub(crate) crashes: bool,
+    /// The link has been slow or frozen, so nobody knows when the client hears of a stop.
+    pub(crate) was_slow: bool,
     unlisted_since: Option<Instant>,
     stopped_since: Option<Instant>,
 }
@@ -122,6 +132,7 @@ impl Machine {
                 async move { Ok(machine.run(job).await?) }
             }))
             .service(Method::watch("Jobs.Value", move |_, _: u8| ready(Ok(watches.value.clone()))))
+            .service(EchoServer::from_arc(Arc::clone(self)))
             .grpc(DnsServiceServer::from_arc(Arc::clone(self)))
             .layer(FilterLayer::new(admit));
         let server = server.in_memory().await.unwrap();
@@ -139,8 +150,7 @@ impl Machine {
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         if let Some(server) = state.server.take() {
-            // The client needs time to hear of it, and the server takes calls for that long.
-            state.stopped_since = Some(Instant::now() + SECOND);
+            state.stopped_since = Some(Instant::now() + STOP_HEARD_AFTER);
             tokio::spawn(server.stop(SECOND * 10));
         }
     }
@@ -150,6 +160,7 @@ impl Machine {
     }
 
     pub(crate) fn freeze(&self, is_frozen: bool) {
+        self.state.lock().was_slow = true;
         self.link.send_modify(|link| link.is_frozen = is_frozen);
     }
 
@@ -157,7 +168,8 @@ impl Machine {
         let _running = Arc::clone(&self.running);
         {
             let mut state = self.state.lock();
-            let gone_since = state.unlisted_since.into_iter().chain(state.stopped_since).min();
+            let gone_since =
+                state.unlisted_since.into_iter().chain(state.stopped_since.filter(|_| !state.was_slow)).min();
             state.runs.push(Run { job: job.id, gone_since });
             if state.crashes {
                 self.cut();
@@ -178,6 +190,23 @@ impl Machine {
             None if link.has_proxy => Ok(relay(self.link.subscribe(), tokio::io::duplex(1).0)),
             None => Err(io::ErrorKind::ConnectionRefused.into()),
         }
+    }
+}
+
+#[proconsul_rpc::service]
+trait Echo {
+    async fn echo(&self, job: Job, items: Streaming<u8>) -> proconsul_rpc::Result<Streaming<u8>>;
+}
+
+impl Echo for Machine {
+    async fn echo(&self, job: Job, items: Streaming<u8>) -> proconsul_rpc::Result<Streaming<u8>> {
+        let pause = MS * job.millis;
+        self.run(Job { millis: 1, ..job }).await?;
+        let running = stream::repeat(Arc::clone(&self.running));
+        Ok(Streaming::new(items.zip(running).then(move |(item, _)| async move {
+            sleep(pause).await;
+            item
+        })))
     }
 }
 
