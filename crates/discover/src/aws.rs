@@ -2,13 +2,14 @@
 mod credentials; // the chain of sources of credentials
 mod ec2; // instances
 mod ecs; // tasks
+pub(crate) mod ini; // the syntax of the shared files
 mod metadata; // the metadata services of instances and containers
 mod profile; // the shared configuration and credentials files
 mod sign; // Signature Version 4
 
 use std::collections::BTreeMap;
 
-use reqwest::{Method, RequestBuilder};
+use proconsul_http_client::bounded::{Method, RequestBuilder};
 use roxmltree::{Document, Node};
 use url::Url;
 
@@ -22,7 +23,6 @@ use crate::{
     entry::Arguments,
     environment::read,
     http::{self, Http},
-    tls::Tls,
 };
 
 /// Deepest nesting of an XML response. The parser is recursive.
@@ -126,15 +126,21 @@ impl<'e> Aws<'e> {
             Some(file) => Some(read(file).await?),
             None => None,
         };
-        Ok(Self { http: Http::new(environment, Tls { roots, ..Tls::default() })?, profiles, region: String::new() })
+        let mut aws =
+            Self { http: Http::new(environment, http::trust(roots.as_deref())?)?, profiles, region: String::new() };
+        if let Some(attempts @ 1..) = aws.setting("max_attempts").and_then(|number| number.parse().ok()) {
+            aws.http.attempts_max = attempts;
+        }
+        Ok(aws)
     }
 
-    /// Returns a setting such as `endpoint_url`: from the variable `AWS_ENDPOINT_URL`, or else from the profile.
+    /// Returns a setting such as `max_attempts`: from the variable `AWS_MAX_ATTEMPTS`, or else from the profile.
     fn setting(&self, name: &str) -> Option<&str> {
-        self.http
-            .environment
-            .get(&format!("AWS_{}", name.to_ascii_uppercase()))
-            .or_else(|| self.profiles.selected(name))
+        self.variable(name).or_else(|| self.profiles.selected(name))
+    }
+
+    fn variable(&self, setting: &str) -> Option<&str> {
+        self.http.environment.get(&format!("AWS_{}", setting.to_ascii_uppercase()))
     }
 
     fn is_true(&self, name: &str) -> bool {
@@ -142,7 +148,8 @@ impl<'e> Aws<'e> {
     }
 
     pub(crate) fn endpoint(&self, service: &str) -> Result<Url> {
-        let configured = self.setting(&format!("endpoint_url_{service}")).or_else(|| self.setting("endpoint_url"));
+        let in_variables = self.variable(&format!("endpoint_url_{service}")).or_else(|| self.variable("endpoint_url"));
+        let configured = in_variables.or_else(|| self.profiles.endpoint(service));
         if let Some(endpoint) = configured.filter(|_| !self.is_true("ignore_configured_endpoint_urls")) {
             return http::url(endpoint, &[]);
         }

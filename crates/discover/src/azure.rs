@@ -1,10 +1,11 @@
 //! Network interfaces of Microsoft Azure that have a tag, or belong to a scale set.
+use proconsul_http_client::bounded::Trust;
+
 use crate::{
     Environment, Error, Result,
     entry::Arguments,
     environment::read,
     http::{self, Http, METADATA_TIME_MAX, METADATA_URL, items, text},
-    tls::Tls,
 };
 
 const MANAGEMENT_URL: &str = "https://management.azure.com/";
@@ -23,7 +24,7 @@ pub(crate) fn check(arguments: &Arguments) -> Result<()> {
 }
 
 pub(crate) async fn addresses(arguments: &Arguments, environment: &Environment) -> Result<Vec<String>> {
-    let http = Http::new(environment, Tls::default())?;
+    let http = Http::new(environment, Trust::System)?;
     let subscription = setting(arguments, environment, "subscription_id", "SUBSCRIPTION_ID");
     let subscription = subscription.ok_or_else(|| Error::new("set subscription_id=…, or ARM_SUBSCRIPTION_ID"))?;
     let mut path = vec!["subscriptions", subscription];

@@ -78,9 +78,9 @@ pub(crate) async fn read(path: impl AsRef<Path>) -> Result<String> {
     let path = path.as_ref();
     let owned = path.to_owned();
     let read = move || {
-        let mut text = String::new();
-        File::open(owned)?.take(INPUT_BYTES_MAX + 1).read_to_string(&mut text)?;
-        within_limit(text)
+        let mut bytes = Vec::new();
+        File::open(owned)?.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+        within_limit(&bytes)
     };
     let text = spawn_blocking(read).await.map_err(io::Error::other).and_then(|text| text);
     text.map_err(|cause| Error::new(format!("{} cannot be read: {cause}", path.display())))
@@ -93,11 +93,11 @@ pub(crate) async fn run(program: &str, arguments: &[&str], variables: &[(&str, &
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let output = async {
         let mut child = command.spawn()?;
-        let mut text = String::new();
+        let mut bytes = Vec::new();
         if let Some(stdout) = child.stdout.take() {
-            stdout.take(INPUT_BYTES_MAX + 1).read_to_string(&mut text).await?;
+            stdout.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes).await?;
         }
-        let text = within_limit(text)?;
+        let text = within_limit(&bytes)?;
         match child.wait().await? {
             status if status.success() => {
                 serde_json::from_str(&text).map_err(|_| io::Error::other("it printed no JSON"))
@@ -108,10 +108,21 @@ pub(crate) async fn run(program: &str, arguments: &[&str], variables: &[(&str, &
     output.await.map_err(|cause: io::Error| Error::new(format!("the program {program} failed: {cause}")))
 }
 
-fn within_limit(mut text: String) -> io::Result<String> {
-    if text.len() as u64 > INPUT_BYTES_MAX {
+fn within_limit(bytes: &[u8]) -> io::Result<String> {
+    if bytes.len() as u64 > INPUT_BYTES_MAX {
         return Err(io::Error::other(format!("it has more than {INPUT_BYTES_MAX} bytes")));
     }
-    text.truncate(text.trim_end().len());
-    Ok(text)
+    Ok(decode(bytes).trim_end().to_owned())
+}
+
+/// Decodes UTF-8, or UTF-16 after a byte order mark, as PowerShell writes it. A comment in another encoding does not spoil a file.
+pub(crate) fn decode(bytes: &[u8]) -> String {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
+    }
 }

@@ -1,37 +1,26 @@
 //! Instances of Google Compute Engine that have a network tag or a label.
+mod credentials; // files of credentials
+
 use std::path::PathBuf;
 
-use aws_lc_rs::{
-    rand::SystemRandom,
-    signature::{RSA_PKCS1_SHA256, RsaKeyPair},
-};
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::future::try_join_all;
-use reqwest::RequestBuilder;
-use rustls_pki_types::{PrivateKeyDer, pem::PemObject};
-use serde_json::{Value, json};
-use time::OffsetDateTime;
+use proconsul_http_client::bounded::{RequestBuilder, Trust};
+use serde_json::Value;
 
 use crate::{
     Environment, Error, Result,
     entry::Arguments,
     environment::read,
-    http::{self, Http, METADATA_TIME_MAX, METADATA_URL, field, items, text},
-    tls::Tls,
+    http::{self, Http, METADATA_TIME_MAX, METADATA_URL, items, text},
 };
 
 const COMPUTE_URL: &str = "https://compute.googleapis.com/compute/v1/";
-const TOKEN_URL: &str = "https://oauth2.googleapis.com/token";
-const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
 
 /// The parts of an instance that are read. A whole instance includes its start-up scripts.
 const INSTANCE_FIELDS: &str = "items(tags/items,labels,networkInterfaces/networkIP),nextPageToken";
 
 /// Zones whose instances are listed at a time.
 const ZONES_AT_ONCE: usize = 8;
-
-/// Lifetime of the JWT by which a service account gets its token.
-const ASSERTION_SECONDS: i64 = 3600;
 
 pub(crate) fn check(arguments: &Arguments) -> Result<()> {
     match ["tag_value", "label_key", "label_value"].map(|key| arguments.get(key).is_some()) {
@@ -41,7 +30,7 @@ pub(crate) fn check(arguments: &Arguments) -> Result<()> {
 }
 
 pub(crate) async fn addresses(arguments: &Arguments, environment: &Environment) -> Result<Vec<String>> {
-    let http = Http::new(environment, Tls::default())?;
+    let http = Http::new(environment, Trust::System)?;
     let project = match arguments.get("project_name") {
         Some(project) => project.to_owned(),
         None => {
@@ -125,46 +114,5 @@ async fn token(http: &Http<'_>, arguments: &Arguments) -> Result<String> {
             .map_err(|cause| cause.during("there is no credentials_file, and the metadata server gave no token"));
     };
     let during = |cause: Error| cause.during(&format!("the credentials in {}", file.display()));
-    let request = token_request(http, &read(&file).await?).map_err(during)?;
-    http.access_token(request).await.map_err(during)
-}
-
-fn token_request(http: &Http<'_>, file: &str) -> Result<RequestBuilder> {
-    let file: Value = serde_json::from_str(file).map_err(|_| Error::new("the file is no JSON"))?;
-    let endpoint = text(&file["token_uri"]).unwrap_or(TOKEN_URL);
-    let url = http::url(endpoint, &[])?;
-    match field(&file, "type")? {
-        "service_account" => {
-            let grant = ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer");
-            Ok(http.post_form(url, &[grant, ("assertion", &assertion(&file, endpoint)?)]))
-        }
-        "authorized_user" => {
-            let mut form = vec![("grant_type", "refresh_token")];
-            for name in ["client_id", "client_secret", "refresh_token"] {
-                form.push((name, field(&file, name)?));
-            }
-            Ok(http.post_form(url, &form))
-        }
-        _ => Err(Error::new("only the types service_account and authorized_user are supported")),
-    }
-}
-
-/// Signs the JWT by which a service account asks `audience` for a token.
-fn assertion(account: &Value, audience: &str) -> Result<String> {
-    let unusable = || Error::new("private_key is no RSA key in PEM");
-    let key = match PrivateKeyDer::from_pem_slice(field(account, "private_key")?.as_bytes()).map_err(|_| unusable())? {
-        PrivateKeyDer::Pkcs1(key) => RsaKeyPair::from_der(key.secret_pkcs1_der()),
-        key => RsaKeyPair::from_pkcs8(key.secret_der()),
-    };
-    let key = key.map_err(|_| unusable())?;
-    // Google rejects a JWT from the future, so a clock that is slightly ahead must not matter.
-    let issued = OffsetDateTime::now_utc().unix_timestamp() - 10;
-    let header = json!({"alg": "RS256", "typ": "JWT", "kid": text(&account["private_key_id"]).unwrap_or_default()});
-    let claims = json!({
-        "iss": field(account, "client_email")?, "scope": SCOPE, "aud": audience, "iat": issued, "exp": issued + ASSERTION_SECONDS,
-    });
-    let signed = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-    let mut signature = vec![0; key.public_modulus_len()];
-    key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), signed.as_bytes(), &mut signature).map_err(|_| unusable())?;
-    Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
+    Box::pin(credentials::token(http, &read(&file).await?)).await.map_err(during)
 }

@@ -1,17 +1,39 @@
-//! HTTP requests within the limits of one lookup.
+//! HTTP requests within the limits of one lookup, repeated after transient failures.
 use std::{
     net::IpAddr,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
 
-use proconsul_http_client::Proxies;
-use reqwest::{Client, Method, Proxy, Request, RequestBuilder, StatusCode, header::CONTENT_TYPE, redirect::Policy};
+use proconsul_http_client::bounded::{
+    Client, Failure, Method, Request, RequestBuilder, Response, Route, Settings, StatusCode, Tls, Trust,
+    header::CONTENT_TYPE,
+};
+use proconsul_types::backoff::pause_after;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::sleep;
 use url::{Host, Url};
 
-use crate::{Environment, Error, Result, tls::Tls};
+use crate::{Environment, Error, Result};
+
+/// Attempts of one request, unless AWS's `max_attempts` sets another number.
+pub(crate) const ATTEMPTS_DEFAULT: u32 = 5;
+
+/// Longest pause before the second attempt. It doubles with each further attempt.
+const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(500);
+
+/// Longest pause between two attempts, even if `Retry-After` asks for more.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(20);
+
+/// Error codes with which ECS and STS report a rate limit or a transient failure, under status 400.
+const TRANSIENT_CODES: [&str; 6] = [
+    "IDPCommunicationError",
+    "RequestLimitExceeded",
+    "RequestThrottled",
+    "Throttling",
+    "ThrottlingException",
+    "TooManyRequestsException",
+];
 
 /// Most requests of a lookup, which limits its pages. A project of Google's has more than a hundred zones, with a request each.
 pub(crate) const REQUESTS_MAX: usize = 1000;
@@ -37,18 +59,36 @@ const CODE_BYTES_MAX: usize = 80;
 /// HTTP client of one lookup. It follows no redirects, which would take credentials elsewhere.
 pub(crate) struct Http<'e> {
     pub(crate) environment: &'e Environment,
+    pub(crate) attempts_max: u32,
     client: Client,
     requests: AtomicUsize,
     bytes: AtomicUsize,
 }
 
 impl<'e> Http<'e> {
-    pub(crate) fn new(environment: &'e Environment, tls: Tls) -> Result<Self> {
-        let proxies = Proxies::read(|name| environment.get(name).map(str::to_owned));
-        let proxy = Proxy::custom(move |url| proxies.for_url(url).filter(|_| !is_on_this_machine(url)).cloned());
-        let builder = Client::builder().use_preconfigured_tls(tls.into_config()?).redirect(Policy::none());
-        let client = builder.user_agent("proconsul").no_proxy().proxy(proxy).build().map_err(root_cause)?;
-        Ok(Self { environment, client, requests: AtomicUsize::new(0), bytes: AtomicUsize::new(0) })
+    /// Creates the client for a cloud's endpoints.
+    pub(crate) fn new(environment: &'e Environment, trust: Trust) -> Result<Self> {
+        Self::for_server(environment, Tls { trust, ..Tls::default() }, None, None)
+    }
+
+    /// Creates a client whose TLS settings belong to `server`. A `proxy` replaces the proxies of the environment.
+    pub(crate) fn for_server(
+        environment: &'e Environment,
+        tls: Tls,
+        server: Option<Url>,
+        proxy: Option<Url>,
+    ) -> Result<Self> {
+        let route =
+            proxy.map_or_else(|| Route::of_environment(|name| environment.get(name).map(str::to_owned)), Route::Proxy);
+        let client =
+            Client::new(Settings { server, ..Settings::new(tls, route, RESPONSE_BYTES_MAX) }).map_err(failed)?;
+        Ok(Self {
+            environment,
+            attempts_max: ATTEMPTS_DEFAULT,
+            client,
+            requests: AtomicUsize::new(0),
+            bytes: AtomicUsize::new(0),
+        })
     }
 
     pub(crate) fn request(&self, method: Method, url: Url) -> RequestBuilder {
@@ -56,26 +96,21 @@ impl<'e> Http<'e> {
     }
 
     pub(crate) fn get(&self, url: Url) -> RequestBuilder {
-        self.client.get(url)
+        self.request(Method::GET, url)
     }
 
     pub(crate) fn post_form(&self, url: Url, pairs: &[(&str, &str)]) -> RequestBuilder {
-        self.client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form(pairs))
+        self.request(Method::POST, url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form(pairs))
     }
 
     /// Sends a request, and returns the body of a successful response. An error names the server, but not the path or the query.
     pub(crate) async fn text(&self, request: RequestBuilder) -> Result<String> {
-        let mut request = request.build().map_err(root_cause)?;
+        let request = request.build().map_err(failed)?;
         let server = request.url().origin().ascii_serialization();
         if !self.environment.permits(ip_of(request.url())) {
             return Err(Error::new(format!("{server} is not a loopback address")));
         }
-        if self.requests.fetch_add(1, Relaxed) >= REQUESTS_MAX {
-            return Err(Error::new(format!("the lookup needs more than {REQUESTS_MAX} requests: narrow its filter")));
-        }
-        let limit = request.timeout_mut().take().unwrap_or(REQUEST_TIME_MAX);
-        let too_slow = |_| Err(Error::new(format!("no response within {limit:?}")));
-        timeout(limit, self.exchange(request)).await.unwrap_or_else(too_slow).map_err(|cause| cause.during(&server))
+        self.send_with_retries(request, &server).await.and_then(body_of_success).map_err(|cause| cause.during(&server))
     }
 
     pub(crate) async fn json(&self, request: RequestBuilder) -> Result<Value> {
@@ -88,31 +123,68 @@ impl<'e> Http<'e> {
         Ok(field(&self.json(request).await?, "access_token")?.to_owned())
     }
 
-    async fn exchange(&self, request: Request) -> Result<String> {
-        let mut response = self.client.execute(request).await.map_err(root_cause)?;
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(root_cause)? {
-            if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
-                return Err(Error::new(format!("the response has more than {RESPONSE_BYTES_MAX} bytes")));
+    /// Returns the outcome of the last attempt. Every request of a lookup reads or gets a token, so each may be repeated.
+    async fn send_with_retries(&self, mut request: Request, server: &str) -> Result<Response> {
+        let time_max = request.timeout_mut().take().unwrap_or(REQUEST_TIME_MAX);
+        let mut attempts = 0;
+        loop {
+            if self.requests.fetch_add(1, Relaxed) >= REQUESTS_MAX {
+                return Err(Error::new(format!(
+                    "the lookup needs more than {REQUESTS_MAX} requests: narrow its filter"
+                )));
             }
-            if self.bytes.fetch_add(chunk.len(), Relaxed) > LOOKUP_BYTES_MAX {
+            attempts += 1;
+            let next = request.try_clone().filter(|_| attempts < self.attempts_max);
+            let outcome = self.client.send(request, time_max).await;
+            let response = outcome.as_ref().ok();
+            let bytes = response.map_or(0, |response| response.body.len());
+            if self.bytes.fetch_add(bytes, Relaxed) + bytes > LOOKUP_BYTES_MAX {
                 return Err(Error::new(format!(
                     "the responses have more than {LOOKUP_BYTES_MAX} bytes: narrow the filter"
                 )));
             }
-            body.extend_from_slice(&chunk);
+            let may_pass = response.is_some_and(is_transient) || matches!(outcome, Err(Failure::Interrupted(_)));
+            let Some(next) = next.filter(|_| may_pass) else { return outcome.map_err(failed) };
+            let pause = retry_pause(attempts, response.and_then(Response::retry_after));
+            let status = response.map(|response| response.status.as_u16());
+            tracing::info!(server, status, attempts, ?pause, "a request to a cloud failed, and will be repeated");
+            sleep(pause).await;
+            request = next;
         }
-        let body =
-            String::from_utf8(body).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
-        let status = response.status();
-        if status.is_success() {
-            return Ok(body);
-        }
-        let code = error_code(&body).map(|code| format!(" ({code})")).unwrap_or_default();
-        let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-        let remedy = if is_denied { "; check the credentials and their permissions" } else { "" };
-        Err(Error::new(format!("status {}{code}{remedy}", status.as_u16())))
     }
+}
+
+fn is_transient(response: &Response) -> bool {
+    // ECS may put a namespace before the code.
+    let is_listed = |code: String| code.rsplit('#').next().is_some_and(|name| TRANSIENT_CODES.contains(&name));
+    match response.status.as_u16() {
+        408 | 429 | 500..600 => true,
+        400 | 403 => error_code(&String::from_utf8_lossy(&response.body)).is_some_and(is_listed),
+        _ => false,
+    }
+}
+
+/// Returns the pause after a number of failed attempts. Its random part separates agents that were started, and throttled, together.
+pub(crate) fn retry_pause(attempts: u32, retry_after: Option<Duration>) -> Duration {
+    let backoff = pause_after(attempts, RETRY_PAUSE_FIRST, RETRY_PAUSE_MAX).mul_f64(0.5 + fastrand::f64() / 2.0);
+    retry_after.unwrap_or(backoff).min(RETRY_PAUSE_MAX)
+}
+
+fn body_of_success(Response { status, body, .. }: Response) -> Result<String> {
+    let body = String::from_utf8(body).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
+    if status.is_success() {
+        return Ok(body);
+    }
+    let code = error_code(&body).map(|code| format!(" ({code})")).unwrap_or_default();
+    let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+    let remedy = if is_denied { "; check the credentials and their permissions" } else { "" };
+    Err(Error::new(format!("status {}{code}{remedy}", status.as_u16())))
+}
+
+/// Trusts the CAs of a PEM text, or without one the machine's roots.
+pub(crate) fn trust(pem: Option<&str>) -> Result<Trust> {
+    pem.map_or(Some(Trust::System), Trust::from_pem)
+        .ok_or_else(|| Error::new("the configured CA has no certificate in PEM"))
 }
 
 /// Parses the URL of a server, and appends segments to its path. A server without a scheme gets `https`.
@@ -139,23 +211,15 @@ pub(crate) fn ip_of(url: &Url) -> Option<IpAddr> {
     }
 }
 
-/// Returns true for the addresses of metadata services, which a proxy would resolve to the services of its own machine.
-pub(crate) fn is_on_this_machine(url: &Url) -> bool {
-    match ip_of(url) {
-        Some(IpAddr::V4(ip)) => ip.is_loopback() || ip.is_link_local(),
-        Some(IpAddr::V6(ip)) => ip.is_loopback() || ip.segments().starts_with(&[0xfd00, 0xec2]),
-        None => matches!(url.host_str(), Some("localhost" | "metadata.google.internal")),
-    }
-}
-
 /// Returns a text that is not empty.
 pub(crate) fn text(value: &Value) -> Option<&str> {
     value.as_str().filter(|text| !text.is_empty())
 }
 
-/// Returns a required text of an object.
+/// Returns a required text of an object. As in Go, the field's name may be in another letter case.
 pub(crate) fn field<'v>(object: &'v Value, name: &str) -> Result<&'v str> {
-    text(&object[name]).ok_or_else(|| Error::new(format!("the field {name} is missing")))
+    let similar = || text(object.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?.1);
+    text(&object[name]).or_else(similar).ok_or_else(|| Error::new(format!("the field {name} is missing")))
 }
 
 /// Returns the elements of a list, which may be missing.
@@ -173,11 +237,6 @@ pub(crate) fn error_code(body: &str) -> Option<String> {
     (code.len() <= CODE_BYTES_MAX && code.bytes().all(fits)).then(|| code.to_owned())
 }
 
-fn root_cause(error: reqwest::Error) -> Error {
-    let error = error.without_url();
-    let mut cause: &dyn std::error::Error = &error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    Error::new(cause.to_string())
+fn failed(failure: impl Into<Failure>) -> Error {
+    Error::new(failure.into().to_string())
 }

@@ -1,10 +1,10 @@
 //! Pods of Kubernetes that are running and ready.
 mod access; // the API server and the credentials, from a kubeconfig or the service account
+mod kubeconfig; // the current context of a kubeconfig
 pub(crate) mod yaml; // the language of a kubeconfig
 
 use std::net::{IpAddr, SocketAddr};
 
-use reqwest::header::AUTHORIZATION;
 use serde_json::Value;
 
 use self::access::Access;
@@ -34,11 +34,11 @@ fn uses_host_network(arguments: &Arguments) -> Result<bool> {
 
 pub(crate) async fn addresses(arguments: &Arguments, environment: &Environment) -> Result<Vec<String>> {
     let on_host = uses_host_network(arguments)?;
-    let Access { server, tls, authorization } =
+    let Access { server, proxy, tls, headers } =
         Box::pin(Access::find(arguments.get("kubeconfig"), environment)).await?;
-    let http = Http::new(environment, tls)?;
     let mut first =
         http::url(&server, &["api", "v1", "namespaces", arguments.get("namespace").unwrap_or("default"), "pods"])?;
+    let http = Http::for_server(environment, tls, Some(first.clone()), proxy)?;
     for (parameter, key) in [("labelSelector", "label_selector"), ("fieldSelector", "field_selector")] {
         first.query_pairs_mut().extend_pairs(arguments.get(key).map(|selector| (parameter, selector)));
     }
@@ -46,7 +46,7 @@ pub(crate) async fn addresses(arguments: &Arguments, environment: &Environment) 
     let mut url = first.clone();
     let mut found = Vec::new();
     loop {
-        let request = authorization.iter().fold(http.get(url), |request, value| request.header(AUTHORIZATION, value));
+        let request = headers.iter().fold(http.get(url), |request, (name, value)| request.header(name, value));
         let page = http.json(request).await.map_err(|cause| cause.during("listing pods"))?;
         found.extend(items(&page["items"]).iter().filter_map(|pod| address(pod, on_host)));
         let Some(token) = text(&page["metadata"]["continue"]) else { return Ok(found) };

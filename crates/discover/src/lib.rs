@@ -2,7 +2,7 @@
 //!
 //! [`Entry::parse`] reads an entry, and [`Entry::addresses`] asks its provider. A lookup keeps nothing, not even credentials, and is
 //! limited in time, requests and bytes. No error and no `Debug` output has a secret of the entry, or text of a response other than an
-//! error code. Not here: retries, logs and metrics.
+//! error code. Not here: when to repeat a whole lookup, and its metrics.
 //!
 //! Source: go-discover 1.0.0 for the arguments, and the clouds' SDKs for the environment variables.
 #[doc(hidden)]
@@ -14,7 +14,6 @@ mod gce; // instances of Google Compute Engine
 mod http; // requests within the limits of one lookup
 mod k8s; // pods of Kubernetes
 mod srv; // SRV records
-mod tls; // the certificates that a server may present
 
 pub use {
     entry::{ADDRESSES_MAX, Entry, LOOKUP_TIME_MAX},
@@ -42,10 +41,11 @@ impl Error {
 /// Gives bytes to every parser of this crate, and returns how many accept them. For fuzzing.
 #[doc(hidden)]
 pub fn parse_untrusted(bytes: &[u8]) -> usize {
-    let text = String::from_utf8_lossy(bytes);
+    let text = environment::decode(bytes);
     let accepted = [
         Entry::parse(&text).is_ok(),
         aws::xml(&text).is_ok(),
+        !aws::ini::parse(&text).is_empty(),
         k8s::yaml::parse(&text).is_ok(),
         srv::message::records(bytes).is_some(),
         http::error_code(&text).is_some(),

@@ -7,6 +7,7 @@ mod clouds; // Google and Azure
 mod entries; // syntax, secrets and the limits that all providers share
 mod k8s; // pods, kubeconfigs and service accounts
 mod moto; // AWS as moto implements it
+mod retries; // requests that are repeated
 mod srv; // SRV records
 
 use std::{collections::BTreeMap, fs, net::SocketAddr, sync::Arc};
@@ -42,6 +43,7 @@ impl Seen {
     }
 }
 
+/// Status and body. With status 0 the mock closes the connection without a response.
 type Reply = (u16, String);
 
 fn ok(body: impl ToString) -> Reply {
@@ -146,9 +148,9 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, reply: &impl Fn(Seen
     seen.parameters =
         [query.as_bytes(), &body].into_iter().flat_map(|text| form_urlencoded::parse(text).into_owned()).collect();
     seen.body = String::from_utf8(body).ok()?;
-    let (status, body) = reply(seen);
+    let (status, body) = Some(reply(seen)).filter(|(status, _)| *status != 0)?;
     let head = format!(
-        "HTTP/1.1 {status} X\r\nConnection: close\r\nLocation: /moved\r\nContent-Length: {}\r\n\r\n",
+        "HTTP/1.1 {status} X\r\nConnection: close\r\nLocation: /moved\r\nRetry-After: 0\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
     stream.write_all((head + &body).as_bytes()).await.ok()?;

@@ -5,15 +5,15 @@ mod signed; // the requests in a token
 
 use std::{collections::BTreeMap, time::Duration};
 
+use proconsul_http_client::bounded::{Redirects, StatusCode, Trust};
 use proconsul_msgpack::{GoStr, Value};
 use proconsul_types::backoff::RetryBackoff;
-use reqwest::{StatusCode, redirect::Policy};
 use settings::Settings;
 use signed::Signed;
 
 use crate::{
     Identity,
-    http::{Answer, Http, Trust},
+    http::{Answer, Http},
     identity::Entity,
 };
 
@@ -27,7 +27,7 @@ pub(crate) struct AwsIam {
 
 impl AwsIam {
     pub(crate) fn new(config: &BTreeMap<GoStr, Value>) -> Result<Self, String> {
-        Ok(Self { settings: Settings::decode(config)?, http: Http::new(Trust::System, Policy::none)? })
+        Ok(Self { settings: Settings::decode(config)?, http: Http::new(Trust::System, Redirects::Return)? })
     }
 
     pub(crate) async fn validate(&self, token: &str) -> Result<Identity, String> {

@@ -1,17 +1,12 @@
-//! Calls to outside services, bounded in time, size and number.
-mod trust; // accepted certificates
+//! Calls to outside services, with the limits of an auth method and Go's error texts.
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
-use std::{borrow::Cow, error::Error, io, time::Duration};
-
-use proconsul_http_client::Proxies;
-use proconsul_types::GoQuoted;
-use reqwest::{
-    Client, Method, Proxy, Request, StatusCode,
-    header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER},
-    redirect::Policy,
+use proconsul_http_client::bounded::{
+    Client, Failure, Method, Redirects, Request, Response, Route, Settings, StatusCode, Tls, Trust,
+    header::{CACHE_CONTROL, CONTENT_TYPE},
 };
-use tokio::{sync::Semaphore, time::timeout};
-pub(crate) use trust::Trust;
+use proconsul_types::GoQuoted;
+use tokio::sync::Semaphore;
 use url::Url;
 
 /// Longest time for one call, from the wait for its turn to the end of the answer.
@@ -29,7 +24,6 @@ const EXCERPT_BYTES_MAX: usize = 2048;
 /// HTTP client of one auth method.
 pub(crate) struct Http {
     client: Client,
-    calls: Semaphore,
 }
 
 pub(crate) struct Answer {
@@ -43,6 +37,16 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
+    fn of(response: Response) -> Self {
+        Self {
+            status: response.status,
+            content_type: response.header(CONTENT_TYPE).unwrap_or_default().into(),
+            retry_after: response.retry_after(),
+            max_age: response.headers.get_all(CACHE_CONTROL).iter().find_map(|value| max_age(value.to_str().ok()?)),
+            body: response.body,
+        }
+    }
+
     /// Beginning of the body, for an error.
     pub(crate) fn excerpt(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(self.body.get(..EXCERPT_BYTES_MAX).unwrap_or(&self.body))
@@ -50,12 +54,14 @@ impl Answer {
 }
 
 impl Http {
-    pub(crate) fn new(trust: Trust, redirects: fn() -> Policy) -> Result<Self, String> {
-        let tls = trust.into_config().map_err(|error| error.to_string())?;
-        let proxies = Proxies::read(|name| std::env::var(name).ok());
-        let builder = Client::builder().use_preconfigured_tls(tls).redirect(redirects()).user_agent("proconsul");
-        let client = builder.no_proxy().proxy(Proxy::custom(move |url| proxies.for_url(url).cloned())).build();
-        Ok(Self { client: client.map_err(|error| error.to_string())?, calls: Semaphore::new(CALLS_MAX) })
+    pub(crate) fn new(trust: Trust, redirects: Redirects) -> Result<Self, String> {
+        let route = Route::of_environment(|name| std::env::var(name).ok());
+        let settings = Settings {
+            redirects,
+            in_flight: Some(Arc::new(Semaphore::new(CALLS_MAX))),
+            ..Settings::new(Tls { trust, ..Tls::default() }, route, ANSWER_BYTES_MAX)
+        };
+        Ok(Self { client: Client::new(settings).map_err(|failure| failure.to_string())? })
     }
 
     pub(crate) async fn get(&self, url: &str) -> Result<Answer, String> {
@@ -76,35 +82,13 @@ impl Http {
         let mut call = call.build().map_err(|error| error.without_url().to_string())?;
         *call.body_mut() = request.body_mut().take();
         let (verb, url) = (if call.method() == Method::GET { "Get" } else { "Post" }, call.url().clone());
-        let cause = match timeout(CALL_TIME_MAX, self.exchange(call)).await {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(error)) => root_cause(&*error, &url),
-            Err(_) => format!("no answer within {CALL_TIME_MAX:?}"),
+        let cause = match self.client.send(call, CALL_TIME_MAX).await {
+            Ok(response) => return Ok(Answer::of(response)),
+            Err(failure) => cause_text(&failure, &url),
         };
         // Parsing gives a slash to a configured URL without a path. Go shows it as it was written.
         let shown = url.as_str().strip_suffix('/').filter(|_| verb == "Get" && url.path() == "/");
         Err(format!("{verb} {}: {cause}", GoQuoted(shown.unwrap_or(url.as_str()))))
-    }
-
-    async fn exchange(&self, request: Request) -> Result<Answer, Box<dyn Error + Send + Sync>> {
-        let _turn = self.calls.acquire().await?;
-        let mut response = self.client.execute(request).await?;
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await? {
-            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-                return Err(format!("answer is longer than {ANSWER_BYTES_MAX} bytes").into());
-            }
-            body.extend_from_slice(&chunk);
-        }
-        let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let cache_control = response.headers().get_all(CACHE_CONTROL);
-        Ok(Answer {
-            status: response.status(),
-            content_type: header(CONTENT_TYPE).into(),
-            retry_after: header(RETRY_AFTER).parse().ok().map(Duration::from_secs),
-            max_age: cache_control.iter().find_map(|value| max_age(value.to_str().ok()?)),
-            body,
-        })
     }
 }
 
@@ -117,14 +101,11 @@ fn max_age(directives: &str) -> Option<Duration> {
     seconds.trim_matches('"').parse().ok().map(Duration::from_secs)
 }
 
-fn root_cause(mut error: &(dyn Error + 'static), url: &Url) -> String {
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    match (error.downcast_ref().map(io::Error::kind), url.host_str(), url.port_or_known_default()) {
-        (Some(io::ErrorKind::ConnectionRefused), Some(host), Some(port)) => {
-            format!("dial tcp {host}:{port}: connect: connection refused")
-        }
-        _ => error.to_string(),
+fn cause_text(failure: &Failure, url: &Url) -> String {
+    match (failure, url.host_str().zip(url.port_or_known_default())) {
+        (Failure::Refused(_), Some((host, port))) => format!("dial tcp {host}:{port}: connect: connection refused"),
+        (Failure::TimedOut(limit), _) => format!("no answer within {limit:?}"),
+        (Failure::TooLong(limit), _) => format!("answer is longer than {limit} bytes"),
+        _ => failure.to_string(),
     }
 }

@@ -1,19 +1,18 @@
 //! The method `kubernetes`: tokens of service accounts, reviewed by the cluster's API server.
 use std::collections::BTreeMap;
 
+use proconsul_http_client::bounded::{
+    Method, Redirects, Request, StatusCode, Trust,
+    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue},
+};
 use proconsul_msgpack::GoStr;
 use proconsul_types::GoQuoted;
-use reqwest::{
-    Method, Request, StatusCode,
-    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue},
-    redirect::Policy,
-};
 use serde_json::{Value, json};
 use url::Url;
 
 use crate::{
     Identity, config, gotext,
-    http::{Answer, CALL_TIME_MAX, Http, Trust},
+    http::{Answer, CALL_TIME_MAX, Http},
     identity::ServiceAccount,
     jwt::Jws,
 };
@@ -46,7 +45,7 @@ impl Kubernetes {
             .map_err(|error| format!("Config.ServiceAccountJWT is not a valid JWT: {error}"))?;
         let api =
             base_url(&host).ok_or_else(|| format!("host must be a URL or a host:port pair: {}", GoQuoted(&host)))?;
-        Ok(Self { http: Http::new(trust, Policy::none)?, api, authorization })
+        Ok(Self { http: Http::new(trust, Redirects::Return)?, api, authorization })
     }
 
     pub(crate) async fn validate(&self, token: &str) -> Result<Identity, String> {

@@ -1,7 +1,7 @@
 //! The calls of the PKI secrets engine. Certificates and requests are PEM.
 use std::time::Duration;
 
-use reqwest::Method;
+use proconsul_http_client::bounded::Method;
 use serde_json::{Value, json};
 
 use crate::{Error, Vault, config::Mount, session::json_of, transport::Request};

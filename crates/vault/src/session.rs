@@ -1,8 +1,8 @@
 //! The token: login, renewal, and requests that carry it.
 use std::{env, fmt, path::PathBuf, sync::Arc, time::Duration};
 
+use proconsul_http_client::bounded::Method;
 use proconsul_types::backoff::RetryBackoff;
-use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::{
     sync::Mutex,

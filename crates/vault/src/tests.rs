@@ -351,3 +351,21 @@ proptest! {
         fuzz(&bytes);
     }
 }
+
+#[tokio::test]
+async fn a_check_of_access_writes_to_no_mount_and_revokes_only_the_token_of_its_login() {
+    for (capability, is_allowed) in [("update", true), ("deny", false)] {
+        let mock = Mock::new(move |seen| match seen.body["paths"][0].as_str() {
+            Some(path) => with_status(200, json!({"data": {path: [capability]}})),
+            None => success(seen),
+        })
+        .await;
+        for (credentials, logs_in) in [(login("cert", json!({})), true), (json!({"Token": "own"}), false)] {
+            assert_eq!(mock.client(credentials, &[]).check_access(true).await.is_ok(), is_allowed);
+            let mut lines = mock.take_lines();
+            assert_eq!(lines.last().unwrap() == "PUT auth/token/revoke-self", logs_in);
+            lines.retain(|line| !line.contains(" auth/") && line != "PUT sys/capabilities-self");
+            assert_eq!(lines, ["GET root/ca/pem", "GET signing/ca/pem"]);
+        }
+    }
+}

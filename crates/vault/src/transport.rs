@@ -1,23 +1,19 @@
 //! HTTP requests to Vault, bounded in time, size and number.
 use std::{
-    error::Error as StdError,
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use proconsul_http_client::Proxies;
-use proconsul_types::metric;
-use reqwest::{
-    Client, Method, Proxy, StatusCode,
-    dns::{Addrs, Name, Resolve, Resolving},
-    header::{CONTENT_TYPE, HOST, HeaderValue, LOCATION},
-    redirect::Policy,
+use proconsul_http_client::bounded::{
+    Client, Failure, Method, Response, Route, Settings,
+    header::{CONTENT_TYPE, HeaderValue, LOCATION},
 };
+use proconsul_types::metric;
 use serde_json::Value;
-use tokio::{net::lookup_host, sync::Semaphore, time::timeout};
+use tokio::sync::Semaphore;
 use tracing::{Instrument, field::Empty};
-use url::{Host, Position, Url};
+use url::Url;
 
 use crate::{Config, Error, config::invalid, tls::Environment};
 
@@ -35,8 +31,6 @@ pub(crate) const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// Most characters of Vault's error messages that an error repeats.
 const ERROR_CHARS_MAX: usize = 1024;
-
-type Cause = Box<dyn StdError + Send + Sync>;
 
 /// `Address` of the configuration.
 pub(crate) struct Address {
@@ -77,12 +71,12 @@ impl<'a> Request<'a> {
 /// Limits of the requests to one Vault. They outlive a [`Transport`].
 pub(crate) struct Limits {
     admitted: Semaphore,
-    in_flight: Semaphore,
+    in_flight: Arc<Semaphore>,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { admitted: Semaphore::new(ADMITTED_MAX), in_flight: Semaphore::new(IN_FLIGHT_MAX) }
+        Self { admitted: Semaphore::new(ADMITTED_MAX), in_flight: Arc::new(Semaphore::new(IN_FLIGHT_MAX)) }
     }
 }
 
@@ -90,8 +84,6 @@ impl Default for Limits {
 pub(crate) struct Transport {
     client: Client,
     address: Url,
-    /// Host that is dialled in place of the address's host, so that TLS sends it as SNI. It resolves to the address's host.
-    server_name: Option<String>,
     limits: Arc<Limits>,
     created: Instant,
 }
@@ -100,26 +92,20 @@ impl Transport {
     /// Reads the TLS files. It blocks.
     pub(crate) fn new(config: &Config, variable: Environment<'_>, limits: Arc<Limits>) -> Result<Self, Error> {
         let Address { url, unix_socket } = Address::parse(&config.address)?;
-        let tls = config.tls.clone().or_environment(variable);
-        let is_tls = url.scheme() == "https";
-        let proxies = Proxies::read(|name| Some(variable(name)));
-        let own_proxy =
-            ["VAULT_PROXY_ADDR", "VAULT_HTTP_PROXY"].iter().find_map(|name| Url::parse(&variable(name)).ok());
-        let proxy = own_proxy.or_else(|| proxies.for_url(&url).cloned());
-        let mut builder =
-            Client::builder().use_preconfigured_tls(tls.load(is_tls)?).redirect(Policy::none()).no_proxy();
-        let mut server_name = None;
-        if let Some(path) = unix_socket {
-            builder = builder.unix_socket(path);
-        } else if let Some(proxy) = proxy {
-            builder = builder.proxy(Proxy::custom(move |_| Some(proxy.clone())));
-        } else if is_tls && let Ok(Host::Domain(name)) = Host::parse(&tls.server_name) {
-            let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-            builder = builder.dns_resolver(Arc::new(Alias { name: name.clone(), host }));
-            server_name = Some(name);
-        }
-        let client = builder.user_agent("proconsul").build().map_err(|cause| invalid(root_cause(&cause)))?;
-        Ok(Self { client, address: url, server_name, limits, created: Instant::now() })
+        let tls = config.tls.clone().or_environment(variable).load(url.scheme() == "https")?;
+        let proxy = ["VAULT_PROXY_ADDR", "VAULT_HTTP_PROXY"].iter().find_map(|name| Url::parse(&variable(name)).ok());
+        let route = match (unix_socket, proxy) {
+            (Some(path), _) => Route::UnixSocket(path),
+            (None, Some(proxy)) => Route::Proxy(proxy),
+            (None, None) => Route::of_environment(|name| Some(variable(name))),
+        };
+        let settings = Settings {
+            server: Some(url.clone()),
+            in_flight: Some(Arc::clone(&limits.in_flight)),
+            ..Settings::new(tls, route, RESPONSE_BYTES_MAX)
+        };
+        let client = Client::new(settings).map_err(|cause| invalid(cause.to_string()))?;
+        Ok(Self { client, address: url, limits, created: Instant::now() })
     }
 
     /// Returns the time since the TLS files were read.
@@ -137,20 +123,17 @@ impl Transport {
         let shown = format!("{} {url}", request.method);
         let span = tracing::debug_span!("vault", method = %request.method, path = request.path, status = Empty);
         let began = Instant::now();
-        let outcome = timeout(request.time_max, self.exchange(request, url, token)).instrument(span.clone()).await;
-        if let Ok(Ok((status, _))) = &outcome {
-            span.record("status", status.as_u16());
+        let outcome = self.exchange(request, url, token).instrument(span.clone()).await;
+        if let Ok(response) = &outcome {
+            span.record("status", response.status.as_u16());
         }
         let result = match outcome {
-            Ok(Ok((status, body))) if status.is_success() => Ok(body),
-            Ok(Ok((status, body))) => {
+            Ok(Response { status, body, .. }) if status.is_success() => Ok(body),
+            Ok(Response { status, body, .. }) => {
                 let text = error_text(&body, &[secrets, &[token]].concat());
                 Err(Error::Status { request: shown, status: status.as_u16(), text })
             }
-            Ok(Err(cause)) => Err(Error::Unreachable { request: shown, cause: root_cause(&*cause) }),
-            Err(_) => {
-                Err(Error::Unreachable { request: shown, cause: format!("no response within {:?}", request.time_max) })
-            }
+            Err(failure) => Err(Error::Unreachable { request: shown, cause: failure.to_string() }),
         };
         let elapsed = began.elapsed();
         let errored = if result.is_ok() { "false" } else { "true" };
@@ -160,39 +143,30 @@ impl Transport {
     }
 
     /// Follows one redirect, by which a standby node names the active node.
-    async fn exchange(&self, request: &Request<'_>, url: Url, token: &str) -> Result<(StatusCode, Vec<u8>), Cause> {
-        let _turn = self.limits.in_flight.acquire().await?;
-        let mut response = self.attempt(request, url.clone(), token).await?;
-        if matches!(response.status().as_u16(), 301 | 302 | 307 | 308)
-            && let Some(location) = response.headers().get(LOCATION)
-        {
-            let next = url.join(location.to_str()?)?;
-            if url.scheme() == "https" && next.scheme() != "https" {
-                return Err("a redirect leads from HTTPS to HTTP: correct api_addr in Vault's configuration".into());
-            }
-            response = self.attempt(request, next, token).await?;
+    async fn exchange(&self, request: &Request<'_>, url: Url, token: &str) -> Result<Response, Failure> {
+        let began = Instant::now();
+        let response = self.attempt(request, url.clone(), token, request.time_max).await?;
+        let is_redirect = matches!(response.status.as_u16(), 301 | 302 | 307 | 308);
+        let Some(location) = response.header(LOCATION).filter(|_| is_redirect) else { return Ok(response) };
+        let unusable = |why| Failure::Other(format!("a redirect {why}: correct api_addr in Vault's configuration"));
+        let next = url.join(location).map_err(|_| unusable("has no valid URL"))?;
+        if url.scheme() == "https" && next.scheme() != "https" {
+            return Err(unusable("leads from HTTPS to HTTP"));
         }
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await? {
-            if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
-                return Err(format!("the response is longer than {RESPONSE_BYTES_MAX} bytes").into());
-            }
-            body.extend_from_slice(&chunk);
-        }
-        Ok((response.status(), body))
+        self.attempt(request, next, token, request.time_max.saturating_sub(began.elapsed())).await
     }
 
-    async fn attempt(&self, request: &Request<'_>, mut url: Url, token: &str) -> Result<reqwest::Response, Cause> {
-        let host = url[Position::BeforeHost..Position::AfterPort].to_owned();
-        if let Some(name) = &self.server_name
-            && url.host() == self.address.host()
-        {
-            url.set_host(Some(name))?;
-        }
-        let mut call = self.client.request(request.method.clone(), url).header(HOST, host);
-        call = call.header("X-Vault-Request", "true");
+    async fn attempt(
+        &self,
+        request: &Request<'_>,
+        url: Url,
+        token: &str,
+        time_max: Duration,
+    ) -> Result<Response, Failure> {
+        let mut call = self.client.request(request.method.clone(), url).header("X-Vault-Request", "true");
         if !token.is_empty() {
-            let mut value = HeaderValue::from_str(token).map_err(|_| "the token contains a control character")?;
+            let value = HeaderValue::from_str(token);
+            let mut value = value.map_err(|_| Failure::Other("the token contains a control character".into()))?;
             value.set_sensitive(true);
             call = call.header("X-Vault-Token", value);
         }
@@ -202,20 +176,7 @@ impl Transport {
         if let Some(body) = &request.body {
             call = call.header(CONTENT_TYPE, "application/json").body(body.to_string());
         }
-        Ok(call.send().await?)
-    }
-}
-
-/// Resolver that gives `name` the addresses of `host`.
-struct Alias {
-    name: String,
-    host: String,
-}
-
-impl Resolve for Alias {
-    fn resolve(&self, name: Name) -> Resolving {
-        let host = if name.as_str() == self.name { self.host.clone() } else { name.as_str().to_owned() };
-        Box::pin(async move { Ok(Box::new(lookup_host((host, 0)).await?) as Addrs) })
+        self.client.send(call.build()?, time_max).await
     }
 }
 
@@ -232,11 +193,4 @@ pub(crate) fn error_text(body: &[u8], secrets: &[&str]) -> String {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
     let line: String = words.flat_map(|word| word.chars().chain([' '])).take(ERROR_CHARS_MAX).collect();
     if line.is_empty() { "no message".to_owned() } else { line.trim_end().to_owned() }
-}
-
-fn root_cause(mut error: &(dyn StdError + 'static)) -> String {
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }

@@ -5,7 +5,7 @@ use super::{Api, Aws, metadata, texts, xml};
 use crate::{
     Error, Result,
     environment::{read, run},
-    http::{field, text},
+    http::field,
 };
 
 /// Most profiles that lead to each other by `source_profile`.
@@ -53,6 +53,11 @@ pub(super) async fn find(aws: &Aws<'_>) -> Result<Credentials> {
     if let Some(credentials) = of_profile.map_err(|cause| cause.during(&format!("the AWS profile {profile}")))? {
         return Ok(credentials);
     }
+    of_machine(aws).await
+}
+
+/// Returns the credentials of the container, or else of the instance.
+async fn of_machine(aws: &Aws<'_>) -> Result<Credentials> {
     let of_container = metadata::container_credentials(aws).await;
     if let Some(credentials) = of_container.map_err(|cause| cause.during("the container's AWS credentials"))? {
         return Ok(credentials);
@@ -71,21 +76,35 @@ fn of_variables(aws: &Aws<'_>) -> Option<Credentials> {
 
 /// Follows `source_profile` to a profile with credentials of its own, and assumes the roles on the way back.
 async fn of_profile<'a>(aws: &'a Aws<'a>, mut profile: &'a str) -> Result<Option<Credentials>> {
+    if aws.profiles.lacks_selected() {
+        return Err(Error::new(
+            "it is neither a section [profile NAME] of ~/.aws/config, nor [NAME] of ~/.aws/credentials",
+        ));
+    }
     let mut roles = Vec::new();
     while let Some(source) = aws.profiles.get(profile, "source_profile").filter(|source| *source != profile) {
         if roles.len() == PROFILES_MAX {
             return Err(Error::new(format!("source_profile leads through more than {PROFILES_MAX} profiles")));
         }
         roles.push(std::mem::replace(&mut profile, source));
+        if key_of(aws, profile).is_some() {
+            break;
+        }
     }
     let setting = |key| aws.profiles.get(profile, key);
-    let mut credentials = match setting("role_arn").zip(setting("web_identity_token_file")) {
+    let web_identity = setting("role_arn").zip(setting("web_identity_token_file"));
+    let mut credentials = match web_identity.filter(|_| key_of(aws, profile).is_none()) {
         Some((role, file)) => of_web_identity(aws, role, file, setting("role_session_name")).await?,
         None => {
-            roles.push(profile);
+            if !roles.contains(&profile) {
+                roles.push(profile);
+            }
             match of_last_profile(aws, profile).await? {
                 Some(credentials) => credentials,
                 None if roles.len() == 1 && setting("role_arn").is_none() => return Ok(None),
+                None if roles.len() == 1 && setting("credential_source").or(setting("source_profile")).is_none() => {
+                    of_machine(aws).await?
+                }
                 None => return Err(Error::new(format!("{profile} has no credentials to assume a role with"))),
             }
         }
@@ -96,15 +115,24 @@ async fn of_profile<'a>(aws: &'a Aws<'a>, mut profile: &'a str) -> Result<Option
     Ok(Some(credentials))
 }
 
+fn key_of(aws: &Aws<'_>, profile: &str) -> Option<Credentials> {
+    let setting = |key| aws.profiles.get(profile, key);
+    Some(Credentials::new(
+        setting("aws_access_key_id")?,
+        setting("aws_secret_access_key")?,
+        setting("aws_session_token"),
+    ))
+}
+
 async fn of_last_profile(aws: &Aws<'_>, profile: &str) -> Result<Option<Credentials>> {
     let setting = |key| aws.profiles.get(profile, key);
-    if let Some((id, secret)) = setting("aws_access_key_id").zip(setting("aws_secret_access_key")) {
-        return Ok(Some(Credentials::new(id, secret, setting("aws_session_token"))));
+    if let Some(key) = key_of(aws, profile) {
+        return Ok(Some(key));
     }
     if let Some(command) = setting("credential_process") {
         let printed = run("sh", &["-c", command], &[]).await.map_err(|cause| cause.during("credential_process"))?;
         let (id, secret) = (field(&printed, "AccessKeyId")?, field(&printed, "SecretAccessKey")?);
-        return Ok(Some(Credentials::new(id, secret, text(&printed["SessionToken"]))));
+        return Ok(Some(Credentials::new(id, secret, field(&printed, "SessionToken").ok())));
     }
     match setting("credential_source") {
         Some("Environment") => Ok(of_variables(aws)),

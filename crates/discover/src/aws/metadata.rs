@@ -1,5 +1,5 @@
 //! The metadata services of instances and containers.
-use reqwest::{Method, RequestBuilder, header::AUTHORIZATION};
+use proconsul_http_client::bounded::{Method, RequestBuilder, header::AUTHORIZATION, is_on_this_machine};
 use serde_json::Value;
 use url::Url;
 
@@ -7,7 +7,7 @@ use super::{Aws, Credentials};
 use crate::{
     Error, Result,
     environment::read,
-    http::{self, METADATA_TIME_MAX, METADATA_URL, field, is_on_this_machine},
+    http::{self, METADATA_TIME_MAX, METADATA_URL, field},
 };
 
 /// The instance metadata service in a subnet without IPv4.

@@ -1,69 +1,69 @@
 //! The shared configuration and credentials files.
 use std::{collections::BTreeMap, path::PathBuf};
 
+use super::ini::{self, Section};
 use crate::{Environment, environment::read};
 
+const DEFAULT: &str = "default";
+
 /// The settings of all profiles.
-#[derive(Default)]
 pub(super) struct Profiles {
     /// `AWS_PROFILE`.
     pub(super) name: String,
-    /// Values by profile and key.
-    settings: BTreeMap<String, BTreeMap<String, String>>,
+    /// Sections `[default]`, `[profile NAME]` and `[services NAME]`.
+    config: BTreeMap<String, Section>,
+    /// Sections `[NAME]`.
+    credentials: BTreeMap<String, Section>,
 }
 
 impl Profiles {
-    /// Reads both files. The credentials file wins; a file that cannot be read counts as empty, as in the SDKs.
+    /// Reads both files. A file that cannot be read counts as empty, as in the SDKs.
     pub(super) async fn read(environment: &Environment) -> Self {
         let name = environment.get("AWS_PROFILE").or_else(|| environment.get("AWS_DEFAULT_PROFILE"));
-        let mut profiles = Self { name: name.unwrap_or("default").to_owned(), ..Self::default() };
-        for (variable, usual) in
-            [("AWS_CONFIG_FILE", ".aws/config"), ("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials")]
-        {
-            if let Some(path) = environment.get(variable).map(PathBuf::from).or_else(|| environment.in_home(usual)) {
-                profiles.add(&read(path).await.unwrap_or_default());
-            }
-        }
-        profiles
-    }
-
-    fn add(&mut self, file: &str) {
-        let mut profile = "";
-        for line in file.lines().map(without_comment) {
-            if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-                profile = section.trim().strip_prefix("profile ").unwrap_or(section).trim();
-            } else if let Some((key, value)) = line.split_once('=') {
-                let settings = self.settings.entry(profile.to_owned()).or_default();
-                settings.insert(key.trim().to_ascii_lowercase(), value.trim().to_owned());
-            }
+        Self {
+            name: name.unwrap_or(DEFAULT).to_owned(),
+            config: sections(environment, "AWS_CONFIG_FILE", "~/.aws/config").await,
+            credentials: sections(environment, "AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials").await,
         }
     }
 
+    /// Returns a setting of a profile. The credentials file wins.
     pub(super) fn get(&self, profile: &str, key: &str) -> Option<&str> {
-        self.settings.get(profile)?.get(key).map(String::as_str).filter(|value| !value.is_empty())
+        self.sections_of(profile).find_map(|section| value(section, key))
     }
 
     /// Returns a setting of the profile that `AWS_PROFILE` selects.
     pub(super) fn selected(&self, key: &str) -> Option<&str> {
         self.get(&self.name, key)
     }
+
+    /// True if `AWS_PROFILE` names a profile that neither file has.
+    pub(super) fn lacks_selected(&self) -> bool {
+        self.name != DEFAULT && self.sections_of(&self.name).next().is_none()
+    }
+
+    /// Returns the selected profile's endpoint for a service: from its section of services, or else its endpoint for all services.
+    pub(super) fn endpoint(&self, service: &str) -> Option<&str> {
+        let services = self.selected("services").and_then(|name| self.config.get(&format!("services {name}")));
+        let own = services.and_then(|section| value(section, &format!("{service}.endpoint_url")));
+        own.or_else(|| self.selected("endpoint_url"))
+    }
+
+    /// In the configuration file only the default profile may omit the word `profile`, and the section with that word replaces it.
+    fn sections_of(&self, profile: &str) -> impl Iterator<Item = &Section> {
+        let bare = self.config.get(DEFAULT).filter(|_| profile == DEFAULT);
+        self.credentials.get(profile).into_iter().chain(self.config.get(&format!("profile {profile}")).or(bare))
+    }
 }
 
-/// Removes a comment, which begins a line or follows white space.
-fn without_comment(line: &str) -> &str {
-    let mut marks = line.match_indices(['#', ';']).map(|(at, _)| &line[..at]);
-    marks.find(|before| before.is_empty() || before.ends_with([' ', '\t'])).unwrap_or(line).trim()
+fn value<'s>(section: &'s Section, key: &str) -> Option<&'s str> {
+    section.get(key).map(String::as_str).filter(|value| !value.is_empty())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_setting_is_read_from_its_profile_only() {
-        let mut profiles = Profiles::default();
-        profiles.add("[default]\nregion = a # b\n# region = x\n[profile b]\noutput=json\n[c]\nregion=c#d");
-        let found = ["default", "b", "c", "d"].map(|profile| profiles.get(profile, "region"));
-        assert_eq!(found, [Some("a"), None, Some("c#d"), None]);
+async fn sections(environment: &Environment, variable: &str, usual: &str) -> BTreeMap<String, Section> {
+    let written = environment.get(variable).unwrap_or(usual);
+    match written.strip_prefix("~/").map_or_else(|| Some(PathBuf::from(written)), |path| environment.in_home(path)) {
+        Some(path) => ini::parse(&read(path).await.unwrap_or_default()),
+        None => BTreeMap::new(),
     }
 }

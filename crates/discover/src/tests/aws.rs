@@ -6,7 +6,7 @@ use crate::aws::Aws;
 const ENTRY: &str = "provider=aws tag_key=role tag_value=\"consul server\"";
 
 /// EC2 with two pages, STS, and the metadata services. The ID of a key says where it came from.
-fn cloud(seen: &Seen) -> Reply {
+pub(super) fn cloud(seen: &Seen) -> Reply {
     let key = |id: &str| ok(json!({"AccessKeyId": id, "SecretAccessKey": "s", "Token": "session"}));
     let action = seen.parameter("Action");
     match seen.line.as_str() {
@@ -108,7 +108,10 @@ async fn a_profile_may_assume_roles_or_run_a_program() {
          [profile own]\nrole_arn = own\nsource_profile = own\naws_access_key_id = key\naws_secret_access_key = s\n\
          [profile machine]\nrole_arn = machine\ncredential_source = Ec2InstanceMetadata\n\
          [profile web]\nrole_arn = web\nweb_identity_token_file = {token}\n\
-         [profile a]\nsource_profile = b\n[profile b]\nsource_profile = a\n[profile bare]\nrole_arn = bare\n"
+         [profile a]\nsource_profile = b\n[profile b]\nsource_profile = a\n[profile bare]\nrole_arn = bare\n\
+         [profile lost]\nrole_arn = lost\nsource_profile = none\n[unprefixed]\nrole_arn = unprefixed\n\
+         [profile short]\nrole_arn = short\nsource_profile = keyed\n\
+         [profile keyed]\nsource_profile = failing\naws_access_key_id = key\naws_secret_access_key = s\n"
     );
     world.write(".aws/config", config);
     for (profile, expected) in [
@@ -119,7 +122,10 @@ async fn a_profile_may_assume_roles_or_run_a_program() {
         ("machine", "machine-by-instance in r"),
         ("web", "web-by-jwt in r"),
         ("a", "more than 8 profiles"),
-        ("bare", "bare has no credentials"),
+        ("bare", "bare-by-instance in r"),
+        ("lost", "none has no credentials"),
+        ("short", "short-by-key in r"),
+        ("unprefixed", "neither a section [profile NAME]"),
     ] {
         let found = identity(world.set("AWS_PROFILE", profile), "region=r").await;
         assert!(found.contains(expected), "{profile}: {found}");
@@ -198,4 +204,36 @@ async fn tasks_are_listed_from_all_pages_of_all_clusters_and_described_in_hundre
     world.requests();
     assert_eq!(world.look_up(&format!("{entry} ecs_cluster=7 ecs_family=f")).await, of(7));
     assert!(world.requests()[0].body.contains(r#""family":"f""#));
+}
+
+#[tokio::test]
+async fn keys_may_be_quoted_and_their_file_may_have_another_encoding() {
+    let world = World::new(cloud).await;
+    let path = world.write(".aws/credentials", "");
+    let keys = "[default]\r\naws_access_key_id = \"key\"\r\naws_secret_access_key: 's'\r\n[profile default]\naws_access_key_id = no";
+    let marked = format!("\u{feff}{keys}");
+    let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for file in [keys.into(), [b"# \xe4\n", keys.as_bytes()].concat(), marked.into_bytes(), utf16] {
+        std::fs::write(&path, file).unwrap();
+        assert_eq!(identity(&world, "region=r").await, "key in r");
+    }
+}
+
+#[tokio::test]
+async fn a_signed_request_goes_only_to_the_endpoint_of_its_service() {
+    let mut world = World::new(cloud).await;
+    let own = format!("endpoint_url = {}", world.url);
+    let other = format!("{own}/other");
+    let url = world.url.clone();
+    let services =
+        |profile, ec2| format!("[default]\n{profile}\nservices = s\n[services s]\nec2 =\n  {ec2}\ns3 =\n  {other}");
+    for (variable, config) in [
+        ("", format!("[default]\n{own}\ns3 =\n  {other}")),
+        ("", format!("[profile default]\n{own}\n[default]\n{other}")),
+        ("", services(&other, &own)),
+        (&url, services(&other, &other)),
+    ] {
+        world.set("AWS_ENDPOINT_URL", variable).write(".aws/config", &config);
+        assert_eq!(identity(&world, "region=r").await, "instance in r", "{config}");
+    }
 }

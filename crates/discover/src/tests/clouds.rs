@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{Reply, Seen, World, ok};
 
-fn google(seen: &Seen) -> Reply {
+pub(super) fn google(seen: &Seen) -> Reply {
     let is_first = seen.parameter("pageToken").is_empty();
     let instance = |ip: String, tag: &str, label: &str| {
         let interfaces = [json!({"networkIP": ip}), json!({"networkIP": "10.9.9.9"})];
@@ -23,6 +23,9 @@ fn google(seen: &Seen) -> Reply {
         ["computeMetadata", "v1", "instance", "service-accounts", "default", "token"] if is_metadata => {
             ok(json!({"access_token": "of-machine"}))
         }
+        ["subject"] => ok(json!({"id": seen.header("x-name")})),
+        ["exchange"] => ok(json!({"access_token": format!("for-{}", seen.parameter("subject_token"))})),
+        ["impersonate"] => ok(json!({"accessToken": seen.header("authorization").replace("Bearer ", "account-")})),
         ["token"] => ok(json!({"access_token": "of-file"})),
         ["projects", "shop", "zones"] if is_first => ok(json!({"items": [{"name": "1"}], "nextPageToken": "a"})),
         ["projects", "shop", "zones"] => ok(json!({"items": [{"name": "2"}, {"name": "empty"}]})),
@@ -83,7 +86,34 @@ async fn googles_credentials_come_from_a_service_account_or_from_gcloud() {
     assert_eq!((&claims["iss"], &claims["aud"]), (&json!("a@b.invalid"), &json!(token_uri)));
 }
 
-fn azure(seen: &Seen) -> Reply {
+#[tokio::test]
+async fn googles_credentials_may_exchange_an_outside_token_and_impersonate_a_service_account() {
+    let world = World::new(google).await;
+    let url = |path: &str| format!("{}/{path}", world.url);
+    let external = |source: Value, impersonated: Option<String>| {
+        json!({
+            "type": "external_account", "audience": "a", "subject_token_type": "jwt", "token_url": url("exchange"),
+            "credential_source": source, "service_account_impersonation_url": impersonated,
+        })
+    };
+    let of_file = external(json!({"file": world.write("jwt", "file\n")}), None);
+    let format = json!({"type": "json", "subject_token_field_name": "id"});
+    let of_url = json!({"url": url("subject"), "headers": {"X-Name": "url"}, "format": format});
+    let impersonating = json!({
+        "type": "impersonated_service_account", "source_credentials": of_file, "service_account_impersonation_url": url("impersonate"),
+    });
+    for (file, token) in [
+        (of_file, "for-file"),
+        (external(of_url, Some(url("impersonate"))), "account-for-url"),
+        (impersonating, "account-for-file"),
+    ] {
+        world.write(".config/gcloud/application_default_credentials.json", file);
+        assert_eq!(world.look_up("provider=gce project_name=shop tag_value=b").await, "10.0.1.3 10.0.2.3");
+        assert_eq!(world.requests().pop().unwrap().header("authorization"), format!("Bearer {token}"));
+    }
+}
+
+pub(super) fn azure(seen: &Seen) -> Reply {
     let interface = |role: &str, ips: &[&str]| {
         let configurations: Vec<_> = ips.iter().map(|ip| json!({"properties": {"privateIPAddress": ip}})).collect();
         json!({"tags": {"role": role}, "properties": {"ipConfigurations": configurations}})

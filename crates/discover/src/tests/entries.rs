@@ -69,8 +69,8 @@ fn the_environment_of_tests_permits_only_the_loopback() {
 async fn an_error_has_the_status_and_the_code_but_no_text_of_the_response() {
     for (status, body, expected) in [
         (403, "<Code>AuthFailure</Code><Message>s3cret</Message>", "status 403 (AuthFailure); check the credentials"),
-        (400, r#"{"__type": "Throttling", "message": "s3cret"}"#, "status 400 (Throttling)"),
-        (500, r#"{"error": "the s3cret"}"#, "status 500"),
+        (400, r#"{"__type": "ClientException", "message": "s3cret"}"#, "status 400 (ClientException)"),
+        (404, r#"{"error": "the s3cret"}"#, "status 404"),
         (302, "", "status 302"),
         (200, "<html>s3cret</html>", "is not EC2's"),
         (200, "s3cret", "is no XML"),

@@ -5,12 +5,13 @@ use std::{
 
 use serde_json::{Value, json};
 
+use proconsul_http_client::bounded::{Method, Trust};
+
 use super::{World, ok};
 use crate::{
     Environment,
     aws::{Credentials, Post, now},
     http::{self, Http},
-    tls::Tls,
 };
 
 const REGION: &str = "eu-west-1";
@@ -42,8 +43,8 @@ impl Moto {
             post.headers.insert("X-Amz-Target", format!("AmazonEC2ContainerServiceV20141113.{action}"));
             post.headers.insert("Content-Type", "application/x-amz-json-1.1".to_owned());
         }
-        let http = Http::new(environment, Tls::default()).unwrap();
-        let request = http.request(reqwest::Method::POST, http::url(&self.url, &[]).unwrap()).body(post.body.clone());
+        let http = Http::new(environment, Trust::System).unwrap();
+        let request = http.request(Method::POST, http::url(&self.url, &[]).unwrap()).body(post.body.clone());
         let headers = post.signed(&Credentials::new("a", "b", None), &now()).unwrap();
         let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
         // moto loads the code of a service at its first request.

@@ -2,11 +2,11 @@
 use std::collections::BTreeMap;
 
 use base64::alphabet::STANDARD;
-use proconsul_types::GoQuoted;
-use reqwest::{
+use proconsul_http_client::bounded::{
     Method, Request,
     header::{HOST, HeaderMap, HeaderName, HeaderValue},
 };
+use proconsul_types::GoQuoted;
 use serde::Deserialize;
 use url::{Position, Url, form_urlencoded};
 

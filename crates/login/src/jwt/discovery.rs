@@ -1,9 +1,9 @@
 //! ID tokens of an OpenID provider, whose discovery document names its keys and algorithms.
 use std::time::SystemTime;
 
+use proconsul_http_client::bounded::StatusCode;
 use proconsul_msgpack::Time;
 use proconsul_types::GoQuoted;
-use reqwest::StatusCode;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 

@@ -6,8 +6,8 @@ use std::{
 };
 
 use parking_lot::RwLock;
+use proconsul_http_client::bounded::StatusCode;
 use proconsul_types::GoQuoted;
-use reqwest::StatusCode;
 use serde_json::Value;
 use tokio::{
     sync::{Mutex, Semaphore},

@@ -1,18 +1,15 @@
 //! `Config` of the method `jwt`.
 use std::collections::{BTreeMap, HashSet};
 
+use proconsul_http_client::bounded::{Redirects, Trust};
 use proconsul_types::GoQuoted;
-use reqwest::redirect::Policy;
 
 use super::{
     discovery::Discovery,
     key::{CONFIGURABLE_ALGORITHMS, PublicKey},
     key_set::KeySet,
 };
-use crate::{
-    config::Reader,
-    http::{Http, Trust},
-};
+use crate::{config::Reader, http::Http};
 
 /// Default lifetime of a token that names only its beginning or only its end.
 const LIFETIME_DEFAULT_SECS: f64 = 150.0;
@@ -115,6 +112,6 @@ impl Endpoint {
             (_, pem) => Trust::from_pem(pem)
                 .ok_or_else(|| format!("error checking {prefix}CACert: could not parse CA PEM value successfully"))?,
         };
-        Http::new(trust, Policy::default).map(Some)
+        Http::new(trust, Redirects::Follow).map(Some)
     }
 }

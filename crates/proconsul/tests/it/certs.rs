@@ -81,6 +81,13 @@ impl Ca {
         pair(&self.directory, file, &cert, &key)
     }
 
+    /// As [`make`](Self::make), with `CA:TRUE`, which `openssl req -x509 -CA` gives to a server's certificate.
+    pub(crate) fn make_with_ca_flag(&self, file: &str, want: &Want<'_>) -> Pair {
+        let (mut params, key) = leaf(want);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        pair(&self.directory, file, &params.signed_by(&key, &self.issuer).expect("it can be signed"), &key)
+    }
+
     /// A certificate signed by itself, beside those of this CA.
     pub(crate) fn self_signed(&self, file: &str, want: &Want<'_>) -> Pair {
         let (params, key) = leaf(want);

@@ -31,7 +31,7 @@ pub fn outside_seeds() -> Vec<Seed> {
         "HTTP/1.1 200 OK\r\nA: \x01\r\n: b\r\n\r\n",
         "SSH-2.0-OpenSSH\r\n",
     ];
-    let replies: [&[u8]; 10] = [
+    let replies: [&[u8]; 12] = [
         b"provider=aws tag_key=role tag_value=\"a b=c\"",
         b"provider=k8s label_selector=\"app=consul\" host_network=true",
         b"provider=srv service=consul domain=example.test",
@@ -42,6 +42,8 @@ pub fn outside_seeds() -> Vec<Seed> {
         br#"{"errors":["permission denied for secret"]}"#,
         br#"{"Address":"http://127.0.0.1:1","Token":"t","RootPKIPath":"r","IntermediatePKIPath":"i"}"#,
         br#"{"Address":"unix://a","AuthMethod":{"Type":"approle","Params":{"role_id":"r"}},"IntermediatePKIPath":"i"}"#,
+        b"[profile a]\nregion: 'r' # c\ns3 =\n  endpoint_url = b\n",
+        b"a: &a {b: [c]}\nd: {<<: [*a], e: *a}\n",
     ];
     let frame =
         |kind: u8, flags: u8, payload: &[u8]| [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, 1], payload].concat();

@@ -29,7 +29,7 @@ use crate::{
 /// Vault's root token. It is long enough to be searched for in logs.
 pub(super) const ROOT_TOKEN: &str = "root-token-of-the-test";
 
-/// The only name in the certificate of Vault's TLS port.
+/// The only name in the certificate of Vault's TLS port. That certificate has `CA:TRUE`, which Go accepts and rustls alone does not.
 pub(super) const TLS_NAME: &str = "vault.example";
 
 /// A Vault, killed when the test ends. A test that fails prints its log.
@@ -56,7 +56,7 @@ impl Vault {
         let port = ReservedPort::new();
         let tls_port = ReservedPort::new();
         let ca = Ca::new(&directory, "ca", (2020, 2120));
-        let Pair { cert_file, key_file, .. } = ca.make("vault", &Want { names: &[TLS_NAME], ..SERVER });
+        let Pair { cert_file, key_file, .. } = ca.make_with_ca_flag("vault", &Want { names: &[TLS_NAME], ..SERVER });
         let listener =
             json!({"address": tls_port.address.to_string(), "tls_cert_file": cert_file, "tls_key_file": key_file});
         let config = json!({"disable_clustering": true, "listener": [{"tcp": listener}]});

@@ -1,0 +1,246 @@
+//! The client for outside services: Vault, the services of auth methods, and the clouds' APIs.
+//!
+//! It is the workspace's one wrapper around reqwest. Every request has a time limit, every response a size limit, and certificates are
+//! verified by Go's rules. What a status means, whether to repeat a request, and the wording of errors are up to the caller.
+mod tls; // accepted certificates, and the client's certificate
+
+use std::{error::Error, io, path::PathBuf, sync::Arc, time::Duration};
+
+pub use reqwest::{Method, Request, RequestBuilder, StatusCode, header};
+use reqwest::{
+    Proxy,
+    dns::{Addrs, Name, Resolve, Resolving},
+    header::{HOST, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER},
+    redirect::Policy,
+};
+use tokio::{net::lookup_host, sync::Semaphore, time::timeout};
+use url::{Host, Position, Url};
+
+pub use self::tls::{Identity, Tls, Trust, certificates};
+use crate::Proxies;
+
+/// Settings of a [`Client`].
+pub struct Settings {
+    /// Settings of HTTPS.
+    pub tls: Tls,
+    /// How servers are reached.
+    pub route: Route,
+    /// The server that [`Tls::server_name`] belongs to. Direct connections to it send that name as SNI.
+    pub server: Option<Url>,
+    /// What happens after a redirect.
+    pub redirects: Redirects,
+    /// Longest body of a response.
+    pub response_bytes_max: usize,
+    /// Each request holds a permit while it is in flight; `None`: the caller limits their number.
+    pub in_flight: Option<Arc<Semaphore>>,
+}
+
+impl Settings {
+    /// Creates the settings of a client that follows no redirects.
+    pub fn new(tls: Tls, route: Route, response_bytes_max: usize) -> Self {
+        Self { tls, route, server: None, redirects: Redirects::Return, response_bytes_max, in_flight: None }
+    }
+}
+
+/// How servers are reached.
+pub enum Route {
+    /// Through the proxies of the environment, or directly if it has none for the server.
+    Environment(Box<Proxies>),
+    /// Through this HTTP, HTTPS or SOCKS 5 proxy, whatever the server's address is.
+    Proxy(Url),
+    /// Through a Unix socket.
+    UnixSocket(PathBuf),
+}
+
+impl Route {
+    /// Reads `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+    pub fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
+        Self::Environment(Box::new(Proxies::read(variable)))
+    }
+
+    fn proxy_for(&self, url: &Url) -> Option<Url> {
+        let mut proxy = match self {
+            Self::Environment(proxies) if !is_on_this_machine(url) => proxies.for_url(url)?.clone(),
+            Self::Proxy(proxy) => proxy.clone(),
+            _ => return None,
+        };
+        // In Go, a SOCKS proxy always resolves the server's name. reqwest has a separate scheme for that.
+        if proxy.scheme() == "socks5" {
+            let _is_valid = proxy.set_scheme("socks5h");
+        }
+        Some(proxy)
+    }
+}
+
+/// What happens after a redirect.
+#[derive(Clone, Copy, Debug)]
+pub enum Redirects {
+    /// The caller gets the redirect as its response, so no credential goes to another server.
+    Return,
+    /// Up to ten redirects are followed.
+    Follow,
+}
+
+/// Reason why a request has no response. It never contains the URL, which may have a password.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    /// The time limit has passed.
+    #[error("no response within {0:?}")]
+    TimedOut(Duration),
+    /// The body exceeds this number of bytes.
+    #[error("the response is longer than {0} bytes")]
+    TooLong(usize),
+    /// Nothing listens at the address.
+    #[error("{0}")]
+    Refused(String),
+    /// The connection was closed or reset before the end of the response.
+    #[error("{0}")]
+    Interrupted(String),
+    /// Any other cause, such as an unknown host or a rejected certificate.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<reqwest::Error> for Failure {
+    fn from(error: reqwest::Error) -> Self {
+        use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
+        let error = error.without_url();
+        let mut cause: &(dyn Error + 'static) = &error;
+        while let Some(source) = cause.source() {
+            cause = source;
+        }
+        let text = cause.to_string();
+        match cause.downcast_ref().map(io::Error::kind) {
+            Some(ConnectionRefused) => Self::Refused(text),
+            Some(BrokenPipe | ConnectionReset | UnexpectedEof) => Self::Interrupted(text),
+            _ if cause.downcast_ref().is_some_and(hyper::Error::is_incomplete_message) => Self::Interrupted(text),
+            _ => Self::Other(text),
+        }
+    }
+}
+
+/// A complete response, of any status.
+pub struct Response {
+    /// HTTP status.
+    pub status: StatusCode,
+    /// Header fields.
+    pub headers: HeaderMap,
+    /// The whole body.
+    pub body: Vec<u8>,
+}
+
+impl Response {
+    /// Returns the first value of a header field, if it is text.
+    pub fn header(&self, name: HeaderName) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    /// Returns `Retry-After`, if it is a number of seconds.
+    pub fn retry_after(&self) -> Option<Duration> {
+        self.header(RETRY_AFTER)?.parse().ok().map(Duration::from_secs)
+    }
+}
+
+/// HTTP client with a pool of connections.
+pub struct Client {
+    inner: reqwest::Client,
+    alias: Option<Arc<SniAlias>>,
+    response_bytes_max: usize,
+    in_flight: Option<Arc<Semaphore>>,
+}
+
+impl Client {
+    /// Creates a client, without connecting.
+    ///
+    /// # Errors
+    /// The TLS settings cannot be used.
+    pub fn new(settings: Settings) -> Result<Self, Failure> {
+        let Settings { tls, route, server, redirects, response_bytes_max, in_flight } = settings;
+        let direct = server.filter(|server| server.scheme() == "https" && route.proxy_for(server).is_none());
+        let alias = direct.and_then(|server| SniAlias::new(tls.server_name.as_deref()?, &server)).map(Arc::new);
+        let mut builder = reqwest::Client::builder().user_agent("proconsul").no_proxy();
+        builder = builder.use_preconfigured_tls(tls.into_config().map_err(Failure::Other)?);
+        builder = builder.redirect(match redirects {
+            Redirects::Return => Policy::none(),
+            Redirects::Follow => Policy::default(),
+        });
+        builder = match (route, &alias) {
+            (Route::UnixSocket(path), _) => builder.unix_socket(path),
+            (_, Some(alias)) => builder.dns_resolver(Arc::clone(alias)),
+            (route, None) => builder.proxy(Proxy::custom(move |url| route.proxy_for(url))),
+        };
+        Ok(Self { inner: builder.build()?, alias, response_bytes_max, in_flight })
+    }
+
+    /// Begins a request for [`send`](Self::send). A user and password move from the URL into a header field.
+    pub fn request(&self, method: Method, url: Url) -> RequestBuilder {
+        self.inner.request(method, url)
+    }
+
+    /// Sends a request once. `time_max` lasts from the wait for a permit to the end of the response.
+    ///
+    /// # Errors
+    /// No complete response has arrived.
+    pub async fn send(&self, request: Request, time_max: Duration) -> Result<Response, Failure> {
+        timeout(time_max, self.exchange(request)).await.unwrap_or(Err(Failure::TimedOut(time_max)))
+    }
+
+    async fn exchange(&self, mut request: Request) -> Result<Response, Failure> {
+        let _permit = match &self.in_flight {
+            Some(permits) => permits.acquire().await.ok(),
+            None => None,
+        };
+        if let Some(alias) = &self.alias {
+            alias.apply(&mut request);
+        }
+        let mut response = self.inner.execute(request).await?;
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await? {
+            if body.len() + chunk.len() > self.response_bytes_max {
+                return Err(Failure::TooLong(self.response_bytes_max));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        Ok(Response { status: response.status(), headers: std::mem::take(response.headers_mut()), body })
+    }
+}
+
+/// Returns true for the loopback and the addresses of metadata services, at which a proxy would reach its own machine.
+pub fn is_on_this_machine(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Ipv4(ip)) => ip.is_loopback() || ip.is_link_local(),
+        Some(Host::Ipv6(ip)) => ip.is_loopback() || ip.segments().starts_with(&[0xfd00, 0xec2]),
+        host => matches!(host, Some(Host::Domain("localhost" | "metadata.google.internal"))),
+    }
+}
+
+/// Sends `name` as SNI to `host`. reqwest takes the SNI from the URL, so the URL gets `name`, which then resolves to the addresses of `host`.
+struct SniAlias {
+    name: String,
+    host: String,
+}
+
+impl SniAlias {
+    /// `None`: the name is an IP address, which TLS does not send.
+    fn new(name: &str, server: &Url) -> Option<Self> {
+        let Ok(Host::Domain(name)) = Host::parse(name) else { return None };
+        Some(Self { name, host: server.host_str()?.to_owned() })
+    }
+
+    fn apply(&self, request: &mut Request) {
+        if request.url().host_str() == Some(&self.host)
+            && let Ok(authority) = HeaderValue::from_str(&request.url()[Position::BeforeHost..Position::AfterPort])
+            && request.url_mut().set_host(Some(&self.name)).is_ok()
+        {
+            request.headers_mut().insert(HOST, authority);
+        }
+    }
+}
+
+impl Resolve for SniAlias {
+    fn resolve(&self, name: Name) -> Resolving {
+        let host = if name.as_str() == self.name { self.host.trim_matches(['[', ']']) } else { name.as_str() };
+        let address = (host.to_owned(), 0);
+        Box::pin(async move { Ok(Box::new(lookup_host(address).await?) as Addrs) })
+    }
+}
