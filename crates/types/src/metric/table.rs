@@ -125,6 +125,8 @@ metrics! {
         "duration of `ConfigEntry.Apply` requests";
     CONFIG_ENTRY_DELETE = "config_entry.delete", Histogram, Milliseconds, [],
         "duration of `ConfigEntry.Delete` requests";
+    VAULT_REPLACED = "connect.ca.vault.replaced", Counter, Count, [],
+        "intermediate certificates that the leader replaced because Vault could not sign with them";
     VAULT_REQUEST = "connect.ca.vault.request", Histogram, Milliseconds, ["errored"],
         "time of a request to Vault, on the leader";
     DATA_DIR_WRITE_FAILED = "data_dir.write_failed", Counter, Count, ["file"],
@@ -238,6 +240,8 @@ metrics! {
         "failed renewals of leaf certificates, by reason: `rate_limited` or `error`";
     LOG_DROPPED = "log.dropped", Counter, Count, [],
         "log lines dropped because the log's reader had stalled or exited";
+    MEMBERLIST_GOSSIP = "memberlist.gossip", Histogram, Milliseconds, ["network"],
+        "time to send a round of gossip; an idle pool skips its rounds, and records one 0 every 5 s";
     MEMBERLIST_HEALTH_SCORE = "memberlist.health.score", Gauge, Count, ["network"],
         "health score of this member: 0 is healthy, and a higher score lengthens its probe timeouts";
     MEMBERLIST_MSG_ALIVE = "memberlist.msg.alive", Counter, Count, ["network"],
@@ -246,6 +250,8 @@ metrics! {
         "failure and leave messages that changed a member's state";
     MEMBERLIST_MSG_SUSPECT = "memberlist.msg.suspect", Counter, Count, ["network"],
         "suspect messages that changed a member's state";
+    MEMBERLIST_PROBE_NODE = "memberlist.probeNode", Histogram, Milliseconds, ["network"],
+        "time from the start of a probe to its ack or its failure";
     MEMBERLIST_TCP_ACCEPT = "memberlist.tcp.accept", Counter, Count, ["network"],
         "gossip streams that other members opened";
     MEMBERLIST_TCP_CONNECT = "memberlist.tcp.connect", Counter, Count, ["network"],
@@ -400,6 +406,8 @@ metrics! {
         "always 0, as there is no garbage collector; dashboards read it";
     RUNTIME_TOTAL_GC_RUNS = "runtime.total_gc_runs", Gauge, Count, [],
         "always 0, as there is no garbage collector; dashboards read it";
+    SERF_COORDINATE_ADJUSTMENT = "serf.coordinate.adjustment-ms", Histogram, Milliseconds, ["network"],
+        "distance between this member's network coordinates before and after a probe";
     SERF_EVENTS = "serf.events", Counter, Count, ["network"],
         "user events received, without duplicates";
     SERF_MEMBER_FAILED = "serf.member.failed", Counter, Count, ["network"],
