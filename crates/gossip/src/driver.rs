@@ -33,10 +33,13 @@ pub use self::{
     streams::{STREAM_BYTES_TOTAL_MAX, STREAMS_MAX, STREAMS_PER_PEER_MAX},
     transport::{Connecting, MemberStream, Transport},
 };
-use crate::{Event, KeySummary, QueryId, Serf, SerfConfig, StreamId, TagsTooLong, Transmit, Trouble};
+use crate::{Event, KeySummary, Measurement, QueryId, Serf, SerfConfig, StreamId, TagsTooLong, Transmit, Trouble};
 
 /// Events that wait for the program. Further ones are dropped, with a warning: compare with [`Pool::members`] now and then.
 pub const EVENTS_QUEUED_MAX: usize = 4096;
+
+/// Samples that wait for [`Pool::take_samples`]. Further ones are dropped.
+const SAMPLES_MAX: usize = 256;
 
 /// Packets that are taken before the member sends, so that neither side starves.
 const PACKETS_AT_ONCE: usize = 64;
@@ -122,6 +125,7 @@ struct Shared {
     /// Wakes the driver when a command or a stream left something to send.
     wake: Notify,
     counters: Counters,
+    samples: Mutex<Vec<(Measurement, Duration)>>,
     streams: Streams,
     /// Another way to some members.
     transport: Option<Arc<dyn Transport>>,
@@ -197,6 +201,7 @@ impl Pool {
             label: options.label,
             wake: Notify::new(),
             counters: Counters::default(),
+            samples: Mutex::default(),
             streams: Streams::new(stream_timeout, options.bind.ip()),
             transport,
             stop: watch::Sender::new(false),
@@ -211,6 +216,12 @@ impl Pool {
             tokio::spawn(pool.clone().rejoin(previous));
         }
         Ok((pool, receiver))
+    }
+
+    /// Takes the samples for histograms since the last call.
+    #[doc(hidden)]
+    pub fn take_samples(&self) -> Vec<(Measurement, Duration)> {
+        std::mem::take(&mut self.0.shared.samples.lock())
     }
 }
 
@@ -229,13 +240,18 @@ impl Driver {
         let mut stopped = self.shared.stop.subscribe();
         let mut packet = vec![0; PACKET_BYTES];
         let mut reports = interval(REPORT_INTERVAL);
+        let mut timers_began = Instant::now();
         loop {
             let next = self.flush().await;
+            self.collect_samples(timers_began.elapsed());
             let next = next.unwrap_or_else(|| Instant::now() + REPORT_INTERVAL);
             tokio::select! {
                 _ = stopped.wait_for(|stopped| *stopped) => break,
                 received = self.udp.recv_from(&mut packet) => self.receive(received, &mut packet),
-                () = sleep_until(next.into()) => self.shared.serf.lock().handle_timeout(Instant::now()),
+                () = sleep_until(next.into()) => {
+                    timers_began = Instant::now();
+                    self.shared.serf.lock().handle_timeout(timers_began);
+                }
                 () = self.shared.wake.notified() => {}
                 _ = reports.tick() => self.report(),
             }
@@ -293,6 +309,13 @@ impl Driver {
             self.deliver(event);
         }
         next
+    }
+
+    fn collect_samples(&self, turn: Duration) {
+        let taken = self.shared.serf.lock().take_samples(turn);
+        let mut samples = self.shared.samples.lock();
+        let room = SAMPLES_MAX - samples.len();
+        samples.extend(taken.take(room));
     }
 
     fn deliver(&self, event: Event) {

@@ -136,6 +136,10 @@ pub struct Memberlist<D> {
     next_stream: u64,
     has_left: bool,
     counts: Counts,
+    /// Duration of the last probe, until the driver takes it.
+    pub(crate) probe_time: Option<Duration>,
+    /// A round of gossip has run since the driver last cleared this.
+    pub(crate) has_gossiped: bool,
 }
 
 /// Messages about members that changed something, since the start.
@@ -186,6 +190,8 @@ impl<D: Delegate> Memberlist<D> {
             next_stream: 0,
             has_left: false,
             counts: Counts::default(),
+            probe_time: None,
+            has_gossiped: false,
         };
         list.announce(None, now);
         list
@@ -248,6 +254,7 @@ impl<D: Delegate> Memberlist<D> {
                 }
                 Timer::Gossip => {
                     self.gossip(now);
+                    self.has_gossiped = true;
                     self.gossip_rests_since = Some(now);
                 }
                 Timer::PushPull => {

@@ -33,7 +33,7 @@ pub(crate) use self::roster::Unread;
 pub use self::{
     config::{AllowAll, KeyStore, Rules, SerfConfig},
     events::{EVENT_BYTES_PER_TIME_MAX, EventTooLong},
-    facts::Stats,
+    facts::{Measurement, Stats},
     keys::{KeyOperation, KeySummary},
     members::{Member, Status, TAGS_BYTES_MAX, Tags, encode_tags},
     queries::{QUERIES_OPEN_MAX, Query, QueryError, QueryId, QueryOptions},

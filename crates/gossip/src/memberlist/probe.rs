@@ -178,7 +178,7 @@ impl<D: Delegate> Memberlist<D> {
         if probe.indirect.is_none() {
             self.delegate.probed(&Node::from(&probe.node), now.saturating_duration_since(probe.sent), &ack.payload);
         }
-        self.probe_if_due(now);
+        self.finish_probe(probe.sent, now);
     }
 
     pub(super) fn nacked(&mut self, nack: Nack) {
@@ -204,10 +204,12 @@ impl<D: Delegate> Memberlist<D> {
             let own = Arc::clone(&self.identity.name);
             self.suspect(name, &own, probe.incarnation, now);
         }
-        self.probe_if_due(now);
+        self.finish_probe(probe.sent, now);
     }
 
-    fn probe_if_due(&mut self, now: Instant) {
+    /// Notes the duration of a probe, and starts the next one if it is due.
+    fn finish_probe(&mut self, sent: Instant, now: Instant) {
+        self.probe_time = Some(now.saturating_duration_since(sent));
         if std::mem::take(&mut self.probe_is_due) {
             self.probe_next(now);
         }

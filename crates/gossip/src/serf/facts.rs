@@ -1,4 +1,6 @@
 //! This member's knowledge of its pool.
+use std::time::Duration;
+
 use super::{
     Serf,
     members::{Member, Status},
@@ -50,6 +52,18 @@ impl Serf {
         self.list.delegate.members.len()
     }
 
+    /// Takes the measurements since the last call. The core has no clock, so the driver passes the time that its turn has taken, which is
+    /// the time of a round of gossip if one ran in that turn.
+    #[doc(hidden)]
+    pub fn take_samples(&mut self, turn: Duration) -> impl Iterator<Item = (Measurement, Duration)> + use<> {
+        let samples = [
+            (Measurement::Gossip, std::mem::take(&mut self.list.has_gossiped).then_some(turn)),
+            (Measurement::Probe, self.list.probe_time.take()),
+            (Measurement::Adjustment, self.list.delegate.adjustment.take()),
+        ];
+        samples.into_iter().filter_map(|(measurement, value)| Some((measurement, value?)))
+    }
+
     /// Numbers for logs and metrics.
     pub fn stats(&self) -> Stats {
         let state = &self.list.delegate;
@@ -70,6 +84,18 @@ impl Serf {
             queries: state.queries_taken,
         }
     }
+}
+
+/// What a sample for a histogram measures.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Measurement {
+    /// The time to compose and send a round of gossip.
+    Gossip,
+    /// The time from the start of a probe to its ack or its failure.
+    Probe,
+    /// The distance by which a probe has moved this member's coordinate.
+    Adjustment,
 }
 
 /// Numbers of a pool.

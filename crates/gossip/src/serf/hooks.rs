@@ -145,8 +145,10 @@ impl Delegate for State {
         let Some(known) = self.members.get_mut(&node.name) else { return };
         let measured = &mut known.measured;
         let latencies = measured.as_ref().map(|measured| measured.latencies()).unwrap_or_default();
+        let before = self.vivaldi.own().clone();
         if let Some(latencies) = self.vivaldi.learn(latencies, &coordinate, round_trip, &mut self.random) {
             *measured = Some(Box::new(Measured::new(&coordinate, latencies)));
+            self.adjustment = before.distance(self.vivaldi.own());
         }
     }
 

@@ -3,7 +3,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     net::SocketAddr,
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -86,6 +86,8 @@ pub(crate) struct State {
     pub(super) changes: [u64; 5],
     pub(super) events_taken: u64,
     pub(super) queries_taken: u64,
+    /// Distance by which the last probe has moved the coordinate, until the driver takes it.
+    pub(super) adjustment: Option<Duration>,
     /// Messages to send.
     pub(super) direct: Vec<Direct>,
     /// Queries that serf itself answers.
@@ -124,6 +126,7 @@ impl State {
             changes: [0; 5],
             events_taken: 0,
             queries_taken: 0,
+            adjustment: None,
             direct: Vec::new(),
             internal_queries: Vec::new(),
             leaves: false,

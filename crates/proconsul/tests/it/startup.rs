@@ -298,6 +298,25 @@ fn a_cloud_is_asked_at_each_attempt_until_it_supplies_a_member() {
 }
 
 #[test]
+fn gossip_rounds_probes_and_coordinate_adjustments_are_measured() {
+    let first = Running::dev();
+    let folder = Installation::new(&format!(
+        r#"node_name = "second"
+           telemetry {{ prometheus_retention_time = "1h" }}
+           retry_join = [{}]"#,
+        first.announced["listening"]["serf_lan"]
+    ));
+    let second = Running::of(&mut folder.command("agent"));
+    for name in ["memberlist_gossip", "memberlist_probeNode", "serf_coordinate_adjustment_ms"] {
+        let series = format!("consul_{name}_sum{{network=\"lan\"}} ");
+        eventually(&series, || {
+            let (_, metrics) = request(http(&second), "GET /v1/agent/metrics?format=prometheus");
+            metrics.lines().filter_map(|line| line.strip_prefix(&series)).any(|sum| sum.parse::<f64>().unwrap() > 0.0)
+        });
+    }
+}
+
+#[test]
 fn a_service_of_a_file_may_have_a_wildcard_address_and_named_ports() {
     let folder = Installation::new(
         r#"service {

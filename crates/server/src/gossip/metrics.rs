@@ -1,8 +1,8 @@
 //! Metrics of the pools, under Consul's names.
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use metrics::{counter, gauge};
-use proconsul_gossip::{MemberChange, Pool};
+use metrics::{counter, gauge, histogram};
+use proconsul_gossip::{Measurement, MemberChange, Pool};
 use proconsul_types::metric;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -16,6 +16,7 @@ pub(super) async fn run(pool: Pool, network: &'static str) {
     loop {
         ticks.tick().await;
         record(&pool, network);
+        record_samples(&pool, network);
     }
 }
 
@@ -40,5 +41,21 @@ fn record(pool: &Pool, network: &'static str) {
         (metric::SERF_MEMBER_UPDATE, changes(MemberChange::Updated)),
     ] {
         counter!(metric.name, "network" => network).absolute(value);
+    }
+}
+
+fn record_samples(pool: &Pool, network: &'static str) {
+    let mut samples = pool.take_samples();
+    // Consul also times the rounds that have nothing to send. An idle pool skips them, but dashboards expect the series to continue.
+    if !samples.iter().any(|(measurement, _)| *measurement == Measurement::Gossip) {
+        samples.push((Measurement::Gossip, Duration::ZERO));
+    }
+    for (measurement, value) in samples {
+        let metric = match measurement {
+            Measurement::Gossip => metric::MEMBERLIST_GOSSIP,
+            Measurement::Probe => metric::MEMBERLIST_PROBE_NODE,
+            Measurement::Adjustment => metric::SERF_COORDINATE_ADJUSTMENT,
+        };
+        histogram!(metric.name, "network" => network).record(value.as_secs_f64() * 1e3);
     }
 }
