@@ -119,14 +119,14 @@ impl<'a> Line<'a> {
         line
     }
 
-    /// Formats the line for an output, with syslog's header if it has a `facility`.
+    /// Formats the line for an output. With a `facility`, syslog's header replaces hclog's time and level; JSON stays whole.
     pub(super) fn for_output(&self, form: Form, facility: Option<u8>) -> Vec<u8> {
-        let text = self.format(form);
-        match facility {
-            Some(facility) => syslog::header(facility, self.level, syslog::local(self.time)) + &text,
-            None => text,
-        }
-        .into_bytes()
+        let Some(facility) = facility else { return self.format(form).into_bytes() };
+        let mut text = syslog::header(facility, self.level, syslog::local(self.time));
+        let _infallible =
+            if form == Form::Json { self.write_json(&mut text) } else { self.write_hclog_message(&mut text) };
+        text.push('\n');
+        text.into_bytes()
     }
 
     /// Formats the line, with its line end.
@@ -163,7 +163,12 @@ impl<'a> Line<'a> {
 
     fn write_hclog(&self, to: &mut String) -> fmt::Result {
         let level = format!("[{}]", self.level.as_str());
-        write!(to, "{} {level:<7} {}: {}", self.timestamp(3), self.module(), Escaped(&self.fields.message))?;
+        write!(to, "{} {level:<7} ", self.timestamp(3))?;
+        self.write_hclog_message(to)
+    }
+
+    fn write_hclog_message(&self, to: &mut String) -> fmt::Result {
+        write!(to, "{}: {}", self.module(), Escaped(&self.fields.message))?;
         for (at, (name, value)) in self.all_values().enumerate() {
             write!(to, "{} {name}=", if at == 0 { ":" } else { "" })?;
             match value {

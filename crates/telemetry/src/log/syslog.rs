@@ -100,6 +100,7 @@ impl Write for Syslog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::line::{Form, Line};
 
     #[test]
     fn a_message_has_consuls_priority_and_tag() {
@@ -107,6 +108,16 @@ mod tests {
         assert_eq!(names.map(facility), [Some(16), Some(23), Some(3), None, None]);
         let expected = format!("<133>Jan  1 00:00:00 consul[{}]: ", std::process::id());
         assert_eq!(header(16, Level::INFO, OffsetDateTime::UNIX_EPOCH), expected);
+    }
+
+    #[test]
+    fn only_the_header_has_the_time_and_the_level_unless_the_message_is_json() {
+        let message = |form| {
+            let sent = String::from_utf8(Line::own(Level::WARN, "a [b] c").for_output(form, Some(16))).unwrap();
+            sent.strip_prefix("<132>").unwrap().split_once("]: ").unwrap().1.to_owned()
+        };
+        assert_eq!(message(Form::Hclog), "agent: a [b] c\n");
+        assert!(message(Form::Json).starts_with(r#"{"@level":"warn","@message":"a [b] c""#));
     }
 
     #[test]
