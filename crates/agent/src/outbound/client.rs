@@ -38,6 +38,8 @@ const AMBIGUOUS_PASSWORD: &str =
 pub(crate) struct HttpRequest {
     pub(crate) method: Method,
     url: Url,
+    /// Zone of an IPv6 host, which [`Url`] cannot hold. It selects the interface, and is not sent.
+    zone: Option<String>,
     /// The path and the query, as they are sent.
     target: String,
     /// The URL as it was written, without its password.
@@ -54,8 +56,9 @@ impl HttpRequest {
             .map_err(|_| format!("net/http: invalid method {}", GoQuoted(method)))?;
         let (shown_url, written_target) = (without_password(url), written_target(url));
         let failed = |why: String| error_text(&method, &shown_url, &why);
+        let (url, zone) = split_zone(url);
         // Go reads an empty host as this machine.
-        let url = match Url::parse(&url.replacen("://:", "://localhost:", usize::from(has_empty_host(url)))) {
+        let url = match Url::parse(&url.replacen("://:", "://localhost:", usize::from(has_empty_host(&url)))) {
             Ok(url) => url,
             Err(url::ParseError::RelativeUrlWithoutBase) => {
                 return Err(failed("unsupported protocol scheme \"\"".into()));
@@ -75,7 +78,16 @@ impl HttpRequest {
             }
         }
         let target = written_target.unwrap_or_else(|| normalized_target(&url));
-        Ok(Self { method, url, target, shown_url, headers: map, spellings: Spellings::default(), body: Bytes::new() })
+        Ok(Self {
+            method,
+            url,
+            zone,
+            target,
+            shown_url,
+            headers: map,
+            spellings: Spellings::default(),
+            body: Bytes::new(),
+        })
     }
 
     /// Sets a header field unless it has a value.
@@ -133,22 +145,32 @@ impl HttpRequest {
 
     /// Returns the request that follows a redirect. Credentials go only to the host of the `first` URL and to its subdomains.
     fn redirect(&self, status: u16, location: &str, first: &Url) -> Result<Self, url::ParseError> {
-        let url = self.url.join(location)?;
-        let mut next =
-            Self { shown_url: without_password(url.as_str()), target: normalized_target(&url), url, ..self.clone() };
+        let (location, zone) = split_zone(location);
+        let url = self.url.join(&location)?;
+        let zone = zone.or_else(|| self.zone.clone().filter(|_| url.host() == self.url.host()));
+        let mut next = Self {
+            shown_url: without_password(url.as_str()),
+            target: normalized_target(&url),
+            url,
+            zone,
+            ..self.clone()
+        };
         if !matches!(status, 307 | 308) {
             next.body = Bytes::new();
             next.method = if self.method == Method::HEAD { Method::HEAD } else { Method::GET };
         }
         let subdomain = endpoint_of(&next.url).host.strip_suffix(endpoint_of(first).host);
-        if !subdomain.is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.')) {
+        // On another link, the same address belongs to another host.
+        if next.zone != self.zone
+            || !subdomain.is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.'))
+        {
             for name in
                 [AUTHORIZATION, PROXY_AUTHORIZATION, WWW_AUTHENTICATE, COOKIE, HeaderName::from_static("cookie2")]
             {
                 next.headers.remove(name);
             }
         }
-        if Url::parse(location).is_ok() {
+        if Url::parse(&location).is_ok() {
             next.headers.remove(HOST);
         }
         let referer = format!("{}://{}", self.url.scheme(), &self.url[Position::BeforeHost..Position::AfterQuery]);
@@ -161,7 +183,7 @@ impl HttpRequest {
     }
 
     async fn send_once(&self, tls: &TlsClient, options: &TlsOptions, limits: Limits) -> Result<Response, Failure> {
-        let proxy = proxy::ENVIRONMENT.for_url(&self.url);
+        let proxy = proxy::ENVIRONMENT.for_url(&self.url).filter(|_| self.zone.is_none());
         let (stream, is_h2) = match self.url.scheme() {
             "http" => (Box::new(before(limits.deadline, self.connect(proxy)).await?) as Box<dyn Stream>, false),
             "https" => before(limits.deadline, Box::pin(self.connect_tls(proxy, tls, options))).await?,
@@ -176,9 +198,11 @@ impl HttpRequest {
     }
 
     async fn connect(&self, proxy: Option<&Url>) -> Result<tokio::net::TcpStream, String> {
-        match proxy {
-            Some(proxy) => proxy::connect(proxy).await,
-            None => endpoint_of(&self.url).connect().await,
+        let endpoint = endpoint_of(&self.url);
+        match (proxy, &self.zone) {
+            (Some(proxy), _) => proxy::connect(proxy).await,
+            (None, Some(zone)) => Endpoint { host: &format!("{}%{zone}", endpoint.host), ..endpoint }.connect().await,
+            (None, None) => endpoint.connect().await,
         }
     }
 
@@ -236,6 +260,20 @@ impl HttpRequest {
 pub(super) fn endpoint_of(url: &Url) -> Endpoint<'_> {
     let host = url.host_str().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
     Endpoint { host, port: url.port_or_known_default().unwrap_or_default() }
+}
+
+/// Splits `http://[fe80::1%25eth0]/` into `http://[fe80::1]/` and `eth0` (RFC 6874).
+fn split_zone(url: &str) -> (String, Option<String>) {
+    let split = || {
+        let (scheme, rest) = url.split_once("//").filter(|(scheme, _)| !scheme.contains(['/', '?', '#']))?;
+        let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+        let (user, host) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+        let (literal, port) = host.strip_prefix('[')?.split_once(']')?;
+        let (ip, zone) = literal.split_once("%25")?;
+        let zone = percent_decode_str(zone).decode_utf8().ok()?;
+        Some((format!("{scheme}//{user}[{ip}]{port}{path}"), Some(zone.into_owned())))
+    };
+    split().unwrap_or_else(|| (url.to_owned(), None))
 }
 
 /// Returns the path and the query of a URL as Go sends them. [`Url`] would resolve `..` and backslashes, and escape `'`.

@@ -61,6 +61,10 @@ impl<'a> Endpoint<'a> {
             }
             return Ok(vec![with_port(ip)]);
         }
+        // A zone matters only to a link-local address. Go ignores it on any other, where the system's resolver rejects it.
+        if let Some(ip) = ip_before_zone(self.host).filter(|ip| !ip.is_unicast_link_local()) {
+            return Ok(vec![with_port(ip.into())]);
+        }
         // Most checks name this host, and asking the system's resolver would cost more than the check.
         if self.host.is_empty() || self.host.eq_ignore_ascii_case("localhost") {
             return Ok(vec![with_port(Ipv4Addr::LOCALHOST.into()), with_port(Ipv6Addr::LOCALHOST.into())]);
@@ -94,6 +98,11 @@ impl<'a> Endpoint<'a> {
     }
 }
 
+/// Returns the address of a host such as `fe80::1%eth0`; `None` if the host has no zone.
+pub(super) fn ip_before_zone(host: &str) -> Option<Ipv6Addr> {
+    host.split_once('%')?.0.parse().ok()
+}
+
 /// Finds a port by its name or an alias, in a text with the format of `/etc/services`.
 fn named_port(services: &str, network: &str, name: &str) -> Option<u16> {
     services.lines().find_map(|line| {
@@ -117,6 +126,13 @@ mod tests {
         let services = "# comment\nsyslog 514/udp\npostgresql\t5432/tcp  postgres # database\n";
         let ports = ["postgresql", "Postgres", "syslog", "database"].map(|name| named_port(services, "tcp", name));
         assert_eq!(ports, [Some(5432), Some(5432), None, None]);
+    }
+
+    /// Only the address is compared; nothing is sent.
+    #[tokio::test]
+    async fn a_link_local_address_keeps_its_zone() {
+        let endpoint = Endpoint::parse("tcp", "[fe80::1%1]:80").unwrap();
+        assert_eq!(endpoint.resolve("tcp").await.unwrap(), ["[fe80::1%1]:80".parse().unwrap()]);
     }
 
     #[test]

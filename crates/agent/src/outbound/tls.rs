@@ -61,6 +61,8 @@ impl TlsClient {
         options: &TlsOptions,
         alpn: Alpn,
     ) -> Result<TlsStream<TcpStream>, String> {
+        let ip = super::dial::ip_before_zone(host).map(|ip| ip.to_string());
+        let host = ip.as_deref().unwrap_or(host);
         let name =
             [options.server_name.as_str(), host].into_iter().find(|name| !name.is_empty()).unwrap_or("localhost");
         let (name, config) = match ServerName::try_from(name.trim_matches(['[', ']']).to_owned()) {

@@ -208,3 +208,26 @@ async fn the_output_hides_the_password_of_an_invalid_url() {
     let url = format!("http://{address}/users/a@b");
     assert!(run(http(url.clone())).await.1.contains(&url));
 }
+
+#[tokio::test]
+async fn the_zone_of_an_ipv6_address_is_accepted_and_not_sent() {
+    let (address, mut requests) = http_server(|request| {
+        let host = request.lines().find_map(|line| line.strip_prefix("Host: ")).unwrap();
+        match request.split(' ').nth(1).unwrap() {
+            "/a%25" => "302 Found\r\nLocation: /b\r\n\r\n".into(),
+            "/b" => format!("302 Found\r\nLocation: http://{}/c\r\n\r\n", host.replace(']', "%251]")),
+            _ => "200 OK\r\n\r\n".into(),
+        }
+    })
+    .await;
+    // The mapped form of 127.0.0.1 also works where the loopback has no IPv6 address.
+    let host = address.replace("127.0.0.1", "[::ffff:7f00:1]");
+    let url = format!("http://{}/a%25", host.replace(']', "%25lo]"));
+    let outcome = run(with_headers(http(url.clone()), &[("Cookie", "a")])).await;
+    assert_eq!(outcome, (Passing, format!("HTTP GET {url}: 200 OK Output: ")));
+    for (path, has_cookie) in [("/a%25", true), ("/b", true), ("/c", false)] {
+        let request = requests.recv().await.unwrap();
+        assert!(request.starts_with(&format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n")), "{request}");
+        assert_eq!(request.contains("Cookie"), has_cookie, "{request}");
+    }
+}
