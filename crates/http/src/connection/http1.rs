@@ -5,6 +5,8 @@
 //! the request turns out to be a blocking query that has to wait. When the query has its response, a new hyper connection is given a
 //! stand-in request with the same version and `Connection` header, and responds to that.
 //!
+//! hyper is given the bytes of only one request, so a pipelined request passes the same checks and escaping as any other.
+//!
 //! ```text
 //! read_head ──► hyper ──► Idle ──► read_head …
 //!                 └─────► Parked ──► wait for the response or the client's close ──► hyper with a stand-in request ──► Idle
@@ -19,7 +21,11 @@ use std::{
 };
 
 use http::{Version, header::CONNECTION};
-use hyper::{body::Incoming, server::conn::http1::Builder, service::Service};
+use hyper::{
+    body::{Body, Incoming},
+    server::conn::http1::Builder,
+    service::Service,
+};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::{
@@ -73,8 +79,8 @@ pub(super) async fn serve(state: &Arc<State>, connection: &Arc<Connection>, mut 
             Head::Incomplete => Box::pin(read_rest_of_head(&exchange, &mut stream, scanner)).await,
             head => Ok(head),
         };
-        match head {
-            Ok(Head::Complete(length)) if length <= exchange.head_bytes_max() => {}
+        let mut head_bytes = match head {
+            Ok(Head::Complete(length)) if length <= exchange.head_bytes_max() => length,
             Ok(Head::Http2) => return Some(stream),
             Ok(Head::Invalid) => break rejection!("400 Bad Request"),
             Ok(_) => {
@@ -82,14 +88,15 @@ pub(super) async fn serve(state: &Arc<State>, connection: &Arc<Connection>, mut 
                 break rejection!("431 Request Header Fields Too Large");
             }
             Err(response) => break response,
-        }
+        };
         if let Some((length, line)) = escape_request_line(stream.input()) {
             stream.replace_input(length, &line);
+            head_bytes = head_bytes + line.len() - length;
         }
         let mut in_flight = connection.begin()?;
         loop {
             let outcome;
-            (stream, outcome) = Box::pin(run_hyper(&exchange, stream)).await;
+            (stream, outcome) = Box::pin(run_hyper(&exchange, stream, head_bytes)).await;
             match outcome {
                 Outcome::Idle => break,
                 Outcome::Closed => break 'requests "",
@@ -102,6 +109,7 @@ pub(super) async fn serve(state: &Arc<State>, connection: &Arc<Connection>, mut 
                     let response = responded.await?;
                     exchange.progress.lock().resumed = Some(response);
                     stream.replace_input(0, &query.stand_in);
+                    head_bytes = query.stand_in.len();
                 }
             }
         }
@@ -155,7 +163,7 @@ struct ParkedQuery {
 }
 
 /// Runs a hyper connection until it has nothing to do. Bytes that it has read and not used are put back into the stream.
-async fn run_hyper(exchange: &Arc<Exchange>, stream: Stream) -> (Stream, Outcome) {
+async fn run_hyper(exchange: &Arc<Exchange>, stream: Stream, head_bytes: usize) -> (Stream, Outcome) {
     let head_bytes_max = exchange.head_bytes_max();
     let mut builder = Builder::new();
     // With `half_close`, hyper does not drop a handler when the client closes its side, so a write always runs to its end.
@@ -163,7 +171,7 @@ async fn run_hyper(exchange: &Arc<Exchange>, stream: Stream) -> (Stream, Outcome
     builder.max_header_size(head_bytes_max).max_buf_size(BUFFER_BYTES_MAX.max(stream.input().len()));
     let io = TokioIo::new(WatchedStream { stream, exchange: Arc::clone(exchange) });
     let mut hyper = builder.serve_connection(io, Responder(Arc::clone(exchange)));
-    exchange.progress.lock().restart();
+    exchange.progress.lock().restart(head_bytes);
     let outcome = poll_fn(|cx| {
         // `poll_without_shutdown` would end with output that the socket has not taken yet.
         if let Poll::Ready(result) = Pin::new(&mut hyper).poll(cx) {
@@ -201,6 +209,8 @@ struct Progress {
     is_settled: bool,
     /// True once the current hyper connection has called the service.
     has_request: bool,
+    /// Bytes that hyper has yet to read of the head, and after that of the body. `None`: the body is chunked.
+    unread_bytes: Option<u64>,
     /// True if the last response has a body of unknown length.
     is_streaming: bool,
     parked: Option<ParkedQuery>,
@@ -209,12 +219,19 @@ struct Progress {
 }
 
 impl Progress {
-    fn restart(&mut self) {
+    fn restart(&mut self, head_bytes: usize) {
+        self.unread_bytes = Some(head_bytes as u64);
         (self.is_settled, self.has_request) = (false, false);
     }
 }
 
 impl Exchange {
+    /// True from a request until hyper has taken its whole response. One guard is the connection task's own. The request has another,
+    /// which its response body drops.
+    fn has_open_response(&self) -> bool {
+        self.connection.in_flight() > 1
+    }
+
     fn head_bytes_max(&self) -> usize {
         dispatch::header_bytes_max(&self.state.settings).saturating_add(HEAD_SLACK_BYTES)
     }
@@ -231,6 +248,7 @@ impl Service<http::Request<Incoming>> for Responder {
         let resumed = {
             let progress = &mut *self.0.progress.lock();
             (progress.is_settled, progress.has_request, progress.is_streaming) = (false, true, false);
+            progress.unread_bytes = request.body().size_hint().exact();
             progress.resumed.take()
         };
         let exchange = Arc::clone(&self.0);
@@ -288,7 +306,36 @@ struct WatchedStream {
 
 impl AsyncRead for WatchedStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        let Self { stream, exchange } = &mut *self;
+        let progress = &mut *exchange.progress.lock();
+        // A read beyond the request needs no waker, because `run_hyper` returns as soon as the response is flushed.
+        match &mut progress.unread_bytes {
+            Some(0) if progress.has_request => return Poll::Pending,
+            // hyper takes the head for incomplete. The end of its input makes it close the connection.
+            Some(0) => {}
+            Some(unread) => {
+                let bytes_max = usize::try_from(*unread).unwrap_or(usize::MAX);
+                *unread -= ready!(stream.poll_read_at_most(cx, buffer, bytes_max))? as u64;
+            }
+            None if !exchange.has_open_response() => return Poll::Pending,
+            None => {
+                if stream.input().is_empty() {
+                    ready!(stream.poll_read_ahead(cx))?;
+                }
+                ready!(stream.poll_read_at_most(cx, buffer, possible_end_of_chunks(stream.input())))?;
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Returns the length of the input up to its first empty line, which may have begun in an earlier read. A chunked body ends with an empty
+/// line. Only hyper knows with which one, but after that line it reads nothing until it has taken the response.
+fn possible_end_of_chunks(input: &[u8]) -> usize {
+    match input {
+        [b'\n', ..] => 1,
+        [b'\r', b'\n', ..] => 2,
+        _ => input.windows(3).position(|bytes| bytes == b"\n\r\n").map_or(input.len(), |at| at + 3),
     }
 }
 
@@ -314,9 +361,7 @@ impl AsyncWrite for WatchedStream {
         let Self { stream, exchange } = &mut *self;
         ready!(Pin::new(&mut *stream).poll_flush(cx))?;
         let progress = &mut *exchange.progress.lock();
-        // One guard is the connection task's own. Each request has another, which its response body drops when hyper has taken the whole
-        // body.
-        let is_responding = exchange.connection.in_flight() > 1 && progress.parked.is_none();
+        let is_responding = exchange.has_open_response() && progress.parked.is_none();
         progress.is_settled = progress.has_request && !is_responding;
         if is_responding && progress.is_streaming && stream.poll_client_gone(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));

@@ -84,6 +84,27 @@ impl Stream {
         poll_fn(|cx| self.poll_read_ahead(cx))
     }
 
+    /// Reads up to `bytes_max` bytes, and returns their number. Further bytes of the socket become the input.
+    pub(super) fn poll_read_at_most(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+        bytes_max: usize,
+    ) -> Poll<io::Result<usize>> {
+        if self.input.is_empty() {
+            let start = buffer.filled().len();
+            ready!(Pin::new(&mut self.socket).poll_read(cx, buffer))?;
+            let count = bytes_max.min(buffer.filled().len() - start);
+            self.input.extend_from_slice(&buffer.filled()[start + count..]);
+            buffer.set_filled(start + count);
+            return Poll::Ready(Ok(count));
+        }
+        let count = self.input.len().min(buffer.remaining()).min(bytes_max);
+        buffer.put_slice(&self.input[..count]);
+        self.consume_input(count);
+        Poll::Ready(Ok(count))
+    }
+
     /// Ready when the client has closed its side. A client that sends more than [`PIPELINED_BYTES_MAX`] meanwhile counts as gone too, because
     /// its close could not be seen behind the unread bytes.
     pub(super) fn poll_client_gone(&mut self, cx: &mut Context<'_>) -> Poll<()> {
@@ -130,13 +151,7 @@ impl Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.input.is_empty() {
-            return Pin::new(&mut self.socket).poll_read(cx, buffer);
-        }
-        let count = self.input.len().min(buffer.remaining());
-        buffer.put_slice(&self.input[..count]);
-        self.consume_input(count);
-        Poll::Ready(Ok(()))
+        self.poll_read_at_most(cx, buffer, usize::MAX).map_ok(drop)
     }
 }
 

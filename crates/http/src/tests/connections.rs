@@ -66,6 +66,31 @@ async fn pipelined_requests_around_a_blocking_query_keep_their_order_however_the
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pipelined_request_may_have_raw_quotes_after_any_kind_of_body() {
+    let quoted = get("a", "&token=\"t\"");
+    let chunked = "PUT /v1/kv/b HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nx\r\n\r\n\r\n0\r\n";
+    for (first, response) in [
+        (quoted.clone(), "200 a by \"t\""),
+        (put("b", quoted.len()) + &quoted, "200 true"),
+        (put("b", 5000) + &"x".repeat(5000), "200 true"),
+        (format!("{chunked}\r\n"), "200 true"),
+        (format!("{chunked}Trailer: a\r\n\r\n"), "200 true"),
+    ] {
+        let requests = [&*first, &quoted, &quoted].concat();
+        let api = Api::start().await;
+        for cut in (first.len() - 5..first.len() + 2).chain([0]) {
+            let mut client = api.connect();
+            client.send(&requests[..cut]).await;
+            sleep(Duration::from_millis(1)).await;
+            client.send(&requests[cut..]).await;
+            for expected in [response, "200 a by \"t\"", "200 a by \"t\""] {
+                assert_eq!(client.response().await, expected, "{first:.90} cut at {cut}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_blocking_query_keeps_the_version_and_the_connection_header_of_its_request() {
     for (version, header, stays_open) in [
         ("1.1", "", true),
