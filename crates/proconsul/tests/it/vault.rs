@@ -1,5 +1,6 @@
 //! Vault as the CA, with a real Vault from the `PATH`. Without one these tests say that they skip, or fail if
 //! `PROCONSUL_REQUIRE_VAULT` is set.
+mod replacement; // intermediates that cannot sign
 mod servers; // Vault, and the servers that use it
 mod switch; // doctor migrate contacts Vault
 

@@ -4,6 +4,8 @@
 //! datacenter an intermediate signs the leaves. Vault switches to a new intermediate before the log entry that publishes it, and no
 //! transaction spans the two. So every leaf is checked against the stored intermediate, and a leader that finds another usable
 //! intermediate in Vault publishes that one.
+mod replacement; // intermediates that cannot sign
+
 use std::{
     sync::{
         Arc,
@@ -24,6 +26,7 @@ use proconsul_types::backoff::RetryBackoff;
 use proconsul_vault::{CaSubject, Config, IntermediateRequest, Vault};
 use tokio::{sync::Notify, time::timeout};
 
+use self::replacement::ReplacementLimit;
 use super::{
     SignError, StoredCa, during, fault, now, primary,
     provider::{Provider, is_young},
@@ -60,6 +63,15 @@ pub(super) struct Client {
     is_prepared: AtomicBool,
     /// Key that waits for its certificate. It is used again, so that failed attempts do not fill the mount with keys.
     unsigned: Mutex<Option<(CaSubject, IntermediateRequest)>>,
+    replacements: Mutex<ReplacementLimit>,
+}
+
+/// An intermediate that the root has signed, and that Vault does not use yet.
+struct SignedIntermediate {
+    request: IntermediateRequest,
+    certificate: Certificate,
+    /// The certificate and its issuers, as PEM.
+    bundle: String,
 }
 
 impl Clients {
@@ -85,7 +97,12 @@ impl Client {
             Some(at) => recent.remove(at),
             None => {
                 let vault = Vault::new(config.clone(), services.features.connect.token_dirs.clone());
-                Arc::new(Self { vault, is_prepared: AtomicBool::new(false), unsigned: Mutex::new(None) })
+                Arc::new(Self {
+                    vault,
+                    is_prepared: AtomicBool::new(false),
+                    unsigned: Mutex::new(None),
+                    replacements: Mutex::default(),
+                })
             }
         };
         recent.insert(0, Arc::clone(&client));
@@ -104,7 +121,10 @@ impl Client {
         if Self::of_stored(services, stored).is_none_or(|client| client.vault.config() != config) {
             services.connect.vaults.recent.lock().retain(|client| client.vault.config() != config);
         }
-        Self::of(services, config)
+        let client = Self::of(services, config);
+        // The change may remove the cause of earlier replacements, so it does not wait for their pause.
+        *client.replacements.lock() = ReplacementLimit::default();
+        client
     }
 
     /// Signs a leaf, and checks that it has the requested URI.
@@ -122,8 +142,8 @@ impl Client {
             }
             if !error.is_bad_request() {
                 self.is_prepared.store(false, Relaxed);
-                services.connect.vaults.failed.notify_one();
             }
+            services.connect.vaults.failed.notify_one();
             during("error issuing cert")(error).into()
         })?;
         let leaf = parse(leaf.as_bytes())?;
@@ -141,11 +161,13 @@ impl Client {
     }
 
     /// True if Vault signs with the stored intermediate of `root`, and that is in the first half of its life.
-    async fn is_up_to_date(&self, root: &CaRoot) -> Result<bool, Fault> {
-        Ok(self.is_prepared.load(Relaxed) && self.usable(root).await?.is_some_and(|held| is_published(&held, root)))
+    async fn is_up_to_date(&self, provider: &Provider, root: &CaRoot) -> Result<bool, Fault> {
+        Ok(self.is_prepared.load(Relaxed)
+            && self.usable(root).await?.is_some_and(|held| is_published(&held, root))
+            && self.failed_trial(provider, root).await?.is_none())
     }
 
-    /// Returns the intermediate in Vault, if it can go on signing under `root`.
+    /// Returns the intermediate in Vault, if it belongs to `root` and is in the first half of its life.
     async fn usable(&self, root: &CaRoot) -> Result<Option<Certificate>, Fault> {
         let held = self.vault.intermediate().await.map_err(fault)?;
         let held = held.and_then(|pem| Certificate::parse(pem.as_bytes()).ok());
@@ -162,11 +184,23 @@ impl Client {
         mut root: CaRoot,
     ) -> Result<CaRoot, Fault> {
         let pem = match self.usable(&root).await? {
-            Some(held) if is_published(&held, &root) => return Ok(root),
-            Some(held) => held.to_pem(),
+            Some(held) => match self.failed_trial(provider, &root).await? {
+                None if is_published(&held, &root) => return Ok(root),
+                None => held.to_pem(),
+                Some(error) => {
+                    let replaced = Box::pin(self.replace(services, provider, &root)).await;
+                    let pem =
+                        replaced.map_err(|why| fault(format!("the intermediate cannot sign ({error}): {why}")))?;
+                    tracing::warn!(%error, "replaced an intermediate certificate that Vault could not sign with");
+                    pem
+                }
+            },
             None => {
-                let renewed = self.new_intermediate(services, provider, &root).await;
-                renewed.map_err(during("error generating new intermediate cert"))?
+                let renewed = async {
+                    let signed = self.signed_intermediate(services, provider, &root).await?;
+                    self.install(services, &root, signed).await
+                };
+                renewed.await.map_err(during("error generating new intermediate cert"))?
             }
         };
         let key_id = parse(pem.as_bytes())?.key_id();
@@ -175,7 +209,12 @@ impl Client {
         Ok(root)
     }
 
-    async fn new_intermediate(&self, services: &Services, provider: &Provider, root: &CaRoot) -> Result<String, Fault> {
+    async fn signed_intermediate(
+        &self,
+        services: &Services,
+        provider: &Provider,
+        root: &CaRoot,
+    ) -> Result<SignedIntermediate, Fault> {
         let subject = subject(services, provider, &root.external_trust_domain)?;
         let unsigned = self.unsigned.lock().clone().filter(|(earlier, _)| *earlier == subject);
         let request = match unsigned {
@@ -189,7 +228,12 @@ impl Client {
         } else {
             secondary::signed_by_primary(services, &request.csr).await?.to_string()
         };
-        let certificate = parse(bundle.as_bytes())?;
+        Ok(SignedIntermediate { request, certificate: parse(bundle.as_bytes())?, bundle })
+    }
+
+    /// Makes Vault sign with a new intermediate, and returns the PEM to publish.
+    async fn install(&self, services: &Services, root: &CaRoot, signed: SignedIntermediate) -> Result<String, Fault> {
+        let SignedIntermediate { request, certificate, bundle } = signed;
         secondary::check_issued(&certificate, root).map_err(during("the signed certificate is refused"))?;
         *self.unsigned.lock() = None;
         self.vault.install(&request, &bundle).await.map_err(fault)?;
@@ -253,13 +297,13 @@ pub(super) async fn adopt_root(
 
 /// Brings the primary datacenter up to date: sets up the mounts, renews the intermediate, and follows the root mount's certificate.
 pub(super) async fn maintain_root(services: &Services, stored: &StoredCa, client: &Client) -> Result<(), Failure> {
+    let config = stored.config()?;
+    let provider = Provider::of(config)?;
     if let Some(active) = stored.active()
-        && client.is_up_to_date(active).await?
+        && client.is_up_to_date(&provider, active).await?
     {
         return Ok(());
     }
-    let config = stored.config()?;
-    let provider = Provider::of(config)?;
     client.prepare(&provider).await?;
     let updated = async {
         let (_, root) = client.root(services, stored, &provider, config).await?;
@@ -286,7 +330,7 @@ pub(super) async fn follow(
     let root = stored.active().filter(|own| own.id == primary.id).cloned().unwrap_or(primary);
     let config = stored.config()?;
     let provider = Provider::of(config)?;
-    if stored.active() == Some(&root) && client.is_up_to_date(&root).await? {
+    if stored.active() == Some(&root) && client.is_up_to_date(&provider, &root).await? {
         return Ok(());
     }
     client.prepare(&provider).await?;
