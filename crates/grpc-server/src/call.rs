@@ -48,16 +48,31 @@ impl Call for GrpcCall {
 pub trait Handler: Send + Sync {
     /// Answers one call.
     fn call(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible>;
+
+    /// As [`call`](Self::call), after the `poll_ready` of a tower service.
+    fn call_when_ready(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible>
+    where
+        Self: 'static,
+    {
+        self.call(request)
+    }
 }
 
 impl<S, B> Handler for S
 where
-    S: Service<Request<Body>, Response = Response<B>, Error = Infallible> + Clone + Send + Sync + 'static,
+    S: Service<Request<Body>, Response = Response<B>, Error = Infallible> + Clone + Send + Sync,
     S::Future: Send + 'static,
     B: http_body::Body<Data = Bytes> + Send + 'static,
     B::Error: Into<StdError>,
 {
     fn call(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible> {
+        boxed(Service::call(&mut self.clone(), request))
+    }
+
+    fn call_when_ready(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible>
+    where
+        Self: 'static,
+    {
         let mut service = self.clone();
         if service.poll_ready(&mut Context::from_waker(Waker::noop())).is_ready() {
             return boxed(Service::call(&mut service, request));

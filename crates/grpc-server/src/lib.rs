@@ -34,7 +34,7 @@ pub use http2::{
     PENDING_RESETS_MAX,
 };
 #[doc(hidden)]
-pub use mark::{Mark, NOT_RUN_KEY};
+pub use mark::Mark;
 pub use message_buffer::PASSED_ON_BYTES_MAX;
 pub use method_filter::MethodFilter;
 #[cfg(feature = "reflection")]

@@ -4,10 +4,7 @@
 //! extension of the response, which no status carries. The metadata is removed and written only as the response leaves.
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header::USER_AGENT};
 
-/// Metadata key of [`Mark::NotRun`].
-pub const NOT_RUN_KEY: &str = "proconsul-not-run";
-
-const NOT_RUN: HeaderName = HeaderName::from_static(NOT_RUN_KEY);
+const NOT_RUN: HeaderName = HeaderName::from_static("proconsul-not-run");
 const ABORTED: HeaderName = HeaderName::from_static("proconsul-aborted");
 
 /// Says that a status is not the handler's.

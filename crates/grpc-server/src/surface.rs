@@ -372,7 +372,7 @@ impl Service<GrpcCall> for Dispatch {
         Box::pin(async move {
             // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
             // large message, or before a scan.
-            let handling = Span::current().instrument(handler.call(request));
+            let handling = Span::current().instrument(handler.call_when_ready(request));
             let mut response = match Work::write(info.method_index, 0).complete(handling).await {
                 Ok(response) => response,
                 Err(never) => match never {},

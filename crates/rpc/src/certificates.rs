@@ -1,5 +1,4 @@
 //! Certificates for TLS: from files, from memory, from a rustls configuration, or from a CA for tests.
-#[expect(dead_code, reason = "the client does not dial by `ClientTls` yet")]
 mod loaded; // the rustls configurations of a running server or client
 
 use std::{panic::AssertUnwindSafe, path::PathBuf, sync::Arc};
@@ -10,7 +9,7 @@ use proconsul_tls::{
 };
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 
-pub(crate) use self::loaded::ServerTls;
+pub(crate) use self::loaded::{ClientTls, ServerTls};
 use crate::BuildError;
 
 /// The CAs, the certificate and the key of a server or a client, for both RPC systems. The feature `tls`.

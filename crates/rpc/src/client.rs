@@ -4,11 +4,15 @@ mod changes; // blocking queries as a stream
 #[cfg(feature = "grpc")]
 mod channel; // the channel for tonic's clients
 mod connector; // connections that the user or a server in memory makes
+mod dial; // connections over TCP or a Unix socket, in clear or with TLS
 mod discovery; // keeps the router's list of servers current
+#[cfg(feature = "grpc")]
+mod grpc_settings; // settings of gRPC connections
 mod netrpc; // a net/rpc call, from its argument to the router
 mod options; // deadline, metadata, token and key of a call
 mod outgoing; // a call as layers see it
 mod streams; // calls with streams
+mod target; // the ways to write the address of a server
 
 use std::{
     fmt::{self, Display},
@@ -24,8 +28,6 @@ use proconsul_types::Secret;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinHandle;
 
-#[cfg(feature = "grpc")]
-pub use self::channel::Channel;
 use self::netrpc::Head;
 pub use self::{
     builder::{CALL_TIMEOUT, ClientBuilder, TOKEN_BYTES_MAX},
@@ -36,6 +38,8 @@ pub use self::{
     outgoing::Outgoing,
     streams::{Upload, open, upload},
 };
+#[cfg(feature = "grpc")]
+pub use self::{channel::Channel, grpc_settings::GrpcClientSettings};
 use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, error_texts, method::encode};
 
 /// A client of a group of equivalent servers. Clones share their connections, which close with the last clone.

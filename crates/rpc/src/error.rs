@@ -175,7 +175,9 @@ pub enum BuildError {
     )]
     Token,
     /// A client has two ways to connect.
-    #[error("`connect_with` and `in_memory` make the connections themselves: use only one of them, and not `tls`")]
+    #[error(
+        "`connect_with` and `in_memory` make the connections themselves: use only one of them, and not `tls`, https:// or unix://"
+    )]
     TwoTransports,
 }
 

@@ -21,12 +21,12 @@ mod watched; // values that blocking queries wait for
 
 #[cfg(feature = "tls")]
 pub use certificates::{Certificates, TestCa};
-#[cfg(feature = "grpc")]
-pub use client::Channel;
 pub use client::{
     CALL_TIMEOUT, CallOptions, Changes, Client, ClientBuilder, LOOKUP_INTERVAL, METADATA_BYTES_MAX, Outgoing,
     TOKEN_BYTES_MAX,
 };
+#[cfg(feature = "grpc")]
+pub use client::{Channel, GrpcClientSettings};
 pub use codec::MESSAGE_BYTES_MAX;
 pub use context::Context;
 pub use error::{BoxError, BuildError, CallError, Denied, Result, TypedError};

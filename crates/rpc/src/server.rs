@@ -20,7 +20,7 @@ pub use self::grpc::GrpcRoutes;
 pub(crate) use self::grpc::{TOKEN_KEY, status_of};
 pub use self::netrpc::Requests;
 pub use self::{builder::ServerBuilder, incoming::Incoming, listener::Listener, own_connection::OwnConnection};
-pub(crate) use self::{caller::Caller, port::Port};
+pub(crate) use self::{caller::Caller, listener::unix_path, port::Port};
 use crate::{BuildError, Client};
 
 /// A running server. Dropping it closes its listeners and connections at once; [`stop`](Self::stop) lets calls finish first.

@@ -2,7 +2,7 @@
 use std::{future::poll_fn, task::Poll};
 
 use http::{HeaderName, Method};
-use proconsul_trace::{Context, Span, TraceParent};
+use proconsul_trace::{Context, STATE_KEY, Span, TraceParent};
 
 use super::{HttpResponse, ResponseFuture, Target};
 use crate::request::Request;
@@ -16,7 +16,10 @@ pub(super) fn begin(request: &Request, method: &Method, target: &Target) -> Span
     let parent = values.next().filter(|_| values.next().is_none()).and_then(|only| TraceParent::parse(only.as_bytes()));
     let route = || request.state.router.pattern(index).route(method, &request.path).map(|(route, _)| route);
     let name = || route().map_or("HTTP".into(), |route| format!("{route:?}").into());
-    let mut span = Span::server(name, parent.map(|parent| Context::remote(parent, false)));
+    let mut span = Span::server(
+        name,
+        parent.map(|parent| Context::remote(parent, false).with_state(request.headers.get_all(STATE_KEY))),
+    );
     if span.is_recording() {
         span.set("http.request.method", route().map_or("_OTHER", |route| route.verb.as_str()));
         route().into_iter().for_each(|route| span.set("http.route", route.path));

@@ -1,6 +1,6 @@
 //! The client span of a call, and its trace headers.
 use http::{HeaderValue, Response, request::Parts};
-use proconsul_trace::{Context, HOPS_KEY, Span, TraceParent};
+use proconsul_trace::{Context, HOPS_KEY, STATE_KEY, Span, TraceParent};
 use tonic::Status;
 
 /// Begins the client span of a call, which lasts until the head of the response, and puts the current trace into the request.
@@ -20,6 +20,9 @@ pub(super) fn begin(request: &mut Parts, is_forwarded: bool) -> Span {
         && let Ok(parent) = HeaderValue::from_bytes(&trace.parent().to_bytes())
     {
         request.headers.insert(TraceParent::KEY, parent);
+        if let Some(Ok(state)) = trace.state().map(HeaderValue::from_str) {
+            request.headers.entry(STATE_KEY).or_insert(state);
+        }
         match trace.hops() {
             Some(_) => request.headers.insert(HOPS_KEY, HeaderValue::from_static("1")),
             None => request.headers.remove(HOPS_KEY),

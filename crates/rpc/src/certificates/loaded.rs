@@ -171,25 +171,3 @@ fn encode_alpn(names: &[&str]) -> Vec<Vec<u8>> {
 fn unusable(cause: impl Into<BoxError>) -> BuildError {
     BuildError::Certificates(cause.into())
 }
-
-/// The client's connections are Consul's, which know a server only as `server.<datacenter>.<domain>`.
-impl Certificates {
-    fn consul_name(&self) -> Option<(&str, &str)> {
-        match &self.server_name {
-            RequiredName::Default => Some((DEFAULT_DATACENTER, "")),
-            RequiredName::Given(name) => name.strip_prefix("server.")?.split_once('.'),
-            RequiredName::Host => None,
-        }
-    }
-
-    pub(crate) fn datacenter(&self) -> &str {
-        self.consul_name().unwrap_or_default().0
-    }
-
-    pub(crate) fn load(self, alpn: Vec<&'static str>) -> Result<Tls, BuildError> {
-        let domain = self.consul_name().ok_or_else(|| unusable("a client needs `server_name`"))?.1.to_owned();
-        let internal_rpc = Policy { verify_server_hostname: true, ..self.policy() };
-        Tls::load_with(Settings { internal_rpc, domain, alpn, ..Settings::default() }, self.in_memory)
-            .map_err(|error| unusable(error.fault))
-    }
-}

@@ -3,14 +3,14 @@ use std::{
     fmt::{self, Display},
     future::{Future, ready},
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt};
-use proconsul_mux::{Route, driver::Tls};
-use proconsul_router::{Balance, Directory, Io, Order, Policy, Router, RouterOptions, TcpConnect};
+use proconsul_mux::Route;
+use proconsul_router::{Balance, Directory, Io, Order, Policy, Router, RouterOptions};
 use proconsul_types::Secret;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tower_layer::Layer;
@@ -18,8 +18,10 @@ use tower_layer::Layer;
 use super::{
     Client, Outgoing, Servers, Shared,
     connector::{Connector, Open},
+    dial::Dialler,
     discovery::{Discovery, Lists},
     options::is_sendable,
+    target::{Scheme, Target},
 };
 use crate::{BoxError, BuildError, Next, Response, Server, layers::Layers, server::Port};
 
@@ -32,7 +34,10 @@ pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// Most connections of a client, for both RPC systems and up to 256 servers.
 const CONNECTIONS_MAX: usize = 2048;
 
-/// The router's name for the servers, unless their certificates have another.
+/// Longest time limit of a connection that can be set.
+const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+
+/// The router's name for the servers.
 const DATACENTER: &str = "dc1";
 
 /// The servers and the settings of a client.
@@ -42,6 +47,7 @@ pub struct ClientBuilder {
     lists: Option<Lists>,
     in_memory: Vec<Weak<Port>>,
     open: Option<Open>,
+    dialler: Dialler,
     layers: Layers<Outgoing>,
     token: Option<Arc<Secret>>,
     timeout: Option<Duration>,
@@ -49,7 +55,7 @@ pub struct ClientBuilder {
     options: RouterOptions,
     balance: Balance,
     #[cfg(feature = "grpc")]
-    http2: proconsul_router::grpc::Http2Settings,
+    grpc: super::GrpcClientSettings,
     #[cfg(feature = "tls")]
     certificates: Option<crate::Certificates>,
 }
@@ -61,6 +67,7 @@ impl Default for ClientBuilder {
             lists: None,
             in_memory: Vec::new(),
             open: None,
+            dialler: Dialler::default(),
             layers: Layers::default(),
             token: None,
             timeout: Some(CALL_TIMEOUT),
@@ -68,7 +75,7 @@ impl Default for ClientBuilder {
             options: RouterOptions::default(),
             balance: Balance::default(),
             #[cfg(feature = "grpc")]
-            http2: Default::default(),
+            grpc: Default::default(),
             #[cfg(feature = "tls")]
             certificates: None,
         }
@@ -76,7 +83,9 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Adds servers as `host:port`. Each address of a DNS name is a server, and names are [looked up again](crate::LOOKUP_INTERVAL).
+    /// Adds servers as `host:port`, `http://host:port`, `https://host:port` or `unix://PATH`. An `https://` URL turns on TLS for the whole
+    /// client, by default with the system's roots.
+    /// Each address of a DNS name is a server, and names are [looked up again](crate::LOOKUP_INTERVAL).
     pub fn servers(mut self, servers: impl IntoIterator<Item: Display>) -> Self {
         self.names.extend(servers.into_iter().map(|server| server.to_string()));
         self
@@ -95,10 +104,44 @@ impl ClientBuilder {
         self
     }
 
-    /// Connects with mTLS.
+    /// Connects to all servers with TLS.
     #[cfg(feature = "tls")]
     pub fn tls(self, certificates: crate::Certificates) -> Self {
         Self { certificates: Some(certificates), ..self }
+    }
+
+    /// Sets the time limit of a connection with its TLS handshake. The default is 10 s, and the most is an hour.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().connect_timeout(std::time::Duration::from_secs(2));
+    /// ```
+    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
+        self.dialler.timeout = timeout.min(CONNECT_TIMEOUT_MAX);
+        self.options.pool.connect_timeout = self.dialler.timeout;
+        self
+    }
+
+    /// Connects from this local address to the servers that it can reach: those of its IP version and, for a loopback address, on this
+    /// machine.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().local_address([10, 0, 0, 7]);
+    /// ```
+    pub fn local_address(mut self, address: impl Into<IpAddr>) -> Self {
+        self.dialler.source = Some(address.into());
+        self
+    }
+
+    /// Sets the keepalive, the windows and the limits of gRPC connections.
+    ///
+    /// ```
+    /// use proconsul_rpc::{Client, GrpcClientSettings};
+    ///
+    /// let builder = Client::builder().grpc_settings(GrpcClientSettings::default().stream_window(4 << 20));
+    /// ```
+    #[cfg(feature = "grpc")]
+    pub fn grpc_settings(self, settings: super::GrpcClientSettings) -> Self {
+        Self { grpc: settings, ..self }
     }
 
     /// Lets `open` make the connections, for tunnels and for servers with other type bytes. It returns a stream on which the server
@@ -175,32 +218,28 @@ impl ClientBuilder {
         if self.token.as_ref().is_some_and(|token| !is_sendable(token.reveal())) {
             return Err(BuildError::Token);
         }
-        let (datacenter, tls) = self.load_certificates()?;
-        if usize::from(tls.is_some()) + usize::from(self.open.is_some()) + self.in_memory.len().min(1) > 1 {
+        self.load_certificates()?;
+        let needs_dialler = self.dialler.has_tls() || self.first_with(Scheme::Unix).is_some();
+        if usize::from(needs_dialler) + usize::from(self.open.is_some()) + self.in_memory.len().min(1) > 1 {
             return Err(BuildError::TwoTransports);
         }
         self.join_in_memory();
 
+        let datacenter = Arc::<str>::from(DATACENTER);
         let directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..)).with_balance(self.balance);
         self.options.pool.connections_max = CONNECTIONS_MAX;
-        let router = match self.open {
-            Some(open) => Router::with_policy(
-                directory,
-                Connector { open, token: self.token.clone() },
-                self.options,
-                Policy::SERVICE,
-            ),
-            None => {
-                let connect = TcpConnect::new(Arc::clone(&datacenter), tls.clone()).with_token(self.token.clone());
-                Router::with_policy(directory, connect, self.options, Policy::SERVICE)
-            }
-        };
+        #[cfg(feature = "grpc")]
+        let http2 = self.grpc.into_http2(self.dialler.has_tls());
+        #[cfg(feature = "tls")]
+        let tls = self.dialler.tls.as_ref().and_then(crate::certificates::ClientTls::reloadable);
+        let connector = Connector { open: self.open, dialler: Arc::new(self.dialler) };
+        let router = Router::with_policy(directory, connector, self.options, Policy::SERVICE);
         let discovery = Discovery::new(router.clone(), Arc::clone(&datacenter), self.names);
         discovery.start(self.lists.as_mut()).await?;
 
         let servers = Arc::new(Servers {
             #[cfg(feature = "grpc")]
-            grpc: router.grpc(&datacenter, self.http2),
+            grpc: router.grpc(&datacenter, http2),
             router: router.clone(),
             datacenter,
             timeout: self.timeout,
@@ -233,12 +272,23 @@ impl ClientBuilder {
         }));
     }
 
-    fn load_certificates(&mut self) -> Result<(Arc<str>, Option<Tls>), BuildError> {
+    /// Decides whether the client uses TLS. It does so for all servers or for none, so that no call goes out in clear by mistake.
+    fn load_certificates(&mut self) -> Result<(), BuildError> {
         #[cfg(feature = "tls")]
-        if let Some(certificates) = self.certificates.take() {
-            return Ok((certificates.datacenter().into(), Some(certificates.load(Vec::new())?)));
+        {
+            let implied = self.first_with(Scheme::Https).map(|_| crate::Certificates::system_roots());
+            self.dialler.tls = self.certificates.take().or(implied).map(crate::Certificates::for_client).transpose()?;
         }
-        Ok((DATACENTER.into(), None))
+        let (excluded, why) = if self.dialler.has_tls() {
+            (Scheme::Http, "is in clear, and this client uses TLS: write https://, or use a second client")
+        } else {
+            (Scheme::Https, "needs TLS: turn on the feature `tls` of proconsul-rpc")
+        };
+        self.first_with(excluded).map_or(Ok(()), |url| Err(BuildError::Certificates(format!("{url} {why}").into())))
+    }
+
+    fn first_with(&self, scheme: Scheme) -> Option<&String> {
+        self.names.iter().find(|name| Target::parse(name).is_ok_and(|target| target.scheme == scheme))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Connections that a function makes: the user's, or that of servers in memory.
+//! The router's way to a server: the dialler, the user's function, or that of servers in memory.
 use std::{io, net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
@@ -7,13 +7,15 @@ use proconsul_mux::{
     driver::dial::{DialError, Step},
 };
 use proconsul_router::{Connect, Io, Peer, RpcSession, RpcSessionOptions, Session};
-use proconsul_types::Secret;
+
+use super::dial::Dialler;
 
 pub(super) type Open = Box<dyn Fn(SocketAddr, Route) -> BoxFuture<'static, io::Result<Box<dyn Io>>> + Send + Sync>;
 
 pub(super) struct Connector {
-    pub(super) open: Open,
-    pub(super) token: Option<Arc<Secret>>,
+    /// Takes the place of the dialler.
+    pub(super) open: Option<Open>,
+    pub(super) dialler: Arc<Dialler>,
 }
 
 impl Connect for Connector {
@@ -21,18 +23,19 @@ impl Connect for Connector {
         Box::pin(async move {
             let session =
                 RpcSession::dial(Connect::open(self, to, Route::RpcMulti), &RpcSessionOptions::default()).await?;
-            Ok(Arc::new(session.with_token(self.token.clone())) as Arc<dyn Session>)
+            Ok(Arc::new(session) as Arc<dyn Session>)
         })
     }
 
     fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
         Box::pin(async move {
+            let Some(open) = &self.open else { return Ok(self.dialler.open(to, route).await?) };
             let failed = |error: io::Error| DialError {
                 server: to.address.to_string(),
                 step: Step::Connect,
                 cause: error.into(),
             };
-            Ok((self.open)(to.address, route).await.map_err(failed)?)
+            Ok(open(to.address, route).await.map_err(failed)?)
         })
     }
 }

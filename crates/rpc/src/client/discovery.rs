@@ -9,6 +9,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use super::target::{Scheme, Target};
 use crate::BuildError;
 
 /// Time after which the names of the servers are looked up again.
@@ -55,7 +56,7 @@ impl Discovery {
     /// Follows the sources for ever. A name that cannot be found, and a stream that has ended, keep their last addresses.
     pub(super) async fn follow(&self, lists: Option<Lists>) {
         let names = async {
-            while self.names.iter().any(|name| name.parse::<SocketAddr>().is_err()) {
+            while self.names.iter().any(|name| Target::parse(name).is_ok_and(Target::is_looked_up)) {
                 sleep(LOOKUP_INTERVAL).await;
                 for (name, error) in self.look_up().await {
                     tracing::warn!(name, %error, "the name of a server cannot be looked up");
@@ -74,7 +75,7 @@ impl Discovery {
     /// Looks up all names at the same time, and returns those that fail.
     async fn look_up(&self) -> Vec<(String, io::Error)> {
         let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
-            addresses_of(name)
+            addresses_of(name, source)
                 .await
                 .map(|addresses| self.replace(source, addresses))
                 .err()
@@ -92,14 +93,24 @@ impl Discovery {
         let mut found = self.found.lock();
         found[source] = addresses;
         let mut seen = BTreeSet::new();
-        let distinct = found.iter().flatten().filter(|address| seen.insert(**address));
-        let servers = distinct.map(|address| ServerMeta::at(&self.datacenter, &address.to_string(), *address));
+        let all =
+            found.iter().enumerate().flat_map(|(source, list)| list.iter().map(move |address| (source, *address)));
+        let servers = all.filter(|(_, address)| seen.insert(*address)).map(|(source, address)| {
+            let name = self.names.get(source).map_or_else(|| address.to_string(), |text| Target::name(text, address));
+            ServerMeta::at(&self.datacenter, &name, address)
+        });
         self.router.set_servers(&self.datacenter, servers.collect());
     }
 }
 
-async fn addresses_of(name: &str) -> io::Result<Vec<SocketAddr>> {
-    let addresses: Vec<_> = timeout(DIAL_TIMEOUT, lookup_host(name)).await??.collect();
+/// Returns the addresses of the name at `position` in the list.
+async fn addresses_of(name: &str, position: usize) -> io::Result<Vec<SocketAddr>> {
+    let target = Target::parse(name)?;
+    if target.scheme == Scheme::Unix {
+        // The router tells servers apart by their addresses. This one is of the prefix for discarded traffic (RFC 6666), and is never dialled.
+        return Ok(vec![(std::net::Ipv6Addr::from_bits(0x100 << 112 | position as u128), 1).into()]);
+    }
+    let addresses: Vec<_> = timeout(DIAL_TIMEOUT, lookup_host(target.host_and_port())).await??.collect();
     if addresses.iter().any(|address| address.port() == 0) {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "no server has port 0"));
     }

@@ -3,6 +3,8 @@ mod connect_info; // what tonic's `Request` tells about a connection
 mod descriptors; // the descriptors that one listener shows
 mod health; // the health service of one listener
 mod http1; // HTTP/1 connections
+#[cfg(feature = "tls")]
+mod peer_certs; // the value behind `Request::peer_certs`
 mod routes; // layers that see HTTP, and the services behind them
 
 use std::{convert::Infallible, sync::Arc};
@@ -135,7 +137,7 @@ impl Handler for PlainHttp {
     fn call(&self, mut request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
         let context = context_of(&mut request);
         request.extensions_mut().insert(context);
-        self.0.call(request)
+        self.0.call_when_ready(request)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Input of a gRPC connection: HTTP/2 frames with HPACK header blocks.
 use std::time::{Duration, Instant};
 
+use proconsul_grpc_server::GrpcServerSettings;
 use proconsul_grpc_server::http2::{Event, PREFACE, Session, Violation};
 use proconsul_router::grpc::{FrameCounts, HealthReports};
 
@@ -19,8 +20,14 @@ const FRAMES_PER_ROUND: usize = 4;
 pub fn http2(data: &[u8]) {
     let Some((&seed, bytes)) = data.split_first() else { return };
     read_as_client(seed, bytes);
-    let whole = converse(bytes, None);
-    assert!(whole == converse(bytes, Some(seed)), "the outcome depends on where reads end");
+    let now = Instant::now();
+    // An odd seed tries the rules for applications.
+    let session = || match seed % 2 {
+        0 => Session::new(STREAMS_MAX, Duration::from_secs(10), now),
+        _ => Session::with_settings(GrpcServerSettings::default().max_concurrent_streams(STREAMS_MAX).into(), now),
+    };
+    let whole = converse(session(), now, bytes, None);
+    assert!(whole == converse(session(), now, bytes, Some(seed)), "the outcome depends on where reads end");
     let (mut output, mut last_kind) = (&whole.output[..], None);
     while let Some(&[a, b, c, kind, ..]) = output.first_chunk::<9>() {
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
@@ -48,9 +55,8 @@ struct Outcome {
     result: Result<(), Violation>,
 }
 
-fn converse(bytes: &[u8], seed: Option<u8>) -> Outcome {
-    let now = Instant::now();
-    let (mut session, mut log) = (Session::new(STREAMS_MAX, Duration::from_secs(10), now), Vec::new());
+fn converse(mut session: Session, now: Instant, bytes: &[u8], seed: Option<u8>) -> Outcome {
+    let mut log = Vec::new();
     let result = std::iter::once(PREFACE).chain(bytes.chunks(ROUND_BYTES)).try_for_each(|round| {
         let mut read = Vec::new();
         for mut piece in seed.map_or_else(|| vec![round], |seed| pieces(seed, round).collect()) {

@@ -6,7 +6,7 @@ use http::{HeaderMap, StatusCode};
 
 use super::*;
 use crate::http2::{
-    HEADER_LIST_BYTES_MAX, KEEPALIVE_INTERVAL, Violation,
+    KEEPALIVE_INTERVAL, Violation,
     limits::{RECEIVE_WINDOW_BYTES, UNREAD_BYTES_MAX},
     liveness::BDP_SAMPLE_BYTES,
     test_frames::*,

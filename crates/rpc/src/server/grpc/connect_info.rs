@@ -21,6 +21,14 @@ impl ConnectInfo {
         if let Some(local) = io.local_address() {
             extensions.insert(TcpConnectInfo { local_addr: Some(local), remote_addr: Some(caller.address()) });
         }
+        #[cfg(feature = "tls")]
+        if !io.peer_certificates().is_empty() {
+            let addresses = extensions.get().cloned().unwrap_or(TcpConnectInfo { local_addr: None, remote_addr: None });
+            match Box::pin(super::peer_certs::tls_connect_info(addresses, io.peer_certificates().to_vec())).await {
+                Ok(info) => _ = extensions.insert(info),
+                Err(error) => tracing::warn!(%error, "the requests of a connection have no `peer_certs`"),
+            }
+        }
         extensions.insert(caller);
         Self(extensions)
     }

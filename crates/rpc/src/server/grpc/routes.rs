@@ -97,7 +97,7 @@ impl Handler for Routed {
         let Some(layers) = &self.layers else { return call_service(&*self.service, request) };
         let passes = Passes::default();
         request.extensions_mut().insert(Destination { service: Arc::clone(&self.service), passes: passes.clone() });
-        Box::pin(Handler::call(layers, request).map(move |Ok(mut response)| {
+        Box::pin(layers.call_when_ready(request).map(move |Ok(mut response)| {
             let is_error = !response.status().is_success() || code_of(&response).is_some_and(|code| code != Code::Ok);
             match is_error.then(|| passes.close()) {
                 Some(0) => response = Mark::NotRun.on(response),
@@ -115,11 +115,11 @@ impl Handler for Routed {
 ///
 /// A generated server does not list its methods. For an unknown one it drops the request unread, and writes a bare `UNIMPLEMENTED` by
 /// hand. A handler cannot do that: tonic adds each `Status` that a handler returns to the extensions of its response.
-fn call_service(service: &dyn Handler, request: Request<Body>) -> Responding {
+fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> Responding {
     let reads = Passes::default();
     let uri = request.uri().clone();
     let request = request.map(|body| Body::new(ObservedBody { body, first_read: Some(reads.clone()) }));
-    Box::pin(service.call(request).map(move |Ok(mut response)| {
+    Box::pin(service.call_when_ready(request).map(move |Ok(mut response)| {
         let is_unknown_method = code_of(&response) == Some(Code::Unimplemented)
             && response.extensions().get::<Status>().is_none()
             && !response.headers().contains_key(Status::GRPC_MESSAGE)

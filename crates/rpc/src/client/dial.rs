@@ -1,0 +1,150 @@
+//! Connections to servers: over TCP or a Unix socket, in clear or with TLS.
+//!
+//! net/rpc is chosen by Consul's type bytes. gRPC is dialled as every gRPC client does, so that any server can be called.
+mod consul_port; // gRPC in clear on the server port of HashiCorp's Consul
+
+use std::{io, net::IpAddr, sync::Arc, time::Duration};
+
+use proconsul_mux::{
+    Route,
+    driver::dial::{Cause, DialError, Step, Via, connect_from, dial_from},
+    preamble,
+};
+use proconsul_router::{DIAL_TIMEOUT, Io, Peer};
+use tokio::{io::AsyncWriteExt, time::timeout};
+#[cfg(feature = "tls")]
+use {
+    proconsul_mux::{
+        H2,
+        driver::{AutoFlush, InWords, dial::tls_byte},
+        row_of,
+    },
+    tokio_rustls::{TlsConnector, rustls},
+};
+
+use self::consul_port::{ConsulFallback, FailedProbes};
+use super::target::{Scheme, Target};
+
+/// Makes the connections of a client.
+pub(super) struct Dialler {
+    #[cfg(feature = "tls")]
+    pub(super) tls: Option<crate::certificates::ClientTls>,
+    pub(super) source: Option<IpAddr>,
+    pub(super) timeout: Duration,
+    failed_probes: FailedProbes,
+}
+
+impl Default for Dialler {
+    fn default() -> Self {
+        Self {
+            #[cfg(feature = "tls")]
+            tls: None,
+            source: None,
+            timeout: DIAL_TIMEOUT,
+            failed_probes: FailedProbes::default(),
+        }
+    }
+}
+
+impl Dialler {
+    pub(super) fn has_tls(&self) -> bool {
+        #[cfg(feature = "tls")]
+        return self.tls.is_some();
+        #[cfg(not(feature = "tls"))]
+        false
+    }
+
+    pub(super) async fn open(self: &Arc<Self>, to: &Peer, route: Route) -> Result<Box<dyn Io>, DialError> {
+        let mut step = Step::Connect;
+        let opened = timeout(self.timeout, self.connect(to, route, &mut step)).await;
+        let opened = opened.unwrap_or(Err(Cause::TimedOut(self.timeout)));
+        #[cfg(feature = "tls")]
+        let opened = opened.map_err(|cause| if step == Step::Handshake { with_remedy(cause) } else { cause });
+        opened.map_err(|cause| DialError { server: to.name.to_string(), step, cause })
+    }
+
+    async fn connect(self: &Arc<Self>, to: &Peer, route: Route, step: &mut Step) -> Result<Box<dyn Io>, Cause> {
+        let target = Target::of_name(&to.name)?;
+        let is_grpc = route == Route::InternalGrpc;
+        let mut io = match target.scheme {
+            Scheme::Unix => connect_unix(target.place).await?,
+            _ if is_grpc => Box::new(self.connect_tcp(to.address).await?),
+            _ => return self.netrpc_over_tcp(to, target, route, step).await,
+        };
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            *step = Step::Handshake;
+            // Consul's server port knows gRPC only by a name of its own.
+            let consuls_name = row_of(route).and_then(|row| row.alpn).filter(|_| target.scheme == Scheme::None);
+            let alpn: Vec<_> = [H2].into_iter().chain(consuls_name).filter(|_| is_grpc).collect();
+            let dial = tls.dial(target.host(), target.scheme == Scheme::Https, &alpn)?;
+            io.write_all(tls_byte().filter(|_| !is_grpc).as_slice()).await?;
+            io = Box::new(InWords(AutoFlush::new(TlsConnector::from(dial.config).connect(dial.name, io).await?)));
+        }
+        if !is_grpc {
+            *step = Step::Preamble;
+            io.write_all(preamble(route).as_slice()).await?;
+        } else if target.scheme == Scheme::None && !self.has_tls() {
+            io = Box::new(ConsulFallback::new(io, Arc::clone(self), to.address));
+        }
+        Ok(io)
+    }
+
+    async fn connect_tcp(&self, address: std::net::SocketAddr) -> io::Result<tokio::net::TcpStream> {
+        let tcp = connect_from(self.source, address).await?;
+        proconsul_mux::driver::configure_tcp(&tcp)?;
+        Ok(tcp)
+    }
+
+    /// Dials as a node does, with the socket that reads the pieces of large replies together.
+    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS needs the target"))]
+    async fn netrpc_over_tcp(
+        &self,
+        to: &Peer,
+        target: Target<'_>,
+        route: Route,
+        step: &mut Step,
+    ) -> Result<Box<dyn Io>, Cause> {
+        let address = to.address.to_string();
+        let failed = |error: DialError| {
+            *step = error.step;
+            error.cause
+        };
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            let via = Via::TypeByte(tls.dial(target.host(), target.scheme == Scheme::Https, &[])?);
+            return Ok(Box::new(InWords(
+                dial_from(self.source, &address, route, &via, self.timeout).await.map_err(failed)?,
+            )));
+        }
+        Ok(Box::new(dial_from(self.source, &address, route, &Via::Plain, self.timeout).await.map_err(failed)?))
+    }
+}
+
+async fn connect_unix(path: &str) -> io::Result<Box<dyn Io>> {
+    #[cfg(unix)]
+    return Ok(Box::new(tokio::net::UnixStream::connect(path).await?));
+    #[cfg(not(unix))]
+    Err(io::Error::other(format!("this platform has no Unix sockets such as {path}")))
+}
+
+/// Adds the method that fixes a failed handshake to its cause.
+#[cfg(feature = "tls")]
+fn with_remedy(cause: Cause) -> Cause {
+    use rustls::{
+        CertificateError::{NotValidForName, NotValidForNameContext, UnknownIssuer},
+        Error,
+    };
+    let Cause::Io(error) = &cause else { return cause };
+    let remedy = match proconsul_tls::tls_error(error) {
+        Some(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
+            "if this is the right server, pass one of its names to `Certificates::domain_name`"
+        }
+        Some(Error::InvalidCertificate(UnknownIssuer)) => {
+            "pass the server's CA to `Certificates::ca_file` or `from_files`"
+        }
+        None | Some(Error::InvalidMessage(_)) => "if the server has no TLS, use neither `tls` nor https://",
+        Some(_) => return cause,
+    };
+    io::Error::other(format!("{cause}; {remedy}")).into()
+}

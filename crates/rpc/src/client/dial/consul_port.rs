@@ -1,0 +1,131 @@
+//! gRPC in clear on the server port of HashiCorp's Consul, which needs a type byte that every other gRPC server rejects.
+//!
+//! A connection begins without that byte. If the server closes it without a word, a yamux ping on a second connection tests whether the
+//! port is Consul's. Only then does a third connection repeat what was written, after the type byte. That is just HTTP/2's preface and
+//! settings, because no call is sent before the server's settings have arrived.
+use std::{
+    collections::BTreeMap,
+    io,
+    net::SocketAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use proconsul_mux::{Route, preamble};
+use proconsul_router::Io;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf},
+    net::TcpStream,
+    time::{Instant, timeout},
+};
+
+use super::Dialler;
+
+const YAMUX_PING: [u8; 12] = [0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0];
+const YAMUX_PONG: [u8; 12] = [0, 2, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0];
+
+/// Time for which an address is not tested again, so that a proxy without a server does not get twice the connections.
+const PROBE_PAUSE: Duration = Duration::from_secs(3);
+
+/// The addresses that were recently found not to be Consul's.
+pub(super) type FailedProbes = Mutex<BTreeMap<SocketAddr, Instant>>;
+
+/// A gRPC connection that starts again with the type byte if its server turns out to need it.
+pub(super) struct ConsulFallback {
+    io: Box<dyn Io>,
+    state: State,
+}
+
+enum State {
+    /// The server has sent nothing yet.
+    Silent {
+        written: Vec<u8>,
+        dialler: Arc<Dialler>,
+        address: SocketAddr,
+    },
+    Redialling(BoxFuture<'static, Option<TcpStream>>),
+    Decided,
+}
+
+impl ConsulFallback {
+    pub(super) fn new(io: Box<dyn Io>, dialler: Arc<Dialler>, address: SocketAddr) -> Self {
+        Self { io, state: State::Silent { written: Vec::new(), dialler, address } }
+    }
+
+    /// Finishes a redial. If it fails, the closed connection stays, and reports its end.
+    fn poll_redial(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let State::Redialling(redial) = &mut self.state {
+            if let Some(tcp) = ready!(redial.as_mut().poll(cx)) {
+                self.io = Box::new(tcp);
+            }
+            self.state = State::Decided;
+        }
+        Poll::Ready(())
+    }
+}
+
+impl Dialler {
+    async fn redial_if_consul(self: Arc<Self>, address: SocketAddr, written: Vec<u8>) -> Option<TcpStream> {
+        self.failed_probes.lock().retain(|_, failed| failed.elapsed() < PROBE_PAUSE);
+        if self.failed_probes.lock().contains_key(&address) {
+            return None;
+        }
+        let redial = async {
+            // Two pings are as long as HTTP/2's preface, so a gRPC server does not wait for more before it rejects them.
+            let mut probe = self.send(address, Route::RpcMulti, &YAMUX_PING.repeat(2)).await.ok()?;
+            let mut replies = [[0; YAMUX_PONG.len()]; 2];
+            probe.read_exact(replies.as_flattened_mut()).await.ok().filter(|_| replies[0] == YAMUX_PONG)?;
+            self.send(address, Route::InternalGrpc, &written).await.ok()
+        };
+        let tcp = timeout(self.timeout, redial).await.ok().flatten();
+        if tcp.is_none() {
+            self.failed_probes.lock().insert(address, Instant::now());
+        }
+        tcp
+    }
+
+    async fn send(&self, address: SocketAddr, route: Route, bytes: &[u8]) -> io::Result<TcpStream> {
+        let mut tcp = self.connect_tcp(address).await?;
+        tcp.write_all(&[preamble(route).as_slice(), bytes].concat()).await?;
+        Ok(tcp)
+    }
+}
+
+impl AsyncRead for ConsulFallback {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_redial(cx));
+        let before = into.filled().len();
+        let result = ready!(Pin::new(&mut self.io).poll_read(cx, into));
+        match std::mem::replace(&mut self.state, State::Decided) {
+            State::Silent { written, dialler, address } if into.filled().len() == before => {
+                self.state = State::Redialling(Box::pin(dialler.redial_if_consul(address, written)));
+                self.poll_read(cx, into)
+            }
+            _ => Poll::Ready(result),
+        }
+    }
+}
+
+impl AsyncWrite for ConsulFallback {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.poll_redial(cx));
+        let result = ready!(Pin::new(&mut self.io).poll_write(cx, bytes));
+        let State::Silent { written, .. } = &mut self.state else { return Poll::Ready(result) };
+        // If the server has closed the connection, the next read finds that.
+        let count = result.unwrap_or(bytes.len());
+        written.extend_from_slice(&bytes[..count]);
+        Poll::Ready(Ok(count))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}

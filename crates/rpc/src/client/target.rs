@@ -1,0 +1,126 @@
+//! The ways to write the address of a server.
+use std::{io, net::SocketAddr};
+
+use crate::server::unix_path;
+
+/// Separates a server as it was written from one of its addresses, in the router's name for it.
+const AT: &str = " at ";
+
+/// A server, as [`ClientBuilder::servers`](crate::ClientBuilder::servers) takes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Target<'t> {
+    pub(super) scheme: Scheme,
+    /// The host with its port, if one is written; or the path of a Unix socket.
+    pub(super) place: &'t str,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scheme {
+    None,
+    Http,
+    Https,
+    Unix,
+}
+
+impl<'t> Target<'t> {
+    pub(super) fn parse(text: &'t str) -> io::Result<Self> {
+        let invalid = |why: &str| Err(io::Error::new(io::ErrorKind::InvalidInput, why));
+        let (scheme, place) = match (unix_path(text), text.split_once("://")) {
+            (Some(""), _) => return invalid("the socket has no path"),
+            (Some(path), _) => return Ok(Self { scheme: Scheme::Unix, place: path }),
+            (_, None) => (Scheme::None, text),
+            (_, Some((scheme, rest))) if scheme.eq_ignore_ascii_case("http") => (Scheme::Http, rest),
+            (_, Some((scheme, rest))) if scheme.eq_ignore_ascii_case("https") => (Scheme::Https, rest),
+            _ => return invalid("a URL begins with http://, https:// or unix://"),
+        };
+        let place = place.strip_suffix('/').unwrap_or(place);
+        if place.is_empty() || place.contains(['/', '?', '#', '@', ' ']) {
+            return invalid("it needs a host, and can have no user, path or query");
+        }
+        Ok(Self { scheme, place })
+    }
+
+    /// Returns the router's name for one address of the server `text`. The name has all that a dial needs beside that address.
+    pub(super) fn name(text: &str, address: SocketAddr) -> String {
+        let says_all = Target::parse(text).is_ok_and(|target| {
+            (target.scheme == Scheme::Unix && !text.contains(AT)) || target.place.parse() == Ok(address)
+        });
+        if says_all { text.to_owned() } else { format!("{text}{AT}{address}") }
+    }
+
+    /// Reads what [`name`](Self::name) has returned.
+    pub(super) fn of_name(name: &'t str) -> io::Result<Self> {
+        Self::parse(
+            name.rsplit_once(AT)
+                .filter(|(_, address)| address.parse::<SocketAddr>().is_ok())
+                .map_or(name, |(text, _)| text),
+        )
+    }
+
+    /// Returns `host:port`, with a URL's default port.
+    pub(super) fn host_and_port(self) -> String {
+        match (self.scheme, self.without_port()) {
+            (Scheme::Http, None) => format!("{}:80", self.place),
+            (Scheme::Https, None) => format!("{}:443", self.place),
+            _ => self.place.to_owned(),
+        }
+    }
+
+    /// Returns the host, as a certificate has it. That of a Unix socket is `localhost`, as in gRPC's own libraries.
+    pub(super) fn host(self) -> &'t str {
+        match self.scheme {
+            Scheme::Unix => "localhost",
+            _ => self.without_port().unwrap_or(self.place).trim_matches(['[', ']']),
+        }
+    }
+
+    /// Returns true if the addresses come from DNS.
+    pub(super) fn is_looked_up(self) -> bool {
+        self.scheme != Scheme::Unix && self.host().parse::<std::net::IpAddr>().is_err()
+    }
+
+    /// `None`: no port is written.
+    fn without_port(self) -> Option<&'t str> {
+        self.place.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).map(|(host, _)| host)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_form_has_its_host_and_port() {
+        for (text, scheme, host, host_and_port) in [
+            ("shop:7000", Scheme::None, "shop", "shop:7000"),
+            ("unix:7000", Scheme::None, "unix", "unix:7000"),
+            ("http://shop/", Scheme::Http, "shop", "shop:80"),
+            ("HTTPS://[::1]", Scheme::Https, "::1", "[::1]:443"),
+            ("https://[::1]:7000", Scheme::Https, "::1", "[::1]:7000"),
+            ("unix:///run/a.sock", Scheme::Unix, "localhost", "/run/a.sock"),
+            ("unix:a.sock", Scheme::Unix, "localhost", "a.sock"),
+        ] {
+            let target = Target::parse(text).unwrap();
+            assert_eq!((target.scheme, target.host(), &*target.host_and_port()), (scheme, host, host_and_port));
+        }
+        for text in ["", "ftp://shop", "http://", "http://shop/v1", "https://user@shop", "unix://"] {
+            Target::parse(text).expect_err(text);
+        }
+    }
+
+    #[test]
+    fn the_routers_name_keeps_the_target() {
+        let parts = ["unix:", "https://", "http://", "/", AT, "shop", "127.0.0.1", ":", "7000", "[", "]", "é"];
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..5000 {
+            let text: String = (0..random.usize(..6)).filter_map(|_| random.choice(parts)).collect();
+            if let Ok(target) = Target::parse(&text) {
+                assert_eq!(
+                    Target::of_name(&Target::name(&text, ([127, 0, 0, 1], 7000).into())).ok(),
+                    Some(target),
+                    "{text}"
+                );
+            }
+        }
+    }
+}

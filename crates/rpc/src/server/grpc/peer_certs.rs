@@ -1,0 +1,155 @@
+//! Puts a client's verified certificates into the type that tonic's `Request::peer_certs` looks for.
+//!
+//! That type has no constructor: tonic makes it only from a finished session of tokio-rustls. The port's sessions are of another kind,
+//! which holds no buffer while it is idle. So the chain is passed once through a handshake in memory, between two ends in this module.
+//! Neither end signs or verifies anything, and the session is dropped without having carried a byte. The port's own handshake has
+//! verified the chain before. This costs one key exchange for each HTTP connection that has a client certificate.
+use std::{
+    io,
+    net::Ipv4Addr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use proconsul_tls::TargetVerifier;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
+use tokio_rustls::{
+    TlsAcceptor, TlsConnector,
+    rustls::{
+        ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureAlgorithm,
+        SignatureScheme,
+        client::danger::HandshakeSignatureValid,
+        crypto::{CryptoProvider, aws_lc_rs::kx_group::X25519},
+        pki_types::{CertificateDer, UnixTime},
+        server::danger::{ClientCertVerified, ClientCertVerifier},
+        sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey},
+        version::TLS13,
+    },
+};
+use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
+
+use crate::BoxError;
+
+const PIPE_BYTES: usize = 16 * 1024;
+
+pub(super) async fn tls_connect_info(
+    addresses: TcpConnectInfo,
+    chain: Vec<CertificateDer<'static>>,
+) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxError> {
+    let provider =
+        Arc::new(CryptoProvider { kx_groups: vec![X25519], ..CryptoProvider::clone(proconsul_tls::provider()) });
+    let chain = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, Arc::new(AlreadyVerified))));
+    let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        .with_protocol_versions(&[&TLS13])?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(TargetVerifier::Skip))
+        .with_client_cert_resolver(chain.clone());
+    let mut server = ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&TLS13])?
+        .with_client_cert_verifier(Arc::new(AlreadyVerified))
+        .with_cert_resolver(chain);
+    server.send_tls13_tickets = 0;
+
+    let (near, pipe) = tokio::io::duplex(PIPE_BYTES);
+    let (_, session) = tokio::try_join!(
+        TlsConnector::from(Arc::new(client)).connect(Ipv4Addr::LOCALHOST.into(), near),
+        TlsAcceptor::from(Arc::new(server)).accept(AddressedPipe { pipe, addresses }),
+    )?;
+    Ok(session.connect_info())
+}
+
+/// The key and the verifier of the handshake in memory. It must never meet a peer.
+#[derive(Debug)]
+struct AlreadyVerified;
+
+impl SigningKey for AlreadyVerified {
+    fn choose_scheme(&self, _: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
+        Some(Box::new(Self))
+    }
+
+    fn algorithm(&self) -> SignatureAlgorithm {
+        SignatureAlgorithm::ED25519
+    }
+}
+
+impl Signer for AlreadyVerified {
+    fn sign(&self, _: &[u8]) -> Result<Vec<u8>, Error> {
+        Ok(vec![0])
+    }
+
+    fn scheme(&self) -> SignatureScheme {
+        SignatureScheme::ED25519
+    }
+}
+
+impl ClientCertVerifier for AlreadyVerified {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Err(Error::General("only TLS 1.3 is offered".into()))
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![self.scheme()]
+    }
+}
+
+/// The server's end of the pipe, with the addresses of the real connection.
+struct AddressedPipe {
+    pipe: DuplexStream,
+    addresses: TcpConnectInfo,
+}
+
+impl Connected for AddressedPipe {
+    type ConnectInfo = TcpConnectInfo;
+
+    fn connect_info(&self) -> TcpConnectInfo {
+        self.addresses.clone()
+    }
+}
+
+impl AsyncRead for AddressedPipe {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.pipe).poll_read(cx, into)
+    }
+}
+
+impl AsyncWrite for AddressedPipe {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.pipe).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.pipe).poll_shutdown(cx)
+    }
+}
