@@ -6,6 +6,7 @@ mod compile; // .proto files to descriptors and Rust
 mod envoy; // the types and descriptors of Envoy's API
 mod methods; // rows and types of the gRPC methods
 mod secrets; // `Debug` for messages with secrets
+mod tonic_tests; // the services of `tests/tonic`
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
@@ -17,7 +18,7 @@ use crate::{interop::servers::workspace_root, metadata};
 const USAGE: &str = "\
 cargo xtask codegen [--check | --baseline]
 
-Writes src/generated in proto and proto-public from the .proto files there, and in crates/envoy from the .proto
+Writes src/generated in proto, proto-public and tests/tonic from the .proto files there, and in crates/envoy from the .proto
 files of the crate envoy-types, which cargo fetches.
 
   --check      write nothing; say what is not as it would be written, and what change of proto-public would break its users
@@ -105,6 +106,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
 /// Generates the files of every crate.
 fn make() -> Result<Files> {
     let mut files = envoy::make(&metadata::dependency_directory(envoy::SOURCE)?, &workspace_root())?;
+    files.extend(tonic_tests::make()?);
     for (at, crate_) in CRATES.iter().enumerate() {
         let compiled = compile::compile(crate_, &CRATES[..at])?;
         let out = PathBuf::from(crate_.dir).join(OUT);
@@ -150,7 +152,7 @@ fn check(files: &Files) -> Result<()> {
 /// Files in the folders for generated files that are not among the generated ones.
 fn left_over(files: &Files) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for dir in CRATES.iter().map(|crate_| crate_.dir).chain([envoy::DIR]) {
+    for dir in CRATES.iter().map(|crate_| crate_.dir).chain([envoy::DIR, tonic_tests::DIR]) {
         let out = PathBuf::from(dir).join(OUT);
         let Ok(entries) = fs::read_dir(workspace_root().join(&out)) else { continue };
         for entry in entries {

@@ -297,7 +297,9 @@ impl Drop for Load {
 
 /// Runs the Rust tests that need Go programs, with the paths of these in the environment.
 fn our_side(peers: &Peers) -> Result<()> {
-    heading("proconsul's client, gossip members and declared services with peers of HashiCorp's modules");
+    heading(
+        "proconsul's client, gossip members and declared services with Go peers; gRPC's interoperability suite; h2spec",
+    );
     let started = Instant::now();
     for tests in [&["interop"][..], &["it", "go::"]] {
         let status = logged(&mut servers::cargo())
@@ -308,6 +310,7 @@ fn our_side(peers: &Peers) -> Result<()> {
             .env(servers::GO_SERVER_VAR, &peers.server)
             .env(servers::GO_SERFPEER_VAR, &peers.serfpeer)
             .env(servers::GO_GREETER_VAR, &peers.greeter)
+            .env(servers::GO_CONFORMANCE_VAR, &peers.conformance)
             .current_dir(workspace_root())
             .status()
             .context("running cargo")?;

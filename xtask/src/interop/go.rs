@@ -30,6 +30,8 @@ pub(crate) struct Peers {
     pub(crate) greeter: PathBuf,
     /// Client with a current grpc-go, from a module of its own.
     pub(crate) current: PathBuf,
+    /// grpc-go's interoperability client and server. h2spec is in the same folder.
+    pub(crate) conformance: PathBuf,
 }
 
 impl Go {
@@ -61,6 +63,7 @@ impl Go {
         ];
         self.build_packages(module, &programs, &bin)?;
         self.build_packages(&module.join("current"), &["."], &bin)?;
+        self.build_packages(&module.join("conformance"), &[".", "github.com/summerwind/h2spec/cmd/h2spec"], &bin)?;
         let program = |name| bin.join(name);
         Ok(Peers {
             client: program("client"),
@@ -72,6 +75,7 @@ impl Go {
             serfpeer: program("serfpeer"),
             greeter: program("greeter"),
             current: program("current"),
+            conformance: program("conformance"),
         })
     }
 

@@ -22,6 +22,9 @@ pub(crate) const GO_SERFPEER_VAR: &str = "PROCONSUL_GO_SERFPEER";
 /// Environment variable with the path of the built Go greeter, for the Rust tests.
 pub(crate) const GO_GREETER_VAR: &str = "PROCONSUL_GO_GREETER";
 
+/// Environment variable with the path of grpc-go's interoperability peer, for the Rust tests.
+pub(crate) const GO_CONFORMANCE_VAR: &str = "PROCONSUL_GO_CONFORMANCE";
+
 /// Longest time for a Consul agent to become leader.
 const CONSUL_START_LIMIT: Duration = Duration::from_secs(30);
 

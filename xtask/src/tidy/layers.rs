@@ -95,7 +95,16 @@ const FAMILIES: &[(&str, &[Crate])] = &[
             ("proconsul-telemetry", Some(7)),
         ],
     ),
-    ("tests", &[("proconsul-testkit", None), ("proconsul-tests", None), ("proconsul-floor", None), ("xtask", None)]),
+    (
+        "tests",
+        &[
+            ("proconsul-testkit", None),
+            ("proconsul-tests", None),
+            ("proconsul-floor", None),
+            ("proconsul-tonic-tests", None),
+            ("xtask", None),
+        ],
+    ),
 ];
 
 /// Lists every crate with its family and its layer.

@@ -1,0 +1,12 @@
+//! What a program on tonic relies on, on proconsul-rpc.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
+
+mod dialling; // addresses, certificates and wrong servers
+mod fixture; // a service that obeys commands, and clients of it
+mod go; // grpc-go's interoperability suite, and h2spec
+mod health; // health and reflection
+mod interop; // the service and the client of the interoperability suite
+mod listeners; // listeners of the user, and plain HTTP
+mod services; // wrapped services, layers and statuses
+mod streams; // stops, deadlines and settings
+mod traces; // W3C headers and OpenTelemetry
