@@ -187,8 +187,8 @@ fn take_options(attributes: &mut Vec<Attribute>) -> Result<Options> {
 fn takes_arc(signature: &Signature) -> Result<bool> {
     let text = "a method takes `&self` or `self: Arc<Self>`, because its calls run at the same time: keep changing state in a `Mutex`";
     let Some(receiver) = signature.receiver() else { return Err(Error::new_spanned(&signature.ident, text)) };
-    let is_arc = is_named(&receiver.ty, "Arc");
-    require(is_arc || (receiver.reference.is_some() && receiver.mutability.is_none()), receiver, text)?;
+    let is_arc = matches!(&receiver.kind, syn::ReceiverKind::Typed(_, ty) if is_named(ty, "Arc"));
+    require(is_arc || matches!(receiver.kind, syn::ReceiverKind::Reference(_, _, None)), receiver, text)?;
     Ok(is_arc)
 }
 
