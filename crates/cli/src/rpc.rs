@@ -10,6 +10,7 @@ mod list; // rpc list
 mod meaning; // explanations of ambiguous replies
 mod method; // look-up of methods by name
 mod options; // flags that set common fields of requests
+mod own; // services of proconsul-rpc, by their server's schema
 mod via; // TLS flags, and the transport to a server
 mod watch; // rpc call --watch
 
@@ -22,15 +23,19 @@ pub(crate) use grpc::{Refused, status_error};
 pub(crate) use via::{TlsArguments, dial_help};
 
 pub(crate) fn run(command: Command, json: bool) -> Result<()> {
+    let runtime = || runtime::Builder::new_current_thread().enable_all().build();
     match command {
-        Command::List(arguments) => {
-            list::run(&arguments, json);
-            Ok(())
-        }
-        Command::Describe(arguments) => describe::run(&arguments, json),
-        Command::Call(arguments) => {
-            let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(call::run(&arguments, json))
-        }
+        Command::List(arguments) => match &arguments.source.server {
+            Some(server) => runtime()?.block_on(own::list(server, &arguments, json)),
+            None => {
+                list::run(&arguments, json);
+                Ok(())
+            }
+        },
+        Command::Describe(arguments) => match &arguments.source.server {
+            Some(server) => runtime()?.block_on(own::describe(server, &arguments, json)),
+            None => describe::run(&arguments, json),
+        },
+        Command::Call(arguments) => runtime()?.block_on(call::run(&arguments, json)),
     }
 }

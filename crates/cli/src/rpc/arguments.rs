@@ -9,10 +9,10 @@ use proconsul_structs::Token;
 pub(crate) enum Command {
     /// List methods with their effect, options and purpose.
     #[command(after_help = LIST_HELP)]
-    List(ListArguments),
+    List(Box<ListArguments>),
     /// Show the request and reply of a method, field by field; or an example of a request to edit.
     #[command(after_help = DESCRIBE_HELP)]
-    Describe(DescribeArguments),
+    Describe(Box<DescribeArguments>),
     /// Call a method.
     #[command(after_help = CALL_HELP)]
     Call(Box<CallArguments>),
@@ -44,6 +44,9 @@ const CALL_HELP: &str = "Examples:
 gRPC: a method is named package.Service.Method or package.Service/Method. Each message of a stream is printed on a line of its own.
 Where a method takes a stream, -d has any number of JSON values; with -d - each line is sent when it is read.
 
+Own services (proconsul-rpc): a method that Consul lacks is looked up in the schema of --server; with --reflect, any method. -d is an
+object of the arguments by name. Where a method takes a stream, its items follow as further JSON values.
+
 JSON: fields are named as in Consul's HTTP API, in any case; bytes are base64, durations \"10s\" (or a number of nanoseconds),
 times RFC 3339. A field that is left out is zero. A field that the request does not have is rejected.
 
@@ -62,6 +65,24 @@ pub(crate) struct ListArguments {
     /// Show only methods that a proconsul server serves.
     #[arg(long)]
     pub(crate) served: bool,
+    #[command(flatten)]
+    pub(crate) source: SchemaSource,
+}
+
+/// Flags that name the server of a service that is built with proconsul-rpc.
+#[derive(Debug, Args)]
+pub(crate) struct SchemaSource {
+    /// Address of your own proconsul-rpc service: show its methods instead of Consul's.
+    #[arg(long, value_name = "HOST:PORT", value_parser = crate::address::server)]
+    pub(crate) server: Option<String>,
+    /// Token for that server. Other users can see a command line, so prefer CONSUL_HTTP_TOKEN.
+    #[arg(long, value_name = "SECRET", value_parser = secret, requires = "server")]
+    pub(crate) token: Option<Token>,
+    /// Metadata for that server; may be given more than once.
+    #[arg(long, value_name = "NAME=VALUE", requires = "server")]
+    pub(crate) metadata: Vec<String>,
+    #[command(flatten)]
+    pub(crate) tls: super::TlsArguments,
 }
 
 /// Arguments of `proconsul rpc describe`.
@@ -70,14 +91,16 @@ pub(crate) struct DescribeArguments {
     /// The method, for example KVS.Get.
     pub(crate) method: String,
     /// Show only the fields of this kind of config entry; or an example of it.
-    #[arg(long, value_name = "WORD")]
+    #[arg(long, value_name = "WORD", conflicts_with = "server")]
     pub(crate) kind: Option<String>,
     /// Print a request with every field filled in, as JSON to edit and give to `rpc call`.
     #[arg(long)]
     pub(crate) example: bool,
     /// Print the example in wire JSON; see `rpc call --wire-json`.
-    #[arg(long, requires = "example")]
+    #[arg(long, requires = "example", conflicts_with = "server")]
     pub(crate) wire_json: bool,
+    #[command(flatten)]
+    pub(crate) source: SchemaSource,
 }
 
 /// Arguments of `proconsul rpc call`.
@@ -88,19 +111,19 @@ pub(crate) struct CallArguments {
     /// Request as JSON; @FILE reads it from a file, - from standard input.
     #[arg(short, long, value_name = "JSON", default_value = "{}")]
     pub(crate) data: String,
-    /// RPC address of a proconsul or Consul server; the default port is 8300.
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8300", value_parser = crate::address::server)]
+    /// RPC address of a proconsul or Consul server, or of your own service; the default port is 8300.
+    #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_SERVER, value_parser = crate::address::server)]
     pub(crate) server: String,
     /// gRPC: address to call instead of --server; the default port is 8502, or 8503 with --tls.
     #[arg(long, value_name = "HOST:PORT", value_parser = crate::address::grpc, conflicts_with_all = ["server", "alpn", "insecure_rpc"])]
     pub(crate) grpc: Option<String>,
-    /// gRPC: take the method's description from the server instead of from this program.
+    /// Take the method's description from the server instead of from this program.
     #[arg(long)]
     pub(crate) reflect: bool,
-    /// gRPC: metadata of the call; may be given more than once. Values of names that end in -bin are base64.
+    /// gRPC and own services: metadata of the call; may be given more than once. Values of names that end in -bin are base64.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) metadata: Vec<String>,
-    /// gRPC: number of messages after which a stream is cancelled.
+    /// gRPC and own services: number of messages after which a stream is cancelled.
     #[arg(long, value_name = "N", value_parser = crate::number::whole::<u64>)]
     pub(crate) count: Option<u64>,
     #[command(flatten)]
@@ -143,8 +166,10 @@ pub(crate) struct CallArguments {
     pub(crate) wire_json: bool,
 }
 
+pub(super) const DEFAULT_SERVER: &str = "127.0.0.1:8300";
+
 /// Default time limit for an answer.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl CallArguments {
     /// Timeout for a response; zero means none.

@@ -9,12 +9,12 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{
-    arguments::CallArguments,
+    arguments::{CallArguments, DEFAULT_SERVER},
     body::{self, Form},
     exchange::Session,
     meaning,
-    method::{MethodInfo, find},
-    options, watch,
+    method::{MethodInfo, find, is_grpc},
+    options, own, watch,
 };
 use crate::{address, config::parse_duration, print};
 
@@ -40,10 +40,14 @@ pub(super) async fn run(arguments: &CallArguments, json: bool) -> Result<()> {
 }
 
 async fn call(arguments: &CallArguments, json: bool) -> Result<()> {
-    let found = match arguments.reflect {
-        // The server may have methods that are unknown here.
-        true => None,
-        false => Some(find(&arguments.method)?),
+    let may_be_own = arguments.grpc.is_none() && !is_grpc(&arguments.method);
+    // With --reflect, the server may have methods that are unknown here.
+    let found = match (!arguments.reflect).then(|| find(&arguments.method)) {
+        None if may_be_own => return own::call(arguments, json, None).await,
+        Some(Err(unknown)) if may_be_own && arguments.server != DEFAULT_SERVER => {
+            return own::call(arguments, json, Some(unknown)).await;
+        }
+        found => found.transpose()?,
     };
     let Some(MethodInfo { row, grpc: None, .. }) = found else {
         return super::grpc::run(arguments, json).await;
@@ -141,7 +145,7 @@ fn refuse_grpc_flags(arguments: &CallArguments) -> Result<()> {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
         let _never_fails = write!(text, "{byte:02x}");
         text

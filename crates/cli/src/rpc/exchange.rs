@@ -2,12 +2,15 @@
 use std::{io, time::Duration};
 
 use anyhow::Result;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use proconsul_mux::{
     Route,
     driver::{InWords, dial::dial},
 };
-use proconsul_netrpc::client::{CallError, Client};
+use proconsul_netrpc::{
+    Extras,
+    client::{CallError, Client, Responded},
+};
 use proconsul_yamux::{Config, Connection, ConnectionError, Side};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -97,11 +100,26 @@ impl<'a> Session<'a> {
     /// # Errors
     /// [`CallError::Answered`], after which the session may be unusable, or [`NoAnswer`], after which it is.
     pub(crate) async fn call(&mut self, request: &[u8]) -> Result<Bytes> {
-        match self.client.call_raw(self.callee.method, request, None).await {
-            Ok(reply) => Ok(reply),
-            Err(error @ CallError::Answered(_)) => Err(error.into()),
+        let Responded { error, body } = self.exchange(request, None, &Extras::default()).await?;
+        if error.as_bytes().is_empty() { Ok(body) } else { Err(CallError::Answered(error).into()) }
+    }
+
+    /// As [`call`](Self::call), with a deadline and more keys in the header. An error of the server is a response here.
+    pub(super) async fn exchange(
+        &mut self,
+        request: &[u8],
+        limit: Option<Duration>,
+        extras: &Extras,
+    ) -> Result<Responded> {
+        match self.client.exchange(self.callee.method, request, limit, None, Some(extras)).await {
+            Ok(response) => Ok(response),
             Err(error) => Err(no_answer(self.callee, &why(&mut self.connection, error).await).into()),
         }
+    }
+
+    /// Returns the stream, and the bytes that were read ahead.
+    pub(super) fn into_parts(self) -> (impl AsyncRead + AsyncWrite + use<>, BytesMut) {
+        self.client.into_parts()
     }
 }
 

@@ -34,9 +34,13 @@ pub(super) fn find(name: &str) -> Result<MethodInfo> {
     }
     let near = nearest(name, all().map(|found| found.row.name));
     let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-    let is_grpc = name.contains('/') || name.matches('.').count() > 1;
-    let reflect = if is_grpc { "; --reflect asks the server for what is not Consul's" } else { "" };
+    let reflect = if is_grpc(name) { "; --reflect asks the server for what is not Consul's" } else { "" };
     bail!("there is no method {name}{near} (`proconsul rpc list` shows all{reflect})")
+}
+
+/// Tells whether a name has the form of a gRPC method, with a package or a slash.
+pub(super) fn is_grpc(name: &str) -> bool {
+    name.contains('/') || name.matches('.').count() > 1
 }
 
 /// Names of the methods that a server of this version answers.

@@ -25,9 +25,15 @@ use super::{
 /// # Errors
 /// The first query failed. A later failure is reported on the standard error, and the query is repeated after a pause.
 pub(super) async fn run(call: Call<'_>) -> Result<()> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    until_signal(watch(call)).await
+}
+
+/// Runs `work` until SIGINT or SIGTERM, which count as success.
+pub(super) async fn until_signal(work: impl Future<Output = Result<()>>) -> Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
-        ended = watch(call) => ended,
+        ended = work => ended,
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
     }

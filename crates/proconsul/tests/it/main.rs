@@ -29,6 +29,7 @@ mod registrations; // services and checks of the node, across restarts and reloa
 mod released; // commands, keys and data of released versions
 mod rpc; // proconsul rpc over net/rpc
 mod rpc_grpc; // proconsul rpc over gRPC
+mod rpc_own; // proconsul rpc on a service of proconsul-rpc
 mod server; // start of a server
 mod snapshot; // proconsul snapshot
 mod startup; // proconsul agent, the name `consul`, systemd and reloads

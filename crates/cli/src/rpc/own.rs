@@ -1,0 +1,145 @@
+//! `proconsul rpc` for services that are built with `proconsul-rpc`. Their server gives the schema.
+mod call; // rpc call, with watches and streams
+mod json; // values between JSON and the wire
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::{Context, Result, bail};
+use proconsul_netrpc::{Extras, client::CallError};
+use proconsul_rpc::{
+    Schema,
+    wire::{Definition, Member, Role, SCHEMA_METHOD},
+};
+use proconsul_structs::Token;
+use proconsul_types::{Secret, nearest::nearest};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+pub(super) use self::call::run as call;
+use super::{
+    Session, TlsArguments,
+    arguments::{DescribeArguments, ListArguments, SchemaSource, TIMEOUT},
+};
+use crate::{input::token_from_environment, print};
+
+/// A server, and what each call to it carries.
+struct Target<'a> {
+    server: &'a str,
+    tls: &'a TlsArguments,
+    extras: Extras,
+    /// Time limit of connecting, and of the schema.
+    limit: Duration,
+}
+
+impl<'a> Target<'a> {
+    fn new(server: &'a str, tls: &'a TlsArguments, token: Option<&Token>, metadata: &[String]) -> Result<Self> {
+        let token = match token {
+            Some(token) => Some(token.reveal().to_str().context("--token is not UTF-8")?.to_owned()),
+            None => token_from_environment()?,
+        };
+        let pairs =
+            metadata.iter().map(|pair| pair.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let extras = Extras {
+            token: token.map(|token| Arc::new(Secret::new(token))),
+            metadata: pairs.collect::<Option<_>>().context("--metadata takes NAME=VALUE")?,
+            ..Extras::default()
+        };
+        Ok(Self { server, tls, extras, limit: TIMEOUT })
+    }
+
+    async fn schema(&self) -> Result<Schema> {
+        let Self { server, tls, extras, limit } = self;
+        let asking =
+            async { Session::connect(server, tls, SCHEMA_METHOD, *limit).await?.exchange(&[0x80], None, extras).await };
+        let response = timeout(*limit, asking)
+            .await
+            .with_context(|| format!("{server} did not give its schema within {limit:?}"))??;
+        if response.error.as_bytes().starts_with(b"rpc: can't find ") {
+            bail!("{server} gives no schema: it is a Consul server, or a service that has its schema turned off");
+        }
+        if !response.error.as_bytes().is_empty() {
+            return Err(CallError::Answered(response.error))
+                .context(format!("{server} refuses its schema (--token, --metadata)"));
+        }
+        let unreadable = || format!("the schema of {server} cannot be read");
+        proconsul_msgpack::from_slice::<String>(&response.body)
+            .with_context(unreadable)?
+            .parse()
+            .with_context(unreadable)
+    }
+}
+
+async fn fetch(server: &str, source: &SchemaSource) -> Result<Schema> {
+    Target::new(server, &source.tls, source.token.as_ref(), &source.metadata)?.schema().await
+}
+
+fn methods(schema: &Schema) -> impl Iterator<Item = &Definition> + Clone {
+    schema.definitions.iter().filter(|definition| definition.role == Role::Method)
+}
+
+fn find<'s>(schema: &'s Schema, name: &str, server: &str) -> Result<&'s Definition> {
+    methods(schema).find(|method| method.name == name).with_context(|| {
+        let near = nearest(name, methods(schema).map(|method| method.name.as_str()));
+        let near = near.map(|near| format!("; did you mean {}?", print::printable(near))).unwrap_or_default();
+        format!("{server} has no method {name}{near} (`proconsul rpc list --server {server}` shows all)")
+    })
+}
+
+pub(super) async fn list(server: &str, arguments: &ListArguments, json: bool) -> Result<()> {
+    let schema = fetch(server, &arguments.source).await?;
+    let pattern = arguments.pattern.as_deref().unwrap_or_default().to_lowercase();
+    let found = methods(&schema).filter(|method| method.name.to_lowercase().contains(&pattern));
+    if json {
+        print::value(&found.map(|method| method.name.as_str()).collect(), true);
+        return Ok(());
+    }
+    let in_words = |Member { role, name, ty, .. }: &Member| match role {
+        Role::Argument => format!("{name}: {ty}"),
+        Role::Requests | Role::Replies => format!("stream of {ty}"),
+        Role::Reply => ty.to_string(),
+        _ => format!("{role} {ty}"),
+    };
+    let row = |method: &Definition| {
+        let side = |is_input| {
+            let members = method
+                .members
+                .iter()
+                .filter(|member| matches!(member.role, Role::Argument | Role::Requests) == is_input);
+            members.map(in_words).collect::<Vec<_>>().join(", ")
+        };
+        [method.name.clone(), side(true), side(false), method.flags.join(" ")]
+            .map(|cell| print::printable(&cell))
+            .to_vec()
+    };
+    print::table(&["METHOD", "TAKES", "RETURNS", "OPTIONS"], found.map(row));
+    Ok(())
+}
+
+pub(super) async fn describe(server: &str, arguments: &DescribeArguments, json: bool) -> Result<()> {
+    let schema = fetch(server, &arguments.source).await?;
+    let method = find(&schema, &arguments.method, server)?;
+    if arguments.example {
+        json::examples(&schema, method).for_each(|example| print::value(&example, json));
+        return Ok(());
+    }
+    let mut shown = vec![method];
+    let mut due: Vec<_> = method.members.iter().rev().map(|member| &member.ty).collect();
+    while let Some(ty) = due.pop() {
+        due.extend(&ty.parts);
+        if let Some(definition) = schema.find(&ty.name).filter(|found| !shown.contains(found)) {
+            due.extend(definition.members.iter().rev().map(|member| &member.ty));
+            shown.push(definition);
+        }
+    }
+    if json {
+        print::value(&shown.into_iter().map(as_json).collect(), true);
+    } else {
+        shown.iter().for_each(|definition| print::line(definition.to_string().trim_end()));
+    }
+    Ok(())
+}
+
+fn as_json(Definition { role, name, flags, members }: &Definition) -> Value {
+    let member = |Member { role, name, ty, flags }: &Member| json!({ "kind": role.to_string(), "name": name, "type": ty.to_string(), "flags": flags });
+    json!({ "kind": role.to_string(), "name": name, "flags": flags, "members": members.iter().map(member).collect::<Value>() })
+}
