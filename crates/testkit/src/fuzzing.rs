@@ -24,6 +24,7 @@ mod outside; // check targets, HTTP/2 clients, clouds and Vault
 mod peering; // tokens and resources of peered clusters
 mod pieces; // splitting of input into chunks
 mod raft; // Raft's messages and log files
+mod rpc; // frames, arguments and schemas of service traits
 mod snapshot; // snapshot files and the state in them
 mod structures; // structures of the wire protocol
 mod traceparent; // the W3C header of traces
@@ -50,6 +51,7 @@ pub use netrpc::netrpc_header;
 pub use outside::{http2_paths, outside_seeds, outside_services, response_head};
 pub use peering::peering;
 pub use raft::{consul_boltdb, consul_wal, raft_log, raft_seeds, raft_wire};
+pub use rpc::{rpc_arguments, rpc_frames, rpc_schema};
 pub use snapshot::{snapshot_archive, snapshot_state};
 pub use structures::{structure, structures};
 pub use traceparent::traceparent;
@@ -73,6 +75,9 @@ pub const TARGETS: &[Target] = &[
     target!(msgpack_value),
     target!(msgpack_request),
     target!(netrpc_header),
+    target!(rpc_arguments),
+    target!(rpc_frames),
+    target!(rpc_schema),
     target!(traceparent),
     target!(bearer_tokens),
     target!(interpolation),
