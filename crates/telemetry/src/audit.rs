@@ -118,6 +118,10 @@ struct Output {
 
 impl Output {
     fn with_file<T>(&mut self, work: impl FnOnce(&mut LogFile) -> io::Result<T>) -> io::Result<T> {
+        // Checked for each event, because an event that goes to a removed file is lost without an error.
+        if self.file.take_if(|file| file.has_left_its_path()).is_some() {
+            tracing::info!(path = %self.path.display(), "the audit log was moved or removed, and is opened again");
+        }
         let result = match &mut self.file {
             Some(file) => work(file),
             None => self.open().and_then(|file| work(self.file.insert(file))),
@@ -159,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sink_that_cannot_be_opened_catches_up_and_marks_the_gap() {
+    fn a_sink_that_cannot_be_opened_or_has_lost_its_file_catches_up_and_marks_the_gap() {
         let folder = tempfile::tempdir().unwrap();
         let directory = folder.path().join("audit");
         fs::write(&directory, "a file in the way").unwrap();
@@ -179,6 +183,21 @@ mod tests {
         let file = directory.join(FILE_NAME_DEFAULT);
         let lines: Vec<Value> = fs::read_to_string(&file).unwrap().lines().map(|line| line.parse().unwrap()).collect();
         assert_eq!((lines.len(), &lines[0]["payload"]["count"], &lines[1]), (2, &2.into(), &3.into()));
-        assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+
+        // A file that is moved, replaced or removed with its directory is opened again.
+        let moved = folder.path().join("moved");
+        fs::rename(&file, &moved).unwrap();
+        write("4\n");
+        fs::rename(&file, &moved).unwrap();
+        fs::write(&file, "").unwrap();
+        write("5\n");
+        assert_eq!([&moved, &file].map(|path| fs::read_to_string(path).unwrap()), ["4\n", "5\n"]);
+        fs::remove_dir_all(&directory).unwrap();
+        fs::write(&directory, "a file in the way").unwrap();
+        write("6\n");
+        fs::remove_file(&directory).unwrap();
+        write("7\n");
+        assert!(fs::read_to_string(&file).unwrap().ends_with("\"count\":1}}\n7\n"));
     }
 }

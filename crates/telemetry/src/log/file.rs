@@ -2,7 +2,10 @@
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Write},
-    os::unix::{ffi::OsStrExt, fs::OpenOptionsExt},
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{MetadataExt, OpenOptionsExt},
+    },
     path::{Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -34,6 +37,8 @@ struct Current {
     file: File,
     bytes: u64,
     created: SystemTime,
+    /// Device and inode.
+    identity: (u64, u64),
 }
 
 impl LogFile {
@@ -61,6 +66,14 @@ impl LogFile {
         };
         file.prune()?;
         Ok(file)
+    }
+
+    /// Returns true if the open file was moved, removed or replaced.
+    pub(crate) fn has_left_its_path(&self) -> bool {
+        match fs::metadata(&self.path) {
+            Ok(metadata) => (metadata.dev(), metadata.ino()) != self.current.identity,
+            Err(error) => matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
+        }
     }
 
     fn is_due(&self, now: SystemTime) -> bool {
@@ -100,7 +113,12 @@ impl Current {
     fn open(path: &Path, mode: u32) -> io::Result<Self> {
         let file = OpenOptions::new().create(true).append(true).mode(mode).open(path)?;
         let metadata = file.metadata()?;
-        Ok(Self { file, bytes: metadata.len(), created: metadata.created().unwrap_or_else(|_| SystemTime::now()) })
+        Ok(Self {
+            file,
+            bytes: metadata.len(),
+            created: metadata.created().unwrap_or_else(|_| SystemTime::now()),
+            identity: (metadata.dev(), metadata.ino()),
+        })
     }
 
     /// Appends a whole line or nothing. A full disk takes the beginning of a line, which would otherwise be joined to the next line.

@@ -12,6 +12,12 @@ use parking_lot::{Condvar, Mutex};
 /// Bytes of the lines that wait to be written to one output.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
 
+/// Length from which a line is long. Long lines have room of their own, so that one caller's huge event displaces no ordinary event.
+const LONG_LINE_BYTES: usize = 64 << 10;
+
+/// Bytes of waiting long lines from which further long lines are dropped.
+const LONG_LINES_BYTES_MAX: usize = 16 << 20;
+
 pub(crate) struct LineQueue {
     state: Mutex<Queued>,
     changed: Condvar,
@@ -24,6 +30,8 @@ struct Queued {
     lines: VecDeque<Vec<u8>>,
     /// Bytes of `lines`, and of the line that is being written.
     bytes: usize,
+    /// The part of `bytes` that is in long lines.
+    long_bytes: usize,
     /// Lines that were dropped, and that the output does not report yet.
     dropped: u64,
 }
@@ -52,13 +60,18 @@ impl LineQueue {
 
     pub(crate) fn push(&self, line: Vec<u8>) {
         let mut state = self.state.lock();
-        // An empty queue takes a text of any length, such as the dump of all metrics.
-        if state.bytes > 0 && state.bytes + line.len() > QUEUE_BYTES_MAX {
+        let is_full = match long_bytes(&line) {
+            0 => state.bytes - state.long_bytes + line.len() > QUEUE_BYTES_MAX,
+            // Its own length is no reason to drop a line, such as the dump of all metrics or the event of a large transaction.
+            _ => state.long_bytes >= LONG_LINES_BYTES_MAX,
+        };
+        if is_full {
             state.dropped += 1;
             drop(state);
             return (self.count_dropped)(1);
         }
         state.bytes += line.len();
+        state.long_bytes += long_bytes(&line);
         state.lines.push_back(line);
         self.changed.notify_all();
     }
@@ -76,6 +89,7 @@ impl LineQueue {
             }
             let mut state = self.state.lock();
             state.bytes -= line.len();
+            state.long_bytes -= long_bytes(&line);
             state.dropped = state.dropped + u64::from(is_lost) - if is_reported { unreported } else { 0 };
             self.changed.notify_all();
         }
@@ -86,11 +100,22 @@ impl LineQueue {
     }
 }
 
+fn long_bytes(line: &[u8]) -> usize {
+    if line.len() >= LONG_LINE_BYTES { line.len() } else { 0 }
+}
+
 #[cfg(test)]
 mod tests {
     use std::io::{BufRead, BufReader};
 
     use super::*;
+
+    #[test]
+    fn a_long_line_is_queued_behind_others_and_displaces_only_long_lines() {
+        let queue = LineQueue { state: Mutex::default(), changed: Condvar::new(), count_dropped: drop };
+        [1, LONG_LINES_BYTES_MAX, LONG_LINE_BYTES, 2].into_iter().for_each(|length| queue.push(vec![0; length]));
+        assert!(queue.state.lock().lines.iter().map(Vec::len).eq([1, LONG_LINES_BYTES_MAX, 2]));
+    }
 
     #[test]
     fn a_stalled_reader_blocks_nobody_and_learns_how_many_lines_it_missed() {
