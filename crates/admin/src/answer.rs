@@ -1,5 +1,5 @@
 //! Responses to requests.
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use http_body_util::{Either, Full};
@@ -10,7 +10,9 @@ use hyper::{
         ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue,
         REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
     },
+    http::request::Parts,
 };
+use proconsul_audit::{CallRecord, Ids, hide_ids};
 use serde::Serialize;
 use tokio::{
     sync::{Semaphore, watch},
@@ -21,11 +23,12 @@ use tokio::{
 use crate::{
     ANSWER_TIME_MAX, Page, Proxies, Source,
     access::{Caller, acl_token, gossip_permissions},
+    audit,
     events::{Feed, Subscription, snapshot_with_members},
     guard::{Denied, Guard},
     request::{BadBody, Endpoint, RouteError, find_endpoint, read_body},
     serve::{CONNS_LISTED_MAX, stopped},
-    view::{GossipRequest, Killed},
+    view::{AgentTokenRequest, GossipRequest, Killed},
 };
 
 pub(crate) type Answer = Response<Either<Full<Bytes>, Subscription>>;
@@ -53,9 +56,28 @@ pub(crate) struct Handler<S> {
 
 impl<S: Source> Handler<S> {
     /// Answers a request. Failures are answers, too, with their status.
-    pub(crate) async fn answer(self: &Arc<Self>, request: Request<Incoming>) -> Result<Answer, Infallible> {
+    pub(crate) async fn answer(self: &Arc<Self>, request: Request<Incoming>, peer: &str) -> Result<Answer, Infallible> {
         let (head, body) = request.into_parts();
-        let answer = match self.authorize(&head.method, &head.uri, &head.headers).await {
+        let answer = pin!(self.authorize_and_respond(&head, body));
+        // Every change is a `POST`.
+        let answer = match (head.method == Method::POST).then(|| self.source.auditor()).flatten() {
+            None => answer.await,
+            Some(auditor) => {
+                let record = audit::record(&auditor, &head, peer);
+                let answer = record.around(answer).await;
+                record.complete(answer.status().as_str()).await;
+                answer
+            }
+        };
+        Ok(with_security_headers(answer))
+    }
+
+    async fn authorize_and_respond(self: &Arc<Self>, head: &Parts, body: Incoming) -> Answer {
+        let authorized = self.authorize(&head.method, &head.uri, &head.headers).await;
+        if let Some(record) = CallRecord::current() {
+            record.start().await;
+        }
+        match authorized {
             Err(refused) => refused.into(),
             Ok((endpoint, caller)) => match read_body(body, endpoint.body_bytes_max()).await {
                 Err(BadBody::TooLong) => {
@@ -67,8 +89,7 @@ impl<S: Source> Handler<S> {
                     .await
                     .unwrap_or_else(|_| Refused::Late.into()),
             },
-        };
-        Ok(with_security_headers(answer))
+        }
     }
 
     /// Returns the endpoint that a request's head names and its caller, if the caller has access to the endpoint.
@@ -79,6 +100,7 @@ impl<S: Source> Handler<S> {
         self.guard.admit(uri, headers).map_err(Refused::Denied)?;
         let endpoint = find_endpoint(method, uri.path()).map_err(Refused::RouteError)?;
         if endpoint.is_public() || self.guard.permit(headers).is_ok() {
+            CallRecord::current().inspect(|record| record.set_caller("the admin token or socket"));
             return Ok((endpoint, Caller::default()));
         }
         let token = acl_token(headers);
@@ -197,20 +219,23 @@ impl<S: Source> Handler<S> {
             Ok(request) => request,
             Err(error) => return plain(StatusCode::BAD_REQUEST, format!("this is not a gossip request: {error}\n")),
         };
+        audit::note_gossip_request(&request);
         if let Err(denial) = caller.require(gossip_permissions(&request, &self.source.server().node)) {
             return Refused::Acl(denial).into();
         }
         tracing::info!(?request, "a gossip request came over the admin listener");
-        match self.source.gossip(request).await {
+        match self.source.gossip(request).await.inspect(audit::note_gossip_answer) {
             Ok(answer) => json(&answer),
             Err(why) => plain(StatusCode::BAD_REQUEST, why + "\n"),
         }
     }
 
     async fn set_agent_token(&self, body: &[u8]) -> Answer {
-        let Ok(request) = serde_json::from_slice(body) else {
+        let Ok(request) = serde_json::from_slice::<AgentTokenRequest>(body) else {
             return plain(StatusCode::BAD_REQUEST, "send a JSON object with the texts `kind` and `secret`\n");
         };
+        // A user may have swapped the kind and the secret.
+        CallRecord::note_target("set-agent-token", hide_ids(&request.kind, Ids::Checked).as_bytes());
         match self.source.set_agent_token(request).await {
             Ok(answer) => json(&answer),
             Err(why) => plain(StatusCode::BAD_REQUEST, why + "\n"),

@@ -5,6 +5,7 @@
 
 mod access; // ACLs: the permission of each request
 mod answer; // responses to requests
+mod audit; // requests for changes in the audit log
 mod bind; // unix sockets with restricted access, and loopback ports
 mod events; // event stream: one snapshot a second, shared by all subscribers
 mod guard; // access checks: host, origin and token

@@ -86,11 +86,11 @@ impl Admin {
                     }
                     Some(_ended) = open.join_next() => {}
                     (permit, io) = accepted => match io {
-                        Ok(io) => {
+                        Ok((io, peer)) => {
                             let (handler, stopping) = (Arc::clone(&handler), stopping.subscribe());
                             open.spawn(async move {
                                 let _permit = permit;
-                                serve_one(io, handler, stopping).await;
+                                serve_one(io, &peer, handler, stopping).await;
                             });
                         }
                         Err(error) => {
@@ -120,9 +120,14 @@ async fn feed<S: Source>(handler: Arc<Handler<S>>, after: Duration) {
 }
 
 /// Serves one connection to its end.
-async fn serve_one<S: Source>(io: Box<dyn Io>, handler: Arc<Handler<S>>, mut stopping: watch::Receiver<bool>) {
+async fn serve_one<S: Source>(
+    io: Box<dyn Io>,
+    peer: &str,
+    handler: Arc<Handler<S>>,
+    mut stopping: watch::Receiver<bool>,
+) {
     let io = TokioIo::new(WriteTimeout::new(io, WRITE_TIME_MAX));
-    let service = service_fn(|request| handler.answer(request));
+    let service = service_fn(|request| handler.answer(request, peer));
     let mut connection = pin!(
         http1::Builder::new()
             .timer(TokioTimer::new())
@@ -153,10 +158,14 @@ trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Listener {
-    async fn accept(&self) -> io::Result<Box<dyn Io>> {
+    /// Returns the next connection with its client's address, which is `@` on a unix socket, as in Go.
+    async fn accept(&self) -> io::Result<(Box<dyn Io>, String)> {
         Ok(match self {
-            Self::Unix { listener, .. } => Box::new(listener.accept().await?.0),
-            Self::Tcp(listener) => Box::new(listener.accept().await?.0),
+            Self::Unix { listener, .. } => (Box::new(listener.accept().await?.0), "@".to_owned()),
+            Self::Tcp(listener) => {
+                let (io, peer) = listener.accept().await?;
+                (Box::new(io), peer.to_string())
+            }
         })
     }
 }

@@ -121,6 +121,12 @@ pub trait Source: Send + Sync + 'static {
         async { Ok(None) }
     }
 
+    /// Returns the auditor of requests for changes; `None`: the audit log is off.
+    #[doc(hidden)]
+    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+        None
+    }
+
     /// Every metric, in Prometheus's text format 0.0.4.
     fn metrics_text(&self) -> String;
 

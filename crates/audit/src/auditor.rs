@@ -11,7 +11,7 @@ use metrics::Counter;
 use proconsul_structs::Token;
 use proconsul_types::metric;
 
-use crate::{Auth, Request, event};
+use crate::{Auth, CallRecord, Request, Secrecy};
 
 /// Time for which a request waits for the record of its token, which a client agent may have to fetch from a server.
 pub const IDENTIFY_TIME_MAX: Duration = Duration::from_secs(1);
@@ -46,23 +46,39 @@ impl fmt::Debug for AuditLog {
 pub struct Auditor {
     log: AuditLog,
     identify: Arc<dyn Fn(Token) -> BoxFuture<'static, Auth> + Send + Sync>,
+    pub(crate) secrecy: Arc<dyn Fn(&str) -> Secrecy + Send + Sync>,
 }
 
 impl Auditor {
     /// Creates an auditor that names tokens by `identify`.
     pub fn new(log: AuditLog, identify: impl Fn(Token) -> BoxFuture<'static, Auth> + Send + Sync + 'static) -> Self {
-        Self { log, identify: Arc::new(identify) }
+        Self { log, identify: Arc::new(identify), secrecy: Arc::new(|_| Secrecy::Unknown) }
+    }
+
+    /// Also hides the secrets of other tokens than the caller's. `secrecy` must not wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_secrecy(self, secrecy: impl Fn(&str) -> Secrecy + Send + Sync + 'static) -> Self {
+        Self { secrecy: Arc::new(secrecy), ..self }
     }
 
     /// Writes the first event of a request. Run the handler afterwards, because it may delete its own token.
-    pub async fn start(&self, token: Token, mut request: Request) -> Operation {
-        request.hide(&token);
-        let identified = tokio::time::timeout(IDENTIFY_TIME_MAX, (self.identify)(token.clone())).await;
-        let auth = identified.unwrap_or_else(|_| Auth::unresolved());
-        let token = (auth == Auth::unresolved()).then_some(token);
-        let operation = Operation { auditor: self.clone(), auth, token, request, is_complete: false };
-        operation.write(None);
-        operation
+    pub async fn start(&self, token: Token, request: Request) -> Operation {
+        let record = CallRecord::new(self, request);
+        record.note_token(&token);
+        record.start().await;
+        Operation(record)
+    }
+
+    /// Names a token; `None`: no server has resolved it in time.
+    pub(crate) async fn identify(&self, token: Token) -> Option<Auth> {
+        let auth = tokio::time::timeout(IDENTIFY_TIME_MAX, (self.identify)(token)).await.ok()?;
+        (!auth.accessor_id.is_empty() || auth != Auth::unresolved()).then_some(auth)
+    }
+
+    pub(crate) fn write(&self, line: Vec<u8>) {
+        self.log.events.increment(1);
+        (self.log.write)(line);
     }
 }
 
@@ -76,45 +92,18 @@ impl fmt::Debug for Auditor {
 /// have been applied.
 #[derive(Debug)]
 #[must_use]
-pub struct Operation {
-    auditor: Auditor,
-    auth: Auth,
-    /// The token, if it is still to be named.
-    token: Option<Token>,
-    request: Request,
-    is_complete: bool,
-}
+pub struct Operation(CallRecord);
 
 impl Operation {
     /// Replaces the endpoint of the second event.
     pub fn set_endpoint(&mut self, endpoint: String) {
-        self.request.endpoint = endpoint;
+        self.0.set_endpoint(endpoint);
     }
 
     /// Writes the second event. A token that was unresolved at the start gets one more lookup, so that a slow server does not hide who
     /// has made a request that it then served.
-    pub async fn complete(mut self, status: &str) {
-        if let Some(token) = self.token.take()
-            && let Ok(auth) = tokio::time::timeout(IDENTIFY_TIME_MAX, (self.auditor.identify)(token)).await
-        {
-            self.auth = auth;
-        }
-        self.write(Some(status));
-        self.is_complete = true;
-    }
-
-    fn write(&self, status: Option<&str>) {
-        let AuditLog { write, events } = &self.auditor.log;
-        events.increment(1);
-        write(event::stage(&self.auth, &self.request, status));
-    }
-}
-
-impl Drop for Operation {
-    fn drop(&mut self) {
-        if !self.is_complete {
-            self.write(Some("cancelled"));
-        }
+    pub async fn complete(self, status: &str) {
+        self.0.complete(status).await;
     }
 }
 

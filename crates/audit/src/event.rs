@@ -5,11 +5,10 @@ use proconsul_msgpack::Time;
 use proconsul_structs::{Token, acl::AclToken};
 use serde::Serialize;
 
-/// Characters of a text that a caller chose. An event has no more of it.
-pub const TEXT_CHARS_MAX: usize = 1024;
+use crate::secrets::SECRET_BYTES_MIN;
 
-/// Length from which a secret is searched for in other text. A shorter one would match ordinary words.
-const SECRET_BYTES_MIN: usize = 8;
+/// Characters of a caller's text in the first event of a request, and in the second event of a request that was refused.
+pub const TEXT_CHARS_MAX: usize = 1024;
 
 /// The token of a request. It never has the secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -48,7 +47,7 @@ impl Auth {
     }
 }
 
-/// A request, without its body. Its maker removes the secrets, and [bounds](bounded_text) the texts.
+/// A request, without its body. The secret of its token is hidden when an event is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Request {
@@ -65,12 +64,24 @@ pub struct Request {
     /// The parameters of the URL.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub query_params: BTreeMap<String, String>,
+    /// Names of the parameters that had no effect on a successful request.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ignored_params: Vec<String>,
+    /// `admin` for the admin listener; empty for the others.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub listener: &'static str,
     /// The first caller of a forwarded RPC, as the peer at `remote_addr` claims it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub forwarded_for: String,
-    /// Records that an RPC changes, each with a verb, such as `delete-tree app/`.
+    /// The datacenter that a write names.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub datacenter: String,
+    /// Records that the request changes, each with a verb, such as `delete-tree app/`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub targets: Vec<String>,
+    /// Records that have changed with the targets, such as `key app/lock` for the session that has held it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub affected: Vec<String>,
     /// The event is an `RPCEvent`.
     #[serde(skip)]
     pub is_rpc: bool,
@@ -130,14 +141,16 @@ struct Stage<'a> {
 }
 
 #[derive(Serialize)]
-struct Response<'a> {
-    status: &'a str,
+pub(crate) struct Response<'a> {
+    pub(crate) status: &'a str,
+    /// What became of a write, where the status does not show that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) outcome: Option<&'static str>,
 }
 
-/// Returns the line of a request's first event, or with `status` of its second.
-pub(crate) fn stage(auth: &Auth, request: &Request, status: Option<&str>) -> Vec<u8> {
-    let stage = if status.is_some() { "OperationComplete" } else { "OperationStart" };
-    let response = status.map(|status| Response { status });
+/// Returns the line of a request's first event, or with `response` of its second.
+pub(crate) fn stage(auth: &Auth, request: &Request, response: Option<Response<'_>>) -> Vec<u8> {
+    let stage = if response.is_some() { "OperationComplete" } else { "OperationStart" };
     line(if request.is_rpc { "RPCEvent" } else { "HTTPEvent" }, Stage { auth, request, response, stage })
 }
 

@@ -1,10 +1,25 @@
 //! Audit events in the format of Consul Enterprise.
 //!
 //! A listener describes a [`Request`], and gets an [`Operation`] from [`Auditor::start`]. That writes two events, each one line of JSON:
-//! `OperationStart` before the handler runs, and `OperationComplete` with its status. Not here: files, queues and the resolution of
-//! tokens, which are the two functions that an [`Auditor`] is made of.
+//! `OperationStart` before the handler runs, and `OperationComplete` with its status. Both are made from the record of the call, which
+//! the code that acts on the request fills in. Not here: files, queues and the resolution of tokens, which are the functions that an
+//! [`Auditor`] is made of.
 mod auditor; // the two events of a request
+mod current; // the record of the call that a thread works for
 mod event; // the format of an event
+mod facts; // the contents of a record, and the event that they make
+mod methods; // what the requests and replies of net/rpc say about a change
+mod record; // the record of a call
+mod secrets; // finds and hides secrets in a caller's text
+mod targets; // names of the records that a call changes
 
 pub use auditor::{AuditLog, Auditor, IDENTIFY_TIME_MAX, Operation};
 pub use event::{Auth, Request, TEXT_CHARS_MAX, bounded_text, dropped_events};
+#[doc(hidden)]
+pub use {
+    current::in_current_call,
+    methods::{is_keyring_change, may_change, transaction_denial},
+    record::CallRecord,
+    secrets::{Ids, Secrecy, check_hiding, hide_ids},
+    targets::Targets,
+};

@@ -1,6 +1,7 @@
 //! `hashicorp.consul.acl.ACLService`: login and logout, at the leader of the datacenter that the message names.
 use std::{fmt::Display, sync::Arc};
 
+use proconsul_audit::CallRecord;
 use proconsul_proto_public::pbacl::{
     LoginRequest, LoginResponse, LoginToken, LogoutRequest, LogoutResponse,
     acl_service_server::{AclService, SERVICE_NAME},
@@ -37,6 +38,8 @@ implement! {
 impl Acl {
     async fn login(&self, request: Request<LoginRequest>) -> Result<Response<LoginResponse>, Status> {
         let request = request.into_inner();
+        CallRecord::note_target("login", request.auth_method.as_bytes());
+        start_record(&Token::default()).await;
         self.check_enabled()?;
         if let Some(reply) = self.forward("Login", &request.datacenter, &request).await? {
             return Ok(Response::new(reply));
@@ -62,6 +65,8 @@ impl Acl {
 
     async fn logout(&self, request: Request<LogoutRequest>) -> Result<Response<LogoutResponse>, Status> {
         let mut request = request.into_inner();
+        let token = Token::new(request.token.as_str());
+        start_record(&token).await;
         self.check_enabled()?;
         if request.token.is_empty() {
             return Err(Status::invalid_argument("token is required"));
@@ -70,7 +75,7 @@ impl Acl {
             return Ok(Response::new(reply));
         }
         self.check_available()?;
-        match login::log_out(&self.services, &Token::new(request.token.as_str())).await {
+        match login::log_out(&self.services, &token).await {
             Ok(()) | Err(LogoutError::UnknownToken) => Ok(Response::new(LogoutResponse {})),
             Err(LogoutError::Global) => {
                 request.datacenter = self.services.primary.to_string();
@@ -124,6 +129,14 @@ impl Acl {
             return Err(unknown_datacenter());
         }
         unary_reply(answer).await.map(Some)
+    }
+}
+
+/// Writes the first audit event of the call, with the token that its handler uses.
+async fn start_record(token: &Token) {
+    if let Some(record) = CallRecord::current() {
+        record.note_token(token);
+        record.start().await;
     }
 }
 

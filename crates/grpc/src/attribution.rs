@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, header::USER_AGENT, request::Parts};
 use http_body::Frame;
-use proconsul_audit::{Auditor, Operation, bounded_text};
+use proconsul_audit::{Auditor, CallRecord};
 use proconsul_grpc_server::{Peer, Refusal, code_name};
 use proconsul_netrpc::Fault;
 use proconsul_services::{
@@ -41,8 +41,8 @@ impl Attribution {
             || proconsul_trace::Context::current_hops().is_some()
     }
 
-    /// Takes the steps of every server that a call passes. Returns the audited operation of a write.
-    pub(crate) async fn arrive(&self, method: &GrpcRow, head: &Parts) -> Option<Operation> {
+    /// Takes the steps of every server that a call passes. Returns the record of an audited write.
+    pub(crate) async fn arrive(&self, method: &GrpcRow, head: &Parts) -> Option<CallRecord> {
         let token = token(&head.headers);
         if let Some(hops) = proconsul_trace::Context::current_hops().filter(|hops| hops.claim())
             && let Ok(rights) = self.context.rights(Some(&token)).await
@@ -51,8 +51,18 @@ impl Attribution {
         }
         let auditor = self.auditor.as_ref().filter(|_| !method.row.changes_nothing() && !method.server_streaming)?;
         let mut request = proconsul_audit::Request::rpc("grpc", method.path, peer(&head.extensions));
-        request.user_agent = head.headers.get(USER_AGENT).map(|name| bounded_text(name.as_bytes())).unwrap_or_default();
-        Some(auditor.start(token, request).await)
+        request.user_agent = head
+            .headers
+            .get(USER_AGENT)
+            .map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned())
+            .unwrap_or_default();
+        let record = CallRecord::new(auditor, request);
+        // A login and a logout ignore the token in the metadata. Their handlers start the record.
+        if !method.path.contains(".ACLService/") {
+            record.note_token(&token);
+            record.start().await;
+        }
+        Some(record)
     }
 
     /// Counts a call that this server handles for its token, and runs its handler unless the token has exceeded its rate.

@@ -6,6 +6,7 @@ pub(crate) mod validate; // checks of names and metadata
 
 use std::{sync::Arc, time::SystemTime};
 
+use proconsul_audit::CallRecord;
 use proconsul_peering::{Report, Token, entry};
 use proconsul_proto::pbpeering::{
     EstablishRequest, EstablishResponse, GenerateTokenRequest, GenerateTokenResponse, Peering, PeeringDeleteRequest,
@@ -115,6 +116,7 @@ impl Peerings {
         validate::name(&asked.peer_name).map_err(Status::unknown)?;
         validate::metadata(&asked.meta).map_err(Status::unknown)?;
         self.demand(request.metadata(), Access::PeeringWrite).await?;
+        CallRecord::note_target("write-peering", asked.peer_name.as_bytes());
         let token = establish::generate_token(&self.peers, request.into_inner()).await?;
         Ok(Response::new(GenerateTokenResponse { peering_token: token.encode() }))
     }
@@ -126,6 +128,7 @@ impl Peerings {
         let token = Token::decode(&asked.peering_token).map_err(|fault| Status::unknown(fault.to_string()))?;
         validate::metadata(&asked.meta).map_err(Status::unknown)?;
         self.demand(request.metadata(), Access::PeeringWrite).await?;
+        CallRecord::note_target("write-peering", asked.peer_name.as_bytes());
         establish::establish(&self.peers, request.into_inner(), token).await?;
         Ok(Response::new(EstablishResponse {}))
     }
@@ -171,6 +174,7 @@ impl Peerings {
         let asked = request.get_ref();
         validate::partition(&asked.partition)?;
         self.demand(request.metadata(), Access::PeeringWrite).await?;
+        CallRecord::note_target("delete-peering", asked.name.as_bytes());
         let Some(held) = self.peers.stored(&asked.name) else { return Ok(Response::new(PeeringDeleteResponse {})) };
         if held.state() != PeeringState::Deleting {
             // The peering is only marked. The leader deletes it later, with all that was imported from it.
@@ -198,6 +202,7 @@ impl Peerings {
         self.demand(request.metadata(), Access::PeeringWrite).await?;
         let mut write = request.into_inner();
         let peering = write.peering.as_mut().ok_or_else(missing)?;
+        CallRecord::note_target("write-peering", peering.name.as_bytes());
         let held = self.peers.stored(&peering.name);
         peering.id = held.map_or_else(|| Uuid::new_v4().to_string(), |held| held.id.clone());
         self.write(&write).await?;

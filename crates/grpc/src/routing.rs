@@ -1,7 +1,7 @@
 //! Choice of the server that handles a call, by the method's row: this server, or the leader.
 //!
 //! Source: Consul 1.21.4, the callers of `ForwardGRPC`.
-use std::convert::Infallible;
+use std::{convert::Infallible, pin::pin};
 
 use http::{HeaderMap, Request, Response};
 use proconsul_services::{Context, call::Consistency};
@@ -105,19 +105,25 @@ impl Routing {
     ) -> Result<Response<Body>, Infallible> {
         let Self { attribution, cluster } = self;
         let (head, body) = request.into_parts();
-        let audited = attribution.arrive(method, &head).await;
+        let record = attribution.arrive(method, &head).await;
         let destination = match cluster.filter(|_| is_routed(method)) {
             Some(cluster) => destination(&cluster, &attribution.context, &method.row, &head.headers).await,
             None => Ok(None),
         };
         let request = Request::from_parts(head, body);
         let response = match destination {
-            Ok(None) => attribution.handle(method, &service, request).await,
+            Ok(None) => {
+                let handled = pin!(attribution.handle(method, &service, request));
+                match &record {
+                    Some(record) => record.around(handled).await,
+                    None => handled.await,
+                }
+            }
             Ok(Some(leader)) => leader.call(request).await?,
             Err(status) => status.into_http(),
         };
-        if let Some(operation) = audited {
-            operation.complete(attribution::status_name(&response)).await;
+        if let Some(record) = record {
+            record.complete(attribution::status_name(&response)).await;
         }
         Ok(response)
     }

@@ -124,9 +124,10 @@ pub(crate) fn respond_to(
     let mut request = Request::new(Arc::clone(state), Arc::clone(connection), parts.headers, body);
     let target = find_target(&mut request, &parts.method, &parts.uri, parts.version);
     let span = trace::begin(&request, &parts.method, &target);
-    let audited = state.auditor.as_ref().filter(|_| !matches!(target, Target::Ui));
-    let audited = audited.map(|auditor| audit::Audited::new(auditor, &request, &parts.method, &parts.uri));
+    let auditor = state.auditor.as_ref().filter(|_| !matches!(target, Target::Ui));
+    let record = auditor.map(|auditor| audit::record(auditor, &request, &parts.method, &parts.uri));
     let may_block = parts.method == Method::GET && !has_body && (request.has("index") || request.has("hash"));
+    request.record.clone_from(&record);
     if may_block {
         in_flight.set_blocking();
         request.headers = detached_headers(&request.headers);
@@ -140,8 +141,8 @@ pub(crate) fn respond_to(
         _head_room: head_room,
     };
     let mut response: ResponseFuture = Box::pin(Box::new(exchange).run(target, in_flight));
-    if let Some(audited) = audited {
-        response = Box::pin(audited.around(response));
+    if let Some(record) = record {
+        response = Box::pin(audit::around(record, response));
     }
     if !span.is_none() {
         response = Box::pin(trace::around(span, response));

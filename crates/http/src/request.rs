@@ -12,6 +12,7 @@ pub(crate) use calls::{consistency_level, decode_reply};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use proconsul_agent::{Agent, Host};
+use proconsul_audit::CallRecord;
 use proconsul_backend::{CacheReport, Origin, SharedBackend};
 use proconsul_msgpack::GoStr;
 
@@ -40,6 +41,8 @@ pub(crate) struct Request {
     pub(crate) response_headers: Mutex<HeaderMap>,
     /// Slot for the backend's cache status, once the route has honoured `?cached`.
     cache_report: OnceLock<CacheReport>,
+    /// `None`: the audit log is off.
+    pub(crate) record: Option<CallRecord>,
 }
 
 impl Request {
@@ -61,6 +64,7 @@ impl Request {
             body: Mutex::new(body::BodyState::new(body)),
             response_headers: Mutex::default(),
             cache_report: OnceLock::new(),
+            record: None,
         }
     }
 
@@ -125,9 +129,12 @@ impl Request {
         self.param(name).cloned().unwrap_or_default()
     }
 
-    /// All values of a query parameter, empty ones included.
+    /// All values of a query parameter, empty ones included. Each value that is taken goes into the record of the call.
     pub(crate) fn params<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a GoStr> {
-        self.params.iter().filter(move |(key, _)| *key == *name).map(|(_, value)| value)
+        self.params.iter().enumerate().filter(move |(_, (key, _))| *key == *name).map(|(position, (_, value))| {
+            self.record.iter().for_each(|record| record.note_param(position));
+            value
+        })
     }
 
     /// The first value of a header, unless it is absent or empty. The name is in lower case.

@@ -115,7 +115,7 @@ impl ClientRole {
             tls,
             router: remote.router().clone(),
             links,
-            acls: Arc::new(RemoteAcls(remote.clone())),
+            acls: Arc::new(RemoteAcls { remote: remote.clone(), audit: config.features.admin_audit.clone() }),
         };
         let mut client = Client::start(&own, setup).await?;
         let running = remote.clone();
@@ -202,18 +202,25 @@ pub(crate) fn entry_fetch_rate(config: &Loaded) -> RateLimit {
 }
 
 /// ACLs whose tokens are resolved at the servers.
-struct RemoteAcls(Remote);
+struct RemoteAcls {
+    remote: Remote,
+    audit: Option<proconsul_audit::AuditLog>,
+}
 
 impl NodeAcls for RemoteAcls {
     fn tokens(&self) -> Arc<AclTokens> {
-        self.0.resolver().tokens()
+        self.remote.resolver().tokens()
     }
 
     fn set_tokens(&self, tokens: AclTokens) {
-        self.0.resolver().set_tokens(tokens);
+        self.remote.resolver().set_tokens(tokens);
     }
 
     fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
-        Box::pin(self.0.rights(token))
+        Box::pin(self.remote.rights(token))
+    }
+
+    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+        self.audit.clone().map(|log| self.remote.resolver().auditor(log))
     }
 }

@@ -180,7 +180,9 @@ impl Servers {
             }
             _ => {}
         }
-        tracing::debug!(method = method.name, error = %ErrorChain(&error), "a call to the servers failed");
+        // The server's error may repeat a secret that a user gave in place of an ID.
+        let text = || proconsul_audit::hide_ids(&ErrorChain(&error).to_string(), proconsul_audit::Ids::Unchecked);
+        tracing::debug!(method = method.name, error = %text(), "a call to the servers failed");
         Err(Failure::of(&error))
     }
 

@@ -226,6 +226,10 @@ impl Source for AdminSource {
         acl::authorizer(&self.0.agent_tokens, &self.0.node, token).await
     }
 
+    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+        self.0.agent_tokens.acls.auditor()
+    }
+
     fn metrics_text(&self) -> String {
         self.0.recorded.as_ref().map(|recorded| recorded.metrics_text()).unwrap_or_default()
     }

@@ -41,9 +41,18 @@ pub trait NodeAcls: Send + Sync + 'static {
 
     /// Resolves a token to its permissions.
     fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>>;
+
+    /// Returns the auditor of the admin listeners; `None`: the audit log is off.
+    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+        None
+    }
 }
 
 impl NodeAcls for Services {
+    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+        self.features.admin_audit.clone().map(|log| self.acl.auditor(log))
+    }
+
     fn tokens(&self) -> Arc<AclTokens> {
         self.acl.tokens()
     }

@@ -4,7 +4,7 @@
 //! applied, so a call that is handled here pays nothing for forwarding.
 //!
 //! Source: Consul 1.21.4, `agent/consul/rpc.go`.
-mod addressed; // datacenter and token of any request
+mod addressed; // a request as it is addressed to another datacenter
 mod audited; // writes in the audit log
 mod costly; // moves costly calls to the pool
 mod datacenters; // datacenters that this server reaches
@@ -42,7 +42,7 @@ use proconsul_types::{CallInfo, WireText};
 use tokio::time::{Instant, sleep, timeout};
 use tower_service::Service;
 
-use self::addressed::{Addressed, without_token};
+use self::addressed::without_token;
 pub(crate) use self::{
     audited::audit_status,
     datacenters::KnownDatacenters,
@@ -162,7 +162,7 @@ impl Forwarder {
     ) -> impl Future<Output = Result<Answer, Failure>> + use<> {
         let prepared = match target {
             ForwardTarget::Leader => Ok((None, self.forwarded(call))),
-            _ => self.for_datacenter(call).map(|(datacenter, call)| (Some(datacenter), call)),
+            _ => self.for_datacenter(&methods, call).map(|(datacenter, call)| (Some(datacenter), call)),
         };
         async move {
             let (datacenter, call) = prepared?;
@@ -175,8 +175,8 @@ impl Forwarder {
     }
 
     /// Returns the datacenter that a call names, and the call as it is sent there.
-    fn for_datacenter(&self, call: Call<'_>) -> Result<(GoStr, ForwardedCall), Fault> {
-        let Addressed { datacenter, token, .. } = Addressed::of(call);
+    fn for_datacenter(&self, methods: &Methods, call: Call<'_>) -> Result<(GoStr, ForwardedCall), Fault> {
+        let (datacenter, token) = methods.datacenter_and_token(call)?;
         // The secret of a local token does not leave its datacenter.
         let is_local = !token.is_anonymous() && self.acl.as_ref().is_some_and(|acl| acl.is_local(&token));
         let anonymous = is_local.then(|| without_token(call.body)).transpose()?;
@@ -356,7 +356,9 @@ impl<'b> Service<Call<'b>> for Forward {
 
     fn call(&mut self, call: Call<'b>) -> HandlerFuture {
         match &self.auditor {
-            Some(auditor) if !call.info.method.changes_nothing() => self.call_audited(auditor, call),
+            Some(auditor) if proconsul_audit::may_change(call.info.method, call.info.method_index) => {
+                self.call_audited(auditor, call)
+            }
             _ => self.call_within_budget(call),
         }
     }

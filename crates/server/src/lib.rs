@@ -26,6 +26,7 @@ mod secure; // TLS settings, certificate files, generated certificate
 mod server; // start and stop
 mod server_log; // the log of a server, in memory or replicated
 mod setup; // optional parts of a server
+mod side_effects; // records that an entry has changed without naming them
 mod snapshots; // type byte 5: save and restore of snapshots
 mod sole_log; // in-memory log of a single server
 mod start_error; // errors of a server's start

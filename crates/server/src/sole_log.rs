@@ -50,7 +50,9 @@ impl Log for SoleLog {
         let mut last = self.last_index.lock();
         *last += 1;
         let _span = proconsul_trace::Span::child("apply");
-        Appended::Done(Ok(self.store.apply_unreplicated(*last, &entry).outcome))
+        let applied = self.store.apply_unreplicated(*last, &entry);
+        crate::side_effects::SideEffects::of(&entry, applied.changes).note();
+        Appended::Done(Ok(applied.outcome))
     }
 }
 

@@ -17,6 +17,8 @@ mod outcome; // typed results of a call and of a log entry
 pub(crate) mod own_calls; // calls that a server makes itself
 pub(crate) mod read_waiters; // tasks that wait for a change in the state store
 pub(crate) mod reads; // deprecated catalog reads
+mod record; // admission's part of the record of a call
+mod recorded_log; // log entries in the record of their call
 mod routing; // choice of the server
 pub(crate) mod services; // the context of every handler
 

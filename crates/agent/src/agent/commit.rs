@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use proconsul_audit::{CallRecord, Targets, in_current_call};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{Token, check::CRITICAL};
 use tokio::sync::{OwnedMutexGuard, watch};
@@ -36,6 +37,19 @@ pub(super) enum Limits {
     Waived,
 }
 
+/// Notes the services and checks that a request has changed, among them a service's sidecar and the checks that go with it.
+fn note_changes(record: &CallRecord, changes: &Changes) {
+    let mut targets = Targets::default();
+    for change in &changes.services {
+        targets.add(if change.new.is_some() { "register" } else { "deregister" }, &change.id);
+    }
+    for change in &changes.checks {
+        targets.add(if change.new.is_some() { "register-check" } else { "deregister-check" }, &change.id);
+    }
+    record.note_change(targets);
+    record.note_applied(true);
+}
+
 impl Agent {
     pub(super) async fn lock_registrations(&self) -> OwnedMutexGuard<Registrations> {
         Arc::clone(&self.0.registrations).lock_owned().await
@@ -64,10 +78,10 @@ impl Agent {
     ) -> Result<Receipt, RegistrationError> {
         let turn = Arc::clone(&self.0.registering).lock_owned().await;
         let agent = self.clone();
-        join(tokio::spawn(async move {
+        join(tokio::spawn(in_current_call(Box::pin(async move {
             let _turn = turn;
             agent.save_then_apply(edit).await
-        }))
+        }))))
         .await
     }
 
@@ -162,6 +176,7 @@ impl Agent {
 
     /// Publishes a change, and restarts the checks and the watches of central settings that it affects.
     pub(super) fn apply(&self, changes: &Changes, next: &Registrations) {
+        CallRecord::current().inspect(|record| note_changes(record, changes));
         self.apply_with(changes, next, None);
     }
 

@@ -2,6 +2,7 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
+use proconsul_audit::CallRecord;
 use proconsul_proto::pbstorage::{self, log::Request};
 use proconsul_proto_public::pbresource::{Id, Resource, Type};
 use proconsul_services::Context;
@@ -137,6 +138,7 @@ impl Backend {
 
     /// Writes a resource if the stored one has the same version. Returns it with its new version.
     pub(super) async fn write_cas(&self, resource: Resource) -> Result<Arc<Resource>, StorageError> {
+        resource.id.iter().for_each(|id| note_target("write-resource", id));
         let request = pbstorage::WriteRequest { resource: Some(resource) };
         if let Some(leader) = self.leader().await? {
             let written: pbstorage::WriteResponse = leader.call("Write", request).await?;
@@ -150,6 +152,7 @@ impl Backend {
 
     /// Deletes a resource if it has this version.
     pub(super) async fn delete_cas(&self, id: Id, version: String) -> Result<(), StorageError> {
+        note_target("delete-resource", &id);
         let request = pbstorage::DeleteRequest { id: Some(id), version };
         if let Some(leader) = self.leader().await? {
             return leader.call("Delete", request).await;
@@ -213,4 +216,13 @@ fn complete(id: &mut Id) {
 
 fn unexpected() -> StorageError {
     StorageError::Other("unexpected response from Raft apply".to_owned())
+}
+
+/// Names a resource in the record of the current call.
+fn note_target(verb: &str, id: &Id) {
+    if let Some(kind) = id.r#type.as_ref().filter(|_| CallRecord::current().is_some()) {
+        let namespace = id.tenancy.as_ref().map_or("", |tenancy| &tenancy.namespace);
+        let name = format!("{}.{}.{}/{namespace}/{}", kind.group, kind.group_version, kind.kind, id.name);
+        CallRecord::note_target(verb, name.as_bytes());
+    }
 }

@@ -3,9 +3,13 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use http::Method;
 use percent_encoding::percent_encode;
+use proconsul_audit::{Ids, hide_ids};
 use proconsul_structs::GoDuration;
 
-use super::url::{PATH_ESCAPES, QUERY_ESCAPES, QueryError, hide_tokens};
+use super::{
+    audit::{ids_in_param, ids_in_path},
+    url::{PATH_ESCAPES, QUERY_ESCAPES, QueryError, hide_tokens},
+};
 use crate::{clients::Peer, error::Error, request::Request};
 
 /// Number of characters of a URL or an error text that are logged.
@@ -29,7 +33,11 @@ pub(super) fn invalid_query(request: &Request, error: &QueryError) {
 }
 
 pub(super) fn failed(request: &Request, method: &Method, error: &Error) {
-    let text = loggable(request, error.to_string());
+    // An error may repeat an ID of the URL or of the body.
+    let path_ids = ids_in_path(&request.path.to_str_lossy());
+    let param_ids = request.params.iter().map(|(name, _)| ids_in_param(path_ids, name));
+    let ids = [path_ids].into_iter().chain(param_ids).find(|ids| *ids != Ids::Plain).unwrap_or_default();
+    let text = loggable(request, hide_ids(&error.to_string(), ids));
     tracing::error!(%method, url = %url(request), from = %Peer(request.peer), error = %text, "Request error");
 }
 
@@ -37,15 +45,17 @@ pub(super) fn finished(request: &Request, method: &Method, elapsed: Duration) {
     tracing::debug!(%method, url = %url(request), from = %Peer(request.peer), latency = %GoDuration::from(elapsed), "Request finished");
 }
 
-/// The URL, encoded again from its parts, so that a token is hidden however the client spelt it.
+/// The URL, encoded again from its parts, so that a token is hidden however the client spelt it. So is an ID, which may be a secret.
 fn url(request: &Request) -> String {
-    let mut url: String = percent_encode(&request.path, PATH_ESCAPES).collect();
+    let path = percent_encode(&request.path, PATH_ESCAPES).to_string();
+    let path_ids = ids_in_path(&path);
+    let mut url = hide_ids(&path, path_ids);
     for (position, (name, value)) in request.params.iter().enumerate() {
         url.push(if position == 0 { '?' } else { '&' });
         url.extend(percent_encode(name, QUERY_ESCAPES));
         if !value.is_empty() {
             url.push('=');
-            url.extend(percent_encode(value, QUERY_ESCAPES));
+            url.push_str(&hide_ids(&percent_encode(value, QUERY_ESCAPES).to_string(), ids_in_param(path_ids, name)));
         }
     }
     loggable(request, url)

@@ -3,10 +3,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
+use proconsul_audit::may_change;
 use proconsul_backend::{CacheReport, CacheStatus, CallError, Callable, EncodedBackend, EncodedCall, EncodedReply};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
-    GoDuration, HasQueryMeta, HasQueryOptions,
+    GoDuration, HasQueryMeta, HasQueryOptions, RpcInfo,
     query::{QueryBackend, QueryMeta, QueryOptions},
 };
 use serde::de::DeserializeOwned;
@@ -29,6 +30,12 @@ impl Request {
         &'a self,
         args: &M::Request,
     ) -> impl Future<Output = Result<Bytes>> + Send + use<'a, M> {
+        if const { may_change(M::ROW, M::INDEX) }
+            && let Some(record) = &self.record
+        {
+            args.token().inspect(|token| record.note_token(token));
+            record.note_request(M::INDEX, args, args.datacenter(), args.token());
+        }
         self.reply_to(EncodedCall::new::<M>(self.origin(), args))
     }
 
@@ -39,6 +46,7 @@ impl Request {
         async move {
             let reply = reply?.await?;
             self.report_cache_status();
+            self.record.iter().for_each(|record| record.note_reply(&reply));
             Ok(reply)
         }
     }

@@ -16,7 +16,10 @@ impl Request {
     /// The caller's token: `?token`, `X-Consul-Token`, a bearer token, or else the agent's default token.
     pub(crate) fn token(&self) -> Token {
         let own = self.own_token();
-        if own.is_anonymous() { self.host().token(TokenKind::Default) } else { own }
+        let token = if own.is_anonymous() { self.host().token(TokenKind::Default) } else { own };
+        // The default token may have been replaced since the request began.
+        self.record.iter().for_each(|record| record.note_token(&token));
+        token
     }
 
     /// The permissions of the caller's [token](Request::token), for routes that check them themselves.

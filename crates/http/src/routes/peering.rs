@@ -2,6 +2,7 @@
 use std::collections::BTreeMap;
 
 use http::HeaderMap;
+use proconsul_audit::CallRecord;
 use proconsul_msgpack::{Time, Wire};
 use proconsul_proto::{
     methods::peering_service::{Establish, GenerateToken, PeeringDelete, PeeringList, PeeringRead},
@@ -68,6 +69,7 @@ async fn generate_token(request: &Request) -> Result<Response> {
         server_external_addresses: body.server_external_addresses.iter().flatten().map(GoStr::to_string).collect(),
     };
     request.reject_partition()?;
+    CallRecord::note_target("write-peering", args.peer_name.as_bytes());
     let (reply, _) = call_grpc::<GenerateToken>(request, args, HeaderMap::new()).await?;
     Ok(Response::plain(&json!({ "PeeringToken": reply.peering_token })))
 }
@@ -81,6 +83,7 @@ async fn establish(request: &Request) -> Result<Response> {
         meta: metadata_of(&body.meta),
     };
     request.reject_partition()?;
+    CallRecord::note_target("write-peering", args.peer_name.as_bytes());
     call_grpc::<Establish>(request, args, HeaderMap::new()).await?;
     Ok(Response::plain(&json!({})))
 }

@@ -60,6 +60,7 @@ impl Node {
 
         let audit = AuditFiles::start(&config.node.audit).map_err(StartError::Audit)?;
         config.features.rpc_audit = audit.as_ref().filter(|_| config.node.audit.rpc_enabled).map(AuditFiles::log);
+        config.features.admin_audit = audit.as_ref().map(AuditFiles::log);
         let mut role = Role::start(&mut config, prepared, &observability).await?;
 
         let rest = async {

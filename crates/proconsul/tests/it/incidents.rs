@@ -1,4 +1,7 @@
 //! The three stories of docs/debug/incidents.md, with the page's commands.
+mod audit; // what a caller cannot keep out of the audit log
+mod audit_property; // every change by any method or route has its event
+mod calls; // calls on the server port, and the events of a host
 mod collector; // an OTLP receiver
 mod faults; // bad input, and failing collectors, disks and servers
 mod site; // two servers and a client agent

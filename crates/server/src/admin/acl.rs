@@ -2,6 +2,7 @@
 use std::sync::Arc;
 
 use proconsul_admin::{Authorizer, Permission};
+use proconsul_audit::CallRecord;
 use proconsul_msgpack::GoStr;
 use proconsul_services::{Access, Rights};
 use proconsul_structs::Token;
@@ -20,10 +21,11 @@ pub(super) async fn authorizer(
     node: &str,
     token: &str,
 ) -> Result<Option<Arc<dyn Authorizer>>, String> {
+    let token = if token.is_empty() { own.acls.tokens().default.clone() } else { Token::new(token) };
+    CallRecord::current().inspect(|record| record.note_token(&token));
     if !own.settings.enabled {
         return Ok(None);
     }
-    let token = if token.is_empty() { own.acls.tokens().default.clone() } else { Token::new(token) };
     let rights = own.acls.rights(&token).await.map_err(|error| error.to_string())?;
     Ok(Some(Arc::new(TokenAuthorizer { rights, node: node.into() })))
 }

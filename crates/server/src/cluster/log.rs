@@ -76,6 +76,7 @@ fn outcome(output: Option<Output>, trace: Option<Box<WriteTrace>>) -> Result<Out
     if let Some(mut trace) = trace {
         trace.applied = Some(applied.time);
     }
+    applied.side_effects.note();
     Ok(applied.outcome)
 }
 

@@ -19,6 +19,7 @@ use proconsul_state::{
 use proconsul_structs::raft::{IGNORE_UNKNOWN_TYPE_FLAG, MessageType};
 
 use super::{chunks::Chunks, store_check::Checkpoints};
+use crate::side_effects::SideEffects;
 
 /// Bytes of one read from a snapshot.
 const READ_BYTES: usize = 256 << 10;
@@ -33,6 +34,7 @@ pub(crate) struct StoreMachine {
 /// The outcome of a command, and the time in which its batch was applied.
 pub(super) struct AppliedCommand {
     pub(super) outcome: Outcome,
+    pub(super) side_effects: SideEffects,
     pub(super) time: Range<Instant>,
 }
 
@@ -80,7 +82,10 @@ impl StoreMachine {
         })?;
         let time = began..Instant::now();
         outputs.extend(applied.into_iter().zip(&commands).map(|(applied, command)| match command {
-            Some(_) => Box::new(AppliedCommand { outcome: applied.outcome, time: time.clone() }) as Output,
+            Some(command) => {
+                let side_effects = SideEffects::of(command, applied.changes);
+                Box::new(AppliedCommand { outcome: applied.outcome, side_effects, time: time.clone() }) as Output
+            }
             None => Box::new(()),
         }));
         Ok(())

@@ -1,34 +1,7 @@
-//! Datacenter and token of any request.
-use proconsul_msgpack::{GoStr, Wire, decoding_request, from_slice, to_vec, without_defaults_and};
-use proconsul_netrpc::{Call, Fault};
-use proconsul_structs::{Method, Token, config_entry::ConfigEntryRequest, methods::federation_state};
-
-/// Fields that decide where a call goes; all others are skipped.
-#[derive(Wire, Clone, Debug, Default)]
-pub(super) struct Addressed {
-    pub(super) datacenter: GoStr,
-    pub(super) token: Token,
-    /// Destination of `FederationState.Get`, whose `Datacenter` is its subject.
-    target_datacenter: GoStr,
-}
-
-impl Addressed {
-    /// Reads a request's body. Writes of config entries come packed in a byte string.
-    pub(super) fn of(call: Call<'_>) -> Self {
-        let body = call.body;
-        let unpack = |request: ConfigEntryRequest| Self {
-            datacenter: request.datacenter,
-            token: request.write_request.token,
-            ..Self::default()
-        };
-        let mut read: Self =
-            decoding_request(|| from_slice(body).or_else(|_| from_slice(body).map(unpack))).unwrap_or_default();
-        if call.info.method_index == federation_state::Get::INDEX {
-            read.datacenter = read.target_datacenter.clone();
-        }
-        read
-    }
-}
+//! A request as it is addressed to another datacenter.
+use proconsul_msgpack::{decoding_request, from_slice, to_vec, without_defaults_and};
+use proconsul_netrpc::Fault;
+use proconsul_structs::config_entry::ConfigEntryRequest;
 
 /// The same request from an anonymous caller.
 ///

@@ -3,6 +3,7 @@
 //! This is in front of forwarding, which reads a request too, and behind the layers, so that a call that starts again is counted and
 //! rate-limited once.
 use bytes::Bytes;
+use proconsul_audit::in_current_call;
 use proconsul_budget::{LARGE_REQUEST_BYTES, Reservation, Work};
 use proconsul_client::changes_nothing;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded, lending};
@@ -19,9 +20,9 @@ impl Forward {
         let mut work = if is_read { Work::read } else { Work::write }(info.method_index, body.len());
         match work.begin(|| self.here_or_elsewhere(call)) {
             Some(ready @ HandlerFuture::Ready(_)) => ready,
-            Some(pending) if !is_read => {
-                HandlerFuture::pending(work.complete(proconsul_trace::Span::current().instrument(pending)))
-            }
+            Some(pending) if !is_read => HandlerFuture::pending(
+                work.complete(proconsul_trace::Span::current().instrument(in_current_call(pending))),
+            ),
             begun => self.restartable(work, begun, call),
         }
     }
@@ -40,9 +41,10 @@ impl Forward {
                 tracing::debug!(method = info.method.name, peer = %info.peer, "a costly call moves to the pool");
                 metrics::counter!(metric::RPC_COSTLY_CALLS.name, "method" => info.method.name).increment(1);
                 let answer = methods.clone().encoded_answer(info, body.clone()).instrument(Span::current());
-                HandlerFuture::pending(proconsul_trace::Span::current().instrument(answer))
+                let answer = HandlerFuture::pending(proconsul_trace::Span::current().instrument(answer));
+                in_current_call(answer)
             };
-            work.complete_or_restart(begun, start).await
+            work.complete_or_restart(begun.map(in_current_call), start).await
         })
     }
 

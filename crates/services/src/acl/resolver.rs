@@ -437,7 +437,7 @@ impl Authorizers for Resolver {
     fn resolve_locally(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
         let secret = secret_of(token);
         match self.kept.find(secret).map_or_else(|| self.resolve_and_keep(secret, Moment::Begin), Ok) {
-            Ok(rights) => Ok(Some(rights)),
+            Ok(rights) => Ok(Some(self.recorded(token, rights))),
             Err(Unresolved::NeedsFetch) => Ok(None),
             Err(Unresolved::Refused(fault)) => Err(fault),
         }
@@ -451,7 +451,7 @@ impl Authorizers for Resolver {
         let secret = secret_of(token);
         Box::pin(async move {
             self.ask(secret).await?;
-            Ok(self.resolve_and_keep(secret, Moment::Asked).map_err(Fault::from)?)
+            Ok(self.recorded(token, self.resolve_and_keep(secret, Moment::Asked).map_err(Fault::from)?))
         })
     }
 

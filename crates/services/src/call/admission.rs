@@ -2,6 +2,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, OptionFuture};
 use proconsul_backend::Origin;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Fault};
@@ -9,7 +10,7 @@ use proconsul_structs::Token;
 use proconsul_trace::{ErrorType, Hops, Span};
 use proconsul_types::{AnsweredBy, Category, MethodRow, Outcome, Rejected, WireText};
 
-use super::{Admitted, Attempt, Consistency, Failure, Response, Route, backend::call_info};
+use super::{Admitted, Attempt, Consistency, Failure, Response, Route, backend::call_info, record};
 use crate::{
     Confirmation, Context, Rights, Services,
     acl::{Ticket, hold_refusal},
@@ -45,6 +46,8 @@ pub(super) struct Waiting {
     confirmation: Option<Confirmation>,
     /// The hops that the caller has asked for, if the decision on them waits for the token too.
     hops: Option<Arc<Hops>>,
+    /// The first audit event, if it waits for the name of the token.
+    first_event: Option<BoxFuture<'static, ()>>,
 }
 
 /// Runs the handler with its request.
@@ -60,16 +63,20 @@ pub(super) fn admit<'a>(
     rewritten: Option<&Bytes>,
 ) -> Result<Admission<'a>, Failure> {
     let context = &*services.context;
+    let first_event = record::start(plan.row);
     let hops = proconsul_trace::Context::current_hops().filter(|hops| is_undecided(context, hops, token));
     if let Some(rewritten) = rewritten.filter(|_| !context.is_own_datacenter(datacenter)) {
         // The caller could forward only the original request, so the new request is a separate call.
         let info = call_info(plan.row, plan.index, Origin::local());
         let reply = services.calls.forward_rewritten(info, rewritten.clone());
-        return Ok(Admission::Forwarded(reply.map(|reply| reply.map(Response::Wire))));
+        return Ok(Admission::Forwarded(Attempt::pending(async {
+            OptionFuture::from(first_event).await;
+            reply.outcome().await.map(Response::Wire)
+        })));
     }
 
     let mut confirmation = None;
-    if hops.is_none() {
+    if hops.is_none() && first_event.is_none() {
         confirmation = plan.choose_server(context, datacenter)?;
         // A consistent read resolves its token after the confirmation, so that it sees a token that was revoked before the call.
         if confirmation.is_none()
@@ -86,6 +93,7 @@ pub(super) fn admit<'a>(
         token: token.cloned(),
         confirmation,
         hops,
+        first_event,
     }))
 }
 
@@ -133,11 +141,10 @@ fn count_result(ticket: Ticket<'_>, attempt: Attempt<Response>) -> Attempt<Respo
             let open = token_use.open();
             Ok(Response::Wire(parked.when_done(move |_| drop(open))))
         }
-        Err(Failure::Refused(fault)) => {
-            token_use.count_error(&fault.text);
-            Err(fault.into())
+        ended => {
+            record::error_of(&ended).inspect(|text| token_use.count_error(text));
+            ended
         }
-        other => other,
     })
 }
 
@@ -146,13 +153,17 @@ impl Waiting {
     #[inline(never)]
     pub(super) fn then(self, body: Option<&[u8]>, deadline: Option<Instant>, run: Run) -> Attempt<Response> {
         let body = body.map(<[u8]>::to_vec);
-        let Self { services, plan, datacenter, token, mut confirmation, hops } = self;
+        let Self { services, plan, datacenter, token, mut confirmation, hops, first_event } = self;
         Attempt::pending(async move {
             let context = &*services.context;
             let fetch =
                 || Span::child("fetch token").instrument_fallible(context.authorizers.fetch_or_forward(token.as_ref()));
+            let is_server_chosen = hops.is_none() && first_event.is_none();
+            OptionFuture::from(first_event).await;
             if let Some(hops) = hops {
                 fetch().await.iter().for_each(|rights| context.decide_on_hops(&hops, rights));
+            }
+            if !is_server_chosen {
                 confirmation = plan.choose_server(context, &datacenter)?;
             }
             if let Some(confirmation) = confirmation {

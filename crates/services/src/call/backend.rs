@@ -13,7 +13,7 @@ use proconsul_trace::Span;
 use proconsul_types::{CallInfo, MethodRow, WireText};
 use tokio::sync::oneshot;
 
-use super::{Attempt, Failure, ForwardTarget, Methods, Response};
+use super::{Attempt, Failure, ForwardTarget, Methods, Response, outcome::keep_record};
 use crate::{OwnCalls, Services};
 
 /// Sends calls to other servers.
@@ -88,9 +88,8 @@ async fn answer_encoded(methods: &Arc<Methods>, info: CallInfo, call: EncodedCal
             let begun = begun.map(Attempt::boxed);
             let start = || {
                 let (methods, body) = (Arc::clone(methods), body.clone());
-                Span::current()
-                    .instrument(async move { attempt_and_encode(&methods, info, &body).outcome().await })
-                    .boxed()
+                let answer = async move { attempt_and_encode(&methods, info, &body).outcome().await };
+                keep_record(Span::current().instrument(answer).boxed())
             };
             work.complete_or_restart(begun, start).await
         }
@@ -186,7 +185,8 @@ fn start(
     Attempt::pending(async move {
         let restart = || {
             let (methods, request) = (Arc::clone(&methods), Arc::clone(&request));
-            Span::current().instrument(async move { attempt(&methods, info, &*request).outcome().await }).boxed()
+            let response = async move { attempt(&methods, info, &*request).outcome().await };
+            keep_record(Span::current().instrument(response).boxed())
         };
         let handled = match begun {
             Some(Attempt::Ready(result)) => result,

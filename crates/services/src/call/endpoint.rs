@@ -12,6 +12,7 @@ use proconsul_types::{CallInfo, WireText};
 use super::{
     Admitted, Attempt, Consistency, Failure, Handler, Response, Route, Servable,
     admission::{Admission, Plan, admit, refuse, settle},
+    record,
 };
 use crate::Services;
 
@@ -74,6 +75,7 @@ impl<M: Servable> Endpoint<M> {
             Ok(request) => request,
             Err(fault) => return Attempt::failed(fault),
         };
+        let row = record::note_request::<M>(&request);
         let (route, rewritten) = match self.route_and_encode(&mut request) {
             Ok(routed) => routed,
             Err(fault) => return Attempt::failed(fault),
@@ -81,8 +83,7 @@ impl<M: Servable> Endpoint<M> {
         let body = body.map(|original| rewritten.as_deref().unwrap_or(original));
         let needs_token = handler.needs_token && handler.form.needs_token(&request);
         let CallInfo { peer, deadline, .. } = *info;
-        let plan =
-            Plan { row: M::ROW, index: M::INDEX, route, consistency: Consistency::of(&request), needs_token, peer };
+        let plan = Plan { row, index: M::INDEX, route, consistency: Consistency::of(&request), needs_token, peer };
         match admit(services, plan, request.datacenter(), request.token(), rewritten.as_ref()) {
             Ok(Admission::Granted(rights, ticket)) => {
                 settle(ticket, handler.form.run(Admitted { services, rights, deadline, body }, request))

@@ -28,6 +28,9 @@ pub struct Features {
     pub default_intention_allow: Option<bool>,
     /// The audit log, if writes on the server port and the gRPC ports go into it: `audit.rpc_enabled`.
     pub rpc_audit: Option<AuditLog>,
+    /// The audit log of the admin listeners: `audit.enabled`.
+    #[doc(hidden)]
+    pub admin_audit: Option<AuditLog>,
 }
 
 impl Features {

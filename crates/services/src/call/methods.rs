@@ -1,8 +1,9 @@
 //! Handlers by method.
 use std::{any::Any, sync::Arc};
 
-use proconsul_msgpack::DecodeError;
+use proconsul_msgpack::{DecodeError, GoStr};
 use proconsul_netrpc::{self as netrpc, Answer, Call, Fault, HandlerFuture, Registry, Unknown};
+use proconsul_structs::{RpcInfo, Token};
 
 use super::{Attempt, Handler, Servable, decode::decode_request, endpoint::Endpoint};
 use crate::{Context, Services};
@@ -58,8 +59,17 @@ impl Methods {
     pub fn attempt(&self, call: Call<'_>) -> Attempt<Answer> {
         match self.get(call.info.method_index) {
             Some(endpoint) => endpoint.attempt_encoded(call),
-            None => Attempt::failed(Fault::closing(Unknown::Method.text(call.info.method.name.as_bytes()))),
+            None => Attempt::failed(unknown_method(call)),
         }
+    }
+
+    /// Returns the datacenter and the token of a call that must be forwarded, by the decoder of its method. Any other decoder could be made
+    /// to see other values than the handler does.
+    ///
+    /// # Errors
+    /// The method has no typed handler, or the request does not decode.
+    pub fn datacenter_and_token(&self, call: Call<'_>) -> Result<(GoStr, Token), Fault> {
+        self.get(call.info.method_index).ok_or_else(|| unknown_method(call))?.datacenter_and_token(call)
     }
 
     /// Adds these handlers to a net/rpc registry. Its dispatch forwards nothing: a call for another server gets Consul's error text.
@@ -100,9 +110,18 @@ impl Methods {
     }
 }
 
+#[cold]
+fn unknown_method(call: Call<'_>) -> Fault {
+    Fault::closing(Unknown::Method.text(call.info.method.name.as_bytes()))
+}
+
 /// An [`Endpoint`] without its types.
 trait AnyEndpoint: Any + Send + Sync {
     fn attempt_encoded(&self, call: Call<'_>) -> Attempt<Answer>;
+
+    fn datacenter_and_token(&self, call: Call<'_>) -> Result<(GoStr, Token), Fault> {
+        Err(unknown_method(call))
+    }
 
     /// See [`netrpc::Handler::probe`].
     fn probe(&self, partial: &[u8]) -> Result<(), DecodeError>;
@@ -112,6 +131,11 @@ impl<M: Servable> AnyEndpoint for Arc<Endpoint<M>> {
     fn attempt_encoded(&self, Call { info, body }: Call<'_>) -> Attempt<Answer> {
         let decode = || decode_request(M::ROW, M::INDEX, body);
         self.attempt(&decode, Some(body), &info).into_answer()
+    }
+
+    fn datacenter_and_token(&self, call: Call<'_>) -> Result<(GoStr, Token), Fault> {
+        let request: M::Request = decode_request(M::ROW, M::INDEX, call.body)?;
+        Ok((request.datacenter().clone(), request.token().cloned().unwrap_or_default()))
     }
 
     fn probe(&self, partial: &[u8]) -> Result<(), DecodeError> {

@@ -2,6 +2,7 @@
 use std::fmt;
 
 use futures_util::future::BoxFuture;
+use proconsul_audit::CallRecord;
 use proconsul_backend::CallError;
 use proconsul_netrpc::{Answer, Fault, HandlerFuture};
 use proconsul_state::Outcome;
@@ -136,11 +137,11 @@ impl<T: Send + 'static> Attempt<T> {
         }
     }
 
-    /// Returns the future of a pending attempt, or a future that is ready.
+    /// Returns the future of a pending attempt, or a future that is ready. It may move to the pool.
     pub(super) fn boxed(self) -> BoxFuture<'static, Result<T, Failure>> {
         match self {
             Self::Ready(result) => Box::pin(std::future::ready(result)),
-            Self::Pending(future) => future,
+            Self::Pending(future) => keep_record(future),
         }
     }
 
@@ -154,6 +155,14 @@ impl<T: Send + 'static> Attempt<T> {
             Self::Ready(result) => Attempt::Ready(convert(result)),
             Self::Pending(future) => Attempt::pending(async move { convert(future.await) }),
         }
+    }
+}
+
+/// Keeps the record of the current call for a future that may move to the pool or to another task.
+pub(super) fn keep_record<T: 'static>(future: BoxFuture<'static, T>) -> BoxFuture<'static, T> {
+    match CallRecord::current() {
+        Some(record) => Box::pin(record.around(future)),
+        None => future,
     }
 }
 

@@ -6,6 +6,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, Snapshot, WatchSet};
 
+use super::recorded_log::RecordedLog;
 use crate::{Context, Failure, Features, OwnCalls, ReadWaiters, acl};
 
 /// Time after which a leader task looks at the store again when no more waits can be registered.
@@ -45,6 +46,7 @@ impl Services {
             name => name.into(),
         };
         features.connect.trust_roots |= features.auto_config.enabled;
+        context.log = RecordedLog::around(context.log);
         let calls = OwnCalls::default();
         features.acl.default_allow |= features.acl.dry_run;
         let acl = acl::Resolver::new(&context, &features.acl, primary.clone(), calls.clone());

@@ -20,7 +20,7 @@ fn traced_read(server: &Host, parent: &str) -> u16 {
     server.send("GET", "kv/a", &headers, "").status
 }
 
-fn row(report: &Value, accessor: &str) -> Value {
+pub(super) fn row(report: &Value, accessor: &str) -> Value {
     let tokens = report["Tokens"].as_array().unwrap_or_else(|| panic!("{report}"));
     tokens.iter().find(|token| token["AccessorID"] == accessor).cloned().unwrap()
 }

@@ -38,6 +38,13 @@ impl Host {
         server
     }
 
+    /// Starts a client agent of this server.
+    pub(super) fn client(&self, hcl: &str) -> Self {
+        let agent = Self::start("web", &json!({"retry_join": [self.listening("serf_lan")]}), hcl, &[]);
+        agent.await_leader();
+        agent
+    }
+
     fn start(name: &'static str, role: &Value, hcl: &str, variables: Variables<'_>) -> Self {
         let folder = TempDir::new().unwrap();
         let common = json!({

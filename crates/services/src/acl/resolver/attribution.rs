@@ -1,12 +1,13 @@
 //! The names of tokens in the audit log, and the reload of their limits.
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use proconsul_audit::{AuditLog, Auditor, Auth};
+use proconsul_audit::{AuditLog, Auditor, Auth, CallRecord, Secrecy};
 use proconsul_backend::ErrorKind;
 use proconsul_layers::CallerRates;
 use proconsul_structs::Token;
 
-use super::{Resolver, SERVER_TOKEN, secret_of};
+use super::{PrimaryLookup, Resolver, SERVER_TOKEN, SecretRef, secret_of};
+use crate::Rights;
 
 impl Resolver {
     /// Replaces `limits.token_limits`, as on SIGHUP.
@@ -18,23 +19,67 @@ impl Resolver {
     #[doc(hidden)]
     pub fn auditor(self: &Arc<Self>, log: AuditLog) -> Auditor {
         let resolver = Arc::clone(self);
-        Auditor::new(log, move |token| {
+        let auditor = Auditor::new(log, move |token| {
             let resolver = Arc::clone(&resolver);
             Box::pin(async move { resolver.describe(&token).await })
+        });
+        let resolver = Arc::clone(self);
+        auditor.with_secrecy(move |word| resolver.secrecy(word))
+    }
+
+    /// Notes in the record of the current call that a token has these permissions, and returns them.
+    #[inline]
+    pub(super) fn recorded(&self, token: Option<&Token>, rights: Rights) -> Rights {
+        if let Some(record) = CallRecord::current() {
+            self.note_resolved(&record, token, &rights);
+        }
+        rights
+    }
+
+    #[inline(never)]
+    fn note_resolved(&self, record: &CallRecord, token: Option<&Token>, rights: &Rights) {
+        // The anonymous token has its name from the start, and the down policy stands for no token.
+        let Some((token, accessor)) = token.zip(rights.accessor().filter(|id| id != Self::DOWN_ACCESSOR)) else {
+            return;
+        };
+        let accessor = &*accessor.to_str_lossy();
+        record.note_resolved(token, accessor, || {
+            let known = self.describe_known(secret_of(Some(token))).filter(|auth| auth.accessor_id == accessor);
+            known.unwrap_or_else(|| Auth::without_record(accessor, ""))
+        });
+    }
+
+    fn secrecy(&self, word: &str) -> Secrecy {
+        match self.describe_known(SecretRef(word.as_bytes())) {
+            Some(auth) => Secrecy::SecretOf(auth.accessor_id),
+            None if self.has_tokens || !self.settings.enabled => Secrecy::NoSecret,
+            None => Secrecy::Unknown,
+        }
+    }
+
+    /// Describes a token that this node has, without asking another.
+    fn describe_known(&self, secret: SecretRef<'_>) -> Option<Auth> {
+        let stored = || self.stored(secret, &self.store.snapshot()).map(|token| Auth::of(&token));
+        self.describe_unstored(secret).or_else(stored).or_else(|| match self.cache.latest(secret, Duration::ZERO)? {
+            PrimaryLookup::Token(fetched) => Some(Auth::of(&fetched.token)),
+            _ => None,
         })
+    }
+
+    /// Describes the two tokens that have no record. Their secrets must not be sent to another server.
+    fn describe_unstored(&self, secret: SecretRef<'_>) -> Option<Auth> {
+        if secret.is(self.tokens.load().agent_recovery.reveal()) {
+            return Some(Auth::without_record(&format!("agent-recovery:{}", self.node), "acl.tokens.agent_recovery"));
+        }
+        secret.is(self.server_token().reveal()).then(|| Auth::without_record(SERVER_TOKEN, "the servers' own token"))
     }
 
     async fn describe(&self, token: &Token) -> Auth {
         if !self.settings.enabled {
             return Auth::without_record("", "ACLs are off");
         }
-        // These two have no record, and their secrets must not be sent to another server.
-        let secret = secret_of(Some(token));
-        if secret.is(self.tokens.load().agent_recovery.reveal()) {
-            return Auth::without_record(&format!("agent-recovery:{}", self.node), "acl.tokens.agent_recovery");
-        }
-        if secret.is(self.server_token().reveal()) {
-            return Auth::without_record(SERVER_TOKEN, "the servers' own token");
+        if let Some(auth) = self.describe_unstored(secret_of(Some(token))) {
+            return auth;
         }
         match self.identity(Some(token)).await {
             Ok(identity) => Auth::of(&identity.token),

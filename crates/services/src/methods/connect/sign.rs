@@ -69,6 +69,7 @@ pub async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> 
     let authority = Authority::ready(services).await?;
     let id = within(&authority.trust_domain, id)?;
     csr.names = Names { uris: vec![certified_uri(&authority.trust_domain, &id)], emails: Vec::new(), ..csr.names };
+    csr.names.uris.iter().for_each(|uri| proconsul_audit::CallRecord::note_target("sign", uri.as_bytes()));
     let mut issued = naming(id)?;
     let _turn = services.connect.limiter.admit(authority.provider.limit).await?;
     let csr = csr.verify().map_err(invalid)?;
