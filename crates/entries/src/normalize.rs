@@ -42,7 +42,7 @@ pub fn normalize(entry: &mut ConfigEntry) -> Verdict {
     }
     *entry = untyped::canonical(entry)?;
     fill_defaults(entry)?;
-    set_hash(entry, entry_rules::hash(entry));
+    entry_rules::set_hash(entry);
     Ok(())
 }
 
@@ -60,29 +60,9 @@ pub fn same_content(one: &ConfigEntry, other: &ConfigEntry) -> bool {
     one == other || untyped::canonical(&one).is_ok_and(|one| Ok(one) == untyped::canonical(&other))
 }
 
-macro_rules! hash_field {
-    ($($kind:ident)+) => {
-        fn set_hash(entry: &mut ConfigEntry, hash: u64) {
-            match entry {
-                $(ConfigEntry::$kind(entry) => edit(entry).hash = hash,)+
-                ConfigEntry::Unknown(_) => {}
-            }
-        }
-
-        /// The field `Hash`; zero for an entry that an old server wrote, and for an unknown kind.
-        pub fn stored_hash(entry: &ConfigEntry) -> u64 {
-            match entry {
-                $(ConfigEntry::$kind(entry) => entry.hash,)+
-                ConfigEntry::Unknown(_) => 0,
-            }
-        }
-    };
-}
-
-hash_field! {
-    ProxyDefaults ServiceDefaults ServiceRouter ServiceSplitter ServiceResolver IngressGateway TerminatingGateway
-    ServiceIntentions Mesh ExportedServices SamenessGroup ApiGateway BoundApiGateway InlineCertificate
-    FileSystemCertificate HttpRoute TcpRoute JwtProvider
+/// The field `Hash`; zero for an entry that an old server wrote, and for an unknown kind.
+pub fn stored_hash(entry: &ConfigEntry) -> u64 {
+    entry_rules::stored_hash(entry)
 }
 
 /// Fills the defaults. Only some kinds get their field `Kind` set, as in Consul.

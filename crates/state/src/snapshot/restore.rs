@@ -138,8 +138,7 @@ fn restore(Snapshot { tables, index }: &mut Snapshot, kind: MessageType, value: 
             if config.provider.is_empty() { Ok(()) } else { tables.restore_record(config).map_err(key) }
         }
         MessageType::ConfigEntry => {
-            let request: proconsul_structs::config_entry::ConfigEntryRequest = decode(kind, value)?;
-            tables.restore_config_entry(request.entry).map_err(key)
+            tables.restore_config_entry(older::config_entry(value).map_err(malformed)?).map_err(key)
         }
         MessageType::FederationState => {
             let request: proconsul_structs::federation::FederationStateRequest = decode(kind, value)?;

@@ -220,3 +220,13 @@ fn a_registration_is_completed_as_consul_completes_it() {
     let check = tables.saved_registrations().find_map(|record| record.check).expect("the check");
     assert_eq!([check.service_name.to_string(), check.status.to_string()], ["web", "critical"]);
 }
+
+#[test]
+fn a_config_entry_without_a_hash_gets_the_hash_that_consul_gives_it() {
+    let kind = Value::from("service-defaults");
+    let request = map([("Entry", map([("Kind", kind.clone()), ("Name", "w".into()), ("Protocol", "http".into())]))]);
+    let raw = [kind, request].map(|part| proconsul_msgpack::to_vec(&part).expect("it is short")).concat();
+    let (_, entries) = with_records(&[(MessageType::ConfigEntry, Value::Str(raw.into()))])
+        .records::<proconsul_structs::config_entry::ConfigEntry>(&mut crate::WatchSet::off());
+    assert_eq!(crate::entry_rules::stored_hash(&entries[0]), 14_972_022_052_662_940_341);
+}

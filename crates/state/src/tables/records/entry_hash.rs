@@ -3,7 +3,10 @@
 //! It is a tree of 64-bit FNV-1 hashes over Go's names of types and fields and their values. The types are read from the
 //! entries' [`Shape`]s. Source: `mitchellh/hashstructure`, in the version that Consul 1.21.4 uses.
 
-use std::{collections::BTreeMap, sync::LazyLock};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+};
 
 use proconsul_msgpack::{GoStr, Shape, Shaped, StructShape, Value};
 use proconsul_structs::{
@@ -63,6 +66,35 @@ pub fn hash(entry: &ConfigEntry) -> u64 {
         ConfigEntry::BoundApiGateway(bound) => hash ^ field("Services", 0) ^ field("Services", bound_services(bound)),
         _ => hash,
     }
+}
+
+macro_rules! hash_field {
+    ($($kind:ident)+) => {
+        /// Sets the field `Hash` from the other fields.
+        #[doc(hidden)]
+        pub fn set_hash(entry: &mut ConfigEntry) {
+            let hash = hash(entry);
+            match entry {
+                $(ConfigEntry::$kind(entry) => Arc::make_mut(&mut entry.0).hash = hash,)+
+                ConfigEntry::Unknown(_) => {}
+            }
+        }
+
+        /// The field `Hash`; zero for an unknown kind.
+        #[doc(hidden)]
+        pub fn stored_hash(entry: &ConfigEntry) -> u64 {
+            match entry {
+                $(ConfigEntry::$kind(entry) => entry.hash,)+
+                ConfigEntry::Unknown(_) => 0,
+            }
+        }
+    };
+}
+
+hash_field! {
+    ProxyDefaults ServiceDefaults ServiceRouter ServiceSplitter ServiceResolver IngressGateway TerminatingGateway
+    ServiceIntentions Mesh ExportedServices SamenessGroup ApiGateway BoundApiGateway InlineCertificate
+    FileSystemCertificate HttpRoute TcpRoute JwtProvider
 }
 
 /// Fields of an entry as an untyped map; nil if they pass the decoder's limits. `Services` of a bound gateway is left nil, as
