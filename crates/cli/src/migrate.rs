@@ -44,6 +44,10 @@ pub(crate) fn run(Command::ToConsul { configuration, force }: Command, json: boo
     }
     let is_refused = !force && differences.iter().any(|difference| difference.is_harmful);
     let exported = if is_refused { None } else { migrate::to_consul(&data_dir).context(NOT_DONE)? };
+    let log_file = loaded.log.file.map(|path| if path.is_dir() { path.join("consul.log") } else { path });
+    for file in log_file.iter().chain(&loaded.node.pid_file).filter(|_| !is_refused) {
+        migrate::hand_over_output(&data_dir, file)?;
+    }
     if json {
         let raft = exported.as_ref().map(|it| json!({"term": it.vote.term, "last_index": it.last.index}));
         let describe = |it: &Difference| json!({"subject": it.subject, "effect": it.effect, "harmful": it.is_harmful});

@@ -26,6 +26,7 @@ use proconsul_types::metric;
 #[doc(hidden)]
 pub use {
     crate::gossip::check_keyrings,
+    owner::hand_over_output,
     resources::{check_access, check_space},
     voters::{VoterStatus, ask_voters},
 };

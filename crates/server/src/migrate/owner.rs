@@ -55,10 +55,24 @@ pub(super) fn hand_over(data_dir: &Path) -> io::Result<()> {
             pending.extend(children(&path));
         }
         if metadata.uid() != user {
-            lchown(&path, Some(user), Some(group)).map_err(|error| {
-                io::Error::new(error.kind(), format!("{} cannot be given to the user {user}: {error}", path.display()))
-            })?;
+            give(&path, user, group)?;
         }
     }
     Ok(())
+}
+
+/// Gives a log file or a pid file to Consul's user, if this process is root's, and the file is in a directory of that user.
+///
+/// # Errors
+/// The owner cannot be changed.
+pub fn hand_over_output(data_dir: &Path, file: &Path) -> io::Result<()> {
+    let Some((user, group)) = consuls_user(data_dir).filter(|_| geteuid().is_root()) else { return Ok(()) };
+    let is_in_users_directory = fs::metadata(file.with_file_name(".")).is_ok_and(|directory| directory.uid() == user);
+    if is_in_users_directory && file.is_file() { give(file, user, group) } else { Ok(()) }
+}
+
+fn give(path: &Path, user: u32, group: u32) -> io::Result<()> {
+    lchown(path, Some(user), Some(group)).map_err(|error| {
+        io::Error::new(error.kind(), format!("{} cannot be given to the user {user}: {error}", path.display()))
+    })
 }

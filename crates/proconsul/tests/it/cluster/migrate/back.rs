@@ -49,6 +49,7 @@ fn root_gives_the_agents_files_to_consuls_user_and_no_others() {
     std::os::unix::fs::symlink(&volume, node.data().join("raft/snapshots")).unwrap();
     assert!(Command::new("chown").args(["-R", "65534"]).args([node.data(), volume]).status().unwrap().success());
     fs::write(node.data().join("program"), "").unwrap();
+    node.config["log_file"] = json!(node.data().join("agent.log"));
     node.start();
     write(&node, "later");
     node.stop();
