@@ -107,8 +107,9 @@ impl Discovery {
 async fn addresses_of(name: &str, position: usize) -> io::Result<Vec<SocketAddr>> {
     let target = Target::parse(name)?;
     if target.scheme == Scheme::Unix {
-        // The router tells servers apart by their addresses. This one is of the prefix for discarded traffic (RFC 6666), and is never dialled.
-        return Ok(vec![(std::net::Ipv6Addr::from_bits(0x100 << 112 | position as u128), 1).into()]);
+        // The router tells servers apart by their addresses. This one is never dialled, and errors show the name in its place.
+        let port = u16::try_from(position + 1).map_err(io::Error::other)?;
+        return Ok(vec![([0, 0, 0, 0], port).into()]);
     }
     let addresses: Vec<_> = timeout(DIAL_TIMEOUT, lookup_host(target.host_and_port())).await??.collect();
     if addresses.iter().any(|address| address.port() == 0) {
