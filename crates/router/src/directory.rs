@@ -66,6 +66,7 @@ pub struct Pick {
     /// The server's latest attempt has failed.
     pub(crate) has_failures: bool,
     /// The server is not the only one of its list.
+    #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC watches health on its connections"))]
     pub(crate) has_peers: bool,
     is_trial: bool,
     waits: bool,
