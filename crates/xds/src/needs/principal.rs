@@ -3,6 +3,7 @@
 //! On Kubernetes every pod logs in, so the proxies of a service have equal permissions and different tokens. Their queries run with the
 //! token of any one of these proxies. That token may be deleted, or gain permissions, while a query waits. So it is resolved before the
 //! query and again after the reply, and a reply counts only if the token still has the permissions for which it was chosen.
+//! A token that has exceeded its rate goes to the end of the line.
 use std::{
     collections::HashMap,
     sync::{
@@ -14,12 +15,21 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_agent::host::{Access, Rights};
 use proconsul_structs::Token;
+use tokio::time::Instant;
 
 use super::{
     process::Process,
     reader::Visibility,
     registry::{Registry, shrink},
 };
+
+#[derive(Default)]
+struct Loan {
+    /// Number of the proxies that have the token.
+    proxies: usize,
+    /// Time at which the token's limit last refused a query.
+    refused: Option<Instant>,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Identity {
@@ -35,8 +45,8 @@ enum Identity {
 pub(super) struct Principal {
     id: u64,
     identity: Identity,
-    /// The tokens of the connected proxies that have these permissions, each with the number of its proxies.
-    lent: Mutex<HashMap<Token, usize>>,
+    /// The tokens of the connected proxies that have these permissions.
+    lent: Mutex<HashMap<Token, Loan>>,
     registry: Arc<Registry<Identity, Principal>>,
 }
 
@@ -53,18 +63,34 @@ impl Principal {
             Identity::Server => process.server_token().filter(|token| !token.is_anonymous()),
             Identity::Token(token, _) => Some(token.clone()),
             Identity::Permissions(_) => {
-                let first = self.lent.lock().keys().next().cloned()?;
+                let first = self.least_refused()?;
                 if self.stands_for(&first, process).await {
                     return Some(first);
                 }
-                let all: Vec<_> = self.lent.lock().keys().cloned().collect();
-                for token in all {
+                let mut all: Vec<_> =
+                    self.lent.lock().iter().map(|(token, loan)| (token.clone(), loan.refused)).collect();
+                all.sort_by_key(|(_, refused)| *refused);
+                for (token, _) in all {
                     if self.stands_for(&token, process).await {
                         return Some(token);
                     }
                 }
                 None
             }
+        }
+    }
+
+    /// Returns a token that was never refused, or else the token whose refusal is the oldest.
+    fn least_refused(&self) -> Option<Token> {
+        let lent = self.lent.lock();
+        let never = lent.iter().find(|(_, loan)| loan.refused.is_none());
+        never.or_else(|| lent.iter().min_by_key(|(_, loan)| loan.refused)).map(|(token, _)| token.clone())
+    }
+
+    /// Notes that a token has exceeded its rate.
+    pub(super) fn note_refusal(&self, token: &Token) {
+        if let Some(loan) = self.lent.lock().get_mut(token) {
+            loan.refused = Some(Instant::now());
         }
     }
 
@@ -90,9 +116,9 @@ pub(super) struct LentToken {
 impl Drop for LentToken {
     fn drop(&mut self) {
         let mut lent = self.principal.lent.lock();
-        let Some(proxies) = lent.get_mut(&self.token) else { return };
-        *proxies -= 1;
-        if *proxies == 0 {
+        let Some(loan) = lent.get_mut(&self.token) else { return };
+        loan.proxies -= 1;
+        if loan.proxies == 0 {
             lent.remove(&self.token);
             shrink(&mut lent);
         }
@@ -126,7 +152,7 @@ impl Credentials {
 
     /// Lets the queries of these credentials run with a token, until the result is dropped.
     pub(super) fn lend(&self, token: &Token) -> LentToken {
-        *self.permissions.lent.lock().entry(token.clone()).or_default() += 1;
+        self.permissions.lent.lock().entry(token.clone()).or_default().proxies += 1;
         LentToken { principal: Arc::clone(&self.permissions), token: token.clone() }
     }
 }

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
-use proconsul_types::{backoff::pause_after, metric};
+use proconsul_types::{WireText, backoff::pause_after, metric};
 use tokio::{
     runtime::Handle,
     sync::Notify,
@@ -296,12 +296,26 @@ impl Runner {
 
     async fn call(&self, mut index: u64) -> Result<Fetched, FetchError> {
         let process = &*self.table.process;
+        // Each token is tried once before the query pauses.
+        let mut refusals = HashMap::new();
         loop {
             let Some(token) = self.principal.token(process).await else {
                 self.table.token_changed.notify_one();
                 return Err(FetchError::other("no token with the necessary permissions can be resolved"));
             };
-            let result = self.fetch.fetch(process, token.clone(), index).await;
+            if let Some(error) = refusals.remove(&token) {
+                return Err(error);
+            }
+            let result = match self.fetch.fetch(process, token.clone(), index).await {
+                Err(error) if WireText::is_token_limit(error.text.as_bytes()) => {
+                    self.principal.note_refusal(&token);
+                    refusals.insert(token, error);
+                    // A change while the refusal was held may not have raised the index.
+                    index = 0;
+                    continue;
+                }
+                result => result,
+            };
             if self.principal.stands_for(&token, process).await {
                 return result;
             }

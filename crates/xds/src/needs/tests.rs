@@ -185,6 +185,25 @@ async fn deleting_the_token_of_a_shared_query_closes_only_its_own_stream() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn limit_keeps_no_denial_from_another_proxy() {
+    let (cluster, watcher) = start(READS_DB, Sharing::EqualPermissions);
+    let (number, mut lender, mut borrower) = lender_and_borrower(&cluster, &watcher, "Intention.Match").await;
+    for (limited, other, source) in [(number, &mut borrower, "cart"), (3 - number, &mut lender, "shop")] {
+        cluster.write(|state| {
+            state.limited = [format!("token-{limited}")].into();
+            deny(state, source);
+        });
+        sleep(Duration::from_secs(1)).await;
+        assert!(mentions(&update(other).await, Listener, source));
+    }
+
+    let before = cluster.calls("Intention.Match").len();
+    cluster.write(|state| state.limited = ["token-1".into(), "token-2".into()].into());
+    sleep(Duration::from_secs(10)).await;
+    assert!(cluster.calls("Intention.Match").len() - before < 30, "the query pauses once all tokens are refused");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_token_that_gains_a_permission_does_not_lend_it() {
     let (cluster, watcher) = start(READS_NOTHING, Sharing::EqualPermissions);
     let (number, mut lender, mut borrower) = lender_and_borrower(&cluster, &watcher, "DiscoveryChain.Get").await;

@@ -32,7 +32,7 @@ use proconsul_structs::{
     service::NodeService,
     service_config::{ServiceConfig, ServiceConfigResponse},
 };
-use proconsul_types::WireText;
+use proconsul_types::{Rejected, WireText};
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -84,6 +84,8 @@ pub(super) struct State {
     pub(super) root: u64,
     /// Methods and datacenters that do not answer.
     pub(super) silent: BTreeSet<&'static str>,
+    /// Tokens that have exceeded their rates.
+    pub(super) limited: BTreeSet<String>,
     /// Methods that fail.
     pub(super) failing: BTreeSet<&'static str>,
     /// Method, datacenter and token of each call.
@@ -155,6 +157,9 @@ impl State {
         }
         if self.failing.contains(method) {
             return Err(CallError::NoLeader);
+        }
+        if self.limited.contains(text(request, "Token")) {
+            return Err(CallError::Failed(WireText::token_limit(Rejected::RateLimited).as_str().into()));
         }
         let rights = self.rights(&text(request, "Token").into())?;
         Ok(match method {
