@@ -183,7 +183,7 @@ impl LeafRequest<'_> {
             let held = changes.borrow_and_update().clone();
             let Some(held) = held.filter(|held| Instant::now() < held.renew_at) else {
                 may_be_hit = false;
-                Box::pin(self.renew(cache, slot)).await?;
+                Box::pin(self.renew(cache, slot, is_blocking)).await?;
                 continue;
             };
             // After a snapshot restore, a new leaf may have a lower index than the client's.
@@ -209,18 +209,22 @@ impl LeafRequest<'_> {
     /// Replaces a leaf that is missing or due. Concurrent requests share one signature.
     ///
     /// If the leaf is still valid, the request waits only briefly, and then keeps that leaf while the signature goes on in a task.
-    async fn renew(&self, cache: &LeafCache, slot: &Arc<Slot>) -> Result<(), LeafError> {
+    async fn renew(&self, cache: &LeafCache, slot: &Arc<Slot>, is_blocking: bool) -> Result<(), LeafError> {
         let Some(due) = slot.held.borrow().clone().filter(|held| Instant::now() < held.expires_at) else {
+            let arrived = Instant::now();
             let _signing = slot.signing.lock().await;
             if slot.held.borrow().as_ref().is_none_or(|held| held.renew_at <= Instant::now()) {
-                slot.held.send_replace(Some(self.sign().await?));
+                slot.held.send_replace(Some(self.sign_unless_refused(slot, arrived).await?));
                 cache.enforce_limits();
             }
             return Ok(());
         };
-        let patience = if due.is_overdue { Duration::ZERO } else { PATIENCE };
+        // Proxies that already have the leaf get the refusal of a limited token, so that they try another of their tokens.
+        let has_other_tokens = is_blocking && self.key.proxies.is_some();
+        let patience = if due.is_overdue && !has_other_tokens { Duration::ZERO } else { PATIENCE };
         match timeout(patience, self.renew_in_task(cache, slot)).await {
             Ok(Err(LeafError::Call(error))) if error.kind().is_acl_error() => return Err(error.into()),
+            Ok(Err(LeafError::Call(error))) if has_other_tokens && error.is_token_limit() => return Err(error.into()),
             Ok(Ok(())) => cache.enforce_limits(),
             _ => {}
         }
@@ -263,6 +267,22 @@ impl LeafRequest<'_> {
             Ok(())
         });
         task.await.map_err(|stopped| LeafError::Key(stopped.to_string()))?
+    }
+
+    /// Signs, unless the token's limit has refused a signature since the request `arrived`. The servers hold each refusal back, so
+    /// requests that waited for a refusal each would queue up without end.
+    async fn sign_unless_refused(&self, slot: &Slot, arrived: Instant) -> Result<HeldLeaf, LeafError> {
+        let refused = slot.refused.lock().clone();
+        if let Some((_, _, error)) = refused.filter(|(token, at, _)| token == self.token && *at > arrived) {
+            return Err(error.into());
+        }
+        let signed = self.sign().await;
+        if let Err(LeafError::Call(error)) = &signed
+            && error.is_token_limit()
+        {
+            *slot.refused.lock() = Some((self.token.clone(), Instant::now(), error.clone()));
+        }
+        signed
     }
 
     async fn sign(&self) -> Result<HeldLeaf, LeafError> {

@@ -114,4 +114,10 @@ impl CallError {
             Self::Failed(text) => ErrorKind::of(text),
         }
     }
+
+    /// Returns true if the call's token has exceeded `limits.token_limits`. The request was not applied.
+    #[doc(hidden)]
+    pub fn is_token_limit(&self) -> bool {
+        matches!(self, Self::Failed(text) if WireText::is_token_limit(text))
+    }
 }

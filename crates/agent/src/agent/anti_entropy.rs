@@ -2,13 +2,21 @@
 //!
 //! A partial sync writes what has changed locally, and runs after each change. A full sync first reads the catalog, and so also repairs
 //! what others have changed there. Only this task writes, so the writes of a record reach the catalog in order.
+//!
+//! The records of different tokens are written side by side, and a token that has exceeded its rate is left out for a while. The servers
+//! hold each refusal back, so writing in turn would let one limited token delay the checks of all others.
 
 use std::{
+    collections::{HashMap, HashSet},
+    mem::discriminant,
     sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
+use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
 use proconsul_backend::{Backend, CallError, ErrorKind, Origin};
+use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     Token,
     catalog::NodeSpecificRequest,
@@ -31,6 +39,21 @@ use crate::{
 const SYNC_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Age beyond which a follower's copy of the catalog is not compared, and the leader is asked.
 const STALENESS_MAX: Duration = Duration::from_secs(2);
+/// Tokens whose records are written at a time.
+const TOKENS_AT_ONCE: usize = 32;
+/// Time for which nothing is written with a token that has exceeded its rate.
+const LIMITED_PAUSE: Duration = Duration::from_secs(1);
+
+/// The tokens that have exceeded their rates, each with the end of its pause.
+type PausedTokens = HashMap<Token, Instant>;
+
+/// What the writes that run side by side have done so far.
+#[derive(Default)]
+struct Batch {
+    has_no_leader: bool,
+    /// IDs of the checks that were sent.
+    checks: HashSet<GoStr>,
+}
 
 /// Wakes the task, and tells clients how far it has come.
 #[derive(Default)]
@@ -73,10 +96,13 @@ impl Agent {
         let signals = &self.0.sync;
         let mut pacing = Pacing::new(self.settings().anti_entropy_interval, now(), fastrand::Rng::new());
         let mut token_changes = self.host().token_changes();
+        let mut paused = PausedTokens::new();
         self.await_first_results().await;
         loop {
             let deferred = self.0.state.lock().local.next_deferred();
-            let due = pacing.next_full_sync().into_iter().chain(deferred).min().unwrap_or_else(now);
+            // The latest end, so that all limited tokens try again in one sync.
+            let resumed = paused.values().max().copied();
+            let due = pacing.next_full_sync().into_iter().chain(deferred).chain(resumed).min().unwrap_or_else(now);
             let is_full_sync_wanted = tokio::select! {
                 () = signals.has_changes.notified() => false,
                 () = tokio::time::sleep_until(due.into()) => false,
@@ -91,7 +117,8 @@ impl Agent {
             }
             let ticket = signals.requested.load(Ordering::SeqCst);
             let is_full = pacing.take_due(now());
-            let result = Box::pin(self.sync(is_full)).await;
+            paused.retain(|_, until| *until > now());
+            let result = Box::pin(self.sync(is_full, &mut paused)).await;
             signals.served.send_replace(ticket);
             let trigger = match result {
                 Ok(()) if is_full => Trigger::Interval,
@@ -116,7 +143,7 @@ impl Agent {
     }
 
     /// Returns the last failure. A record that fails does not hold up the others, unless there is no leader.
-    async fn sync(&self, is_full: bool) -> Result<(), CallError> {
+    async fn sync(&self, is_full: bool, paused: &mut PausedTokens) -> Result<(), CallError> {
         let (host, tokens) = (self.host(), self.sync_tokens());
         let node = catalog_node(&**host, self.settings());
         let has_compared = {
@@ -139,9 +166,62 @@ impl Agent {
             }
         }
         let pending = self.0.state.lock().local.pending();
-        for record in pending {
-            match self.sync_record(&record, &tokens).await {
+        // The node, the services and the checks follow each other, because the write of a check includes its service.
+        let kinds: Vec<_> = pending.chunk_by(|one, next| discriminant(one) == discriminant(next)).collect();
+        for records in kinds {
+            match self.sync_side_by_side(records, &tokens, paused).await {
                 Err(error) if error.kind() == ErrorKind::NoLeader => return Err(error),
+                written => result = written.and(result),
+            }
+        }
+        result
+    }
+
+    /// Writes records of one kind, and pauses the tokens that exceed their rates. Their records stay pending.
+    async fn sync_side_by_side(
+        &self,
+        records: &[Record],
+        tokens: &SyncTokens,
+        paused: &mut PausedTokens,
+    ) -> Result<(), CallError> {
+        let mut by_token: HashMap<Token, Vec<&Record>> = HashMap::new();
+        for record in records {
+            let token = self.0.state.lock().local.token_of(record, tokens).clone();
+            if !paused.contains_key(&token) {
+                by_token.entry(token).or_default().push(record);
+            }
+        }
+        let batch = &Mutex::default();
+        let mut writes = Vec::new();
+        for (token, records) in by_token {
+            writes.push(async move { (token, Box::pin(self.sync_in_turn(records, tokens, batch)).await) });
+        }
+        let mut writes = stream::iter(writes).buffer_unordered(TOKENS_AT_ONCE);
+        let mut result = Ok(());
+        while let Some((token, written)) = writes.next().await {
+            match written {
+                Err(error) if error.is_token_limit() => drop(paused.insert(token, now() + LIMITED_PAUSE)),
+                written => result = written.and(result),
+            }
+        }
+        if batch.lock().has_no_leader { Err(CallError::NoLeader) } else { result }
+    }
+
+    /// Writes the records of one token, up to the first that its limit refuses.
+    async fn sync_in_turn(
+        &self,
+        records: Vec<&Record>,
+        tokens: &SyncTokens,
+        batch: &Mutex<Batch>,
+    ) -> Result<(), CallError> {
+        let mut result = Ok(());
+        for record in records {
+            if batch.lock().has_no_leader {
+                break;
+            }
+            match self.sync_record(record, tokens, batch).await {
+                Err(error) if error.is_token_limit() => return Err(error),
+                Err(error) if error.kind() == ErrorKind::NoLeader => batch.lock().has_no_leader = true,
                 written => result = written.and(result),
             }
         }
@@ -174,7 +254,7 @@ impl Agent {
         }
     }
 
-    async fn sync_record(&self, record: &Record, tokens: &SyncTokens) -> Result<(), CallError> {
+    async fn sync_record(&self, record: &Record, tokens: &SyncTokens, batch: &Mutex<Batch>) -> Result<(), CallError> {
         let Some(write) = self.0.state.lock().local.begin(record, tokens) else { return Ok(()) };
         let is_removal = matches!(write, Write::Deregister(_));
         // A removed service is not reported, so it leaves no entry behind.
@@ -183,6 +263,12 @@ impl Agent {
         note(SyncState::Pending);
         let result = match &write {
             Write::Register(request) => {
+                for check in request.checks.iter().flatten() {
+                    // A check that has moved to another service meanwhile is in two writes, which may be applied in either order.
+                    if !batch.lock().checks.insert(check.check_id.clone()) {
+                        self.0.state.lock().local.repeat_check(check.check_id.clone());
+                    }
+                }
                 self.backend().call::<catalog::Register>(Origin::local(), (**request).clone()).await
             }
             Write::Deregister(request) => {

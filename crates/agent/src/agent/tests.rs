@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
 use proconsul_structs::{Token, query::QueryMeta};
+use proconsul_types::{Rejected, WireText};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -21,6 +22,8 @@ enum Behaviour {
     Succeed,
     Fail(CallError),
     Hang,
+    /// Tokens that begin with `noisy` are refused after [`REFUSAL_DELAY`].
+    Limit,
 }
 
 #[derive(Clone, Default)]
@@ -62,7 +65,11 @@ impl EncodedBackend for Fake {
         let behaviour = self.behaviour.lock().clone();
         Box::pin(async move {
             match behaviour {
-                Behaviour::Succeed => {
+                Behaviour::Limit if String::from_utf8_lossy(&call.body).contains("noisy") => {
+                    sleep(REFUSAL_DELAY).await;
+                    Err(CallError::Failed(WireText::token_limit(Rejected::RateLimitedAtLeader).as_str().into()))
+                }
+                Behaviour::Succeed | Behaviour::Limit => {
                     let meta = QueryMeta { known_leader: true, ..QueryMeta::default() };
                     Ok(proconsul_msgpack::to_vec(&meta).unwrap().into())
                 }
@@ -73,6 +80,7 @@ impl EncodedBackend for Fake {
     }
 }
 
+const REFUSAL_DELAY: Duration = Duration::from_millis(300);
 const NEW_TOKEN: &str = "new-token";
 const READ: &str = "Catalog.NodeServiceList";
 
@@ -151,4 +159,23 @@ async fn blocking_queries_without_a_token_of_their_own_take_a_new_token_at_once(
     let mut calls = fake.calls_with_new_token.lock().clone();
     calls.sort_unstable();
     assert_eq!(calls, ["ConfigEntry.ResolveServiceConfig", "Health.NodeChecks"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn limited_tokens_delay_no_other_record_and_catch_up_when_their_limit_ends() {
+    let (fake, agent) = Fake::start(Behaviour::Limit).await;
+    let service = |name: String, token: &str| parse(&json!({"Name": name, "Token": token, "Check": {"TTL": "1h"}}));
+    let noisy = (0..60).map(|number| service(format!("a{number}"), &format!("noisy-{}", number % 20)));
+    let services = noisy.chain([service("db".to_owned(), NEW_TOKEN)]).collect();
+    agent.reload(Settings { services, ..Settings::default() }).await.unwrap();
+    for status in [Status::Passing, Status::Critical].repeat(10) {
+        let began = now();
+        agent.update_ttl_check(&"service:db".into(), status, b"", &Token::default()).await.unwrap();
+        assert!(std::mem::take(&mut *fake.calls_with_new_token.lock()).contains(&"Catalog.Register"));
+        assert!(now() - began < REFUSAL_DELAY * 2);
+        assert!(fake.count_after(0.25, "Catalog.Register").await <= 23, "a limited token tries one record");
+    }
+    *fake.behaviour.lock() = Behaviour::Succeed;
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(agent.0.state.lock().local.pending(), []);
 }

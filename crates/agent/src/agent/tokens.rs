@@ -1,12 +1,33 @@
-//! Restarts the long-lived queries that use one of the agent's own tokens when that token is replaced.
+//! Lists the tokens that the agent holds, and restarts the long-lived queries that use one of its own tokens when that token is replaced.
 //!
 //! A restart also cancels the blocking query in flight, whose reply would be filtered by the old token, and ends a backoff that the old
 //! token has caused.
 
+use std::collections::HashSet;
+
+use proconsul_structs::Token;
+
 use super::Agent;
-use crate::checks::CheckKind;
+use crate::{checks::CheckKind, host::TokenKind};
 
 impl Agent {
+    /// Returns the tokens that the agent will need: those of `acl.tokens`, of services and checks, and of the requests that wait for a
+    /// leaf's renewal.
+    #[doc(hidden)]
+    pub fn held_tokens(&self) -> HashSet<Token> {
+        let kinds = [
+            TokenKind::Default,
+            TokenKind::Agent,
+            TokenKind::Replication,
+            TokenKind::Dns,
+            TokenKind::ConfigFileServiceRegistration,
+        ];
+        let mut tokens = HashSet::from(kinds.map(|kind| self.host().token(kind)));
+        tokens.extend(self.0.state.lock().local.registration_tokens().cloned());
+        tokens.extend(self.leaf_cache().waiting_tokens());
+        tokens
+    }
+
     /// Returns the task. Call it before the first query starts, so that no change is missed.
     pub(super) fn follow_tokens(&self) -> impl Future<Output = ()> + use<> {
         let agent = self.clone();

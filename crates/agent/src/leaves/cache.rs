@@ -2,6 +2,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use proconsul_backend::CallError;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Token;
 use proconsul_types::metric;
@@ -41,6 +42,8 @@ pub(super) struct Slot {
     pub(super) held: watch::Sender<Option<HeldLeaf>>,
     /// Locked while a request has the leaf signed.
     pub(super) signing: Arc<tokio::sync::Mutex<()>>,
+    /// The last signature that a token's limit has refused: the token, the time and the error.
+    pub(super) refused: Mutex<Option<(Token, Instant, CallError)>>,
 }
 
 impl Slot {
@@ -79,6 +82,11 @@ pub(super) struct Lease<'a> {
 }
 
 impl LeafCache {
+    /// Lists the tokens of the requests in flight.
+    pub(crate) fn waiting_tokens(&self) -> Vec<Token> {
+        self.entries.lock().iter().filter(|(_, entry)| entry.requests > 0).map(|(key, _)| key.token.clone()).collect()
+    }
+
     pub(super) fn lease<'a>(&'a self, key: &'a Key) -> Lease<'a> {
         let mut entries = self.entries.lock();
         let entry = entries.entry(key.clone()).or_insert_with(|| Entry {

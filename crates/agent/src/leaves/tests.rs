@@ -6,6 +6,7 @@ use std::{
 use proconsul_backend::{EncodedBackend, EncodedCall, EncodedReply};
 use proconsul_msgpack::Time;
 use proconsul_structs::{Shared, Token, connect_ca::CaRoot};
+use proconsul_types::{Rejected, WireText};
 use tokio::sync::watch;
 
 use super::{cache::LEAVES_MAX, *};
@@ -62,6 +63,12 @@ impl EncodedBackend for Servers {
                 return Err(CallError::NoLeader);
             }
             if call.method.name == "ConnectCA.Sign" {
+                if proconsul_msgpack::from_bytes::<CaSignRequest>(&call.body).unwrap().write_request.token
+                    == Token::new("noisy")
+                {
+                    sleep(Duration::from_millis(300)).await;
+                    return Err(CallError::Failed(WireText::token_limit(Rejected::RateLimited).as_str().into()));
+                }
                 sleep(Duration::from_secs(self.0.signing_secs.load(SeqCst))).await;
                 return Ok(proconsul_msgpack::to_vec(&self.0.sign()?).unwrap().into());
             }
@@ -197,4 +204,26 @@ async fn a_slow_signature_outlives_the_request_that_began_it() {
     assert_eq!(fixture.request(&web, 0, 0).await, Ok((1, 1)));
     assert_eq!(fixture.request(&web, 1, 60).await.unwrap().0, 2);
     assert_eq!(fixture.authority.signed.load(SeqCst), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_of_a_limited_token_share_one_refusal() {
+    let fixture = Fixture::default();
+    let web = key("noisy", "web");
+    let began = Instant::now();
+    let results = futures_util::future::join_all((0..20).map(|_| fixture.request(&web, 0, 0))).await;
+    assert!(results.iter().all(Result::is_err) && began.elapsed() < Duration::from_secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_limited_token_leaves_the_renewal_of_a_shared_leaf_to_another_token() {
+    let fixture = Fixture::default();
+    let shared = Key { proxies: Some(LeafSubject::MeshGateway), ..key("", "") };
+    let began = Instant::now();
+    fixture.index(&shared).await;
+    let backend = SharedBackend::new(Servers(fixture.authority.clone()));
+    let request = LeafRequest { backend: &backend, origin: Origin::local(), key: &shared, token: &Token::new("noisy") };
+    request.cached(&fixture.cache, &QueryOptions { min_query_index: 1, ..Default::default() }).await.unwrap_err();
+    assert_eq!(fixture.index(&shared).await, 2);
+    assert!(began.elapsed().as_secs() < 550, "the old leaf is still valid");
 }

@@ -80,6 +80,26 @@ impl LocalState {
         }
     }
 
+    /// Returns the token with which a record would be written now.
+    pub(crate) fn token_of<'a>(&'a self, record: &Record, tokens: &'a SyncTokens) -> &'a Token {
+        let registered = match record {
+            Record::Node => None,
+            Record::Service(id) => self.services.get(id).map(|local| (&local.token, local.source)),
+            Record::Check(id) => self.checks.get(id).map(|local| (&local.entry.token, local.entry.source)),
+        };
+        registered.map_or(&tokens.agent, |(own, source)| tokens.for_registration(own, source))
+    }
+
+    /// Lists the tokens with which the services and checks were registered.
+    pub(crate) fn registration_tokens(&self) -> impl Iterator<Item = &Token> {
+        self.services.values().map(|local| &local.token).chain(self.checks.values().map(|local| &local.entry.token))
+    }
+
+    /// Schedules another write of a check.
+    pub(crate) fn repeat_check(&mut self, id: GoStr) {
+        self.pending_checks.insert(id);
+    }
+
     /// Returns the key of `acl.tokens` with which a service is written; `None`: the service was registered with a token.
     pub(crate) fn fallback_token(&self, id: &GoStr, tokens: &SyncTokens) -> Option<TokenKind> {
         let local = self.services.get(id).filter(|local| local.token.is_anonymous())?;
