@@ -1,4 +1,5 @@
 //! The open connections, and the limits on what one client may hold.
+mod limited; // tokens that exceed their rates
 mod unsent; // large responses that a client has not read yet
 
 use std::{
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 use proconsul_types::metric;
 use tokio::task::AbortHandle;
 
+pub(crate) use self::limited::RecentRefusals;
 use self::unsent::UnsentResponses;
 
 /// Bytes of a request's head or body that are buffered without being charged to its client.
@@ -58,6 +60,7 @@ struct OpenConnections {
 struct ClientMemory {
     buffered_bytes: AtomicUsize,
     unsent: Arc<UnsentResponses>,
+    refusals: RecentRefusals,
 }
 
 /// A client's address as a log line has it: `@` for a Unix socket.
@@ -196,6 +199,17 @@ impl Connection {
     /// Charges the body of a response to the client until it is sent; `None` if the client has too much to read already.
     pub(crate) fn charge_response(&self, body: Bytes) -> Option<Bytes> {
         self.client.unsent.charge(body)
+    }
+
+    /// Returns true if the client has over a quarter of the connections that it may have.
+    pub(crate) fn is_crowded(&self) -> bool {
+        let limit = self.clients.connections_per_client_max.load(Relaxed);
+        // Each connection has a reference, and so has the table of clients.
+        limit > 0 && Arc::strong_count(&self.client) > limit / 4 + 1
+    }
+
+    pub(crate) fn refusals(&self) -> &RecentRefusals {
+        &self.client.refusals
     }
 
     /// Makes the current HTTP/1 response the last one, because the start of the next request is unknown.

@@ -32,7 +32,7 @@ use self::{
 pub(crate) use self::{gzip::CompressedBodies, router::Router, url::QUERY_ESCAPES};
 use crate::{
     Settings,
-    clients::{BufferReservation, Connection, InFlight, count_rejection},
+    clients::{BufferReservation, Connection, InFlight, RecentRefusals, count_rejection},
     connection::IncomingBody,
     error::{Error, Result},
     json::Style,
@@ -315,7 +315,15 @@ impl Exchange {
         if method != Method::GET && !writers.is_empty() && !may_write() {
             return Err(Error::forbidden("Access is restricted"));
         }
-        (route.handler)(request).await
+        let caller = move || (request.token(), std::ptr::from_ref(route).addr());
+        if request.connection.is_crowded() {
+            request.connection.refusals().check(caller)?;
+        }
+        (route.handler)(request).await.inspect_err(|error| {
+            if RecentRefusals::is_refusal(error) {
+                request.connection.refusals().insert(caller(), error);
+            }
+        })
     }
 
     /// Encodes the response, and records the request in the log and the metrics.
