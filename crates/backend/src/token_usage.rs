@@ -1,11 +1,14 @@
-//! `ACL.TokenUsage`, a method that only proconsul's servers have: the use of each token, merged over the servers.
+//! Two methods that only proconsul's servers have. `ACL.TokenUsage` returns the use of each token, merged over the servers, and by
+//! `ACL.HoldTokens` an agent reports the tokens that it will need.
 //!
 //! Times are milliseconds since 1970, and zero is never.
+use std::time::Duration;
+
 use proconsul_msgpack::{GoStr, Wire};
-use proconsul_structs::{METHOD_COUNT, Method, RpcInfo, Token, query::QueryOptions};
+use proconsul_structs::{METHOD_COUNT, Method, RpcInfo, Token, query::QueryOptions, status::Empty};
 use proconsul_types::{AnsweredBy, Category, MethodRow, Operation, Options};
 
-/// The method. It needs `acl:read`.
+/// The method that returns the usage. It needs `acl:read`.
 #[derive(Clone, Copy, Debug)]
 pub enum TokenUsage {}
 
@@ -56,6 +59,44 @@ pub struct UsageReply {
     pub tokens: Vec<TokenCounts>,
     /// The addresses that have sent tokens which do not exist.
     pub unknown: Vec<UnknownTokens>,
+    /// Reasons why uses may be missing, besides the reasons in `servers`.
+    pub gaps: Vec<Gap>,
+    /// Longest time for which an agent serves a token from its cache, unseen by the servers, in milliseconds.
+    pub cached_ms: u64,
+    /// With `own_only`: every server that this server has seen.
+    pub seen_servers: Vec<SeenServer>,
+    /// With `own_only`: the client agents of this server's datacenter.
+    pub agents: Vec<SeenAgent>,
+}
+
+/// A reason why uses of tokens may be missing.
+#[derive(Wire, Clone, Debug, Default, PartialEq)]
+pub struct Gap {
+    /// A sentence without its period.
+    pub reason: GoStr,
+    /// Time up to which uses may be missing, or [`ONGOING`].
+    pub until: u64,
+}
+
+/// The end of a period that has not ended.
+pub const ONGOING: u64 = u64::MAX;
+
+/// A server that is or was a member of a gossip pool.
+#[derive(Wire, Clone, Debug, Default, PartialEq)]
+pub struct SeenServer {
+    /// `NODE.DATACENTER`.
+    pub name: GoStr,
+    /// Time at which it was found to be gone, or [`ONGOING`].
+    pub until: u64,
+}
+
+/// A client agent that has not left.
+#[derive(Wire, Clone, Debug, Default, PartialEq)]
+pub struct SeenAgent {
+    /// `NODE.DATACENTER`.
+    pub name: GoStr,
+    /// The server has a current report of the agent's tokens.
+    pub has_reported: bool,
 }
 
 /// A server, and the time that its counts cover.
@@ -87,6 +128,8 @@ pub struct TokenCounts {
     pub limited: u64,
     /// Blocking queries and streams that are open now.
     pub open: u64,
+    /// An agent, a server's configuration or a prepared query holds the token.
+    pub held: bool,
     /// Calls a second, over the last 2 to 4 seconds.
     pub rate: f64,
     /// Time of the last use.
@@ -104,4 +147,52 @@ pub struct UnknownTokens {
     pub calls: u64,
     /// Time of the last one.
     pub last_seen: u64,
+}
+
+/// The method by which an agent reports its tokens to any server. It needs no permission: only the owner of a secret can report it,
+/// and the reply does not say whether it exists.
+#[derive(Clone, Copy, Debug)]
+pub enum HoldTokens {}
+
+impl Method for HoldTokens {
+    type Request = HoldRequest;
+    type Reply = Empty;
+    const INDEX: u16 = TokenUsage::INDEX + 1;
+    const ROW: &'static MethodRow = &MethodRow { category: Category::Acl, ..MethodRow::bare("ACL.HoldTokens") };
+}
+
+/// Time for which a report of held tokens is valid.
+pub const HOLD_TTL: Duration = Duration::from_secs(300);
+
+/// Tokens of one report.
+pub const HELD_TOKENS_MAX: usize = 65_536;
+
+/// Returns true if a node with this value of the gossip tag `proconsul` has [`HoldTokens`]. Consul has no such tag.
+pub fn knows_held_tokens(version: &str) -> bool {
+    !matches!(version, "" | "0.1.0" | "0.1.1" | "0.1.2" | "0.1.3")
+}
+
+/// Request of [`HoldTokens`].
+#[derive(Wire, Clone, Debug, Default)]
+pub struct HoldRequest {
+    /// The agent's datacenter.
+    pub datacenter: GoStr,
+    /// The agent's node name.
+    pub node: GoStr,
+    /// A random number of the agent's process. A report replaces the earlier report with the same number.
+    pub process: u64,
+    /// The agent's `acl.token_ttl`, in milliseconds.
+    pub cached_ms: u64,
+    /// The secrets.
+    pub tokens: Vec<Token>,
+}
+
+impl RpcInfo for HoldRequest {
+    fn datacenter(&self) -> &GoStr {
+        &self.datacenter
+    }
+
+    fn token(&self) -> Option<&Token> {
+        None
+    }
 }

@@ -15,10 +15,10 @@ use proconsul_grpc_server::{Peer, Refusal, code_name};
 use proconsul_netrpc::Fault;
 use proconsul_services::{
     Context, Rights,
-    acl::{OpenUse, Ticket, TokenUse, hold_refusal},
+    acl::{OpenUse, Ticket, TokenUse},
 };
 use proconsul_structs::Token;
-use proconsul_types::{Category, GrpcRow};
+use proconsul_types::{Category, GrpcRow, WireText};
 use tonic::{Code, Status, body::Body};
 
 use crate::{Handler, options::TOKEN_KEY};
@@ -98,7 +98,7 @@ impl Attribution {
 /// Counts a call whose token was resolved with this result. An unknown token is left to the handler, whose error ends a client's retries.
 ///
 /// # Errors
-/// The token has exceeded its rate. The status is the same as for `limits.request_limits`.
+/// The token has exceeded its rate. The status code is the same as for `limits.request_limits`.
 pub(crate) async fn count(
     context: &Context,
     rights: &Result<Rights, Fault>,
@@ -110,9 +110,10 @@ pub(crate) async fn count(
         (Some(callers), Ok(rights)) => {
             let counted = callers.admit(rights, &method.row, peer).map(Ticket::keep);
             if counted.is_err() {
-                hold_refusal().await;
+                callers.hold_refusal(peer).await;
             }
-            counted.map_err(Refusal::status_of)
+            counted
+                .map_err(|rejected| Status::new(Refusal::status_of(rejected).code(), WireText::token_limit(rejected)))
         }
         (Some(callers), Err(fault)) => {
             let _left_to_the_handler = callers.count_unknown(fault, &method.row, peer);

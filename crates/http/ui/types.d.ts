@@ -96,7 +96,7 @@ declare namespace Api {
   interface Link { ID: string; Name: string }
   interface TokenUse {
     AccessorID: string; Description: string; LastUsed: string | null; LastAddress: string;
-    Reads: number; Writes: number; Denied: number; Limited: number; Open: number; Rate: number;
+    Reads: number; Writes: number; Denied: number; Limited: number; Open: number; Held: boolean; Rate: number;
   }
   interface TokenUsage {
     CountedSince: string | null; Caveats: string[]; Tokens: TokenUse[];

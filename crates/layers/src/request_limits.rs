@@ -7,7 +7,7 @@ use std::{
     num::NonZeroU32,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -163,6 +163,14 @@ impl<C: Clock + Clone> RequestLimits<C> {
         self.enabled.store(counts, Relaxed);
     }
 
+    /// Takes back the count of a call that a narrower limit has refused, so that it costs the other callers nothing.
+    #[doc(hidden)]
+    pub fn give_back(&self, operation: Operation) {
+        if let Some(Bucket::Counted { returned, burst, .. }) = self.now.load().of(operation) {
+            let _full = returned.fetch_update(Relaxed, Relaxed, |calls| (calls < burst.get()).then(|| calls + 1));
+        }
+    }
+
     /// Counts a call. Returns the limit that it exceeds, if any.
     #[inline]
     pub(crate) fn count(&self, operation: Operation) -> Option<Exceeded> {
@@ -171,12 +179,7 @@ impl<C: Clock + Clone> RequestLimits<C> {
 
     fn take(&self, operation: Operation) -> Option<Exceeded> {
         let now = self.now.load();
-        let bucket = match operation {
-            Operation::Read => &now.read,
-            Operation::Write => &now.write,
-            Operation::Exempt => return None,
-        };
-        (!bucket.take()).then_some(Exceeded { operation, mode: now.rates.mode })
+        (!now.of(operation)?.take()).then_some(Exceeded { operation, mode: now.rates.mode })
     }
 
     /// Returns the refusal of an excess call; `None`: it is permitted.
@@ -202,6 +205,14 @@ struct Buckets<C: Clock> {
 }
 
 impl<C: Clock> Buckets<C> {
+    fn of(&self, operation: Operation) -> Option<&Bucket<C>> {
+        match operation {
+            Operation::Read => Some(&self.read),
+            Operation::Write => Some(&self.write),
+            Operation::Exempt => None,
+        }
+    }
+
     /// Returns whether any call can exceed a rate.
     fn counts(&self) -> bool {
         let is_any = |bucket: &Bucket<C>| matches!(bucket, Bucket::Any);
@@ -214,7 +225,12 @@ enum Bucket<C: Clock> {
     Any,
     /// None pass.
     Closed,
-    Counted(RateLimiter<NotKeyed, InMemoryState, C, NoOpMiddleware<C::Instant>>),
+    Counted {
+        limiter: RateLimiter<NotKeyed, InMemoryState, C, NoOpMiddleware<C::Instant>>,
+        /// Calls that were given back, which `governor` cannot do. The next calls take their place.
+        returned: AtomicU32,
+        burst: NonZeroU32,
+    },
 }
 
 impl<C: Clock + Clone> Bucket<C> {
@@ -228,7 +244,9 @@ impl<C: Clock + Clone> Bucket<C> {
         let period = Duration::try_from_secs_f64(rate.recip()).unwrap_or(PERIOD_MAX).min(PERIOD_MAX);
         // A period below the clock's resolution is no limit.
         let Some(quota) = Quota::with_period(period) else { return Self::Any };
-        Self::Counted(RateLimiter::direct_with_clock(quota.allow_burst(burst(rate)), clock.clone()))
+        let burst = burst(rate);
+        let limiter = RateLimiter::direct_with_clock(quota.allow_burst(burst), clock.clone());
+        Self::Counted { limiter, returned: AtomicU32::new(0), burst }
     }
 
     fn kept_or_new(self: &Arc<Self>, before: f64, after: f64, clock: &C) -> Arc<Self> {
@@ -239,7 +257,9 @@ impl<C: Clock + Clone> Bucket<C> {
         match self {
             Self::Any => true,
             Self::Closed => false,
-            Self::Counted(limiter) => limiter.check().is_ok(),
+            Self::Counted { limiter, returned, .. } => {
+                returned.fetch_update(Relaxed, Relaxed, |calls| calls.checked_sub(1)).is_ok() || limiter.check().is_ok()
+            }
         }
     }
 }

@@ -6,6 +6,7 @@ mod client; // a client agent
 mod debug_config; // the configuration as `/v1/agent/self` shows it
 mod dns; // the DNS ports
 mod error; // errors of a start and of a reload
+mod held_tokens; // reports the tokens that the node holds
 mod host; // a node as the host of its agent
 mod node; // a running node: start, reload and stop
 mod node_id; // the ID of a new node

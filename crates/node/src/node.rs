@@ -17,7 +17,7 @@ use proconsul_xds::Xds;
 use tokio::sync::mpsc;
 
 use self::role::Role;
-use crate::{Addresses, ReloadRequest, dns::Dns, host::NodeHost};
+use crate::{Addresses, ReloadRequest, dns::Dns, held_tokens::TokenReports, host::NodeHost};
 
 /// A server or a client agent, with its own services and checks, its watches, the HTTP API and the DNS ports.
 ///
@@ -30,6 +30,7 @@ pub struct Node {
     dns: Dns,
     dns_addresses: Vec<SocketAddr>,
     watches: Watches,
+    token_reports: TokenReports,
     /// The gRPC ports serve xDS for as long as this exists.
     xds: Arc<Xds>,
     audit: Option<proconsul_telemetry::AuditFiles>,

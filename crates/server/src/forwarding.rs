@@ -34,7 +34,7 @@ use proconsul_router::{
 };
 use proconsul_services::{
     Failure, ForwardTarget, Leadership,
-    acl::Resolver,
+    acl::{OpenUse, Resolver},
     call::{Attempt, Forwarding, Methods},
 };
 use proconsul_trace::Span;
@@ -161,26 +161,40 @@ impl Forwarder {
         call: Call<'_>,
     ) -> impl Future<Output = Result<Answer, Failure>> + use<> {
         let prepared = match target {
-            ForwardTarget::Leader => Ok((None, self.forwarded(call))),
-            _ => self.for_datacenter(&methods, call).map(|(datacenter, call)| (Some(datacenter), call)),
+            ForwardTarget::Leader => Ok((None, self.forwarded(call), None)),
+            _ => self.for_datacenter(&methods, call).map(|(datacenter, call, open)| (Some(datacenter), call, open)),
         };
         async move {
-            let (datacenter, call) = prepared?;
-            match datacenter {
+            let (datacenter, call, _open) = prepared?;
+            let result = match datacenter {
                 None => self.send_to_leader(&methods, &call).await,
                 // A name that is not UTF-8 is the name of no datacenter.
-                Some(name) => Ok(reply(self.servers.send(Destination::Datacenter(&name.to_str_lossy()), &call).await?)),
+                Some(name) => self
+                    .servers
+                    .send(Destination::Datacenter(&name.to_str_lossy()), &call)
+                    .await
+                    .map(reply)
+                    .map_err(Failure::from),
+            };
+            if let (Err(failure), Some(acl)) = (&result, &self.acl) {
+                acl.note_forwarding_failure(call.info.method, failure);
             }
+            result
         }
     }
 
-    /// Returns the datacenter that a call names, and the call as it is sent there.
-    fn for_datacenter(&self, methods: &Methods, call: Call<'_>) -> Result<(GoStr, ForwardedCall), Fault> {
+    /// Returns the datacenter that a call names, the call as it is sent there, and the use of its token.
+    fn for_datacenter(
+        &self,
+        methods: &Methods,
+        call: Call<'_>,
+    ) -> Result<(GoStr, ForwardedCall, Option<OpenUse>), Fault> {
         let (datacenter, token) = methods.datacenter_and_token(call)?;
         // The secret of a local token does not leave its datacenter.
         let is_local = !token.is_anonymous() && self.acl.as_ref().is_some_and(|acl| acl.is_local(&token));
         let anonymous = is_local.then(|| without_token(call.body)).transpose()?;
-        Ok((datacenter, self.forwarded(Call { body: anonymous.as_deref().unwrap_or(call.body), ..call })))
+        let open = self.acl.as_ref().and_then(|acl| acl.note_forwarded(&token));
+        Ok((datacenter, self.forwarded(Call { body: anonymous.as_deref().unwrap_or(call.body), ..call }), open))
     }
 
     /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and then handles the call.

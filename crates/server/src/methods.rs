@@ -1,7 +1,7 @@
 //! net/rpc methods behind their middleware layers.
 use std::sync::{Arc, LazyLock};
 
-use proconsul_backend::token_usage::TokenUsage;
+use proconsul_backend::token_usage::{HoldTokens, TokenUsage};
 use proconsul_layers::{
     RequestLimits, RpcType, SLOW_CALLS_CLEANUP_INTERVAL, SlowCalls, Stack, Trace, TraceLayer, stack,
 };
@@ -27,9 +27,10 @@ pub type Handlers = Stack<Forward>;
 /// The handlers, each call in its span.
 pub(crate) type TracedHandlers = Trace<Handlers>;
 
-/// The method table of the server port: Consul's rows, and then the one that only proconsul has.
-static ROWS: LazyLock<Vec<MethodRow>> =
-    LazyLock::new(|| METHODS.iter().chain([TokenUsage::ROW]).map(|row| MethodRow { ..*row }).collect());
+/// The method table of the server port: Consul's rows, and then the rows that only proconsul has.
+static ROWS: LazyLock<Vec<MethodRow>> = LazyLock::new(|| {
+    METHODS.iter().chain([TokenUsage::ROW, HoldTokens::ROW]).map(|row| MethodRow { ..*row }).collect()
+});
 
 /// Returns the handlers of the server with the node id `id`. `gossip`: for methods that reach other members.
 pub(crate) fn table(

@@ -311,7 +311,10 @@ impl Snapshots {
         drop(pieces);
         let unpacked = unpacking.await.map_err(|error| End::Broken(error.to_string()))?;
         Ok(match unpacked {
-            Ok(snapshot) => self.log.restore(snapshot).await.map_err(|fault| fault.text),
+            Ok(snapshot) => {
+                let _gap = crate::token_usage::RestoreGap::begin(&self.context);
+                self.log.restore(snapshot).await.map_err(|fault| fault.text)
+            }
             Err(text) => Err(text),
         })
     }

@@ -4,7 +4,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use proconsul_backend::token_usage::{TokenCounts, TokenUsage, UsageReply, UsageRequest};
+use proconsul_backend::token_usage::{Gap, ONGOING, TokenCounts, TokenUsage, UsageReply, UsageRequest};
 use proconsul_budget::run_on_pool;
 use proconsul_msgpack::Time;
 use proconsul_structs::{
@@ -16,6 +16,9 @@ use proconsul_types::ColdSort;
 use serde_json::{Value, json};
 
 use crate::prelude::*;
+
+/// Time for which a gap is reported to a caller that names no period: 30 days.
+const GAPS_SHOWN_FOR_MS: u64 = 30 * 86_400_000;
 
 pub(super) async fn get(request: &Request) -> Result<Response> {
     let parse = |text: &GoStr| text.to_str()?.parse::<GoDuration>().ok()?.positive();
@@ -42,7 +45,8 @@ pub(super) async fn get(request: &Request) -> Result<Response> {
     Ok(Response::plain(&report))
 }
 
-/// Returns the response. With `unused_for` it has only the tokens that are older than that, and that no server has seen within it.
+/// Returns the response. With `unused_for` it has only the tokens that are older than that, that nothing holds, and that no
+/// server has seen within it.
 fn report<'a>(
     tokens: impl Iterator<Item = &'a AclTokenListStub>,
     usage: &UsageReply,
@@ -55,13 +59,32 @@ fn report<'a>(
     let mut rows: Vec<_> =
         tokens.map(|token| (token, *by_accessor.get(&token.accessor_id).unwrap_or(&&never))).collect();
     rows.retain(|(token, counts)| {
-        cutoff.is_none_or(|cutoff| counts.open == 0 && counts.last_used.max(milliseconds(token.create_time)) <= cutoff)
+        cutoff.is_none_or(|cutoff| {
+            counts.open == 0 && !counts.held && counts.last_used.max(milliseconds(token.create_time)) <= cutoff
+        })
     });
     rows.cold_sort_by_key(|(token, counts)| (std::cmp::Reverse(counts.last_used), token.accessor_id.clone()));
     let mut unknown: Vec<_> = usage.unknown.iter().collect();
     unknown.cold_sort_by_key(|sender| std::cmp::Reverse(sender.calls));
     let since = usage.servers.iter().map(|server| server.since).max().unwrap_or_default();
-    let caveats = caveats(usage, cutoff);
+    let mut caveats = caveats(usage, cutoff);
+    let matters = |gap: &&Gap| match cutoff {
+        Some(cutoff) => gap.until > cutoff,
+        // The counts themselves lack nothing while an agent has not reported the tokens that it holds.
+        None => gap.until != ONGOING && gap.until > since.max(now.saturating_sub(GAPS_SHOWN_FOR_MS)),
+    };
+    caveats.extend(usage.gaps.iter().filter(matters).map(describe_gap));
+    // The token that was used last comes first.
+    if let Some((cutoff, (token, counts))) = cutoff.zip(rows.first())
+        && counts.last_used > 0
+        && counts.last_used.saturating_add(usage.cached_ms) > cutoff
+    {
+        caveats.push(format!(
+            "An agent may have served {} from its cache for up to {} (acl.token_ttl) after its last known use.",
+            token.accessor_id,
+            GoDuration::from(Duration::from_millis(usage.cached_ms)),
+        ));
+    }
     let token = |(token, counts): (&AclTokenListStub, &TokenCounts)| {
         json!({
             "AccessorID": token.accessor_id.to_str_lossy(),
@@ -75,6 +98,7 @@ fn report<'a>(
             "Denied": counts.denied,
             "Limited": counts.limited,
             "Open": counts.open,
+            "Held": counts.held,
             "Rate": (counts.rate * 10.0).round() / 10.0,
         })
     };
@@ -110,6 +134,13 @@ fn caveats(usage: &UsageReply, cutoff: Option<u64>) -> Vec<String> {
     caveats.collect()
 }
 
+fn describe_gap(gap: &Gap) -> String {
+    match gap.until {
+        ONGOING => format!("{}.", gap.reason),
+        until => format!("{}: uses up to {} may be missing.", gap.reason, time(until).unwrap_or_default()),
+    }
+}
+
 /// Returns a time of the counts in RFC 3339, in whole seconds; `None` for never.
 fn time(milliseconds: u64) -> Option<String> {
     (milliseconds > 0).then(|| Time::from_unix((milliseconds / 1000) as i64, 0).to_string())
@@ -125,6 +156,23 @@ mod tests {
     use proconsul_backend::token_usage::CountingServer;
 
     use super::*;
+
+    #[test]
+    fn a_gap_or_the_cache_of_an_agent_matters_only_if_it_reaches_into_the_period() {
+        let tokens = [AclTokenListStub { accessor_id: "a".into(), ..Default::default() }];
+        for (until, cached_ms, is_complete) in
+            [(90_000, 30_000, true), (90_001, 0, false), (ONGOING, 0, false), (1, 30_001, false)]
+        {
+            let usage = UsageReply {
+                tokens: vec![TokenCounts { accessor_id: "a".into(), last_used: 60_000, ..Default::default() }],
+                gaps: vec![Gap { reason: "A reason".into(), until }],
+                cached_ms,
+                ..Default::default()
+            };
+            let report = report(tokens.iter(), &usage, Some(Duration::from_secs(10)), 100_000);
+            assert_eq!(report["Complete"], is_complete, "{report}");
+        }
+    }
 
     #[test]
     fn a_token_is_unused_only_if_it_is_old_and_idle_and_every_gap_in_the_counts_is_named() {
@@ -148,7 +196,7 @@ mod tests {
             (vec![server(1000, ""), server(0, "it has failed")], Some("s.dc1 has handled are missing: it has failed")),
         ] {
             let seen = vec![counts("idle", 90_000, 0), counts("busy", 90_001, 0), counts("streams", 2000, 1)];
-            let usage = UsageReply { servers, tokens: seen, unknown: Vec::new() };
+            let usage = UsageReply { servers, tokens: seen, ..Default::default() };
             let report = report(tokens.iter(), &usage, Some(Duration::from_secs(10)), 100_000);
             let listed: Vec<_> = report["Tokens"].as_array().unwrap().iter().map(|row| &row["AccessorID"]).collect();
             assert_eq!(listed, ["idle", "never"]);

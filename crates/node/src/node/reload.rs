@@ -56,6 +56,7 @@ impl Node {
         record("the HTTP API", reloaded::HTTP, self.reload_http(&config).await);
         self.xds.set_update_rate(config.node.xds_update_rate);
         self.watches.reload(&config.watches);
+        self.token_reports.reload(&config);
         self.dns.reload(dns::responses(&self.started, &config), config.dns.clone());
         if let Some(server) = self.role.server() {
             let entries = config.features.bootstrap_entries.clone();

@@ -16,6 +16,7 @@ use crate::{
     StartError, agent_view,
     client::Prepared,
     debug_config::Listening,
+    held_tokens::TokenReports,
     host::{HostSettings, NodeHost},
     settle_node_id,
 };
@@ -93,9 +94,12 @@ impl Node {
                 return Err(error);
             }
         };
+        let mut arrivals = None;
         if let Role::Client(client) = &mut role {
             client.start_reports(&agent);
+            arrivals = Some(client.client.server_arrivals());
         }
+        let token_reports = TokenReports::start(&agent, &config, arrivals, host.local().lan().cloned());
         let described = agent.clone();
         host.local().set_agent_view(Some(Arc::new(move || Box::pin(agent_view::describe(described.clone())))));
         let http = Arc::new(http_ports.serve(agent.clone(), config.http.clone()));
@@ -112,6 +116,7 @@ impl Node {
             dns,
             dns_addresses,
             watches,
+            token_reports,
             xds,
             audit,
             observability,

@@ -74,7 +74,13 @@ impl EncodedBackend for ClientBackend {
         let info = CallInfo { method, method_index, peer, received, deadline: None };
         let called = shared.layers.clone().call(LazyCall { info, reply: shared.backend.call_encoded(call) });
         let called = Span::child(method.name).instrument_fallible(called);
-        Box::pin(called.map(|outcome| outcome.map(|Replied(reply)| reply).map_err(|Refused(error)| error)))
+        let refused = move |Refused(error)| {
+            if error.is_token_limit() {
+                shared.bucket.lock().iter_mut().for_each(TokenBucket::give_back);
+            }
+            error
+        };
+        Box::pin(called.map(move |outcome| outcome.map(|Replied(reply)| reply).map_err(refused)))
     }
 }
 

@@ -77,9 +77,15 @@ impl Server {
         let listeners = Listeners::serve(&basis, &setup, sockets, &storage, &membership, &backend, grpc)?;
 
         let mut background_tasks = tasks::start_background(&basis, &backend, leader_tasks);
-        let usage_file =
-            membership.cluster.as_ref().and_then(|cluster| UsageFile::open(cluster.data_dir(), &backend.services));
+        let usage_file = membership
+            .cluster
+            .as_ref()
+            .and_then(|cluster| UsageFile::open(cluster.data_dir(), &backend.services, &backend.seen_servers));
         background_tasks.extend(usage_file.clone().map(|file| basis.supervisor.spawn("token usage", file.run())));
+        if let Some(pools) = membership.pools.clone() {
+            let following = Arc::clone(&backend.seen_servers).follow(Arc::clone(&backend.services.context), pools);
+            background_tasks.push(basis.supervisor.spawn("servers that count tokens", following));
+        }
         let Basis { config, tls, rpc_address, advertised, grpc_addresses, supervisor, .. } = basis;
         let Membership { pools, cluster } = membership;
         let Listeners { port, registry, stop_accepting, accepting, grpc_accepting, admins, agent_tokens, left } =

@@ -2,23 +2,26 @@
 //!
 //! Both happen at the server that handles the call, after the token is resolved. A forwarded call therefore counts once, whatever program
 //! forwards it, and the leader's buckets limit a token's writes for the whole datacenter.
+mod refusals; // holds refusals back
+
 use std::{
     net::SocketAddr,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
 use metrics::Counter;
 use parking_lot::Mutex;
 use proconsul_backend::ErrorKind;
-use proconsul_layers::{CallerLimits, CallerRates, Charge, LimitMode};
+use proconsul_layers::{CallerLimits, CallerRates, Charge, LimitMode, RequestLimits};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::acl::ANONYMOUS_ACCESSOR;
 use proconsul_types::{MethodRow, Operation, Rejected, metric};
 
+use self::refusals::HeldRefusals;
 use super::{
-    AclSettings,
+    AclSettings, Resolver,
     resolver::SERVER_TOKEN,
     usage::{Account, Usage, now_ms},
 };
@@ -43,15 +46,31 @@ const REPLICATION: [&str; 11] = [
     "Intention.List",
 ];
 
-/// Mean time for which a refusal is held back. It costs as much as a small read, so a client that repeats its call at once would otherwise
-/// load the server as much as it did without its limit.
-pub const REFUSAL_DELAY: Duration = Duration::from_millis(200);
+/// Methods that need no token, so that agents and clients which have a token call them without it. The anonymous token's limit would
+/// let anybody stop all logins and leaf certificates.
+const WITHOUT_TOKEN: [&str; 5] = [
+    "ACL.BootstrapTokens",
+    "ACL.Login",
+    "AutoConfig.InitialConfiguration",
+    "Catalog.ListDatacenters",
+    "ConnectCA.Roots",
+];
 
-/// Waits for between a half and one and a half [`REFUSAL_DELAY`]. With equal delays, the calls of a flood would return together, and use
-/// up what their rate has saved in one burst.
-pub async fn hold_refusal() {
-    tokio::time::sleep(REFUSAL_DELAY.mul_f64(0.5 + fastrand::f64())).await;
-}
+/// Methods that an agent calls for its own node, anonymously if it has no token. A server cannot tell these calls from a client's, so
+/// they are not exempt: each address has a bucket for each method, which no other anonymous call can empty.
+const AGENT_TASKS: [&str; 8] = [
+    "AutoEncrypt.Sign",
+    "Catalog.Deregister",
+    "Catalog.NodeServiceList",
+    "Catalog.Register",
+    "ConfigEntry.ResolveServiceConfig",
+    "ConnectCA.Sign",
+    "Coordinate.Update",
+    "Health.NodeChecks",
+];
+
+/// Least rate of such a bucket, in calls a second. Above it, the anonymous token's rate applies.
+const AGENT_TASK_RATE_MIN: f64 = 100.0;
 
 /// Least time between two warnings of exceeded rates.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -63,6 +82,11 @@ pub struct Callers {
     limits: CallerLimits,
     /// Buckets by address, for tokens that do not exist. They are apart so that such calls cannot fill the table of real tokens.
     unknown_limits: CallerLimits,
+    /// Buckets by address and method, for anonymous calls of [`AGENT_TASKS`].
+    agent_limits: CallerLimits,
+    /// The rates that all callers share.
+    request_limits: OnceLock<Arc<RequestLimits>>,
+    held_refusals: Arc<HeldRefusals>,
     leadership: Arc<dyn Leadership>,
     unknown_calls: Counter,
     warned: Mutex<Option<Instant>>,
@@ -92,6 +116,9 @@ impl Callers {
             usage: settings.enable_token_usage.then(|| Usage::new(now_ms())),
             limits: CallerLimits::default(),
             unknown_limits: CallerLimits::default(),
+            agent_limits: CallerLimits::default(),
+            request_limits: OnceLock::new(),
+            held_refusals: Arc::default(),
             leadership,
             unknown_calls: metrics::counter!(metric::ACL_TOKEN_UNKNOWN.name),
             warned: Mutex::default(),
@@ -106,6 +133,31 @@ impl Callers {
         by_address.overrides.clear();
         self.limits.set(rates.clone());
         self.unknown_limits.set(by_address);
+
+        let mut of_agents = CallerRates::default();
+        of_agents.each = *rates.overrides.get(ANONYMOUS_ACCESSOR).unwrap_or(&rates.each);
+        for rate in [&mut of_agents.each.read_rate, &mut of_agents.each.write_rate] {
+            if *rate >= 0.0 {
+                *rate = rate.max(AGENT_TASK_RATE_MIN);
+            }
+        }
+        self.agent_limits.set(of_agents);
+    }
+
+    pub(super) fn attach_request_limits(&self, limits: &Arc<RequestLimits>) {
+        self.request_limits.get_or_init(|| Arc::clone(limits));
+    }
+
+    /// Returns a call that its token's limit has refused to `limits.request_limits`, which has counted it before its token was known.
+    pub(super) fn give_back(&self, method: &MethodRow) {
+        if let Some(limits) = self.request_limits.get() {
+            limits.give_back(method.operation);
+        }
+    }
+
+    /// Returns the wait before `peer` gets the refusal of a call.
+    pub fn hold_refusal(&self, peer: SocketAddr) -> impl Future<Output = ()> + Send + use<> {
+        self.held_refusals.hold(peer)
     }
 
     /// Returns the counts; `None`: `acl.enable_token_usage` is off.
@@ -124,6 +176,11 @@ impl Callers {
         if let Some(usage) = &self.usage {
             usage.touch(&accessor_of(rights), now_ms());
         }
+    }
+
+    /// Notes the use of a token by a call that another datacenter handles.
+    pub(super) fn touch_forwarded(&self, accessor: &GoStr) -> TokenUse {
+        TokenUse(self.usage.as_ref().map(|usage| usage.touched(accessor, now_ms())))
     }
 
     /// Counts a call of `peer` with these permissions.
@@ -147,7 +204,20 @@ impl Callers {
         {
             return Ok(ticket);
         }
-        match self.limits.take(accessor, method.operation) {
+        let taken = match accessor {
+            ANONYMOUS_ACCESSOR if WITHOUT_TOKEN.contains(&method.name) => Ok(None),
+            ANONYMOUS_ACCESSOR if AGENT_TASKS.contains(&method.name) => {
+                ticket.limits = &self.agent_limits;
+                ticket.limits.take(&format!("{} from {}", method.name, peer.ip()), method.operation)
+            }
+            // All tokens that cannot be resolved have this accessor ID.
+            Resolver::DOWN_ACCESSOR => {
+                ticket.limits = &self.unknown_limits;
+                ticket.limits.take(&format!("unresolved tokens from {}", peer.ip()), method.operation)
+            }
+            _ => self.limits.take(accessor, method.operation),
+        };
+        match taken {
             Ok(charge) => ticket.charge = charge,
             Err(mode) => {
                 ticket.account.iter().for_each(|account| account.0.lock().limited += 1);
@@ -200,11 +270,11 @@ impl Callers {
                 "a token exceeds limits.token_limits: `proconsul acl token usage` lists all that do"
             );
         }
-        match mode {
-            LimitMode::Enforcing if is_write && self.leadership.leads() => Err(Rejected::RateLimitedAtLeader),
-            LimitMode::Enforcing => Err(Rejected::RateLimited),
-            LimitMode::Disabled | LimitMode::Permissive => Ok(()),
+        if mode != LimitMode::Enforcing {
+            return Ok(());
         }
+        self.give_back(method);
+        Err(if is_write && self.leadership.leads() { Rejected::RateLimitedAtLeader } else { Rejected::RateLimited })
     }
 }
 
@@ -323,6 +393,19 @@ mod tests {
         ] {
             assert_eq!(admit(&callers, token, method).err(), expected, "{token} {method}");
         }
+    }
+
+    #[test]
+    fn anonymous_calls_use_up_neither_logins_nor_the_tasks_of_agents() {
+        let callers = callers(CallerRates::enforcing(-1.0, -1.0).with_override(ANONYMOUS_ACCESSOR, 0.0, 0.0));
+        let is_admitted = |method| admit(&callers, ANONYMOUS_ACCESSOR, method).is_ok();
+        assert!(!is_admitted("KVS.Get"));
+        assert!(!(0..100_000).all(|_| is_admitted("Catalog.Register")), "a flood of a task's method is limited");
+        for method in WITHOUT_TOKEN.into_iter().chain(AGENT_TASKS).filter(|name| *name != "Catalog.Register") {
+            assert!(is_admitted(method), "{method}");
+        }
+        let anonymous = Rights::new(Arc::new(Named(ANONYMOUS_ACCESSOR)));
+        assert!(callers.admit(&anonymous, row("Catalog.Register"), ([192, 0, 2, 1], 9).into()).is_ok());
     }
 
     #[test]

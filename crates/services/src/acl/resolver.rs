@@ -1,4 +1,5 @@
 //! From a token to its permissions. Source: Consul 1.21.4, `ACLResolver`.
+mod accounts; // usage and limits of tokens outside the admission of a call
 mod asking; // tokens that this server lacks
 mod attribution; // the names and the limits of tokens
 mod cache; // answers of the primary datacenter

@@ -12,10 +12,10 @@ use std::{
 
 use foldhash::fast::RandomState;
 use parking_lot::{Mutex, RwLock};
-use proconsul_backend::token_usage::{TokenCounts, UnknownTokens};
+use proconsul_backend::token_usage::{Gap, TokenCounts, UnknownTokens};
 use proconsul_budget::spend;
 use proconsul_msgpack::GoStr;
-use proconsul_types::metric;
+use proconsul_types::{ColdSort, metric};
 use tokio::sync::Notify;
 
 /// Tokens whose use is kept. The eighth that was used least recently makes room then.
@@ -23,6 +23,9 @@ pub const USED_TOKENS_MAX: usize = 100_000;
 
 /// Addresses whose calls with unknown tokens are kept, likewise.
 pub const UNKNOWN_ADDRESSES_MAX: usize = 4096;
+
+/// Gaps that are kept. A period that includes an older gap includes these too, so it is never taken for complete.
+const GAPS_MAX: usize = 16;
 
 /// Length of the two windows that a rate is measured over.
 const RATE_WINDOW_MS: u64 = 2000;
@@ -42,6 +45,7 @@ pub struct Usage {
     /// Calls and the time of the last one, by address.
     unknown: Mutex<HashMap<IpAddr, (u64, u64)>>,
     since: AtomicU64,
+    gaps: Mutex<Vec<Gap>>,
     revived: Notify,
 }
 
@@ -87,7 +91,13 @@ impl Counts {
 impl Usage {
     /// Creates empty tables that count from `now` on.
     pub fn new(now: u64) -> Self {
-        Self { accounts: RwLock::default(), unknown: Mutex::default(), since: now.into(), revived: Notify::new() }
+        Self {
+            accounts: RwLock::default(),
+            unknown: Mutex::default(),
+            since: now.into(),
+            gaps: Mutex::default(),
+            revived: Notify::new(),
+        }
     }
 
     /// Returns the time since which every use of a token is known.
@@ -101,8 +111,31 @@ impl Usage {
     }
 
     /// Notes a use that is no call, such as a permission check of the node's own agent.
-    pub(super) fn touch(&self, accessor: &GoStr, now: u64) {
-        self.set_last_used(&mut self.account(accessor, now).0.lock(), now);
+    pub fn touch(&self, accessor: &GoStr, now: u64) {
+        self.touched(accessor, now);
+    }
+
+    /// Like [`touch`](Self::touch), and returns the token's account.
+    pub(super) fn touched(&self, accessor: &GoStr, now: u64) -> Arc<Account> {
+        let account = self.account(accessor, now);
+        self.set_last_used(&mut account.0.lock(), now);
+        account
+    }
+
+    /// Notes that uses up to the time `until` may be missing. `reason` is a sentence without its period.
+    pub fn note_gap(&self, reason: &str, until: u64) {
+        let mut gaps = self.gaps.lock();
+        match gaps.iter_mut().find(|gap| gap.reason == reason) {
+            Some(gap) => gap.until = gap.until.max(until),
+            None => gaps.push(Gap { reason: reason.into(), until }),
+        }
+        gaps.cold_sort_by_key(|gap| std::cmp::Reverse(gap.until));
+        gaps.truncate(GAPS_MAX);
+    }
+
+    /// Lists the latest gaps.
+    pub fn gaps(&self) -> Vec<Gap> {
+        self.gaps.lock().clone()
     }
 
     /// Counts a call.
@@ -165,6 +198,7 @@ impl Usage {
                 denied,
                 limited,
                 open,
+                held: false,
                 rate: counts.recent(now).into_iter().map(f64::from).sum::<f64>() / seconds,
                 last_used: counts.last_used(now),
                 last_address: last_address.map(|address| address.to_string().into()).unwrap_or_default(),

@@ -11,10 +11,7 @@ use proconsul_trace::{ErrorType, Hops, Span};
 use proconsul_types::{AnsweredBy, Category, MethodRow, Outcome, Rejected, WireText};
 
 use super::{Admitted, Attempt, Consistency, Failure, Response, Route, backend::call_info, record};
-use crate::{
-    Confirmation, Context, Rights, Services,
-    acl::{Ticket, hold_refusal},
-};
+use crate::{Confirmation, Context, Rights, Services, acl::Ticket};
 
 /// What the method, its routing hook and the request's options ask of these steps.
 #[derive(Clone, Copy)]
@@ -107,16 +104,14 @@ fn is_undecided(context: &Context, hops: &Hops, token: Option<&Token>) -> bool {
     matches!(resolved, Some(Ok(None)))
 }
 
-/// Ends a call that was not admitted. One that has exceeded its token's rate is first held back by [`hold_refusal`].
+/// Ends a call of `peer` that was not admitted. If it has exceeded its token's rate, it is held back first.
 #[cold]
-pub(super) fn refuse(failure: Failure) -> Attempt<Response> {
-    let texts = [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER];
-    if !matches!(&failure, Failure::Refused(fault) if texts.iter().any(|text| *fault.text == *text.as_str().as_bytes()))
-    {
-        return Attempt::failed(failure);
-    }
+pub(super) fn refuse(context: &Context, peer: SocketAddr, failure: Failure) -> Attempt<Response> {
+    let is_limited = matches!(&failure, Failure::Refused(fault) if WireText::is_token_limit(&fault.text));
+    let Some(callers) = context.authorizers.callers().filter(|_| is_limited) else { return Attempt::failed(failure) };
+    let held = callers.hold_refusal(peer);
     Attempt::pending(async {
-        hold_refusal().await;
+        held.await;
         Err(failure)
     })
 }
@@ -183,7 +178,7 @@ impl Waiting {
             };
             let (rights, ticket) = match granted.await {
                 Ok(granted) => granted,
-                Err(failure) => return refuse(failure).outcome().await,
+                Err(failure) => return refuse(context, plan.peer, failure).outcome().await,
             };
             let attempt =
                 settle(ticket, run(Admitted { services: &services, rights, deadline, body: body.as_deref() }));
@@ -263,7 +258,7 @@ impl Plan {
 
 /// Unlike the refusal of a layer, this one leaves the stream open: the request has been read.
 fn over_limit(rejected: Rejected) -> Fault {
-    Fault::answer(rejected.to_string())
+    Fault::answer(String::from(WireText::token_limit(rejected)))
 }
 
 #[cold]
@@ -274,32 +269,5 @@ fn describe_token(span: &mut Span, resolved: &Result<Option<Rights>, Fault>) {
             .filter_map(Rights::accessor)
             .for_each(|id| span.set("consul.token.accessor_id", id.to_string())),
         Err(fault) => span.set_error(Some(fault.error_type())),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{collections::BTreeSet, time::Duration};
-
-    use super::*;
-    use crate::acl::REFUSAL_DELAY;
-
-    async fn delay_of(fault: Fault) -> Duration {
-        let began = tokio::time::Instant::now();
-        assert!(refuse(fault.into()).outcome().await.is_err());
-        began.elapsed()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn only_the_refusals_of_a_rate_are_held_back_and_for_different_times() {
-        assert_eq!(delay_of(Fault::answer("ACL not found")).await, Duration::ZERO);
-        for rejected in [Rejected::RateLimited, Rejected::RateLimitedAtLeader] {
-            let mut delays = BTreeSet::new();
-            for _ in 0..20 {
-                delays.insert(delay_of(over_limit(rejected)).await);
-            }
-            let allowed = REFUSAL_DELAY / 2..REFUSAL_DELAY * 2;
-            assert!(delays.len() > 1 && delays.iter().all(|delay| allowed.contains(delay)), "{delays:?}");
-        }
     }
 }

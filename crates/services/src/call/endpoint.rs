@@ -93,7 +93,7 @@ impl<M: Servable> Endpoint<M> {
                 let endpoint = Arc::clone(self);
                 waiting.then(body, deadline, Box::new(move |call| endpoint.handler.form.run(call, request)))
             }
-            Err(failure) => refuse(failure),
+            Err(failure) => refuse(&services.context, peer, failure),
         }
     }
 }

@@ -19,7 +19,7 @@ const UNKNOWN_SHOWN_MAX: usize = 20;
 /// Arguments of `acl token usage`.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// List only tokens that are older than this, and that no server has seen for as long, such as 30d or 12h.
+    /// List only tokens that are older than this, that no agent holds, and that no server has seen for as long, such as 30d or 12h.
     #[arg(long, value_name = "DURATION", value_parser = days_or_duration)]
     unused_for: Option<Duration>,
     /// Format of the output.
@@ -58,12 +58,24 @@ fn describe(report: &Value) -> String {
     let cell = |value: &Value| match value {
         Value::String(text) if !text.is_empty() => printable(text),
         Value::Number(number) => number.to_string(),
+        Value::Bool(true) => "yes".to_owned(),
         _ => "-".to_owned(),
     };
     let cells = |row: &Value, fields: &[&str]| fields.iter().map(|field| cell(&row[field])).collect::<Vec<_>>();
-    let fields =
-        ["AccessorID", "LastUsed", "LastAddress", "Reads", "Writes", "Denied", "Limited", "Open", "Description"];
-    let header = ["ACCESSOR ID", "LAST USED", "FROM", "READS", "WRITES", "DENIED", "LIMITED", "OPEN", "DESCRIPTION"];
+    let fields = [
+        "AccessorID",
+        "LastUsed",
+        "LastAddress",
+        "Reads",
+        "Writes",
+        "Denied",
+        "Limited",
+        "Open",
+        "Held",
+        "Description",
+    ];
+    let header =
+        ["ACCESSOR ID", "LAST USED", "FROM", "READS", "WRITES", "DENIED", "LIMITED", "OPEN", "HELD", "DESCRIPTION"];
     let mut text = aligned(&header, report["Tokens"].items().iter().map(|token| cells(token, &fields)));
     let unknown = report["UnknownTokens"].items();
     if !unknown.is_empty() {
@@ -74,7 +86,7 @@ fn describe(report: &Value) -> String {
     let servers = report["Servers"].items();
     let counting = servers.iter().filter(|server| server["Missing"] == "").count();
     text + &format!(
-        "\n\nCounted by {counting} of {} servers, by all of those since {}. A server that was removed has taken its counts with it.",
+        "\n\nCounted by {counting} of {} servers, by all of those since {}.",
         servers.len(),
         cell(&report["CountedSince"]),
     )

@@ -30,14 +30,14 @@ export default function open(page) {
     columns: [
       ["Description and accessor ID", "", (it) =>
         lines(link(href(["acls", "tokens", it.AccessorID]), it.Description || "Token without description"), h("span.mono", it.AccessorID))],
-      ["Last used", "minor", (it) => lines(when(it.LastUsed), it.LastAddress && ["from ", named(it.LastAddress)])],
+      ["Last used", "minor", (it) => lines(it.Held ? "held now" : when(it.LastUsed), it.LastAddress && ["from ", named(it.LastAddress)])],
       ["Calls", "minor", (it) =>
         lines(`${whole.format(it.Reads)} reads, ${whole.format(it.Writes)} writes`, `${it.Rate} a second, ${whole.format(it.Open)} open`)],
       ["Refused", "m wide-only", (it) => lines(`${whole.format(it.Denied)} denied`, `${whole.format(it.Limited)} limited`)],
     ],
     filters: [
       ["all", "All", () => true],
-      ["unseen", "Not seen", (it) => !it.LastUsed],
+      ["unseen", "Not seen", (it) => !it.LastUsed && !it.Held],
       ["denied", "Denied", (it) => it.Denied > 0],
       ["limited", "Limited", (it) => it.Limited > 0],
     ],
@@ -49,7 +49,7 @@ export default function open(page) {
     const usage = feed.data;
     patch(coverage, usage && [
       usage.Caveats.map((caveat) => notice("warning", caveat)),
-      h("p.note", `Counted since ${when(usage.CountedSince)}. A server that was removed has taken its counts with it.`)]);
+      h("p.note", `Counted since ${when(usage.CountedSince)}.`)]);
     list.show(usage?.Tokens.slice().sort((a, b) => b.Rate - a.Rate), () => pending(feed, "acl:read"));
     const senders = (usage?.UnknownTokens ?? []).slice(0, UNKNOWN_SHOWN_MAX);
     patch(unknown, senders.length > 0 && card("Tokens that do not exist", table("Senders", ["From", "Calls", "Last seen"],

@@ -20,6 +20,7 @@ use crate::{
     forwarding::{Forwarder, GrpcDatacenters, KnownDatacenters, OtherServers},
     gossip::{PoolServices, Pools},
     methods,
+    token_usage::{self, SeenServers},
 };
 
 /// Everything between the listeners and the storage.
@@ -33,6 +34,7 @@ pub(super) struct Backend {
     pub(super) write_pool: Pool,
     pub(super) slow: Arc<SlowCalls>,
     pub(super) request_limits: Arc<RequestLimits>,
+    pub(super) seen_servers: Arc<SeenServers>,
 }
 
 impl Backend {
@@ -45,7 +47,9 @@ impl Backend {
     ) -> Result<(Self, Surfaces), StartError> {
         let Basis { config, here, .. } = basis;
         let services = Services::new(context(here, storage, membership), setup.features.clone());
-        let methods = Arc::new(handlers(basis, setup, storage, membership, &services)?);
+        let mut methods = handlers(basis, setup, storage, membership, &services)?;
+        let seen_servers = token_usage::register(&mut methods, membership.pools.clone());
+        let methods = Arc::new(methods);
         let write_pool = Pool::new(basis.connect(setup.cluster.as_ref()), PoolOptions::default());
         let forwarder = membership.router().map(|router| {
             Arc::new(Forwarder {
@@ -61,7 +65,17 @@ impl Backend {
         let entry = ServerBackend::connect(&methods, forwarder.clone().map(|it| it as Arc<dyn Forwarding>).as_ref());
         let log = Arc::clone(&storage.log);
         let request_limits = Arc::new(RequestLimits::new(config.request_limits, move || log.leads()));
-        let backend = Self { services, methods, entry, forwarder, write_pool, slow: Arc::default(), request_limits };
+        services.acl.attach_request_limits(&request_limits);
+        let backend = Self {
+            services,
+            methods,
+            entry,
+            forwarder,
+            write_pool,
+            slow: Arc::default(),
+            request_limits,
+            seen_servers,
+        };
 
         let grpc = backend.grpc(config, &storage.id, membership)?;
         let is_alone = membership.cluster.is_none();
@@ -116,7 +130,6 @@ fn handlers(
             as Arc<dyn Gossip>
     });
     let mut table = methods::table(services, &storage.id, gossip.as_ref(), cluster.as_ref());
-    crate::token_usage::register(&mut table, pools.clone());
     let lan = pools.as_ref().zip(setup.gossip.as_ref()).map(|(pools, gossip)| (pools.lan.clone(), gossip.lan.clone()));
     proconsul_services::auto_config::add(&mut table, AgentNetwork { tls: basis.tls.clone(), lan })
         .map_err(|source| StartError::AutoConfig { source })?;
