@@ -5,6 +5,8 @@ mod calls; // calls on the server port, and the events of a host
 mod collector; // an OTLP receiver
 mod faults; // bad input, and failing collectors, disks and servers
 mod site; // two servers and a client agent
+mod token_limits; // a limit costs only the limited token
+mod unused_tokens; // a token that is listed as unused can be deleted
 
 use std::{
     fs,
@@ -155,7 +157,6 @@ fn top_names_a_flooding_token_and_a_reload_limits_only_that_token() {
                 assert!(output.status.success(), "{command}: {}", err(&output));
             }
         }
-        // An agent would try again, until the token's rate admits the read.
         let call = format!(
             r#"proconsul rpc call KVS.Get -d '{{"Key": "app/a"}}' --server {}"#,
             site.leader().listening("rpc")

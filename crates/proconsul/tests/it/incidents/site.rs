@@ -45,7 +45,7 @@ impl Host {
         agent
     }
 
-    fn start(name: &'static str, role: &Value, hcl: &str, variables: Variables<'_>) -> Self {
+    pub(super) fn start(name: &'static str, role: &Value, hcl: &str, variables: Variables<'_>) -> Self {
         let folder = TempDir::new().unwrap();
         let common = json!({
             "node_name": name,
@@ -63,6 +63,8 @@ impl Host {
         fs::write(directory.join("story.hcl"), hcl.replace("/var/log/consul", "log")).unwrap();
         let mut command = proconsul();
         command.args(["agent", "--json", "-config-dir=consul.d", "-server-port=0", "-grpc-port=0"]);
+        // Only a flag can ask for a free WAN port.
+        command.args(hcl.contains("primary_datacenter").then_some("-serf-wan-port=0"));
         command.current_dir(&folder).envs(variables.to_vec());
         Self { process: Running::of(&mut command), name, command, folder }
     }
@@ -79,7 +81,7 @@ impl Host {
         self.await_leader();
     }
 
-    fn await_leader(&self) {
+    pub(super) fn await_leader(&self) {
         until("a leader", || self.managed("GET", "acl/token/self", ""), |response| response.status == 200);
     }
 
