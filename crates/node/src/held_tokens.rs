@@ -1,9 +1,9 @@
 //! Reports the tokens that this node holds to a server, so that `acl token usage` does not take them for unused.
 use std::{collections::HashSet, time::Duration};
 
-use proconsul_agent::{Agent, host::TokenKind};
+use proconsul_agent::Agent;
 use proconsul_backend::{
-    Backend, Origin,
+    Backend, Origin, SharedBackend,
     token_usage::{HOLD_TTL, HoldRequest, HoldTokens, knows_held_tokens},
 };
 use proconsul_config::Loaded;
@@ -24,19 +24,31 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(HOLD_TTL.as_secs() / 5);
 /// Time for each member of the cluster over which the agents spread their reports when a server has arrived.
 const SPREAD_PER_MEMBER: Duration = Duration::from_millis(5);
 
+/// The server that gets the reports.
+pub(crate) enum Recipient {
+    /// The node's own server, without its rate limits: no warning would show that this report is missing.
+    OwnServer(SharedBackend),
+    /// A server of a client agent. `arrivals` changes when one joins or becomes the leader.
+    AnyServer { lan: Option<Pool>, arrivals: watch::Receiver<()> },
+}
+
+impl Recipient {
+    async fn server_arrived(&mut self) -> bool {
+        match self {
+            Self::OwnServer(_) => false,
+            Self::AnyServer { arrivals, .. } => arrivals.changed().await.is_ok(),
+        }
+    }
+}
+
 /// The handle of the reporting task, which runs until the agent stops.
 pub(crate) struct TokenReports {
     watch_tokens: watch::Sender<Vec<Token>>,
 }
 
 impl TokenReports {
-    /// Starts the task, if ACLs are on. `arrivals` changes when a client agent's server joins or becomes the leader.
-    pub(crate) fn start(
-        agent: &Agent,
-        config: &Loaded,
-        arrivals: Option<watch::Receiver<()>>,
-        lan: Option<Pool>,
-    ) -> Self {
+    /// Starts the task, if ACLs are on.
+    pub(crate) fn start(agent: &Agent, config: &Loaded, recipient: Recipient) -> Self {
         let reports = Self { watch_tokens: watch::Sender::default() };
         reports.reload(config);
         if config.features.acl.enabled {
@@ -49,8 +61,7 @@ impl TokenReports {
                 cached_ms: cached.as_millis().try_into().unwrap_or(u64::MAX),
                 tokens: Vec::new(),
             };
-            let arrivals = arrivals.unwrap_or_else(|| watch::channel(()).1);
-            let task = run(agent.clone(), lan, request, reports.watch_tokens.subscribe(), arrivals);
+            let task = run(agent.clone(), recipient, request, reports.watch_tokens.subscribe());
             tokio::spawn(agent.stopping().clone().run_until_cancelled_owned(task));
         }
         reports
@@ -65,10 +76,9 @@ impl TokenReports {
 
 async fn run(
     agent: Agent,
-    lan: Option<Pool>,
+    mut recipient: Recipient,
     request: HoldRequest,
     mut watch_tokens: watch::Receiver<Vec<Token>>,
-    mut arrivals: watch::Receiver<()>,
 ) {
     let host = agent.host();
     let mut registrations = agent.changes();
@@ -80,11 +90,9 @@ async fn run(
         let mut held = agent.held_tokens();
         held.extend(watch_tokens.borrow().iter().cloned());
         held.remove(&Token::default());
-        // The recovery token has no record, and its secret must not leave the node.
-        held.remove(&host.token(TokenKind::AgentRecovery));
         if held != sent || Instant::now() >= due {
             let report = HoldRequest { tokens: held.iter().cloned().collect(), ..request.clone() };
-            let pause = if send(&agent, lan.as_ref(), report).await {
+            let pause = if send(&agent, &recipient, report).await {
                 backoff.reset();
                 REPORT_INTERVAL.mul_f64(1.0 + fastrand::f64())
             } else {
@@ -100,7 +108,7 @@ async fn run(
             Ok(()) = own_tokens.changed() => {}
             Ok(()) = watch_tokens.changed() => {}
             // The server that had the report may have restarted or gone.
-            Ok(()) = arrivals.changed() => {
+            true = recipient.server_arrived() => {
                 due = due.min(Instant::now() + SPREAD_PER_MEMBER.mul_f64(host.cluster_size() as f64 * fastrand::f64()));
             }
         }
@@ -108,13 +116,17 @@ async fn run(
 }
 
 /// Returns true if a server has accepted the report.
-async fn send(agent: &Agent, lan: Option<&Pool>, request: HoldRequest) -> bool {
-    let host = agent.host();
-    let can_report = host.node().is_server || (host.knows_server() && lan.is_some_and(servers_have_the_method));
-    if !can_report {
-        return false;
-    }
-    let result = Box::pin(agent.backend().call::<HoldTokens>(Origin::local(), request)).await;
+async fn send(agent: &Agent, recipient: &Recipient, request: HoldRequest) -> bool {
+    let backend = match recipient {
+        Recipient::OwnServer(backend) => backend,
+        Recipient::AnyServer { lan, .. }
+            if agent.host().knows_server() && lan.as_ref().is_some_and(servers_have_the_method) =>
+        {
+            agent.backend()
+        }
+        Recipient::AnyServer { .. } => return false,
+    };
+    let result = Box::pin(backend.call::<HoldTokens>(Origin::local(), request)).await;
     result.inspect_err(|error| tracing::debug!(%error, "failed to report the tokens that this node holds")).is_ok()
 }
 

@@ -3,6 +3,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use proconsul_agent::{Agent, watches::Watches};
+use proconsul_backend::SharedBackend;
 use proconsul_config::Loaded;
 use proconsul_http::Address;
 use proconsul_server::Server;
@@ -16,7 +17,7 @@ use crate::{
     StartError, agent_view,
     client::Prepared,
     debug_config::Listening,
-    held_tokens::TokenReports,
+    held_tokens::{Recipient, TokenReports},
     host::{HostSettings, NodeHost},
     settle_node_id,
 };
@@ -94,12 +95,14 @@ impl Node {
                 return Err(error);
             }
         };
-        let mut arrivals = None;
-        if let Role::Client(client) = &mut role {
-            client.start_reports(&agent);
-            arrivals = Some(client.client.server_arrivals());
-        }
-        let token_reports = TokenReports::start(&agent, &config, arrivals, host.local().lan().cloned());
+        let recipient = match &mut role {
+            Role::Server(server, _) => Recipient::OwnServer(SharedBackend::new(server.backend().clone())),
+            Role::Client(client) => {
+                client.start_reports(&agent);
+                Recipient::AnyServer { lan: host.local().lan().cloned(), arrivals: client.client.server_arrivals() }
+            }
+        };
+        let token_reports = TokenReports::start(&agent, &config, recipient);
         let described = agent.clone();
         host.local().set_agent_view(Some(Arc::new(move || Box::pin(agent_view::describe(described.clone())))));
         let http = Arc::new(http_ports.serve(agent.clone(), config.http.clone()));

@@ -51,7 +51,7 @@ fn has_caveat(report: &Value, text: &str) -> bool {
 #[test]
 fn unused_spares_a_registration_token_and_all_others_that_are_held() {
     let server = Host::first_server("", &[]);
-    let [service, check, file, dns, watch, set_later, on_server, query, _] =
+    let [service, check, file, dns, watch, set_later, on_server, query, idle] =
         ["service", "check", "file", "dns", "watch", "set later", "on server", "query", "idle"]
             .map(|it| token(&server, it));
     let config = json!({
@@ -70,6 +70,8 @@ fn unused_spares_a_registration_token_and_all_others_that_are_held() {
     assert_eq!(server.managed("POST", "query", &prepared.to_string()).status, 200);
     await_unused(&server, &["idle"]);
 
+    agent.put_as(&idle, "agent/service/register", &json!({"Name": "db"}));
+    await_unused(&server, &["service"]);
     agent.put_as(MANAGEMENT, "agent/service/deregister/db", &json!({}));
     await_unused(&server, &["idle", "service"]);
 
