@@ -3,7 +3,7 @@ use proconsul_msgpack::Wire;
 use proconsul_services::{Access, Authorizer, Authorizers, Caller, Rights, call};
 use proconsul_state::{Entry, Outcome, WatchSet};
 use proconsul_structs::{METHOD_COUNT, RpcInfo, Token};
-use proconsul_types::{AnsweredBy, MethodRow};
+use proconsul_types::{AnsweredBy, MethodRow, Operation};
 
 use super::*;
 
