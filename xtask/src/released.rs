@@ -15,10 +15,10 @@ cargo xtask released [--baseline COMMIT] [CRATE]...
 Runs `cargo semver-checks` for every library of the workspace that the released version has, or for those named. It needs
 cargo-semver-checks (`cargo install cargo-semver-checks --locked`).
 
-  --baseline COMMIT   the released version to compare with (default: the newest, 226dc594)";
+  --baseline COMMIT   the released version to compare with (default: the newest, 4a75ac07)";
 
 /// The newest released version. `docs/compatibility.md` lists its known differences from older ones.
-const NEWEST_RELEASE: &str = "226dc594";
+const NEWEST_RELEASE: &str = "4a75ac07";
 
 /// Flags with which cargo-semver-checks runs rustdoc itself.
 const RUSTDOC_FLAGS: &str = "--document-private-items --document-hidden-items --cap-lints allow";

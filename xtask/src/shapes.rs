@@ -36,6 +36,7 @@ const GENERATED: [&str; 3] = ["proconsul_envoy::", "proconsul_proto::", "procons
 
 /// Arguments for type parameters with these bounds. Any other parameter gets its default, or `()`.
 const STAND_INS: &[(&str, &str)] = &[
+    ("Body", "String"),
     ("Method", "proconsul_structs::methods::kvs::Get"),
     ("Topic", "proconsul_client::views::ServiceNames"),
     ("Fold", "<proconsul_client::views::ServiceNames as proconsul_client::views::Topic>::Fold"),

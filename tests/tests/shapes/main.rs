@@ -79,6 +79,12 @@ mod v0_1_2 {
     include!("../../released/226dc594/names.in");
 }
 
+mod v0_1_3 {
+    use super::*;
+    include!("../../released/4a75ac07/types.in");
+    include!("../../released/4a75ac07/names.in");
+}
+
 #[test]
 fn every_folder_of_a_release_is_held() {
     let folders = std::fs::read_dir(sources::workspace().join("tests/released")).unwrap().map(|entry| entry.unwrap());
@@ -91,7 +97,7 @@ fn every_folder_of_a_release_is_held() {
 #[test]
 fn a_new_public_type_is_not_exhaustive() {
     // `proconsul_mux::driver::Quiet<()>` becomes the crate, the module and the name.
-    let paths = [v0_1_0::types(), v0_1_1::types(), v0_1_2::types()]
+    let paths = [v0_1_0::types(), v0_1_1::types(), v0_1_2::types(), v0_1_3::types()]
         .concat()
         .into_iter()
         .filter_map(|name| name.split('<').next());

@@ -15,10 +15,13 @@ use tempfile::TempDir;
 use crate::support::{Running, code, err, out, run};
 
 /// Folders of `tests/released`.
-const RELEASES: &[&str] = &["346c00b", "8473260", "226dc594"];
+const RELEASES: &[&str] = &["346c00b", "8473260", "226dc594", "4a75ac07"];
 
 /// The releases that have the HTTP API and client agents.
 const AGENT_RELEASES: &[&str] = RELEASES.split_at(2).1;
+
+/// The releases that save the usage of tokens and the status of checks, and that import Consul's data.
+const IMPORTING_RELEASES: &[&str] = RELEASES.split_at(3).1;
 
 /// Archives in `tests/released/data`, one for each format of the data directory.
 const DATA_DIRECTORIES: &[&str] = &["format-1.tar.gz"];

@@ -4,7 +4,7 @@ use std::{fs, process::Command, time::Instant};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{AGENT_RELEASES, released};
+use super::{AGENT_RELEASES, IMPORTING_RELEASES, released};
 use crate::support::{PROMPTLY, Refusing, Running, back_off, http, proconsul};
 
 const GOSSIP_KEY: &str = "cmVsZWFzZWQtZ29zc2lwLWtleS1vZi10aGUtdGVzdHM=";
@@ -56,13 +56,17 @@ impl Directories {
     /// Starts a node whose gossip snapshot has all members at `members`.
     fn start(&self, name: &str, members: &str, config: &Value) -> Running {
         let id = self.read(&format!("{name}/node-id"));
-        self.redirect(&format!("{name}/serf/local.snapshot"), members);
+        for pool in ["local", "remote"] {
+            let file = format!("{name}/serf/{pool}.snapshot");
+            if self.0.path().join(&file).exists() {
+                self.redirect(&file, members);
+            }
+        }
         fs::write(self.0.path().join("config.json"), config.to_string()).unwrap();
         let mut command = proconsul();
         command.current_dir(&self.0).args(["agent", "--json", "-node", name, "-data-dir", name]);
         command.args(["-config-file=config.json", "-bind=127.0.0.1", "-serf-lan-port=0", "-admin-port=-1"]);
-        if name == "server" {
-            self.redirect("server/serf/remote.snapshot", members);
+        if self.0.path().join(name).join("raft").exists() {
             command.args(["-server", "-bootstrap", "-server-port=0", "-serf-wan-port=0", "-grpc-tls-port=-1"]);
         }
         let node = Running::of(&mut command);
@@ -97,6 +101,10 @@ fn a_released_server_and_its_client_agent_start_with_all_their_data() {
         let nobody = Refusing::new();
         let server = directories.start("server", &nobody.address, &config);
         CLUSTER_DATA.iter().for_each(|(path, wanted)| await_text(&server, "root", path, wanted));
+        if IMPORTING_RELEASES.contains(release) {
+            // The token `counted` has made these calls before the upgrade, and none since.
+            await_text(&server, "root", "proconsul/token-usage", r#""Reads":7,"Writes":0,"Denied":0"#);
+        }
         let client = directories.start("client", server.announced["listening"]["serf_lan"].as_str().unwrap(), &config);
         for node in [&server, &client] {
             AGENT_DATA.iter().for_each(|(path, wanted)| await_text(node, "root", path, wanted));
@@ -122,5 +130,37 @@ fn a_released_client_agent_with_auto_config_starts_without_a_server() {
         let client = directories.start("enrolled", &nobody.address, &config);
         await_text(&client, "recovery", "agent/self", r#""ACLsEnabled":true"#);
         client.logged("certificate has expired");
+    }
+}
+
+#[test]
+fn a_check_starts_with_the_status_that_a_release_has_saved() {
+    // Without the file `result` the script hangs, so the output can only be the saved one.
+    let config = json!({
+        "check": {"name": "released", "args": ["sh", "-c", "cat result || exec sleep 30"], "interval": "1h", "timeout": "1h"},
+        "enable_local_script_checks": true, "check_state_max_age": "876000h",
+    });
+    for release in IMPORTING_RELEASES {
+        let directories = Directories::unpack(release);
+        // A status counts only until the machine reboots.
+        let file = "checked/check-statuses.json";
+        let mut saved: Value = serde_json::from_str(&directories.read(file)).unwrap();
+        saved["Boot"] = json!(fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim());
+        fs::write(directories.0.path().join(file), saved.to_string()).unwrap();
+        let nobody = Refusing::new();
+        await_text(&directories.start("checked", &nobody.address, &config), "", "agent/checks", "released-result");
+    }
+}
+
+#[test]
+fn a_server_that_a_release_has_imported_starts_with_consuls_data_and_its_own() {
+    let config = json!({"datacenter": "east", "performance": {"raft_multiplier": 1}});
+    for release in IMPORTING_RELEASES {
+        let directories = Directories::unpack(release);
+        let nobody = Refusing::new();
+        let server = directories.start("imported", &nobody.address, &config);
+        for key in ["first", "last", "released/after-import"] {
+            await_text(&server, "", &format!("kv/{key}"), key);
+        }
     }
 }
