@@ -6,7 +6,7 @@ RUN cargo build --release --locked -p proconsul --features otlp
 
 FROM debian:bookworm-slim
 # Probes and script checks find the tools of Consul's image, with BusyBox for those that Debian lacks: wget, nc, ip, ping, ps.
-# tini reaps the children of those scripts.
+# The entry point starts tini, which reaps the children of those scripts.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends busybox ca-certificates curl iptables jq openssl tini tzdata \
     && rm -rf /var/lib/apt/lists/* \
@@ -19,5 +19,5 @@ COPY dist/docker-entrypoint.sh /usr/local/bin/docker-entrypoint.sh
 RUN ln -s proconsul /usr/bin/consul
 VOLUME /consul/data
 EXPOSE 8300 8301 8301/udp 8302 8302/udp 8500 8502 8600 8600/udp
-ENTRYPOINT ["tini", "--", "docker-entrypoint.sh"]
+ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["agent", "-dev", "-client", "0.0.0.0"]

@@ -2,6 +2,9 @@
 # Entry point of the image. It takes the arguments and variables that users of Consul's image pass: `agent …`, `consul agent …`,
 # any other subcommand, or any program.
 set -eu
+# Process 1 must reap the orphans of script checks and probes. tini starts here, as Consul's Helm chart replaces the image's ENTRYPOINT.
+if [ $$ = 1 ] && command -v tini >/dev/null; then exec tini -- "$0" "$@"; fi
+
 data=${CONSUL_DATA_DIR:-/consul/data}
 config=${CONSUL_CONFIG_DIR:-/consul/config}
 

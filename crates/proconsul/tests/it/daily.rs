@@ -4,6 +4,8 @@
 //! lines after it are its standard output (`|`), its standard error (`!`) and an exit code other than 0 (`?`). `[..]` stands for any
 //! text.
 #[cfg(target_os = "linux")]
+mod chart; // the entry point under Consul's Helm chart
+#[cfg(target_os = "linux")]
 mod inheritance; // what child programs inherit, and signals
 mod locks; // locks that are lost
 mod mesh; // connect expose, connect redirect-traffic and troubleshoot

@@ -14,6 +14,8 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("cargo", "it would build the workspace again"),
     ("consul", "Consul's binary is no prerequisite of the tests"),
     ("grpcurl", "it is no prerequisite of the tests"),
+    ("helm", "it needs a Kubernetes cluster"),
+    ("kubectl", "it needs a Kubernetes cluster"),
     ("pidof", "it would find the servers of other tests"),
 ];
 
