@@ -78,13 +78,14 @@ impl Record {
 
 fn check(releases: &Path) -> Result<()> {
     let today = source::read_workspace(&workspace_root())?;
+    let widenings = fs::read_to_string(releases.join("widened.txt"))?;
     let mut signatures = 0;
     for release in fs::read_dir(releases)? {
         let file = release?.path().join(RECORD);
         if !file.exists() {
             continue;
         }
-        let released = parse(&fs::read_to_string(&file)?)?;
+        let released = parse(&widen(fs::read_to_string(&file)?, &widenings))?;
         let breaks = breaks(&released, &today);
         ensure!(
             breaks.is_empty(),
@@ -97,6 +98,12 @@ fn check(releases: &Path) -> Result<()> {
     ensure!(signatures > 0, "no release in {} has a {RECORD}: write one with --record", releases.display());
     println!("{signatures} released signatures hold");
     Ok(())
+}
+
+/// Replaces each listed fact of a record by its wider form, which must hold from then on.
+fn widen(record: String, widenings: &str) -> String {
+    let marked = |mark| widenings.lines().filter_map(move |line| line.strip_prefix(mark));
+    marked("- ").zip(marked("+ ")).fold(record, |record, (released, wider)| record.replace(released, wider))
 }
 
 /// Returns a line for each public path, and below it an indented line for each fact.
