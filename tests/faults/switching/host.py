@@ -44,7 +44,8 @@ class Host(Server):
         return self
 
     def run(self, binary: Path, *words: str) -> subprocess.CompletedProcess[str]:
-        """Runs a command with the host's configuration."""
+        """Runs a command with the host's configuration as it is now."""
+        self.config_file.write_text(json.dumps(self.conf))
         command = [str(binary), *words, "-config-file", str(self.config_file)]
         env = environment({"CONSUL_HTTP_TOKEN": ROOT})
         return subprocess.run(command, capture_output=True, text=True, env=env, timeout=300, check=False)
