@@ -63,6 +63,8 @@ pub(crate) struct Inner {
     pub(crate) policy: Policy,
     /// Wakes held calls when [`Router::set_servers`] adds a server.
     listed: Notify,
+    /// Wakes the streams that can move when any server becomes suspected.
+    suspected: Notify,
     #[cfg(feature = "grpc")]
     pub(crate) grpc: crate::grpc::GrpcPool,
 }
@@ -75,6 +77,7 @@ impl Inner {
     fn suspect(&self, pick: &Pick) {
         if self.directory.lock().suspect(pick, now()) {
             self.metrics.suspected();
+            self.suspected.notify_waiters();
             tracing::info!(server = %pick.server, "a server is slow to respond, and new calls prefer other servers");
         }
     }
@@ -114,6 +117,7 @@ impl Router {
             redials: Redials::default(),
             policy,
             listed: Notify::new(),
+            suspected: Notify::new(),
             #[cfg(feature = "grpc")]
             grpc: crate::grpc::GrpcPool::default(),
             options,

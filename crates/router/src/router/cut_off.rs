@@ -12,7 +12,7 @@ use tokio::{
 use super::{Inner, exchange::NetRpcCall, now};
 use crate::{
     Call, Cause, Outcome, Peer, Pick, Policy, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME,
-    liveness::{Liveness, Standing},
+    liveness::{Liveness, PING_TIMEOUT, SILENCE, Standing},
     server_list::{Choice, Fitness},
 };
 
@@ -94,14 +94,27 @@ impl Inner {
         let frozen = async {
             let Some(liveness) = liveness else { return pending().await };
             loop {
-                let silence = liveness.until(Standing::silence).await;
-                self.suspect(pick);
-                let others = Choice { exclude: &[pick.id], ..Choice::default() };
-                let has_other = self.directory.lock().alternative(&server.datacenter, others, now()) == Fitness::Fresh;
-                if has_other || matches!(liveness.standing(), Standing::Silent(_)) {
-                    return silence;
+                let changed = liveness.changed();
+                let suspected = self.suspected.notified();
+                let standing = liveness.standing();
+                if standing != Standing::Responsive {
+                    self.suspect(pick);
                 }
-                Box::pin(sleep(TRIAL_PAUSE_MIN)).await;
+                // A stream only listens, so its own connection does not show that the link has become slow. The calls beside it do.
+                let is_suspected =
+                    self.directory.lock().listed(pick).is_some_and(|listed| listed.health.is_suspected());
+                let others = Choice { exclude: &[pick.id], ..Choice::default() };
+                let has_other =
+                    || self.directory.lock().alternative(&server.datacenter, others, now()) == Fitness::Fresh;
+                if is_suspected && has_other() || matches!(standing, Standing::Silent(_)) {
+                    return standing.silence().unwrap_or(SILENCE + PING_TIMEOUT);
+                }
+                tokio::select! {
+                    biased;
+                    () = changed => {}
+                    () = suspected => {}
+                    () = sleep(TRIAL_PAUSE_MIN), if is_suspected => {}
+                }
             }
         };
         tokio::select! {

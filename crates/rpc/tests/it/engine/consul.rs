@@ -1,15 +1,19 @@
 //! The policies of Consul's callers, on real sessions: a slow link is no outage, and a silent datacenter is one.
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, future::BoxFuture, stream};
 use proconsul_mux::{Route, driver::dial::DialError};
+use proconsul_proto_public::pbserverdiscovery::{
+    WatchServersRequest, server_discovery_service_client::ServerDiscoveryServiceClient,
+    server_discovery_service_server::ServerDiscoveryServiceServer,
+};
 use proconsul_router::{
     Area, Connect, Destination, Directory, Io, NoRoute, Order, Outgoing, Peer, Policy, RouteError, Router,
     RouterOptions, RpcSession, RpcSessionOptions, ServerMeta, Session,
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::world::*;
+use super::{http2::Feed, world::*};
 
 struct OverLink(Arc<Machine>);
 
@@ -87,5 +91,29 @@ async fn silent_servers_fail_reads_within_seconds_and_a_silent_datacenter_then_a
         drop(send(&router, Job::read(0)).await);
         sleep(MS * 1100).await;
         send(&router, Job::read(0)).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_leaves_a_server_that_calls_suspect_only_if_there_is_another() {
+    for has_other in [true, false] {
+        let world = World::new(1).await;
+        let feed = ServerDiscoveryServiceServer::new(Feed(Box::new(|| stream::pending().boxed())));
+        let server = proconsul_rpc::Server::builder().grpc(feed).in_memory().await.unwrap();
+        world.machines[0].state.lock().server = Some(server);
+        let router = router(&world, true);
+        let mut client = ServerDiscoveryServiceClient::new(router.consul_grpc("dc2", Default::default()));
+        let mut items = client.watch_servers(WatchServersRequest::default()).await.unwrap().into_inner();
+        // The stream's own probes become rare meanwhile.
+        assert!(timeout(SECOND * 14, items.message()).await.is_err());
+        world.set_links(|link| link.round_trip = SECOND * 2);
+        let add = async || {
+            if has_other {
+                router.upsert(Area::Lan, ServerMeta::at("dc2", "other", address(1)));
+            }
+        };
+        let call = meanwhile(send(&router, Job::write(0)), MS, add);
+        let (ended, _) = tokio::join!(timeout(SECOND, items.message()), call);
+        assert_eq!(ended.is_ok(), has_other);
     }
 }

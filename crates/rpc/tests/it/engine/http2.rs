@@ -19,7 +19,7 @@ use super::world::*;
 type Items = BoxStream<'static, Result<WatchServersResponse, Status>>;
 
 /// Responds to each call with the stream of a function, and with the request's `traceparent`.
-struct Feed(Box<dyn Fn() -> Items + Send + Sync>);
+pub(super) struct Feed(pub(super) Box<dyn Fn() -> Items + Send + Sync>);
 
 #[tonic::async_trait]
 impl ServerDiscoveryService for Feed {
