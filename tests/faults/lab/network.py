@@ -5,6 +5,7 @@ Faults apply only between hosts, so the harness reaches every host at all times.
 
 import contextlib
 import fcntl
+import math
 import os
 import queue
 import struct
@@ -70,10 +71,13 @@ class Network:
             yield
 
     @contextlib.contextmanager
-    def delaying(self, some: Sequence[Host], others: Sequence[Host], seconds: float) -> Iterator[None]:
-        """Delays all packets between two groups of hosts, in each direction."""
+    def delaying(
+        self, some: Sequence[Host], others: Sequence[Host], seconds: float, bytes_per_second: float = math.inf
+    ) -> Iterator[None]:
+        """Delays all packets between two groups of hosts, in each direction. They all share the bandwidth."""
         self._delay_line = self._delay_line or _DelayLine()
         self._delay_line.seconds = seconds
+        self._delay_line.bytes_per_second = bytes_per_second
         with _routing(some, others, f"lookup {_DELAY_TABLE}"):
             yield
 
@@ -98,6 +102,7 @@ class _DelayLine:
 
     def __init__(self) -> None:
         self.seconds = 0.0
+        self.bytes_per_second = math.inf
         self._packets: queue.Queue[tuple[float, bytes]] = queue.Queue(_DELAYED_PACKETS_MAX)
         self._device = os.open("/dev/net/tun", os.O_RDWR)
         fcntl.ioctl(self._device, _TUNSETIFF, struct.pack("16sH22x", b"delay", _TUN_WITHOUT_HEADER))
@@ -106,8 +111,10 @@ class _DelayLine:
             threading.Thread(target=task, daemon=True).start()
 
     def _take(self) -> None:
+        transmitted = 0.0
         while packet := os.read(self._device, 1 << 16):
-            self._packets.put((time.monotonic() + self.seconds, packet))
+            transmitted = max(transmitted, time.monotonic()) + len(packet) / self.bytes_per_second
+            self._packets.put((transmitted + self.seconds, packet))
 
     def _give(self) -> None:
         while True:

@@ -1,17 +1,19 @@
 """What the matrix runs on: a primary of three servers, a secondary, a peer, a client agent and two recursors."""
 
 import contextlib
+import threading
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from faults.lab import ACL, ROOT, Json, wait_for, work_dir
 from faults.lab.agents import SETUP_SECONDS, Agent, Authority, healthy_leader, start_servers
 from faults.lab.dns import Recursor
 from faults.lab.namespaces import isolate_mounts
-from faults.lab.network import ROUTER, Network
+from faults.lab.network import ROUTER, Host, Network
 from faults.lab.processes import run
 from faults.matrix.disk import Disk
-from faults.matrix.plan import SLOW
+from faults.matrix.plan import NARROW_LINK, PERIOD, SLOW, SLOW_LINK, UPLOAD_BYTES
 
 PEER = "east"
 _FOREVER = 3600
@@ -111,6 +113,10 @@ class Deployment:
         hosts = [victim.host for victim in self.victims]
         others = [host for host in self.network.hosts if host not in hosts]
         match dependency, mode:
+            case "link", "slow":
+                return self.network.delaying(*self._link_ends(), SLOW_LINK)
+            case "link", _:
+                return self._narrow_link()
             case "recursor", _:
                 return _failing(self.recursors[0], mode)
             case "disk", "refusing":
@@ -124,6 +130,26 @@ class Deployment:
             case _, "cut-off":
                 return self.network.dropping(hosts, [s.host for s in self.servers if s not in self.victims])
         return self.network.dropping(hosts, others)
+
+    def _link_ends(self) -> tuple[list[Host], list[Host]]:
+        return [self.agent.host, self.client_host], [server.host for server in self.servers]
+
+    @contextlib.contextmanager
+    def _narrow_link(self) -> Iterator[None]:
+        """Narrows the link, and fills it with uploads, behind which the probes and the pings have to wait."""
+        over = threading.Event()
+
+        def upload() -> None:
+            while not over.wait(PERIOD):
+                self.agent.call("PUT", "kv/upload", "x" * UPLOAD_BYTES)
+
+        with self.network.delaying(*self._link_ends(), *NARROW_LINK), ThreadPoolExecutor(1) as pool:
+            uploads = pool.submit(upload)
+            try:
+                yield
+            finally:
+                over.set()
+            uploads.result()
 
 
 @contextlib.contextmanager

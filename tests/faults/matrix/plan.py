@@ -8,6 +8,12 @@ DEADLINE = 3.0
 """Seconds within which a call must succeed, and a watch must show an acknowledged write."""
 SLOW = 1.0
 """Seconds that a slow dependency adds in each direction."""
+SLOW_LINK = 0.45
+"""Seconds that a slow link to all servers adds in each direction."""
+NARROW_LINK = (0.05, 125_000)
+"""The same for a narrow link, and its bytes a second."""
+UPLOAD_BYTES = 100_000
+"""Size of the values that are written over a narrow link, with a pause of one period after each."""
 CALM_SECONDS = DEADLINE + 2 * PERIOD
 """All probes must work for this long before a fault, and before its recovery counts as complete."""
 BACK_SECONDS_MAX = 45
@@ -26,6 +32,7 @@ class Dependency:
 
 DEPENDENCIES = {
     "server": Dependency("the agent's server", ("refusing", "silent", "slow", "cut-off")),
+    "link": Dependency("the link to all servers", ("slow", "narrow")),
     # Longer than acl.token_ttl, so that every cached token is due during the fault.
     "primary": Dependency("the primary", seconds=36, witness="remote-read"),
     "leader": Dependency("the leader", witness="write"),
@@ -59,7 +66,8 @@ PROBES = {
     "stale-read": Probe("read"),
     "leaf": Probe("read", leaves=()),
     "write": Probe("write", _LEADER),
-    "register": Probe("agent", ("leader", "disk")),
+    # An agent syncs its registrations one after the other, so they queue on a slow link.
+    "register": Probe("agent", ("leader", "disk", "link")),
     "maintenance": Probe("agent", _LEADER),
     "watch": Probe("watch", leaves=_ANY_SERVER),
     "stale-watch": Probe("watch", leaves=_ANY_SERVER),
