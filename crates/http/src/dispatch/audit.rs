@@ -4,6 +4,7 @@ use http::{
     header::{HOST, USER_AGENT},
 };
 use proconsul_audit::{Auditor, CallRecord, Ids};
+use proconsul_types::is_uuid;
 
 use super::{HttpResponse, ResponseFuture, url::hide_tokens};
 use crate::{clients::Peer, request::Request};
@@ -56,10 +57,14 @@ pub(super) async fn around(record: CallRecord, response: ResponseFuture) -> Http
 /// Says what the UUIDs in a path are, also if its beginning is mistyped.
 pub(super) fn ids_in_path(path: &str) -> Ids {
     let rest = path.split_once("v1/").map_or(path, |(_, rest)| rest).trim_start_matches('/');
+    // The ID of a service or a check often contains a UUID. Only an ID that is nothing else may be a secret.
+    if rest.starts_with("agent/") && rest.split('/').any(|part| is_uuid(part.as_bytes())) {
+        return Ids::Checked;
+    }
     PATHS_WITH_IDS.iter().find(|(prefix, _)| rest.starts_with(prefix)).map_or(Ids::Plain, |(_, ids)| *ids)
 }
 
 /// Says what the UUIDs in the value of a parameter are. A filter, or the release of a lock, succeeds with any ID.
-pub(super) fn ids_in_param(path_ids: Ids, name: &[u8]) -> Ids {
+fn ids_in_param(path_ids: Ids, name: &[u8]) -> Ids {
     if path_ids != Ids::Plain || matches!(name, b"acquire" | b"release" | b"id") { Ids::Unchecked } else { Ids::Plain }
 }

@@ -5,9 +5,10 @@ use http::Method;
 use percent_encoding::percent_encode;
 use proconsul_audit::{Ids, hide_ids};
 use proconsul_structs::GoDuration;
+use proconsul_types::is_uuid;
 
 use super::{
-    audit::{ids_in_param, ids_in_path},
+    audit::ids_in_path,
     url::{PATH_ESCAPES, QUERY_ESCAPES, QueryError, hide_tokens},
 };
 use crate::{clients::Peer, error::Error, request::Request};
@@ -34,8 +35,8 @@ pub(super) fn invalid_query(request: &Request, error: &QueryError) {
 
 pub(super) fn failed(request: &Request, method: &Method, error: &Error) {
     // An error may repeat an ID of the URL or of the body.
-    let path_ids = ids_in_path(&request.path.to_str_lossy());
-    let param_ids = request.params.iter().map(|(name, _)| ids_in_param(path_ids, name));
+    let path_ids = ids_in_logged_path(&request.path.to_str_lossy());
+    let param_ids = request.params.iter().map(|(_, value)| ids_in_word(value));
     let ids = [path_ids].into_iter().chain(param_ids).find(|ids| *ids != Ids::Plain).unwrap_or_default();
     let text = loggable(request, hide_ids(&error.to_string(), ids));
     tracing::error!(%method, url = %url(request), from = %Peer(request.peer), error = %text, "Request error");
@@ -48,17 +49,26 @@ pub(super) fn finished(request: &Request, method: &Method, elapsed: Duration) {
 /// The URL, encoded again from its parts, so that a token is hidden however the client spelt it. So is an ID, which may be a secret.
 fn url(request: &Request) -> String {
     let path = percent_encode(&request.path, PATH_ESCAPES).to_string();
-    let path_ids = ids_in_path(&path);
-    let mut url = hide_ids(&path, path_ids);
+    let mut url = hide_ids(&path, ids_in_logged_path(&path));
     for (position, (name, value)) in request.params.iter().enumerate() {
         url.push(if position == 0 { '?' } else { '&' });
         url.extend(percent_encode(name, QUERY_ESCAPES));
         if !value.is_empty() {
             url.push('=');
-            url.push_str(&hide_ids(&percent_encode(value, QUERY_ESCAPES).to_string(), ids_in_param(path_ids, name)));
+            url.push_str(&hide_ids(&percent_encode(value, QUERY_ESCAPES).to_string(), Ids::Unchecked));
         }
     }
     loggable(request, url)
+}
+
+/// This log does not look up secrets, so on every route it shortens a name that has the form of a secret.
+fn ids_in_logged_path(path: &str) -> Ids {
+    let of_segments = path.split('/').map(|segment| ids_in_word(segment.as_bytes()));
+    [ids_in_path(path)].into_iter().chain(of_segments).find(|ids| *ids != Ids::Plain).unwrap_or_default()
+}
+
+fn ids_in_word(word: &[u8]) -> Ids {
+    if is_uuid(word.trim_ascii()) { Ids::Unchecked } else { Ids::Plain }
 }
 
 /// Shortens a text to one line, and hides the request's token wherever the client or an error has repeated it. It also hides a

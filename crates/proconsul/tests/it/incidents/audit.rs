@@ -155,6 +155,10 @@ fn a_change_of_the_gossip_key_and_changes_by_the_admin_listener_have_events() {
             assert_eq!(summary(&event), json!([accessor, [target], {"status": status}]));
             assert_eq!(event["request"]["listener"], "admin");
         }
+        for (path, target) in [("agent/token/dns", "set-agent-token dns"), ("event/fire/deploy", "fire-event deploy")] {
+            node.managed("PUT", path, "{}");
+            assert_eq!(events.only("/v1/")["request"]["targets"], json!([target]), "as on the admin listener");
+        }
         assert!(GOSSIP_KEYS.iter().chain(&[SECRET]).all(|secret| !node.audit_log().contains(secret)));
     }
 }
@@ -166,11 +170,7 @@ fn a_secret_in_place_of_an_id_reaches_no_log() {
     let agent = server.client(&(audit_block() + more));
     let linked = json!({"Policies": [{"ID": SECRET}]}).to_string();
     for node in [&agent, &server] {
-        let takes_an_id = |path: &str| {
-            path.starts_with("/v1/acl/")
-                || (path.contains("{id}") && !path.starts_with("/v1/agent/"))
-                || path.contains("/token/")
-        };
+        let takes_an_id = |path: &str| ["/acl/", "{id}", "/token/"].iter().any(|part| path.contains(part));
         for route in proconsul_http::routes().filter(|route| route.path.contains('{') && takes_an_id(route.path)) {
             node.managed(
                 route.verb.as_str(),
@@ -181,6 +181,9 @@ fn a_secret_in_place_of_an_id_reaches_no_log() {
         node.managed("GET", &format!("acl/tokens?policy={SECRET}"), "");
         node.managed("PUT", &format!("kv/a?acquire={SECRET}"), "");
         node.managed("PUT", "acl/token", &linked);
+        // In the place of a name, the audit log hides a secret that its node knows.
+        node.send("GET", "agent/services", &[&token_header()], "");
+        node.managed("GET", &format!("catalog/node/{SECRET}?dc={SECRET}"), "");
         node.events();
         node.managed("GET", "kv/the-end", "");
         let mut lines: Vec<_> = node.audit_log().lines().map(str::to_owned).collect();
