@@ -8,6 +8,7 @@ mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
 mod options; // settings
 mod redials; // pauses between failed dials
+mod route_check; // finds a server that reaches another datacenter
 mod route_error; // errors of calls
 
 use std::{
@@ -60,6 +61,7 @@ pub(crate) struct Inner {
     metrics: Metrics,
     cut_offs: CutOffs,
     redials: Redials,
+    route_checks: route_check::RouteChecks,
     pub(crate) policy: Policy,
     /// Wakes held calls when [`Router::set_servers`] adds a server.
     listed: Notify,
@@ -115,6 +117,7 @@ impl Router {
             random: Mutex::new(Rng::with_seed(options.seed)),
             cut_offs: CutOffs::default(),
             redials: Redials::default(),
+            route_checks: route_check::RouteChecks::default(),
             policy,
             listed: Notify::new(),
             suspected: Notify::new(),
@@ -130,7 +133,7 @@ impl Router {
     /// # Errors
     /// [`RouteError`]: there is no server, or the last attempt failed.
     pub async fn call(&self, to: Destination<'_>, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
-        Ok(self.0.make(to, &NetRpcCall { call, options: SendOptions::default() }).await?)
+        Ok(self.send(to, call, SendOptions::default()).await?)
     }
 
     /// As [`call`](Self::call), with options for this call, and with an error that says whether the call may have run.
@@ -143,7 +146,10 @@ impl Router {
         call: Outgoing<'_>,
         options: SendOptions<'_>,
     ) -> Result<Bytes, SendError> {
-        self.0.make(to, &NetRpcCall { call, options }).await
+        self.0
+            .make(to, &NetRpcCall { call, options })
+            .await
+            .inspect_err(|error| self.0.ask_for_route_check(&call, error))
     }
 
     /// Begins a call that keeps its own stream. Each run of `begin` is an attempt that counts as sent, and gets the time that is left.

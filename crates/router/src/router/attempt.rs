@@ -251,6 +251,9 @@ impl<'c> Attempt<'c> {
         let now = now();
         let latency = now.saturating_duration_since(self.pick.began);
         let mut outcome = cause.map_or(Outcome::Answered(latency), |cause| inner.policy.outcome_of(cause, latency));
+        if cause.is_some_and(|cause| inner.checks_route(self.call.plan.is_repeatable, cause)) {
+            outcome = Outcome::Answered(latency);
+        }
         let may_have_run = cause.is_none_or(|cause| inner.policy.judge(cause).fact.may_have_run());
         if !may_have_run {
             self.unsent();

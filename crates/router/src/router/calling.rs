@@ -310,6 +310,9 @@ impl<'c> Calling<'c> {
 
 impl State {
     fn excluded(&self) -> Vec<ServerId> {
+        if self.in_flight == 0 {
+            return Vec::new();
+        }
         self.suspected.iter().chain(&self.rejecting).copied().collect()
     }
 }

@@ -23,6 +23,7 @@ pub(super) async fn run(inner: &Inner) {
                 inner.pool.reap();
                 inner.cut_offs.prune();
                 inner.redials.prune(now());
+                jobs.extend(inner.due_route_check().map(FutureExt::boxed));
                 #[cfg(feature = "grpc")]
                 inner.grpc.reap(inner.options.pool.idle_max, |server| {
                     inner.directory.lock().server_at(&server.datacenter, server.address).is_some()

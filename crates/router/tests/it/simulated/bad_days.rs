@@ -220,3 +220,31 @@ async fn a_write_outlasts_a_short_pause_of_its_server_and_is_reported_as_lost_af
         run.check_writes(&[1]).unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_leaves_a_server_that_reports_a_datacenter_as_down_only_for_a_server_that_reaches_it() {
+    let network = Run::new(0, None, false).network;
+    let directory = Directory::new("dc1", "own", Order::Balanced, 1).sticky();
+    let router = Router::with_policy(
+        directory,
+        network.clone(),
+        RouterOptions::default(),
+        proconsul_router::Policy::CONSUL_AGENT,
+    );
+    let server = |node: usize| proconsul_router::ServerMeta::at("dc1", NODES[node], address(0, node));
+    router.set_servers("dc1", (0..NODES.len()).map(server).collect());
+    let maintained = router.clone();
+    tokio::spawn(async move { maintained.run().await });
+    let set_down = |node, is_down: bool| {
+        let refusal = is_down.then_some(proconsul_types::WireText::DATACENTER_NOT_AVAILABLE);
+        with_machine(&network, address(0, node), |machine| machine.refusal = refusal);
+    };
+    (0..NODES.len()).for_each(|node| set_down(node, true));
+    for number in 0..4 {
+        set_down(3, number < 3);
+        let error = call(&router, "dc1", None).await.unwrap_err();
+        assert!(matches!(&error, RouteError::Call { server, .. } if *server.name == *NODES[0]), "{error:?}");
+        sleep(SEC * 6).await;
+    }
+    call(&router, "dc1", None).await.unwrap();
+}

@@ -1,0 +1,83 @@
+//! Finds out in the background whether another server reaches a datacenter that a client agent's server reports as down.
+//!
+//! Each server needs seconds to learn that a datacenter is silent. An agent that simply moved to its next server would make its callers wait
+//! that long at every server in turn. So it stays, repeats one failed read at the other servers, and moves only to a server that does better.
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use proconsul_types::WireText;
+use tokio::time::sleep;
+
+use super::{Inner, Outgoing, SendError, SendOptions, exchange::NetRpcCall, now};
+use crate::{Area, Cause, Peer};
+
+/// A blocking query that has not failed after this time is waiting in its datacenter.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause after a check that has found no better server.
+const CHECK_PAUSE: Duration = Duration::from_secs(4);
+
+/// The read that is being checked. There is one at a time.
+#[derive(Default)]
+pub(super) struct RouteChecks(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    due: Option<FailedRead>,
+    is_busy: bool,
+}
+
+struct FailedRead {
+    server: Arc<Peer>,
+    method: &'static str,
+    body: Vec<u8>,
+    waits: bool,
+}
+
+impl Inner {
+    /// Returns true if this failure leads to a check, and so does not move the agent by itself.
+    pub(super) fn checks_route(&self, is_repeatable: bool, cause: &Cause) -> bool {
+        self.policy.is_agent
+            && is_repeatable
+            && matches!(cause, Cause::Answered(text) if *text == WireText::DATACENTER_NOT_AVAILABLE)
+    }
+
+    pub(super) fn ask_for_route_check(&self, call: &Outgoing<'_>, error: &SendError) {
+        let Some(server) = error.server.as_ref().filter(|_| self.checks_route(call.repeatable, &error.cause)) else {
+            return;
+        };
+        let mut state = self.route_checks.0.lock();
+        if !std::mem::replace(&mut state.is_busy, true) {
+            state.due = Some(FailedRead {
+                server: Arc::clone(server),
+                method: call.method,
+                body: call.body.to_vec(),
+                waits: call.waits,
+            });
+        }
+    }
+
+    pub(super) fn due_route_check(&self) -> Option<impl Future<Output = ()>> {
+        let read = self.route_checks.0.lock().due.take()?;
+        Some(async move {
+            if !self.move_to_route(&read).await {
+                sleep(CHECK_PAUSE).await;
+            }
+            self.route_checks.0.lock().is_busy = false;
+        })
+    }
+
+    async fn move_to_route(&self, FailedRead { server, method, body, waits }: &FailedRead) -> bool {
+        let call = Outgoing { method, body, repeatable: true, timeout: Some(CHECK_TIMEOUT), ..Outgoing::default() };
+        let servers: Vec<_> = self.directory.lock().servers(Area::Lan, &server.datacenter).map(|(_, id)| id).collect();
+        // The agent's own server comes first, and keeps its place if it reaches the datacenter again.
+        for id in servers {
+            let Some(pick) = self.directory.lock().pick_server(&server.datacenter, id, now()) else { continue };
+            let result = self.probe(&pick, &NetRpcCall { call, options: SendOptions::default() }).await;
+            if result.is_ok() || *waits && matches!(result, Err(Cause::TimedOut(_))) {
+                self.directory.lock().prefer(&pick);
+                return true;
+            }
+        }
+        false
+    }
+}
