@@ -65,6 +65,7 @@ impl Codec {
     }
 
     /// Decodes what a client has sent. The memory that this may take grows with the server's limit on messages.
+    #[inline]
     pub(crate) fn decode_request<T: DeserializeOwned>(self, bytes: &[u8], message_bytes_max: usize) -> Result<T> {
         let memory = message_bytes_max.max(MESSAGE_BYTES_MAX) * (REQUEST_MEMORY_BYTES_MAX / MESSAGE_BYTES_MAX);
         match self {

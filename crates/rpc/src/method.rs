@@ -109,10 +109,10 @@ impl Method {
     }
 
     /// Returns true if a body certainly has this method's number of arguments.
+    #[inline]
     pub(crate) fn takes_as_it_is(&self, body: &[u8], sent: Option<Arity>) -> bool {
-        let signature = &self.coding.signature;
-        let is_within_query = signature.returns == Returns::Watched && sent.is_none();
-        self.fits.is_none() || (!is_within_query && arguments::is_as_declared(body, sent, signature.arity()))
+        let is_within_query = self.coding.signature.returns == Returns::Watched && sent.is_none();
+        self.fits.is_none() || (!is_within_query && arguments::is_as_declared(body, sent, self.coding.arity))
     }
 }
 

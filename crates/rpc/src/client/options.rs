@@ -204,7 +204,9 @@ impl Client {
 
     /// Returns the options of a call that begins now.
     pub(super) fn options(&self) -> CallOptions {
-        CallOptions { inherited: inherited::deadline(), ..self.1.as_deref().cloned().unwrap_or_default() }.begun()
+        let mut options = self.1.as_deref().map_or_else(CallOptions::default, |own| own.clone().begun());
+        options.inherited = inherited::deadline();
+        options
     }
 }
 

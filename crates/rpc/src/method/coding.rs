@@ -15,7 +15,7 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_msgpack::{BRIEF_BYTES_MAX, EncodeError};
-use proconsul_netrpc::{Encode, Fault};
+use proconsul_netrpc::{Arity, Encode, Fault};
 use serde::Serialize;
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
@@ -36,7 +36,7 @@ const PROBATION: u8 = 200;
 const UNKNOWN: u8 = u8::MAX;
 
 /// One of this many messages of quick methods is timed. It is odd, because decoding and encoding alternate.
-const SAMPLED: u8 = 15;
+const SAMPLED: u8 = 63;
 
 /// Blocking threads that decode the messages of one method, at most. As many encode them. Further messages wait.
 const THREADS_MAX: usize = 8;
@@ -48,6 +48,8 @@ thread_local! {
 /// A method's signature, and how long its messages take.
 pub(crate) struct Coding {
     pub(crate) signature: Signature,
+    /// Of the signature. Every call needs it.
+    pub(crate) arity: Arity,
     pub(crate) decoding: Arc<Pace>,
     pub(crate) encoding: Arc<Pace>,
 }
@@ -64,6 +66,7 @@ impl Pace {
     }
 
     /// Returns true if a message of this size may be handled in the current task.
+    #[inline]
     pub(crate) fn is_quick(&self, bytes: usize) -> bool {
         bytes <= BRIEF_BYTES_MAX
             && match self.probation.load(Relaxed) {
@@ -74,18 +77,28 @@ impl Pace {
     }
 
     /// Does the work for a small message, and learns from its time.
+    #[inline]
     pub(crate) fn timed<T>(&self, work: impl FnOnce() -> T) -> T {
-        UNTIL_SAMPLE.set((UNTIL_SAMPLE.get() + 1) % SAMPLED);
-        let began = (self.probation.load(Relaxed) > 0 || UNTIL_SAMPLE.get() == 0).then(Instant::now);
-        let result = work();
-        if let Some(began) = began {
-            let is_slow = began.elapsed() >= SLOW;
-            let _unchanged = self.probation.fetch_update(Relaxed, Relaxed, |left| match left {
-                _ if is_slow => Some(PROBATION),
-                UNKNOWN => Some(0),
-                _ => left.checked_sub(1),
-            });
+        match UNTIL_SAMPLE.get().checked_sub(1) {
+            Some(left) if self.probation.load(Relaxed) == 0 => {
+                UNTIL_SAMPLE.set(left);
+                work()
+            }
+            _ => self.sample(work),
         }
+    }
+
+    #[cold]
+    fn sample<T>(&self, work: impl FnOnce() -> T) -> T {
+        UNTIL_SAMPLE.set(SAMPLED - 1);
+        let began = Instant::now();
+        let result = work();
+        let is_slow = began.elapsed() >= SLOW;
+        let _unchanged = self.probation.fetch_update(Relaxed, Relaxed, |left| match left {
+            _ if is_slow => Some(PROBATION),
+            UNKNOWN => Some(0),
+            _ => left.checked_sub(1),
+        });
         result
     }
 
@@ -116,7 +129,7 @@ impl Pace {
 
 impl Coding {
     pub(crate) fn new(signature: Signature) -> Arc<Self> {
-        Arc::new(Self { signature, decoding: Pace::new(), encoding: Pace::new() })
+        Arc::new(Self { signature, arity: signature.arity(), decoding: Pace::new(), encoding: Pace::new() })
     }
 
     /// Encodes a reply into a buffer of its own. A reply that turns out to be large is begun again on a blocking thread.
