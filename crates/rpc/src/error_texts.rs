@@ -5,7 +5,11 @@ use proconsul_netrpc::Fault;
 use proconsul_router::ErrorChain;
 use proconsul_types::WireText;
 
-use crate::{BoxError, CallError, error::DeadlinePassed, method::Signature};
+use crate::{
+    BoxError, CallError,
+    error::DeadlinePassed,
+    method::{Returns, Signature},
+};
 
 /// Beginning of every error of the RPC system itself, in Go's net/rpc too.
 const OF_THE_SYSTEM: &str = "rpc: ";
@@ -34,7 +38,12 @@ pub(crate) fn is_refused(fault: &Fault) -> bool {
 /// Returns the refusal of an argument.
 pub(crate) fn undecodable(signature: &Signature, why: impl Display) -> Fault {
     let names: Vec<_> = signature.parameters.iter().map(|parameter| parameter.name).collect();
-    refused(format_args!("the argument of {} cannot be decoded: {why}{DECLARED}{})", signature.name, names.join(", ")))
+    let query = if signature.returns == Returns::Watched { " as the `Argument` of a watch's query" } else { "" };
+    refused(format_args!(
+        "the argument of {} cannot be decoded: {why}{DECLARED}{}){query}",
+        signature.name,
+        names.join(", ")
+    ))
 }
 
 /// Returns true for the same refusal by a server of 0.1.3, which does not name its arguments.

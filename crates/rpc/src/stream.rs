@@ -122,8 +122,10 @@ impl<T, E> fmt::Debug for Streaming<T, E> {
 pub struct ItemSender<T>(mpsc::Sender<T>);
 
 impl<T> ItemSender<T> {
-    /// Sends an item, once the item before it has been taken. An item that is sent after the producer's end is dropped.
+    /// Sends an item, and waits until it has been taken. An item that is sent after the producer's end is dropped.
     pub async fn send(&self, item: T) {
         let _ended = self.0.send(item).await;
+        // Otherwise a producer that goes on to compute, or panics, would hold back or lose this item.
+        let _taken = self.0.reserve().await;
     }
 }

@@ -21,7 +21,8 @@ pub(crate) fn is_ambiguous(body: &[u8]) -> bool {
 pub(crate) fn is_as_declared(body: &[u8], sent: Option<Arity>, declared: Arity) -> bool {
     match (sent, declared.all) {
         (Some(sent), all) => sent.all == all,
-        (None, 0) => true,
+        // Consul's dialect cannot skip every value, so a longer body is replaced.
+        (None, 0) => body.len() == 1,
         (None, 1) => !is_ambiguous(body),
         (None, all) => declared.required > 1 && list(body).is_some_and(|(length, _)| length == usize::from(all)),
     }

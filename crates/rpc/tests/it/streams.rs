@@ -265,3 +265,12 @@ async fn streams_pass_the_layers_of_both_sides() {
     assert_eq!(all(pipes.count(None).await).await.unwrap().len(), 10);
     assert_unknown(pipes.sum(SECOND, Streaming::of(0..10)).await, "timed out");
 }
+
+#[tokio::test]
+async fn an_item_is_delivered_before_its_producer_goes_on() {
+    let mut items = Streaming::<u8>::produce(async |items| {
+        items.send(1).await;
+        panic!("on purpose")
+    });
+    assert_eq!(items.message().await.unwrap(), Some(1));
+}

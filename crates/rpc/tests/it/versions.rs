@@ -38,6 +38,7 @@ version!(Zero());
 version!(One(a: Option<Lists>));
 version!(Two(a: Option<Lists>, b: Option<Lists>));
 version!(Three(a: Option<Lists>, b: Option<Lists>, c: Option<u8>));
+version!(Keyed(a: Option<std::collections::BTreeMap<i8, u8>>));
 version!(Strict(a: Option<Lists>, b: Option<Lists>, c: u8));
 
 async fn servers() -> [Client; 4] {
@@ -102,6 +103,15 @@ async fn a_layer_sees_the_argument_that_the_handler_gets() {
     let server =
         Server::builder().layer(FilterLayer::new(guard)).service(OneServer::new(())).in_memory().await.unwrap();
     assert_not_run(TwoClient::new(&server.client().await.unwrap()).show(Some(vec![vec![7]]), None).await, "not 7");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_without_arguments_ignores_any_value() {
+    let client = Client::mock(ZeroServer::new(())).await.unwrap();
+    let keyed = Some([(1, 1), (-1, 2)].into());
+    assert_eq!(KeyedClient::new(&client).show(keyed.clone()).await.unwrap(), "()");
+    assert_eq!(client.watch::<_, String>("V.Follow", keyed).changed().await.unwrap(), "()");
+    assert_not_run(client.call::<String>("V.Follow", &()).await, "of a watch's query");
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub(super) fn arguments(schema: &Schema, method: &Definition, given: &Value) -> 
             Value::Array(values) if values.len() <= declared.len() => {
                 declared.iter().map(|one| one.name.clone()).zip(values.clone()).collect()
             }
-            _ => bail!("expected an object with the arguments: {}", names(method)),
+            _ => bail!("the first JSON value is an object with the arguments {}, or {{}} for none", names(method)),
         };
         let values =
             members(schema, method, &by_name)?.into_iter().map(|value| value.unwrap_or(Packed::Json(Value::Null)));
