@@ -5,7 +5,8 @@ use std::{
     os::unix::fs::DirBuilderExt,
 };
 
-use proconsul_server::{Config, Setup};
+use proconsul_http::Address;
+use proconsul_server::{Config, ListenAt, PortAt, Setup, migrate::check_output};
 
 use crate::Loaded;
 
@@ -26,6 +27,29 @@ impl Loaded {
         setup.expiry_thresholds = self.node.certificate_telemetry.thresholds();
         setup.disable_coordinates = self.agent.disable_coordinates;
         setup
+    }
+
+    /// Checks that the log file, the pid file and the unix sockets can be created, and creates none.
+    ///
+    /// # Errors
+    /// Names the first that cannot, with its key.
+    #[doc(hidden)]
+    pub fn check_outputs(&self) -> io::Result<()> {
+        self.log.file.iter().try_for_each(|path| check_output("log_file", path))?;
+        self.node.pid_file.iter().try_for_each(|path| check_output("pid_file", path))?;
+        for endpoint in &self.http.endpoints {
+            if let Address::Unix(path) = &endpoint.address {
+                check_output("addresses", path)?;
+            }
+        }
+        let server = &self.server;
+        let grpc = [(server.grpc, &server.grpc_listen), (server.grpc_tls, &server.grpc_tls_listen)];
+        for place in grpc.into_iter().filter(|(port, _)| *port != PortAt::Off).flat_map(|(_, places)| places) {
+            if let ListenAt::Unix(path) = place {
+                check_output("addresses", path)?;
+            }
+        }
+        Ok(())
     }
 
     /// Creates `data_dir`, readable by its owner only, if the key is set and the directory is missing. Call it before the server starts.

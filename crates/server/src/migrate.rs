@@ -27,7 +27,7 @@ use proconsul_types::metric;
 pub use {
     crate::gossip::check_keyrings,
     owner::hand_over_output,
-    resources::{check_access, check_space},
+    resources::{check_access, check_output, check_space},
     voters::{VoterStatus, ask_voters},
 };
 

@@ -4,14 +4,13 @@ mod cluster; // the cluster, as the running agent sees it
 mod data; // the data directory
 mod quorum; // whether the cluster can spare this server
 
-use std::{path::Path, time::SystemTime};
+use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
 use proconsul_state::{Snapshot, WatchSet};
 use proconsul_structs::{Token, connect_ca::CaConfiguration};
 use proconsul_tls::{Settings, Tls};
-use rustix::fs::{Access, access};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -104,22 +103,12 @@ fn examine(loaded: &Loaded, arguments: &Arguments) -> Result<Vec<Part>> {
 fn files(loaded: &Loaded) -> Part {
     let role = if loaded.client.is_some() { "client agent" } else { "server" };
     let harmful = loaded.warnings.iter().filter(|it| it.harmful);
-    let outputs = [("log_file", &loaded.log.file), ("pid_file", &loaded.node.pid_file)];
-    let unwritable = outputs.into_iter().filter_map(|(key, path)| of_output(key, path.as_deref()?));
+    let unwritable = loaded.check_outputs().err().map(|error| problem(Cause::Configuration, error.to_string(), ""));
     Part {
         name: "files",
         summary: format!("valid for the {role} {} in {}", loaded.server.node_name, loaded.server.datacenter),
         findings: harmful.map(|it| warning(Cause::NotInEffect, it.to_string(), "")).chain(unwritable).collect(),
     }
-}
-
-/// The start fails unless it can write or create this file.
-fn of_output(key: &str, path: &Path) -> Option<Finding> {
-    let is_directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
-    let path = std::path::absolute(path).ok()?;
-    let written = if is_directory || path.exists() { &path } else { path.parent()? };
-    let error = access(written, Access::WRITE_OK).err()?;
-    Some(problem(Cause::Configuration, format!("{key}: {} is not writable: {error}", written.display()), ""))
 }
 
 /// Contacts Vault with the stored settings, as this server would when it leads. `None`: Vault is not the CA.

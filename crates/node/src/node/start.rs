@@ -6,7 +6,7 @@ use proconsul_agent::{Agent, watches::Watches};
 use proconsul_backend::SharedBackend;
 use proconsul_config::Loaded;
 use proconsul_http::Address;
-use proconsul_server::Server;
+use proconsul_server::{Server, migrate};
 use proconsul_telemetry::AuditFiles;
 
 use super::{
@@ -55,6 +55,13 @@ impl Node {
         let dns_ports = (!config.dns.is_optional).then(|| bind_dns(&config)).transpose()?;
 
         let data_dir = config.cluster.as_ref().map(|cluster| cluster.config.data_dir.clone());
+        // The import locks Consul out, so what would fail after the import must fail here.
+        if let Some(directory) = data_dir.as_deref().filter(|directory| migrate::is_consuls(directory)) {
+            migrate::check_access(directory).map_err(StartError::DataDir)?;
+            if config.is_agent {
+                config.check_outputs().map_err(StartError::DataDir)?;
+            }
+        }
         let since = match &data_dir {
             Some(directory) => anti_entropy_since::read(directory).map_err(StartError::DataDir)?,
             None => Some(config.server.restore.as_ref().map_or(0, |snapshot| snapshot.index)),

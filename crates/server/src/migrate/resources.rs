@@ -1,5 +1,9 @@
 //! Permissions and free space for an import. The start and the doctor make the same checks, which change nothing.
-use std::{io, os::unix::fs::MetadataExt, path::Path};
+use std::{
+    io,
+    os::unix::fs::{FileTypeExt, MetadataExt},
+    path::Path,
+};
 
 use proconsul_raft::storage::StorageError;
 use rustix::{
@@ -35,6 +39,20 @@ pub fn check_access(data_dir: &Path) -> io::Result<()> {
     let touched =
         [RAFT, SNAPSHOTS].into_iter().flat_map(|name| children(&data_dir.join(name))).filter(|path| is_touched(path));
     touched.chain(SHARED_FILES.map(|name| data_dir.join(name))).try_for_each(|path| check_tree(&path, DEPTH_MAX))
+}
+
+/// Checks that this process can write this file, or create it. A path that ends with `/` is a directory for such a file.
+///
+/// # Errors
+/// Names the file or directory, with `key`, which configures it.
+pub fn check_output(key: &str, path: &Path) -> io::Result<()> {
+    let is_directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
+    // A socket is replaced, and not written.
+    let is_kept = is_directory || path.metadata().is_ok_and(|file| !file.file_type().is_socket());
+    let path = std::path::absolute(path)?;
+    let written = path.parent().filter(|_| !is_kept).unwrap_or(&path);
+    access(written, Access::WRITE_OK)
+        .map_err(|error| io::Error::new(error.kind(), format!("{key}: {} is not writable: {error}", written.display())))
 }
 
 fn check_tree(path: &Path, depth: u32) -> io::Result<()> {

@@ -111,6 +111,13 @@ impl Source {
     pub(super) fn open(disk: &dyn Disk, raft: &Path) -> Result<Self, StorageError> {
         let stores = names(disk, raft)?;
         let (entries, stable) = if stores.iter().any(|name| name == boltdb::FILE) {
+            let path = raft.join(boltdb::FILE);
+            // The remedy for damage would lose data here, as Consul takes an empty file for a new store.
+            if disk.open(&path).and_then(|file| file.size()).at(&path)? == 0 {
+                let remedy =
+                    "Do not start Consul on it. Put the original back; if there is none, remove the empty file";
+                return Err(StorageError::cannot_switch(&path, "it is empty, and hides any log in wal/", remedy));
+            }
             BoltDb::open(disk, raft).map(|(store, stable)| (Entries::BoltDb(store), stable))?
         } else if stores.iter().any(|name| name == wal::DIRECTORY) {
             // An empty `wal/` is damage, and no deleted log: its volume may not be mounted.

@@ -42,11 +42,20 @@ fn what_would_stop_the_start_stops_it_before_the_import() {
     fs::write(node.data().join("raft/peers.info"), "").unwrap();
     for (file, content, text) in [
         ("raft/peers.json", r#"[{"id": "other", "address": "127.0.0.1:1"}]"#, "does not list this server"),
+        ("raft/raft.db", "", "remove the empty file"),
         ("serf/local.keyring", "[", "local.keyring"),
     ] {
         fs::write(node.data().join(file), content).unwrap();
         assert_both_refuse(&node, text);
         fs::remove_file(node.data().join(file)).unwrap();
+    }
+    let missing = node.data().join("gone/file").display().to_string();
+    for keys in [format!("pid_file = {missing:?}"), format!("addresses {{ http = \"unix://{missing}\" }}")] {
+        for command in [&["doctor", "migrate"][..], &["agent"]] {
+            let output = with_files(&node, &[command, &["-http-port=0", "-hcl", &keys]].concat());
+            assert!((out(&output) + &err(&output)).contains("gone is not writable"), "{output:?}");
+            assert!(code(&output) == Some(1) && !node.data().join("mdb").exists());
+        }
     }
     node.config["raft_logstore"] = json!({"backend": "boltdb"});
     assert_both_refuse(&node, "would ignore this log");
