@@ -153,6 +153,7 @@ impl Agent {
             cleanup = storage.remove_obsolete(files, &loaded).map_err(|error| LoadError(error.to_string()))?;
         }
         ttl_states.retain(|saved| loaded.checks.get(&saved.check_id).is_some_and(|entry| entry.is_ttl()));
+        self.save_initial_ttl_states(&loaded, &ttl_states);
         let statuses = storage.filter(|_| self.keeps_statuses()).map(Storage::load_statuses);
         self.apply_with(
             &loaded.changes_since(registrations),

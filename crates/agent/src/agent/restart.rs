@@ -17,7 +17,10 @@ use tokio::{
 };
 
 use super::{Agent, State, now, unix_time};
-use crate::storage::{TtlState, statuses::Statuses};
+use crate::{
+    registrations::Registrations,
+    storage::{TtlState, statuses::Statuses},
+};
 
 /// Longest time for which the first sync waits for first results. A target that is slower is critical until it responds, as in Consul.
 const FIRST_RESULTS_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -76,6 +79,23 @@ impl Agent {
             }
         }
         Some(spread)
+    }
+
+    /// Saves the initial status of the TTL checks that were never updated, so that it expires although the agent starts again.
+    pub(super) fn save_initial_ttl_states(&self, loaded: &Registrations, saved: &[TtlState]) {
+        let Some(storage) = self.0.storage.as_ref().filter(|_| self.keeps_statuses()) else { return };
+        let saved: BTreeSet<_> = saved.iter().map(|state| &state.check_id).collect();
+        for (id, entry) in loaded.checks.iter().filter(|(id, entry)| entry.is_ttl() && !saved.contains(id)) {
+            let ttl = entry.definition.as_ref().and_then(|definition| definition.ttl.positive());
+            let Some(ttl) = ttl.filter(|_| entry.check.status != CRITICAL) else { continue };
+            let state = TtlState {
+                check_id: id.clone(),
+                status: entry.check.status.clone(),
+                output: GoStr::EMPTY,
+                expires: unix_time() + ttl.as_secs(),
+            };
+            let _retried = storage.save_ttl_state(&state, false);
+        }
     }
 
     /// Notes that a check has a result, or is gone.

@@ -73,3 +73,12 @@ async fn a_restart_does_not_give_an_expired_ttl_check_its_initial_status() {
     agent.stop().await;
     assert_eq!(status(&start(&data_dir).await), "critical");
 }
+
+#[tokio::test]
+async fn restarts_do_not_renew_the_initial_status_of_a_ttl_check_that_was_never_updated() {
+    // An expiry is saved in whole seconds, so this TTL has expired by the next start.
+    let (data_dir, agent) = with_check(&json!({"TTL": "999ms", "Status": "passing"})).await;
+    agent.stop().await;
+    start(&data_dir).await.stop().await;
+    assert_eq!(status(&start(&data_dir).await), "critical");
+}
