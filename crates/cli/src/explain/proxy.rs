@@ -86,7 +86,7 @@ fn describe(stream: &ProxyView, report: &Value) -> String {
     facts.extend(nack.map(|nack| ("Last NACK:", printable(&format!("{}: {}", nack.resource_type, nack.reason)))));
     let leaf = |leaf: &Value| format!("{}, valid until {}", text(&leaf["uri"]), text(&leaf["valid_before"]));
     facts.extend(items(&report["leaves"]).map(|it| ("Leaf:", leaf(it))));
-    facts.extend(items(&report["warnings"]).map(|warning| ("Ignored:", text(warning))));
+    facts.extend(items(&report["warnings"]).map(text).map(|warning| (label_of(&warning), warning)));
     let incomplete = |error| format!("FROM lacks the config entries, which could not be listed: {}", printable(error));
     facts.extend(report["sources_error"].as_str().map(|error| ("Incomplete:", incomplete(error))));
     let facts: Vec<_> = facts.into_iter().map(|(name, value)| vec![name.to_owned(), value]).collect();
@@ -109,11 +109,23 @@ fn describe(stream: &ProxyView, report: &Value) -> String {
     sections.iter().map(|section| section.trim_end()).collect::<Vec<_>>().join("\n\n")
 }
 
+/// Returns the label of a warning. A guard that denies traffic must not read as ignored.
+fn label_of(warning: &str) -> &'static str {
+    let denials = [" is denied", " deny every connection", " is accepted, because"];
+    if denials.iter().any(|phrase| warning.contains(phrase)) { "Denied:" } else { "Ignored:" }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_denial_is_not_listed_as_ignored() {
+        let warnings = ["every request is denied, because of a fault", "an access log is left out"];
+        assert_eq!(warnings.map(label_of), ["Denied:", "Ignored:"]);
+    }
 
     #[test]
     fn a_report_without_config_entries_says_so() {

@@ -109,8 +109,8 @@ impl<'a> Authorization<'a> {
             let service = &intention.destination_name;
             if self.verifies_tokens && needs_token(intention) {
                 warnings.add(format!(
-                    "the intentions for {service:?} ask for a JWT, but the default policy allows every request that no \
-                     intention denies: set default_intention_policy to \"deny\""
+                    "the intentions for {service:?} ask for a JWT, but the default policy allows the callers that no \
+                     intention covers: set default_intention_policy to \"deny\""
                 ));
             }
             if !self.keeps_xfcc && !intention.source_peer.is_empty() && !is_allow(&intention.action) {
@@ -165,17 +165,15 @@ impl<'a> Authorization<'a> {
         let callers = Callers::new(self, true);
         let (mut whole_sources, mut by_request, mut position) = (Vec::new(), Vec::new(), 0);
         let rules = self.rules(&callers);
-        let denies_without_token = !self.verifies_tokens || rules.iter().any(|rule| denies_something(rule.intention));
         let verified =
             if self.verifies_tokens { jwt::usable(self.intentions, self.jwt_providers) } else { BTreeSet::new() };
         for Rule { intention, source, exceptions } in rules {
             let tokens = jwt::claims(intention.jwt.as_ref(), self.jwt_providers)?;
             let caller = || callers.principal(&source, &exceptions);
             // Under a default of `allow` the filter lists denials, and a caller must not escape one by leaving out its token. So a
-            // denial holds with any token or none, and an intention exempts a caller from other denials only with the token.
+            // denial holds with any token or none, and a source that an intention allows is denied without the token.
             let principal = || if self.default_allow { caller() } else { principals::with_token(caller(), &tokens) };
-            if self.default_allow && denies_without_token && (has_permissions(intention) || is_allow(&intention.action))
-            {
+            if self.default_allow && (has_permissions(intention) || is_allow(&intention.action)) {
                 whole_sources.extend(principals::without_token(caller(), &tokens));
             }
             if has_permissions(intention) {
@@ -272,13 +270,6 @@ fn has_permissions(intention: &Intention) -> bool {
 
 fn is_allow(action: &IntentionAction) -> bool {
     *action == IntentionAction::Allow
-}
-
-fn denies_something(intention: &Intention) -> bool {
-    match intention.permissions.as_deref() {
-        None | Some([]) => !is_allow(&intention.action),
-        Some(permissions) => permissions.iter().any(|permission| !is_allow(&permission.action)),
-    }
 }
 
 fn allows_everything(intention: &Intention) -> bool {

@@ -4,6 +4,7 @@
 //! presents the service's leaf and enforces its intentions, and a cluster of the same name.
 use std::net::IpAddr;
 
+use proconsul_entries::guards::is_required_callout;
 use proconsul_envoy::{
     cluster::cluster::DiscoveryType,
     core::{TrafficDirection, TransportSocket},
@@ -31,7 +32,7 @@ use crate::{
         listeners::{filter_chain, matching_sni},
         names::{destination_sni, exported_service_sni, service_stat_name},
         proxying::{Proxying, Routing},
-        rbac::Authorization,
+        rbac::{Authorization, denying_filter},
         routes::{any_host, hash_policies, route_for_all, route_timeout, to_cluster},
         settings::{Protocol, ProxySettings},
         tls::{certificate, upstream_socket, validation},
@@ -191,6 +192,17 @@ impl Linked<'_> {
         };
         let authorization = Authorization::new(context.snapshot, &service.intentions, &service.bundles);
         let mut filters = Vec::new();
+        // The gateway takes the place of the sidecar for which the guard is meant.
+        if let Some(guard) =
+            items(&service.config.envoy_extensions).iter().find(|it| is_required_callout(it, "connect-proxy"))
+        {
+            context.warnings.add(format!(
+                "every connection to {:?} is denied, because a terminating gateway cannot enforce its required {}: give the \
+                 service a sidecar, or remove the extension",
+                self.name, guard.name
+            ));
+            filters.push(denying_filter());
+        }
         if protocol.is_http() {
             authorization.warn(&context.warnings);
             proxying.http_filters.push(authorization.http_filter(&context.warnings));

@@ -286,6 +286,16 @@ fn a_permission_with_a_token_needs_the_token_under_both_defaults() {
 }
 
 #[test]
+fn an_allowed_source_needs_its_token_although_the_default_allows_and_nothing_is_denied() {
+    for allowing in [intention("web", "db", true), intention("*", "db", true), by_paths("web", &[("/", true)])] {
+        let service = Service::new(true, [Intention { jwt: token_of("sso"), ..allowing }]);
+        for has_token in [false, true] {
+            assert_eq!(service.accepts(&Request { has_token, ..Request::from(OWN, "web") }), has_token);
+        }
+    }
+}
+
+#[test]
 fn no_caller_escapes_a_denial_by_leaving_out_its_token() {
     let intentions = [
         intention("cart", "db", true),

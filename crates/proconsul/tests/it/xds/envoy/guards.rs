@@ -124,6 +124,30 @@ fn a_jwt_denies_the_connections_to_a_service_that_is_or_becomes_tcp() {
 }
 
 #[test]
+fn a_terminating_gateway_denies_only_the_service_that_requires_external_authorization() {
+    if !is_installed() {
+        return;
+    }
+    let server = server();
+    for service in ["db", "open"] {
+        register(&server, json!({"Service": service, "Address": "127.0.0.1", "Port": application(200)}));
+    }
+    server.write_entry(
+        json!({"Kind": "terminating-gateway", "Name": "gate", "Services": [{"Name": "db"}, {"Name": "open"}]}),
+    );
+    let [to_db, to_open, authorizer] = [(); 3].map(|()| ReservedPort::new());
+    let _gateway = Envoy::start(&server, "gate", "terminating-gateway", json!({}));
+    let _caller = sidecar(&server, "caller", &[upstream("db", &to_db), upstream("open", &to_open)]);
+    responds(to_db.address, 200);
+    let arguments = json!({"Config": {"GrpcService": {"Target": {"URI": authorizer.address}}}});
+    let extension = json!({"Name": "builtin/ext-authz", "Required": true, "Arguments": arguments});
+    server.write_entry(json!({"Kind": "service-defaults", "Name": "db", "EnvoyExtensions": [extension]}));
+    until("a denied connection", || http::request(to_db.address, "GET", "/", &[], b""), Result::is_err).unwrap_err();
+    responds(to_open.address, 200);
+    server.explains("gate", "cannot enforce its required builtin/ext-authz");
+}
+
+#[test]
 fn a_jwt_denies_the_connections_that_an_application_authorizes_itself() {
     let server = server();
     provide(&server, "good", &json!({"Local": {"JWKS": KEYS}}));
