@@ -41,8 +41,10 @@ func main() {
 		must(io.Copy(io.Discard, os.Stdin))
 	case known && args[0] == "client" && len(args) == 5:
 		followCommands(systems[args[1]], args[2], must(strconv.Atoi(args[3])), must(strconv.Atoi(args[4])))
+	case known && args[0] == "balanced" && len(args) > 5:
+		callBalanced(must(time.ParseDuration(args[3]+"ms")), must(time.ParseDuration(args[4]+"ms")), args[5:])
 	default:
-		log.Fatal("usage: server SYSTEM, or client SYSTEM ADDRESS IN_FLIGHT BYTES")
+		log.Fatal("usage: server SYSTEM, client SYSTEM ADDRESS IN_FLIGHT BYTES, or balanced grpc-go grpc INTERVAL DEADLINE SERVER...")
 	}
 }
 

@@ -1,10 +1,11 @@
 //! Measures one echo service on the RPC crates and on their peers. See `README.md`.
+mod bad_days; // three servers, of which one fails
 mod load; // the client's process
 mod measure; // starts servers and clients, and reads their CPU time and memory
 mod report; // tables and goals
 mod systems; // the echo service in each Rust system
 
-use std::{fmt, io, net::SocketAddr};
+use std::{fmt, io, net::SocketAddr, time::Duration};
 
 use anyhow::Result;
 use clap::{Parser, Subcommand, ValueEnum};
@@ -38,9 +39,24 @@ struct Options {
     role: Option<Role>,
 }
 
-/// A process that the benchmark starts. The Go program has the same arguments and commands. Each exits when its input closes.
+/// The benchmark of bad days, or a process that a benchmark starts.
+/// The Go program has the same arguments and commands. Each exits when its input closes.
 #[derive(Subcommand)]
 enum Role {
+    /// Measures failed calls and p99 while one of three servers is slow, frozen, killed or restarted.
+    BadDays,
+    /// Prints its address, serves both RPC systems, and follows the commands `delay MILLISECONDS` and `stop`.
+    #[command(hide = true)]
+    Replica { system: System, address: SocketAddr },
+    /// Makes one call in each interval for the command `run CALLS`, and prints the latencies of those that succeed, in µs.
+    #[command(hide = true)]
+    Balanced {
+        system: System,
+        protocol: bad_days::Protocol,
+        interval_millis: u64,
+        deadline_millis: u64,
+        servers: Vec<SocketAddr>,
+    },
     /// Prints its address, and serves.
     #[command(hide = true)]
     Server { system: System },
@@ -87,6 +103,12 @@ fn main() -> Result<()> {
         None => {
             let results = measure::all(&options)?;
             report::print(&options.systems, &results);
+        }
+        Some(Role::BadDays) => bad_days::measure()?,
+        Some(Role::Replica { address, .. }) => bad_days::serve(address)?,
+        Some(Role::Balanced { system, protocol, interval_millis, deadline_millis, servers }) => {
+            let [interval, deadline] = [interval_millis, deadline_millis].map(Duration::from_millis);
+            bad_days::call(system, protocol, &servers, bad_days::Pace { interval, deadline })?;
         }
         Some(Role::Server { system }) => {
             let runtime = Runtime::new()?;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
 use crate::{Options, Shape, System};
 
@@ -27,7 +27,7 @@ const WARM_CONNECTIONS: usize = 100;
 const SETTLE: Duration = Duration::from_millis(500);
 
 /// With Go's default of 100, a small heap is collected every few calls of 64 KiB. Memory is measured with the default.
-const GOGC_FOR_CPU: &str = "400";
+pub const GOGC_FOR_CPU: &str = "400";
 
 pub struct Results {
     pub cells: Vec<Cell>,
@@ -142,14 +142,14 @@ impl Pair {
     }
 }
 
-struct Process {
+pub struct Process {
     name: String,
     child: Child,
     lines: Receiver<String>,
 }
 
 impl Process {
-    fn start(system: System, role: &str, arguments: &[String], gogc: &str) -> Result<Self> {
+    pub fn start(system: System, role: &str, arguments: &[String], gogc: &str) -> Result<Self> {
         let mut child = Command::new(if is_go(system) { go_program()? } else { env::current_exe()? })
             .args([role, &system.to_string()])
             .args(arguments)
@@ -163,12 +163,20 @@ impl Process {
         Ok(Self { name: format!("the {role} of {system}"), child, lines })
     }
 
+    pub fn send(&self, command: &str) -> Result<()> {
+        Ok(writeln!(self.child.stdin.as_ref().context("no standard input")?, "{command}")?)
+    }
+
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), signal)?)
+    }
+
     fn command(&mut self, command: &str, length: Duration) -> Result<u64> {
-        writeln!(self.child.stdin.as_ref().context("no standard input")?, "{command}")?;
+        self.send(command)?;
         Ok(self.response(length)?.parse()?)
     }
 
-    fn response(&self, length: Duration) -> Result<String> {
+    pub fn response(&self, length: Duration) -> Result<String> {
         self.lines.recv_timeout(length + RESPONSE_TIMEOUT).with_context(|| format!("{} does not respond", self.name))
     }
 
@@ -204,7 +212,7 @@ fn go_program() -> Result<PathBuf> {
     Ok(env::current_exe()?.with_file_name("echo-go"))
 }
 
-fn build_go() -> Result<()> {
+pub fn build_go() -> Result<()> {
     let status = Command::new("go")
         .args(["build", "-buildvcs=false", "-o"])
         .arg(go_program()?)

@@ -1,9 +1,9 @@
 //! The echo service in each Rust system.
 mod bare;
-mod builder;
+pub mod builder;
 mod raw_tcp;
 mod with_tarpc;
-mod with_tonic;
+pub mod with_tonic;
 
 use std::net::{Ipv4Addr, SocketAddr};
 

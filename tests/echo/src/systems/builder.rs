@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proconsul_rpc::Server;
 
 #[proconsul_rpc::service]
-trait Echo {
+pub trait Echo {
     #[rpc(repeatable)]
     async fn echo(&self, payload: Bytes) -> proconsul_rpc::Result<Bytes>;
 }

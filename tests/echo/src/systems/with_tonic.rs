@@ -17,7 +17,7 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-const PATH: &str = "/echo.Echo/Echo";
+pub const PATH: &str = "/echo.Echo/Echo";
 
 /// Large enough that flow control never holds a call back.
 const WINDOW_BYTES: u32 = 16 << 20;
@@ -37,7 +37,7 @@ impl UnaryService<Bytes> for Mirror {
 }
 
 #[derive(Clone)]
-struct EchoServer;
+pub struct EchoServer;
 
 impl Service<http::Request<Body>> for EchoServer {
     type Response = http::Response<Body>;

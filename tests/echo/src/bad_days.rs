@@ -1,0 +1,103 @@
+//! The benchmark of bad days. All clients call the same three servers at the same time, and one server fails.
+mod client; // a balanced client at a fixed rate
+mod server; // a server that can be slowed down and stopped
+
+use std::{thread::sleep, time::Duration};
+
+use anyhow::Result;
+use rustix::process::Signal;
+
+pub use self::{
+    client::{Pace, Protocol, call},
+    server::serve,
+};
+use crate::{
+    System,
+    measure::{GOGC_FOR_CPU, Process, build_go},
+};
+
+const CLIENTS: [(System, &str); 4] = [
+    (System::ProconsulRpc, "grpc"),
+    (System::ProconsulRpc, "netrpc"),
+    (System::Tonic, "grpc"),
+    (System::GrpcGo, "grpc"),
+];
+const SERVERS: usize = 3;
+const PACE: Pace = Pace { interval: Duration::from_millis(5), deadline: Duration::from_secs(2) };
+const WARM_UP_CALLS: usize = 200;
+const CALLS_PER_ROUND: usize = 1000;
+/// Time from the beginning of a round to its fault, and from a stop to the restart.
+const PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Healthy,
+    Slow,
+    Frozen,
+    Killed,
+    Restarted,
+}
+
+/// Prints a row for each fault. A row has one round for each server, because a client may prefer one of them.
+pub fn measure() -> Result<()> {
+    build_go()?;
+    let calls = SERVERS * CALLS_PER_ROUND;
+    println!("Failed calls of {calls}, and p99 in ms. A failed call counts as its deadline of {:?}.\n", PACE.deadline);
+    let names = CLIENTS.map(|(system, protocol)| format!(" {system}, {protocol} |"));
+    println!("| one server is |{}\n|---|{}", names.concat(), "--:|".repeat(CLIENTS.len()));
+    for fault in [Fault::Healthy, Fault::Slow, Fault::Frozen, Fault::Killed, Fault::Restarted] {
+        let mut latencies = CLIENTS.map(|_| Vec::new());
+        for victim in 0..SERVERS {
+            round(fault, victim, &mut latencies)?;
+        }
+        let cells = latencies.map(|mut succeeded| {
+            succeeded.sort();
+            let p99 = succeeded.get(calls * 99 / 100 - 1).unwrap_or(&PACE.deadline);
+            format!(" {} / {:.1} |", calls - succeeded.len(), p99.as_secs_f64() * 1000.0)
+        });
+        println!("| {} |{}", format!("{fault:?}").to_lowercase(), cells.concat());
+    }
+    Ok(())
+}
+
+/// Runs a round with new processes, and adds the latencies of each client's successful calls.
+fn round(fault: Fault, victim: usize, latencies: &mut [Vec<Duration>]) -> Result<()> {
+    let (mut servers, addresses): (Vec<_>, Vec<_>) =
+        (0..SERVERS).map(|_| start_server("127.0.0.1:0")).collect::<Result<_>>()?;
+    let start_client = |&(system, protocol): &(System, &str)| {
+        let settings =
+            [protocol.to_owned(), PACE.interval.as_millis().to_string(), PACE.deadline.as_millis().to_string()];
+        Process::start(system, "balanced", &[&settings[..], &addresses].concat(), GOGC_FOR_CPU)
+    };
+    let clients: Vec<_> = CLIENTS.iter().map(start_client).collect::<Result<_>>()?;
+    clients.iter().try_for_each(|client| client.send(&format!("run {WARM_UP_CALLS}")))?;
+    clients.iter().try_for_each(|client| client.response(Duration::ZERO).map(drop))?;
+
+    clients.iter().try_for_each(|client| client.send(&format!("run {CALLS_PER_ROUND}")))?;
+    sleep(PAUSE);
+    let server = &mut servers[victim];
+    match fault {
+        Fault::Healthy => {}
+        Fault::Slow => server.send("delay 200")?,
+        Fault::Frozen => server.signal(Signal::STOP)?,
+        Fault::Killed => server.signal(Signal::KILL)?,
+        Fault::Restarted => {
+            server.send("stop")?;
+            sleep(PAUSE);
+            server.response(Duration::ZERO)?;
+            *server = start_server(&addresses[victim])?.0;
+        }
+    }
+    for (client, latencies) in clients.iter().zip(latencies) {
+        for micros in client.response(Duration::ZERO)?.split_whitespace() {
+            latencies.push(Duration::from_micros(micros.parse()?));
+        }
+    }
+    Ok(())
+}
+
+fn start_server(address: &str) -> Result<(Process, String)> {
+    let server = Process::start(System::ProconsulRpc, "replica", &[address.to_owned()], GOGC_FOR_CPU)?;
+    let address = server.response(Duration::ZERO)?;
+    Ok((server, address))
+}

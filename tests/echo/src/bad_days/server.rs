@@ -1,0 +1,67 @@
+//! A server of both RPC systems that can be slowed down and stopped.
+use std::{
+    convert::Infallible,
+    io,
+    net::SocketAddr,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+
+use anyhow::Result;
+use bytes::Bytes;
+use proconsul_rpc::{GrpcHandler, Server};
+use tokio::runtime::Runtime;
+use tonic::{
+    body::Body,
+    codegen::{BoxFuture, http},
+    server::NamedService,
+};
+
+use crate::systems::{
+    builder::{Echo, EchoServer},
+    with_tonic,
+};
+
+/// Time that a call takes. It is not zero, so that a fault finds calls in flight.
+static DELAY_MILLIS: AtomicU64 = AtomicU64::new(10);
+
+async fn work() {
+    tokio::time::sleep(Duration::from_millis(DELAY_MILLIS.load(Relaxed))).await;
+}
+
+struct Delayed;
+
+impl Echo for Delayed {
+    async fn echo(&self, payload: Bytes) -> proconsul_rpc::Result<Bytes> {
+        work().await;
+        Ok(payload)
+    }
+}
+
+impl NamedService for Delayed {
+    const NAME: &str = "echo.Echo";
+}
+
+impl GrpcHandler for Delayed {
+    fn call(&self, request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
+        Box::pin(async {
+            work().await;
+            with_tonic::EchoServer.call(request).await
+        })
+    }
+}
+
+pub fn serve(address: SocketAddr) -> Result<()> {
+    let runtime = Runtime::new()?;
+    let server = runtime.block_on(Server::builder().service(EchoServer::new(Delayed)).grpc(Delayed).bind(address))?;
+    println!("{}", server.address());
+    for line in io::stdin().lines() {
+        match line?.strip_prefix("delay ") {
+            Some(millis) => DELAY_MILLIS.store(millis.parse()?, Relaxed),
+            None => break,
+        }
+    }
+    runtime.block_on(server.stop(Duration::from_secs(1)));
+    println!("stopped");
+    Ok(())
+}
