@@ -27,7 +27,10 @@ impl Mark {
     /// of a server that passes the metadata on to its own caller.
     pub(crate) fn is_understood(request: &HeaderMap) -> bool {
         let user_agent = request.get(USER_AGENT).and_then(|value| value.to_str().ok());
-        user_agent.is_some_and(|user_agent| user_agent.contains("grpc-rust-proconsul/"))
+        // A hop that relays the metadata keeps its caller's products, and appends its own.
+        user_agent
+            .and_then(|products| products.rsplit(' ').next())
+            .is_some_and(|last| last.starts_with("grpc-rust-proconsul/"))
     }
 
     /// Leaves only `mark` in a head or in trailers.

@@ -86,7 +86,17 @@ async fn a_status_arrives_unchanged_with_a_layers_metadata_and_neither_can_mark_
 async fn another_client_learns_the_known_compressions_and_gets_no_mark_to_pass_on() {
     let (_server, mut client) = Http2::to(builder()).await;
     assert!(client.call("Say", "", ("grpc-encoding", "deflate")).await.headers().contains_key("grpc-accept-encoding"));
-    assert!(!client.call("Missing", "", ("user-agent", "tonic")).await.headers().contains_key(MARKS[0]));
+    for (user_agent, is_marked) in [
+        ("tonic/0.14.9", false),
+        ("grpc-rust-proconsul/0.1.4 tonic/0.14.9", false),
+        ("shop/1 grpc-rust-proconsul/0.1.4", true),
+    ] {
+        assert_eq!(
+            client.call("Missing", "", ("user-agent", user_agent)).await.headers().contains_key(MARKS[0]),
+            is_marked,
+            "{user_agent}"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
