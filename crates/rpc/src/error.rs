@@ -161,7 +161,9 @@ pub enum BuildError {
     )]
     NoServers,
     /// A server's name is not `host:port`, or no name has an address.
-    #[error("the server {name:?} has no address: {error}; write it as `host:port`, with a host that exists")]
+    #[error(
+        "the server {name:?} has no address: {error}; write it as `host:port`, with a host that exists, or as `unix://PATH`"
+    )]
     Lookup {
         /// The name as it was given.
         name: String,

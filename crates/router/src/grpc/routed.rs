@@ -68,7 +68,7 @@ impl GrpcPool {
                 let peer = Arc::clone(&peer);
                 async move { Ok(Box::new(pool.open(&peer, Route::InternalGrpc).await?) as Box<dyn Io>) }.boxed()
             }),
-            dial_timeout: CONNECT_TIMEOUT,
+            dial_timeout: settings.connect_timeout,
             redial: None,
             state: Mutex::default(),
         };

@@ -44,6 +44,8 @@ pub struct Http2Settings {
     pub keepalive_while_idle: bool,
     /// With several servers, calls avoid those whose `grpc.health.v1` service reports `NOT_SERVING`. This is the default.
     pub watches_health: bool,
+    /// Time limit of a new connection, up to the server's first frame. The default is 15 s.
+    pub connect_timeout: Duration,
     /// Text in front of this library's own `user-agent`.
     pub user_agent: Option<HeaderValue>,
     /// The default is `http` and the server's address.
@@ -65,6 +67,7 @@ impl Default for Http2Settings {
             keepalive_timeout: Duration::from_secs(40),
             keepalive_while_idle: false,
             watches_health: true,
+            connect_timeout: crate::pool::CONNECT_TIMEOUT,
             user_agent: None,
             origin: None,
             first_probe: SILENCE,

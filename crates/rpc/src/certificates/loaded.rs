@@ -94,6 +94,13 @@ impl Certificates {
     }
 
     fn read<C>(&self, settings: Settings) -> Result<Configs<C>, BuildError> {
+        if matches!(self.source, Source::GivenCas)
+            && self.in_memory.cas.iter().any(|pem| !pem.contains("CERTIFICATE-----"))
+        {
+            return Err(unusable(
+                "the CA's text has no certificate: pass PEM, or name a file with `ca_file` or `from_files`",
+            ));
+        }
         let tls = Tls::load_with(settings, self.in_memory.clone()).map_err(|error| unusable(error.fault))?;
         if self.has_optional_clients {
             tls.admit_anonymous_clients().map_err(|error| unusable(error.fault))?;

@@ -110,7 +110,8 @@ impl ClientBuilder {
         Self { certificates: Some(certificates), ..self }
     }
 
-    /// Sets the time limit of a connection with its TLS handshake. The default is 10 s, and the most is an hour.
+    /// Sets the time limit of a connection with its TLS handshake, and of the wait for the server's first frame. The defaults are 10 s and
+    /// 15 s, and the most is an hour.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().connect_timeout(std::time::Duration::from_secs(2));
@@ -229,7 +230,7 @@ impl ClientBuilder {
         let directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..)).with_balance(self.balance);
         self.options.pool.connections_max = CONNECTIONS_MAX;
         #[cfg(feature = "grpc")]
-        let http2 = self.grpc.into_http2(self.dialler.has_tls());
+        let http2 = self.grpc.into_http2(self.dialler.has_tls(), self.options.pool.connect_timeout);
         #[cfg(feature = "tls")]
         let tls = self.dialler.tls.as_ref().and_then(crate::certificates::ClientTls::reloadable);
         let connector = Connector { open: self.open, dialler: Arc::new(self.dialler) };

@@ -146,5 +146,5 @@ fn with_remedy(cause: Cause) -> Cause {
         None | Some(Error::InvalidMessage(_)) => "if the server has no TLS, use neither `tls` nor https://",
         Some(_) => return cause,
     };
-    io::Error::other(format!("{cause}; {remedy}")).into()
+    io::Error::other(format!("{cause} ({remedy})")).into()
 }

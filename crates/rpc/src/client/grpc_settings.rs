@@ -86,9 +86,9 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the size of a response's headers or trailers, in bytes. The default is 1 MiB.
+    /// Sets the size of a response's headers or trailers, in bytes. The default is 1 MiB, and the least is 1 KiB.
     pub fn max_header_list_size(mut self, bytes: u32) -> Self {
-        self.http2.header_list_bytes_max = bytes;
+        self.http2.header_list_bytes_max = bytes.max(1024);
         self
     }
 
@@ -110,9 +110,10 @@ impl GrpcClientSettings {
         self
     }
 
-    pub(super) fn into_http2(self, has_tls: bool) -> Http2Settings {
+    pub(super) fn into_http2(self, has_tls: bool, connect_timeout: Duration) -> Http2Settings {
         let Self { mut http2, authority } = self;
         let scheme = if has_tls { uri::Scheme::HTTPS } else { uri::Scheme::HTTP };
+        http2.connect_timeout = connect_timeout;
         http2.origin =
             Some(Arc::new(move |server| (scheme.clone(), authority.clone().unwrap_or_else(|| authority_of(server)))));
         http2

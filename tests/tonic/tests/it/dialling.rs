@@ -160,6 +160,7 @@ async fn settings_that_would_weaken_tls_silently_are_rejected() {
         (to("http://127.0.0.1:1").tls(own.clone()), "write https://"),
         (to("http://127.0.0.1:1").servers(["https://127.0.0.1:2"]), "write https://"),
         (to("https://127.0.0.1:1").connect_with(async |_, _| Ok(tokio::io::empty())), "`connect_with`"),
+        (to("127.0.0.1:1").tls(Certificates::ca_pem("ca.pem")), "pass PEM"),
         (to("127.0.0.1:1").tls(server_only(&pki)), "they are a server's"),
         (to("127.0.0.1:1").tls(own.clone().identity_pem("", "")), "set them there"),
         (to("127.0.0.1:1").tls(own.domain_name("two words")), "a DNS name"),
@@ -172,4 +173,11 @@ async fn settings_that_would_weaken_tls_silently_are_rejected() {
     ] {
         assert!(builder().tls(certificates).bind(ANY_PORT).await.unwrap_err().to_string().contains(remedy), "{remedy}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_connect_timeout_covers_a_silent_server_on_both_systems() {
+    let silent =
+        to("127.0.0.1:1").connect_with(async |_, _| Ok(tokio::io::join(tokio::io::simplex(1).0, tokio::io::sink())));
+    tokio::time::timeout(3 * SECOND, assert_not_run(silent.connect_timeout(SECOND), "stayed silent")).await.unwrap();
 }
