@@ -24,7 +24,13 @@ use crate::{
 
 /// Extension of a request: the [hash](crate::key_of) of the key by which its server is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BalanceKey(pub u64);
+pub struct BalanceKey(u64);
+
+impl From<u64> for BalanceKey {
+    fn from(hash: u64) -> Self {
+        Self(hash)
+    }
+}
 
 /// A router's connections, by server. They have the settings of the channel that called that server first.
 #[derive(Default)]

@@ -61,7 +61,7 @@ impl Channel {
     /// ```
     #[must_use]
     pub fn with_key(self, key: impl AsRef<[u8]>) -> Self {
-        Self { key: Some(BalanceKey(key_of(key.as_ref()))), ..self }
+        Self { key: Some(BalanceKey::from(key_of(key.as_ref()))), ..self }
     }
 
     async fn send(self, mut request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
@@ -150,7 +150,7 @@ impl Servers {
             headers.try_entry(key)?.or_insert(HeaderValue::from_str(value)?);
         }
         if let Some(key) = options.key {
-            request.extensions_mut().get_or_insert(BalanceKey(key));
+            request.extensions_mut().get_or_insert(BalanceKey::from(key));
         }
         Ok(())
     }

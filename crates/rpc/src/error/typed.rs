@@ -14,12 +14,12 @@ use crate::{BoxError, CallError, Message, codec::Codec, method::ErrorBody};
 ///     match error {
 ///         TypedError::Declared(ShopError::SoldOut) => "come back tomorrow",
 ///         TypedError::Call(error) if error.may_have_run() => "look at your orders",
-///         TypedError::Call(_) => "try again",
+///         _ => "try again",
 ///     }
 /// }
 /// ```
-// Exhaustive like `Result`: further outcomes of a call belong into `CallError`.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum TypedError<E> {
     /// The handler has returned this value.
     #[error("{0}")]
