@@ -105,7 +105,8 @@ async fn work(
         let first = numbers.fetch_add(RESERVED, Relaxed);
         for number in first..first + RESERVED {
             match until {
-                Until::Time(end) if Instant::now() >= end => return Ok((latency, errors)),
+                // On a busy machine a short duration can be over before any worker has run. The first call is made anyway.
+                Until::Time(end) if number > 0 && Instant::now() >= end => return Ok((latency, errors)),
                 Until::Number(count) if number >= count => return Ok((latency, errors)),
                 _ => {}
             }
