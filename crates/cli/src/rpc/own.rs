@@ -22,6 +22,10 @@ use super::{
 };
 use crate::{input::token_from_environment, print};
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0} gives no schema: it is a Consul server, or a service that has its schema turned off")]
+struct NoSchema(String);
+
 /// A server, and what each call to it carries.
 struct Target<'a> {
     server: &'a str,
@@ -47,6 +51,16 @@ impl<'a> Target<'a> {
         Ok(Self { server, tls, extras, limit: TIMEOUT })
     }
 
+    /// Every Consul server responds to `Status.Leader`, which needs no token.
+    async fn is_consul(&self) -> bool {
+        let Self { server, tls, limit, .. } = self;
+        let asking = async {
+            let mut session = Session::connect(server, tls, "Status.Leader", *limit).await?;
+            session.exchange(&[0x80], None, &Extras::default()).await
+        };
+        matches!(timeout(*limit, asking).await, Ok(Ok(response)) if response.error.as_bytes().is_empty())
+    }
+
     async fn schema(&self) -> Result<Schema> {
         let Self { server, tls, extras, limit } = self;
         let asking =
@@ -55,7 +69,7 @@ impl<'a> Target<'a> {
             .await
             .with_context(|| format!("{server} did not give its schema within {limit:?}"))??;
         if response.error.as_bytes().starts_with(b"rpc: can't find ") {
-            bail!("{server} gives no schema: it is a Consul server, or a service that has its schema turned off");
+            bail!(NoSchema((*server).to_owned()));
         }
         if !response.error.as_bytes().is_empty() {
             return Err(CallError::Answered(response.error))
@@ -69,8 +83,14 @@ impl<'a> Target<'a> {
     }
 }
 
-async fn fetch(server: &str, source: &SchemaSource) -> Result<Schema> {
-    Target::new(server, &source.tls, source.token.as_ref(), &source.metadata)?.schema().await
+/// Returns the schema of a service, or `None` for a Consul server, whose methods are in the method table.
+async fn fetch(server: &str, source: &SchemaSource) -> Result<Option<Schema>> {
+    let target = Target::new(server, &source.tls, source.token.as_ref(), &source.metadata)?;
+    let schema = target.schema().await;
+    if schema.as_ref().is_err_and(|error| error.is::<NoSchema>()) && target.is_consul().await {
+        return Ok(None);
+    }
+    schema.map(Some)
 }
 
 fn methods(schema: &Schema) -> impl Iterator<Item = &Definition> + Clone {
@@ -86,7 +106,10 @@ fn find<'s>(schema: &'s Schema, name: &str, server: &str) -> Result<&'s Definiti
 }
 
 pub(super) async fn list(server: &str, arguments: &ListArguments, json: bool) -> Result<()> {
-    let schema = fetch(server, &arguments.source).await?;
+    let Some(schema) = fetch(server, &arguments.source).await? else {
+        super::list::run(arguments, json);
+        return Ok(());
+    };
     let pattern = arguments.pattern.as_deref().unwrap_or_default().to_lowercase();
     let found = methods(&schema).filter(|method| method.name.to_lowercase().contains(&pattern));
     if json {
@@ -116,7 +139,9 @@ pub(super) async fn list(server: &str, arguments: &ListArguments, json: bool) ->
 }
 
 pub(super) async fn describe(server: &str, arguments: &DescribeArguments, json: bool) -> Result<()> {
-    let schema = fetch(server, &arguments.source).await?;
+    let Some(schema) = fetch(server, &arguments.source).await? else {
+        return super::describe::run(arguments, json);
+    };
     let method = find(&schema, &arguments.method, server)?;
     if arguments.example {
         json::examples(&schema, method).for_each(|example| print::value(&example, json));
