@@ -104,8 +104,8 @@ pub(super) async fn refused<T>(call: impl Future<Output = Result<T, Status>>) ->
 }
 
 /// Returns code and text of a refused call of the service.
-pub(super) async fn code<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> (Code, String) {
-    refused(call).await
+pub(super) fn code<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> impl Future<Output = (Code, String)> {
+    refused(call)
 }
 
 /// Empty request.
