@@ -34,11 +34,8 @@ HERE = Path(__file__).resolve().parent
 SECONDS = 120
 
 
-def validate(options: Options) -> None:
-    require(options.scenario, (CNI, IPTABLES))
-
-
 def main(options: Options) -> int:
+    require(options.scenario, (CNI, IPTABLES))
     isolate_network()
     client = start_cluster(options.binary)
     client.api("PUT", "acl/policy", {"Name": "nomad-agents", "Rules": AGENT_RULES})
