@@ -60,7 +60,7 @@ impl Router {
     }
 
     /// Makes the reads of a connection fail once its server is cut off from its leader while another server has one, so that its
-    /// streams start again elsewhere. This needs a directory [with leader checks](Directory::with_leader_checks).
+    /// streams start again elsewhere. This needs a directory [with leader checks](crate::Directory::with_leader_checks).
     #[deprecated = "use `Router::grpc`, whose streams move by themselves"]
     pub fn until_cut_off(&self, mut opened: Opened) -> Opened {
         opened.io = Box::new(UntilCutOff::new(opened.io, Arc::clone(&self.0), Arc::clone(&opened.server)));
