@@ -85,7 +85,7 @@ fn check(releases: &Path) -> Result<()> {
         if !file.exists() {
             continue;
         }
-        let released = parse(&widen(fs::read_to_string(&file)?, &widenings))?;
+        let released = widen(parse(&fs::read_to_string(&file)?)?, &widenings);
         let breaks = breaks(&released, &today);
         ensure!(
             breaks.is_empty(),
@@ -101,9 +101,18 @@ fn check(releases: &Path) -> Result<()> {
 }
 
 /// Replaces each listed fact of a record by its wider form, which must hold from then on.
-fn widen(record: String, widenings: &str) -> String {
-    let marked = |mark| widenings.lines().filter_map(move |line| line.strip_prefix(mark));
-    marked("- ").zip(marked("+ ")).fold(record, |record, (released, wider)| record.replace(released, wider))
+fn widen(mut released: Api, widenings: &str) -> Api {
+    let mut path = "";
+    for line in widenings.lines().filter(|line| !line.starts_with('#')) {
+        match (line.split_once(' '), released.get_mut(path)) {
+            (None, _) => path = line,
+            (Some(("-", fact)), Some(facts)) => _ = facts.remove(&Fact::parse(fact)),
+            (Some((_, fact)), Some(facts)) => _ = facts.insert(Fact::parse(fact)),
+            // The item is newer than this release.
+            (Some(_), None) => {}
+        }
+    }
+    released
 }
 
 /// Returns a line for each public path, and below it an indented line for each fact.
