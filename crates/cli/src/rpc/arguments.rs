@@ -91,13 +91,13 @@ pub(crate) struct DescribeArguments {
     /// The method, for example KVS.Get.
     pub(crate) method: String,
     /// Show only the fields of this kind of config entry; or an example of it.
-    #[arg(long, value_name = "WORD", conflicts_with = "server")]
+    #[arg(long, value_name = "WORD")]
     pub(crate) kind: Option<String>,
     /// Print a request with every field filled in, as JSON to edit and give to `rpc call`.
     #[arg(long)]
     pub(crate) example: bool,
     /// Print the example in wire JSON; see `rpc call --wire-json`.
-    #[arg(long, requires = "example", conflicts_with = "server")]
+    #[arg(long, requires = "example")]
     pub(crate) wire_json: bool,
     #[command(flatten)]
     pub(crate) source: SchemaSource,

@@ -142,6 +142,9 @@ pub(super) async fn describe(server: &str, arguments: &DescribeArguments, json: 
     let Some(schema) = fetch(server, &arguments.source).await? else {
         return super::describe::run(arguments, json);
     };
+    if arguments.kind.is_some() || arguments.wire_json {
+        bail!("--kind and --wire-json are for Consul's methods, and {server} has its own: leave them out");
+    }
     let method = find(&schema, &arguments.method, server)?;
     if arguments.example {
         json::examples(&schema, method).for_each(|example| print::value(&example, json));
