@@ -31,7 +31,7 @@ const REMOVED_KEYS: &[(&str, &str)] =
     &[("connect.default_deregister_critical_service_after", "Consul has no such key: it was accepted by mistake")];
 
 /// Keys that hold objects by a name of the user's choice.
-const LABELLED: &[&str] = &["audit.sink", "service.tagged_addresses"];
+const LABELLED: &[&str] = &["audit.sink", "limits.token_limits.token", "service.tagged_addresses"];
 
 fn released(release: &str, file: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/released").join(release).join(file)
@@ -91,7 +91,7 @@ fn sample(kind: &str) -> Value {
         "int" | "uint" => json!(1),
         "number" => json!(0.5),
         "text" => json!(""),
-        "duration" => json!("1s"),
+        "duration" => json!("10s"),
         "list of text" => json!([]),
         "map of text" | "block" => json!({}),
         "blocks" => json!([]),
