@@ -21,7 +21,7 @@ pub(crate) fn is_ambiguous(body: &[u8]) -> bool {
 pub(crate) fn is_as_declared(body: &[u8], sent: Option<Arity>, declared: Arity) -> bool {
     match (sent, declared.all) {
         (Some(sent), all) => sent.all == all,
-        // Consul's dialect cannot skip every value, so a longer body is replaced.
+        // Consul's dialect cannot skip every value, so a longer body may have to be replaced.
         (None, 0) => body.len() == 1,
         (None, 1) => !is_ambiguous(body),
         (None, all) => declared.required > 1 && list(body).is_some_and(|(length, _)| length == usize::from(all)),
@@ -58,6 +58,10 @@ pub fn adapt(
 
 /// Finds the arguments of a caller that has not said how many it sends.
 fn guess(body: &[u8], declared: Arity, fits: &dyn Fn(&[u8]) -> bool) -> Option<Vec<u8>> {
+    // The handler ignores such a body, but a layer may read it: Go clients have their token there.
+    if declared.all == 0 && fits(body) {
+        return None;
+    }
     let required = usize::from(declared.required);
     let none = (body == NO_ARGUMENT).then(Vec::new);
     let one = Some(vec![body]);
