@@ -83,17 +83,17 @@ fn a_seed_gives_the_same_history_twice() {
 #[test]
 fn the_checks_find_deliberate_bugs() {
     for (mutant, violation, first) in [
-        (Mutant::LyingDisk, "states differ", 874),
-        (Mutant::ForgottenVote, "two votes", 87),
+        (Mutant::LyingDisk, "states differ", 913),
+        (Mutant::ForgottenVote, "two votes", 100),
         (Mutant::IncompleteSnapshot, "states differ", 0),
         (Mutant::UnconfirmedRead, "old consistent read", 6),
-        (Mutant::DoubtAsRefusal, "refused write shows", 68),
-        (Mutant::OrphanSnapshot, "a restore destroys later writes", 18),
+        (Mutant::DoubtAsRefusal, "refused write shows", 167),
+        (Mutant::OrphanSnapshot, "a restore destroys later writes", 26),
         (Mutant::TrustedStranger, "another cluster", 0),
         (Mutant::OwnLimit, "states differ", 0),
         (Mutant::ChangedId, "no progress", 0),
-        (Mutant::NoRollback, "no progress", 6),
-        (Mutant::EqualMultipliers, "old default read", 242),
+        (Mutant::NoRollback, "no progress", 7),
+        (Mutant::EqualMultipliers, "old default read", 97),
     ] {
         let found = (first..SEEDS)
             .chain(0..first)
