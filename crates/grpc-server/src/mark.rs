@@ -1,6 +1,6 @@
 //! Metadata that tells a client who has made a status.
 //!
-//! A handler may pass on the status of a call that it has made itself, with that call's metadata. So within a server a mark is an
+//! A handler may return the status of a call that it has made itself, with that call's metadata. So within a server a mark is an
 //! extension of the response, which no status carries. The metadata is removed and written only as the response leaves.
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header::USER_AGENT};
 

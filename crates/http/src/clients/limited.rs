@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 /// Time for which a refusal is repeated. It is shorter than a token's burst, so the token loses nothing of its rate.
 const REFUSAL_TTL: Duration = Duration::from_secs(1);
 
-/// Time between two requests that are passed on meanwhile.
+/// Time between two requests that are forwarded meanwhile.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Refusals that are cached for one address.
@@ -57,7 +57,7 @@ impl RecentRefusals {
         }
     }
 
-    /// Returns the cached refusal of a request, unless it is the request's turn to be passed on.
+    /// Returns the cached refusal of a request, unless it is the request's turn to be forwarded.
     pub(crate) fn check<K: Hash>(&self, key: impl FnOnce() -> K) -> Result<()> {
         if self.refusals.lock().is_empty() {
             return Ok(());

@@ -104,7 +104,7 @@ impl GrpcRequest {
             None => Cause::Grpc(answer::fact_of(&error), answer::status(&error, shared)),
         })?;
         in_flight.answered();
-        // The mark becomes a fact of this attempt, and is no longer in the metadata that a handler may pass on.
+        // The mark becomes a fact of this attempt, and is no longer in the metadata that a handler may forward.
         if response.headers_mut().remove(NOT_RUN_KEY).is_some()
             && let Some(status) =
                 Status::from_header_map(response.headers()).filter(|status| status.code() != tonic::Code::Ok)
