@@ -6,7 +6,6 @@ mod detect; // reads the first bytes and decides on them
 pub mod dial; // client side: dials a route on a server's port
 mod dispatch; // detects a connection's route and calls its handler
 mod entry; // facts about one live connection
-mod gathering; // dialled socket that reads the pieces of large replies together
 #[cfg(feature = "tls")]
 mod handshake_queue; // keeps a flood of handshakes from delaying calls
 mod history; // last closed connections of each peer, with reasons

@@ -21,7 +21,6 @@ use tokio_rustls::{
     rustls::{CommonState, Error as TlsError, pki_types::CertificateDer},
 };
 
-use super::gathering::GatheringSocket;
 #[cfg(feature = "tls")]
 use super::{auto_flush::AutoFlush, tls};
 use crate::{Route, preamble};
@@ -50,9 +49,9 @@ pub struct Dialled {
 
 #[derive(Debug)]
 enum Io {
-    Plain(GatheringSocket),
+    Plain(TcpStream),
     #[cfg(feature = "tls")]
-    Tls(Box<AutoFlush<TlsStream<GatheringSocket>>>),
+    Tls(Box<AutoFlush<TlsStream<TcpStream>>>),
 }
 
 /// A failed dial: server, step and cause.
@@ -250,7 +249,6 @@ async fn connect(
         *step = Step::Preamble;
         tcp.write_all(&[byte]).await?;
     }
-    let tcp = GatheringSocket::new(tcp, route == Route::RpcMulti);
     #[cfg(feature = "tls")]
     if let Some(handshake) = plan.handshake {
         return Ok(Dialled { io: handshake.perform(tcp, step).await?, peer });
@@ -260,7 +258,7 @@ async fn connect(
 
 #[cfg(feature = "tls")]
 impl Handshake {
-    async fn perform(self, tcp: GatheringSocket, step: &mut Step) -> Result<Io, Cause> {
+    async fn perform(self, tcp: TcpStream, step: &mut Step) -> Result<Io, Cause> {
         *step = Step::Handshake;
         let mut io = Box::new(AutoFlush::new(TlsConnector::from(self.dial.config).connect(self.dial.name, tcp).await?));
         if self.is_named && io.get_ref().get_ref().1.alpn_protocol().is_none() {
