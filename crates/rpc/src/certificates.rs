@@ -130,6 +130,10 @@ impl Certificates {
     }
 
     /// Names the files of the certificate that this side shows, and of its key.
+    ///
+    /// ```
+    /// let certificates = proconsul_rpc::Certificates::ca_file("ca.pem").identity_files("shop.pem", "shop.key");
+    /// ```
     #[must_use]
     pub fn identity_files(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         self.files.cert_file = Some(certificate.into());
@@ -139,6 +143,11 @@ impl Certificates {
     }
 
     /// As [`identity_files`](Self::identity_files), with PEM texts.
+    ///
+    /// ```
+    /// # let [certificate, key] = [""; 2];
+    /// let certificates = proconsul_rpc::Certificates::ca_file("ca.pem").identity_pem(certificate, key);
+    /// ```
     #[must_use]
     pub fn identity_pem(mut self, certificate: impl Into<String>, key: impl Into<String>) -> Self {
         self.files.cert_file = None;
@@ -148,12 +157,20 @@ impl Certificates {
     }
 
     /// Sets the DNS name or the IP address that a client requires in the certificate of every server.
+    ///
+    /// ```
+    /// let certificates = proconsul_rpc::Certificates::ca_file("ca.pem").domain_name("billing.internal");
+    /// ```
     #[must_use]
     pub fn domain_name(self, name: impl Into<String>) -> Self {
         Self { server_name: RequiredName::Given(name.into()), ..self }
     }
 
     /// Changes the name of the servers to `server.<datacenter>.<domain>`.
+    ///
+    /// ```
+    /// let certificates = proconsul_rpc::Certificates::ca_file("ca.pem").server_name("dc2", "consul");
+    /// ```
     #[must_use]
     pub fn server_name(self, datacenter: impl Into<String>, domain: impl Into<String>) -> Self {
         self.domain_name(proconsul_tls::names::server_name(&datacenter.into(), &domain.into()))
@@ -161,12 +178,20 @@ impl Certificates {
 
     /// Lets clients of all listeners connect without a certificate. One that is shown must still be of the CAs. A layer then has to check
     /// [`Context::certificate`](crate::Context::certificate) or a token.
+    ///
+    /// ```
+    /// let certificates = proconsul_rpc::Certificates::from_files("ca.pem", "shop.pem", "shop.key").optional_client_certificates();
+    /// ```
     #[must_use]
     pub fn optional_client_certificates(self) -> Self {
         Self { has_optional_clients: true, ..self }
     }
 
     /// Lets clients of the external gRPC listener connect without a certificate. A layer then has to check their tokens.
+    ///
+    /// ```
+    /// let certificates = proconsul_rpc::Certificates::from_files("ca.pem", "shop.pem", "shop.key").anonymous_external_clients();
+    /// ```
     #[must_use]
     pub fn anonymous_external_clients(self) -> Self {
         Self { has_anonymous_external_clients: true, ..self }

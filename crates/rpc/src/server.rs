@@ -3,6 +3,8 @@ mod builder; // collects services and settings, and checks them
 mod caller; // what all calls of one connection share
 #[cfg(feature = "grpc")]
 mod grpc; // tonic's services, with health and reflection
+#[doc(hidden)]
+pub mod guard; // a permission check in front of every way in
 mod incoming; // a call as layers see it
 mod listener; // sources of connections
 mod netrpc; // net/rpc calls, from the connection to the handler

@@ -21,6 +21,7 @@ use tower_layer::Layer;
 
 use super::{
     Incoming, Listener, OwnConnection, Port, Server,
+    guard::Guard,
     listener::NO_ADDRESS,
     netrpc::NetRpc,
     port::{OwnHandler, ServerTls},
@@ -35,6 +36,7 @@ use crate::{BoxError, BuildError, Limits, Method, Next, Response, Service, layer
 pub struct ServerBuilder {
     methods: Vec<Method>,
     layers: Layers<Incoming>,
+    guard: Option<Arc<dyn Guard>>,
     limits: Limits,
     netrpc: super::netrpc::Settings,
     settings: Settings,
@@ -48,6 +50,11 @@ pub struct ServerBuilder {
 
 impl ServerBuilder {
     /// Adds a net/rpc service, such as `GreeterServer::new(implementation)`.
+    ///
+    /// ```
+    /// let price = proconsul_rpc::Method::once("Shop.Price", async |_, _item: String| Ok(3));
+    /// let builder = proconsul_rpc::Server::builder().service(price);
+    /// ```
     pub fn service(mut self, service: impl Service) -> Self {
         self.methods.extend(service.methods());
         self
@@ -58,6 +65,10 @@ impl ServerBuilder {
     /// A layer's service is created once and cloned for each call, so a concurrency limit holds for the whole server. Its error goes to the
     /// caller, who learns whether the handler had begun. The built-in ping and health services do not pass the layers. A blocking query
     /// passes them when it arrives and again before it returns a change, but does not wait inside them.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().layer(tower::limit::ConcurrencyLimitLayer::new(100));
+    /// ```
     pub fn layer<L>(mut self, layer: L) -> Self
     where
         L: Layer<Next<Incoming>, Service: Clone + Send + Sync + 'static> + Send + 'static,
@@ -73,13 +84,33 @@ impl ServerBuilder {
     }
 
     /// Requires TLS on every connection of the listeners. The certificates say whether clients need one too.
+    ///
+    /// ```
+    /// let certificates = proconsul_rpc::Certificates::from_files("ca.pem", "server.pem", "server.key");
+    /// let builder = proconsul_rpc::Server::builder().tls(certificates);
+    /// ```
     #[cfg(feature = "tls")]
     pub fn tls(self, certificates: crate::Certificates) -> Self {
         Self { certificates: Some(certificates), ..self }
     }
 
+    /// Puts a guard in front of the layers, and of all that does not pass them. For `proconsul-mesh`.
+    #[doc(hidden)]
+    #[cfg(all(feature = "grpc", feature = "tls"))]
+    pub fn guard(mut self, guard: Arc<dyn Guard>) -> Self {
+        self.grpc.is_guarded = true;
+        Self { guard: Some(guard), ..self }
+    }
+
     /// Serves a protocol of your own on the port, for clients that choose it by a type byte or an ALPN name. Its connections have the
     /// port's TLS policy and limits, but do not pass the layers, which see calls.
+    ///
+    /// ```
+    /// use proconsul_rpc::{OwnProtocol, Server};
+    /// use tokio::io::AsyncWriteExt;
+    ///
+    /// let builder = Server::builder().protocol(OwnProtocol::TypeByte(42), async |mut connection| connection.write_all(b"hello").await);
+    /// ```
     pub fn protocol<F>(
         mut self,
         protocol: OwnProtocol,
@@ -93,12 +124,21 @@ impl ServerBuilder {
     }
 
     /// Sets the number of connections that one IP address may have on each listener. The default is 100, and 0 is no limit.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().connections_per_client(1000);
+    /// ```
     pub fn connections_per_client(mut self, connections: usize) -> Self {
         self.settings.max_conns_per_client = connections;
         self
     }
 
     /// Sets the timeouts and the yamux settings of net/rpc connections.
+    ///
+    /// ```
+    /// let limits = proconsul_rpc::Limits { write_timeout: std::time::Duration::from_secs(30), ..Default::default() };
+    /// let builder = proconsul_rpc::Server::builder().limits(limits);
+    /// ```
     pub fn limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
     }
@@ -138,6 +178,13 @@ impl ServerBuilder {
 
     /// Listens on `address`, which is `host:port` or `unix://PATH`, and starts to serve. Port 0 is any free port. The file of a Unix
     /// socket must not exist, and is removed at the stop.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
+    /// let server = proconsul_rpc::Server::builder().bind("127.0.0.1:0").await?;
+    /// assert_ne!(server.address().port(), 0);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`BuildError`]: two things have one name, a protocol is reserved, the certificates cannot be used, or an address is not free.
@@ -195,6 +242,13 @@ impl ServerBuilder {
 
     /// Starts a server without a socket, for tests. [`Server::client`] joins a client to it. Both work under tokio's paused clock.
     ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
+    /// let server = proconsul_rpc::Server::builder().in_memory().await?;
+    /// let client = server.client().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`BuildError`]: two things have one name, or a protocol is reserved.
     pub async fn in_memory(self) -> Result<Server, BuildError> {
@@ -216,6 +270,7 @@ impl ServerBuilder {
             netrpc: NetRpc::new(self.methods, layers, self.limits, self.netrpc, is_serving, stop.subscribe())?,
             open: Default::default(),
             tls,
+            guard: self.guard,
             own_protocols,
             own_handlers,
             stop,

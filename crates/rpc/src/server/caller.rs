@@ -5,6 +5,7 @@ use proconsul_mux::driver::Entry;
 use proconsul_types::Stop;
 use tokio::sync::watch;
 
+use super::guard::ConnectionGuard;
 use crate::Context;
 
 /// The connection of a call. `None`: the call has come through no server.
@@ -15,11 +16,20 @@ pub(crate) struct ConnectionFacts {
     /// A connection in memory has no entry in the port's registry.
     entry: Option<Arc<Entry>>,
     stop: watch::Receiver<Stop>,
+    guard: Option<Arc<ConnectionGuard>>,
 }
 
 impl Caller {
-    pub(super) fn new(entry: Option<Arc<Entry>>, stop: watch::Receiver<Stop>) -> Self {
-        Self(Some(Arc::new(ConnectionFacts { entry, stop })))
+    pub(super) fn new(
+        entry: Option<Arc<Entry>>,
+        stop: watch::Receiver<Stop>,
+        guard: Option<Arc<ConnectionGuard>>,
+    ) -> Self {
+        Self(Some(Arc::new(ConnectionFacts { entry, stop, guard })))
+    }
+
+    pub(super) fn guard(&self) -> Option<&Arc<ConnectionGuard>> {
+        self.0.as_ref()?.guard.as_ref()
     }
 
     pub(crate) fn address(&self) -> SocketAddr {

@@ -31,7 +31,10 @@ use self::{
     health::ListenerHealth,
     routes::{HttpLayer, Routed},
 };
-use super::incoming::{Incoming, Request};
+use super::{
+    guard::guarded_if,
+    incoming::{Incoming, Request},
+};
 use crate::{
     BoxError, BuildError, Context, Denied, Next, RateLimited, Response,
     connections::OpenConnections,
@@ -54,6 +57,7 @@ pub(super) struct Services {
     pub(super) plain_http: Option<Arc<dyn Handler>>,
     pub(super) settings: GrpcServerSettings,
     pub(super) health: HealthReporter,
+    pub(super) is_guarded: bool,
 }
 
 /// The gRPC side of a server.
@@ -71,11 +75,12 @@ impl Grpc {
         layers: Option<Next<Incoming>>,
         stop: watch::Receiver<Stop>,
     ) -> Result<Self, BuildError> {
-        let Services { internal, external, descriptors, http_layers, plain_http, settings, health } = services;
+        let Services { internal, external, descriptors, http_layers, plain_http, settings, health, is_guarded } =
+            services;
         let all_names = [names_of(&internal)?, names_of(&external)?].concat();
         health::start_serving(&health, &all_names).await;
         let http_layers = GrpcRoutes::around_services(http_layers);
-        let plain_http = plain_http.map(|handler| Arc::new(PlainHttp(handler)) as Arc<dyn Handler>);
+        let plain_http = plain_http.map(|handler| guarded_if(is_guarded, Arc::new(PlainHttp(handler))));
 
         // A service of the user takes the place of a built-in one with the same name.
         let surface = |listener, mut services: Vec<Named>, plain_http| {
@@ -94,6 +99,8 @@ impl Grpc {
                 services
                     .push((HEALTH, Arc::new(HealthServer::new(ListenerHealth::new(&health, hidden, stop.clone())))));
             }
+            let services =
+                services.into_iter().map(|(name, handler)| (name, guarded_if(is_guarded, handler))).collect();
             Ok::<_, BuildError>(Arc::new(Surface::for_application(listener, services, plain_http, settings.clone())))
         };
         Ok(Self {

@@ -181,6 +181,7 @@ impl Dispatch {
             metadata: call.take_metadata(),
             values: Vec::new(),
         };
+        context.authorize().map_err(error_texts::refused)?;
         let message_bytes_max = self.methods.settings.message_bytes_max;
         let requests = Requests::default();
         let is_direct = self.methods.layers.is_none()
@@ -205,7 +206,7 @@ impl Dispatch {
         let allowance = self.allowance.get_or_insert_with(|| Allowance::new(methods.settings));
         let stream = StreamCall::admit(Arc::clone(allowance), Arc::clone(coding), call.info.method, context.deadline)?;
         request.requests = stream.requests();
-        let opening = stream.open(methods.respond(request, arguments, context).boxed());
+        let opening = stream.open(context.revoked().boxed(), methods.respond(request, arguments, context).boxed());
         Ok(HandlerFuture::pending(opening.map(|opened| opened.or_else(|failure| answer(Err(failure))))).right_future())
     }
 }
@@ -237,9 +238,13 @@ impl Methods {
         tokio::select! {
             () = Span::child("blocking query").instrument(subscription.wait()) => {}
             _ = stop.wait_for(|stop| *stop != Stop::No) => {}
+            _ = context.revoked() => {}
         }
         // The caller may have lost its permission meanwhile. A refusal would say that the handler has not run, so this query ends without
         // the change, and the caller's next query gets the refusal.
+        if context.authorize().is_err() {
+            return Ok(Reply::NetRpc(permitted?));
+        }
         match run().await {
             Err(failure) if error_texts::is_refused(&failure.fault) => Ok(Reply::NetRpc(permitted?)),
             result => result,

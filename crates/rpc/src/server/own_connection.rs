@@ -35,16 +35,29 @@ impl OwnConnection {
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         self.caller.stopping()
     }
+
+    /// Returns the name of the client's service, as [`Context::calling_service`](crate::Context::calling_service) does.
+    pub fn calling_service(&self) -> Option<&str> {
+        self.caller.guard()?.service.as_deref()
+    }
+
+    /// A denial cancels the handler, but the handler may have moved the connection to another task.
+    fn authorize(&self) -> io::Result<()> {
+        let decision = self.caller.guard().map_or(Ok(()), |guard| guard.check(None));
+        decision.map_err(|denied| io::Error::new(io::ErrorKind::PermissionDenied, denied))
+    }
 }
 
 impl AsyncRead for OwnConnection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.authorize()?;
         Pin::new(&mut self.io).poll_read(cx, into)
     }
 }
 
 impl AsyncWrite for OwnConnection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.authorize()?;
         Pin::new(&mut self.io).poll_write(cx, bytes)
     }
 

@@ -20,7 +20,11 @@ use proconsul_netrpc::server::Connection;
 use proconsul_types::Stop;
 use tokio::{io::DuplexStream, sync::watch};
 
-use super::{OwnConnection, netrpc::NetRpc};
+use super::{
+    OwnConnection,
+    guard::{ConnectionGuard, Guard},
+    netrpc::NetRpc,
+};
 use crate::{
     connections::{OpenConnections, record_end},
     context::Caller,
@@ -50,6 +54,7 @@ pub(crate) struct Port {
     #[cfg(feature = "grpc")]
     pub(super) grpc: super::grpc::Grpc,
     pub(super) tls: Option<ServerTls>,
+    pub(super) guard: Option<Arc<dyn Guard>>,
     pub(super) own_protocols: Vec<OwnProtocol>,
     /// In the order of `own_protocols`.
     pub(super) own_handlers: Vec<OwnHandler>,
@@ -70,8 +75,12 @@ impl Port {
         self.grpc.open.stop(how);
     }
 
-    pub(super) fn caller(&self, entry: &Arc<Entry>) -> Caller {
-        Caller::new(Some(Arc::clone(entry)), self.stop.subscribe())
+    pub(super) fn caller(&self, entry: &Arc<Entry>, io: &Stream) -> Caller {
+        Caller::new(Some(Arc::clone(entry)), self.stop.subscribe(), self.guard_for(Some(io)))
+    }
+
+    fn guard_for(&self, io: Option<&Stream>) -> Option<Arc<ConnectionGuard>> {
+        self.guard.as_ref().map(|guard| ConnectionGuard::new(guard, io))
     }
 
     /// Returns a future that is ready once the server is asked to stop at least this urgently.
@@ -98,7 +107,7 @@ impl Port {
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         // The registry of the listeners numbers its connections from the low end.
         let id = u64::MAX - self.joined.fetch_add(1, Relaxed);
-        let caller = Caller::new(None, self.stop.subscribe());
+        let caller = Caller::new(None, self.stop.subscribe(), self.guard_for(None));
         let port = Arc::clone(self);
         match route {
             Route::RpcMulti => self.spawn(async move {
@@ -125,7 +134,7 @@ impl Port {
 
     /// Serves every route but yamux.
     async fn serve_rare(&self, accepted: Accepted) -> Reason {
-        let caller = self.caller(&accepted.entry);
+        let caller = self.caller(&accepted.entry, &accepted.io);
         #[cfg(feature = "grpc")]
         if accepted.route != Route::RpcSingle {
             let surface = if accepted.route == Route::ExternalGrpc { &self.grpc.external } else { &self.grpc.internal };
@@ -155,7 +164,7 @@ impl Serve for Port {
         }
         let Accepted { io, peer, entry, .. } = accepted;
         let connection = self.open.register(entry.id(), Connection::new(peer));
-        let session = self.netrpc.server_for(self.caller(&entry)).session(io, Arc::clone(&connection));
+        let session = self.netrpc.server_for(self.caller(&entry, &io)).session(io, Arc::clone(&connection));
         Either::Right(session.map(move |ended| record_end(&connection, ended, &entry)))
     }
 
@@ -170,10 +179,14 @@ impl Serve for Port {
     fn serve_own(&self, index: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         Box::pin(async move {
             let Some(handler) = self.own_handlers.get(index) else { return Reason::NotServed };
-            let connection = OwnConnection { io, caller: self.caller(&entry) };
+            let caller = self.caller(&entry, &io);
+            let guard = caller.guard().cloned();
             let result = tokio::select! {
-                result = handler(connection) => result,
+                biased;
+                Some(denied) = async { Some(guard?.revoked(None).await) } => Err(io::Error::other(denied)),
                 () = self.asked_to_stop(Stop::Now) => return Reason::Stopped,
+                // The block keeps the handler from being called for a denied connection.
+                result = async { handler(OwnConnection { io, caller }).await } => result,
             };
             result.map(|()| Reason::PeerClosed).unwrap_or_else(|error| {
                 entry.note(error.to_string());

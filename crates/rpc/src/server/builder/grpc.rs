@@ -13,23 +13,41 @@ use crate::{BoxError, GrpcRoutes, GrpcServerSettings, HealthReporter};
 impl ServerBuilder {
     /// Adds a server that tonic has generated to the port, also inside interceptors and layers.
     /// Clients reach it by type byte 8, by ALPN, or with plain HTTP/2.
+    ///
+    /// ```
+    /// let (_, generated_server) = tonic_health::server::health_reporter();
+    /// let builder = proconsul_rpc::Server::builder().grpc(generated_server);
+    /// ```
     pub fn grpc<S: Handler + NamedService + 'static>(mut self, service: S) -> Self {
         self.grpc.internal.push((S::NAME, Arc::new(service)));
         self
     }
 
     /// Adds a server that tonic has generated to the [external listener](Self::external_listener), and not to the port.
+    ///
+    /// ```
+    /// let (_, generated_server) = tonic_health::server::health_reporter();
+    /// let builder = proconsul_rpc::Server::builder().external_grpc(generated_server).external_listener("0.0.0.0:7001");
+    /// ```
     pub fn external_grpc<S: Handler + NamedService + 'static>(mut self, service: S) -> Self {
         self.grpc.external.push((S::NAME, Arc::new(service)));
         self
     }
 
     /// Opens a second listener at `host:port`, which has only the [external gRPC services](Self::external_grpc).
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().external_listener("0.0.0.0:7001");
+    /// ```
     pub fn external_listener(self, address: impl Display) -> Self {
         Self { external_address: Some(address.to_string()), ..self }
     }
 
     /// Adds an encoded `FileDescriptorSet` to reflection. Without it, reflection lists a service but cannot describe its messages.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().descriptors(tonic_health::pb::FILE_DESCRIPTOR_SET);
+    /// ```
     pub fn descriptors(mut self, file_descriptor_set: &'static [u8]) -> Self {
         self.grpc.descriptors.push(file_descriptor_set);
         self

@@ -19,7 +19,7 @@ const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves a connection until it ends. A stop lets the request in progress finish.
 pub(crate) async fn serve_http1(port: &Port, handler: &dyn Handler, mut io: Stream, entry: Arc<Entry>) -> Reason {
-    let info = ConnectInfo::of(port.caller(&entry), &mut io).await;
+    let info = ConnectInfo::of(port.caller(&entry, &io), &mut io).await;
     let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
         let mut request = request.map(Body::new);
         info.annotate(request.extensions_mut());

@@ -26,7 +26,7 @@ use tokio::{
 
 use super::Settings;
 use crate::{
-    Message, Result, Streaming, error_texts,
+    Denied, Message, Result, Streaming, error_texts,
     layers::{FOREIGN_RESPONSE, Reply},
     method::{Coding, Failure},
     stream::frames::{Frame, Frames, OPENED},
@@ -136,6 +136,9 @@ pub(super) struct StreamCall {
 /// The layers and the handler.
 type Running = BoxFuture<'static, Result<Reply, Failure>>;
 
+/// Is ready when the caller loses its permission for the call.
+type Revoked = BoxFuture<'static, Denied>;
+
 impl StreamCall {
     /// # Errors
     /// The connection has its number of streams.
@@ -168,25 +171,27 @@ impl StreamCall {
     }
 
     /// Waits until the stream is to open.
-    pub(super) async fn open(self, mut running: Running) -> Result<Answer, Failure> {
+    pub(super) async fn open(self, mut revoked: Revoked, mut running: Running) -> Result<Answer, Failure> {
         tokio::select! {
             biased;
+            denied = &mut revoked => return Err(error_texts::aborted(denied).into()),
             result = &mut running => running = ready(Ok(result?)).boxed(),
             () = self.link.wanted.notified() => {}
         }
-        Ok(Answer::Later(Box::new(Opening { call: self, running, span: Span::current() })))
+        Ok(Answer::Later(Box::new(Opening { call: self, revoked, running, span: Span::current() })))
     }
 }
 
 struct Opening {
     call: StreamCall,
+    revoked: Revoked,
     running: Running,
     span: Span,
 }
 
 impl Park for Opening {
     fn park(self: Box<Self>, to: ReplyTo) -> Box<dyn Parked> {
-        let Self { call: StreamCall { link, duplex: opened, method, deadline, place }, running, span } = *self;
+        let Self { call: StreamCall { link, duplex: opened, method, deadline, place }, revoked, running, span } = *self;
         let duplex = to.into_duplex(Bytes::from_static(OPENED));
         opened.send_replace(Some(duplex.clone()));
         let task = tokio::spawn(span.instrument(async move {
@@ -194,12 +199,13 @@ impl Park for Opening {
             let mut writer = Writer { duplex, is_within_frame: false };
             let ended = tokio::select! {
                 biased;
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => Err(Rejected::Late { method }),
-                ended = AssertUnwindSafe(writer.write_all(running, &link)).catch_unwind() => ended.map_err(|_| Rejected::Panicked),
+                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => Err(Rejected::Late { method }.into()),
+                denied = revoked => Err(error_texts::aborted(denied)),
+                ended = AssertUnwindSafe(writer.write_all(running, &link)).catch_unwind() => ended.map_err(|_| Rejected::Panicked.into()),
             };
             match ended {
                 Ok(is_complete) => writer.duplex.finish(is_complete),
-                Err(rejected) => writer.abort(&rejected.into()),
+                Err(fault) => writer.abort(&fault),
             }
         }));
         Box::new(OpenStream { task: task.abort_handle(), _place: place })

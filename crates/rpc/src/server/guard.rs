@@ -1,0 +1,131 @@
+//! A permission check in front of every way into a server, which also ends the calls that lose their permission.
+//!
+//! Layers cannot do this: plain HTTP, health and the user's own protocols do not pass them, and they see a stream only when it opens.
+//! Only `Status.Ping` is exempt, as the pings of yamux and HTTP/2 are.
+#[cfg(feature = "grpc")]
+mod http; // gRPC and plain HTTP
+
+use std::{borrow::Cow, future::pending, sync::Arc};
+
+use futures_util::FutureExt;
+use proconsul_mux::driver::Stream;
+use tokio::sync::watch;
+
+#[cfg(feature = "grpc")]
+pub(super) use self::http::guarded_if;
+use crate::{Context, Denied};
+
+/// Decides which service may make which call.
+pub trait Guard: Send + Sync {
+    /// Returns the service that owns a certificate, given as DER, which the handshake has verified.
+    fn identify(&self, certificate: &[u8]) -> Option<String>;
+
+    /// Decides on one call of `service` or, without a call, on all that it may send on a connection.
+    fn check(&self, service: &str, call: Option<&dyn CallHead>) -> Result<(), Denied>;
+
+    /// Returns a receiver that is notified after every later change of the decisions.
+    fn changes(&self) -> watch::Receiver<()>;
+}
+
+/// A call as an HTTP request. The net/rpc method `Service.Method` is a `POST` to `/Service/Method`, with its metadata as headers.
+pub trait CallHead: Sync {
+    /// Returns the HTTP method.
+    fn verb(&self) -> &str;
+
+    /// Returns the path as it was sent, without the query.
+    fn path(&self) -> Cow<'_, str>;
+
+    /// Returns all values of a header or a pseudo-header, whose name is in lower case.
+    fn header(&self, name: &str) -> Vec<Cow<'_, [u8]>>;
+}
+
+/// A server's guard, and the service at the other end of one connection.
+pub(super) struct ConnectionGuard {
+    guard: Arc<dyn Guard>,
+    /// `None`: the connection has no service's certificate, and every call is denied.
+    pub(super) service: Option<String>,
+}
+
+impl ConnectionGuard {
+    /// A connection in memory has no `io`.
+    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS has certificates"))]
+    pub(super) fn new(guard: &Arc<dyn Guard>, io: Option<&Stream>) -> Arc<Self> {
+        #[cfg(feature = "tls")]
+        let service = io.and_then(|io| guard.identify(io.peer_certificates().first()?));
+        #[cfg(not(feature = "tls"))]
+        let service = None;
+        Arc::new(Self { guard: Arc::clone(guard), service })
+    }
+
+    pub(super) fn check(&self, call: Option<&dyn CallHead>) -> Result<(), Denied> {
+        self.guard.check(self.service.as_deref().ok_or_else(unidentified)?, call)
+    }
+
+    /// Waits until [`check`](Self::check) fails.
+    pub(super) async fn revoked(&self, call: Option<&dyn CallHead>) -> Denied {
+        // The subscription precedes the check, so that no change falls between them.
+        let mut changes = self.guard.changes();
+        loop {
+            if let Err(denied) = self.check(call) {
+                return denied;
+            }
+            if changes.changed().await.is_err() {
+                return pending().await;
+            }
+        }
+    }
+}
+
+fn unidentified() -> Denied {
+    Denied::new("the connection has no certificate of a service in the mesh")
+}
+
+impl Context {
+    /// Returns the name of the calling service, from its verified certificate. It is always known on a server that `proconsul-mesh` has
+    /// registered with a mesh identity, and on no other.
+    ///
+    /// ```
+    /// fn greeting(context: &proconsul_rpc::Context) -> String {
+    ///     format!("Hello, {}!", context.calling_service().unwrap_or("stranger"))
+    /// }
+    /// ```
+    pub fn calling_service(&self) -> Option<&str> {
+        self.caller.guard()?.service.as_deref()
+    }
+
+    /// Asks the server's guard, if it has one, about a net/rpc call.
+    pub(super) fn authorize(&self) -> Result<(), Denied> {
+        self.caller.guard().map_or(Ok(()), |guard| guard.check(Some(&NetRpcHead(self))))
+    }
+
+    /// Returns a future that is ready once [`authorize`](Self::authorize) fails.
+    pub(super) fn revoked(&self) -> impl Future<Output = Denied> + Send + Unpin + use<> {
+        let Some(guard) = self.caller.guard().cloned() else { return pending().left_future() };
+        let context = self.clone();
+        async move { guard.revoked(Some(&NetRpcHead(&context))).await }.boxed().right_future()
+    }
+}
+
+struct NetRpcHead<'c>(&'c Context);
+
+impl CallHead for NetRpcHead<'_> {
+    fn verb(&self) -> &str {
+        "POST"
+    }
+
+    fn path(&self) -> Cow<'_, str> {
+        let (service, method) = self.0.method().rsplit_once('.').unwrap_or_default();
+        format!("/{service}/{method}").into()
+    }
+
+    fn header(&self, name: &str) -> Vec<Cow<'_, [u8]>> {
+        let implied = match name {
+            ":method" => return vec![self.verb().as_bytes().into()],
+            ":path" => return vec![self.path().into_owned().into_bytes().into()],
+            "x-consul-token" => self.0.token(),
+            _ => None,
+        };
+        let sent = self.0.metadata.iter().filter(|(key, _)| key.eq_ignore_ascii_case(name));
+        sent.map(|(_, value)| value.as_str()).chain(implied).map(|value| value.as_bytes().into()).collect()
+    }
+}
