@@ -11,10 +11,31 @@ pub enum Balance {
     StickyWrites,
     /// Every call goes to the better of two random servers, by their latency and their calls in flight.
     LatencyAndLoad,
-    /// The servers get calls in turn.
+    /// The servers get calls in turn, and in proportion to their weights if their list has weights.
     RoundRobin,
     /// Every call goes to the first server of the list that is healthy, and returns there when that server recovers.
     FirstListed,
+}
+
+/// A server's place in a weighted round robin (stride scheduling). The server that is due first gets the call, and is due again after a
+/// stride that is inverse to its weight. So the weights 2 and 1 give `a a b a a b`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Turn {
+    pub(crate) weight: u32,
+    /// A time on the list's virtual clock.
+    pub(crate) due: u128,
+}
+
+impl Turn {
+    pub(crate) fn stride(self) -> u128 {
+        (u64::MAX / u64::from(self.weight.max(1))).into()
+    }
+
+    /// Takes a call, and advances the list's clock. A server that was away does not make up for the turns that it has missed.
+    pub(crate) fn take(&mut self, clock: &mut u128) {
+        *clock = self.due.max(*clock);
+        self.due = *clock + self.stride();
+    }
 }
 
 /// Hashes the key by which a call is balanced. The result is the same in every process and release, so all clients agree on a key's server.

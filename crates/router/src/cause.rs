@@ -71,6 +71,9 @@ pub enum Cause {
     /// There is no server to call. Nothing was sent.
     #[error("no server is known")]
     NoRoute(NoRoute),
+    /// The list of this service is empty. Nothing was sent.
+    #[error("no server of {0:?} is known")]
+    NoInstance(Arc<str>),
     /// The server has left its list. Only blocking queries end with this.
     #[error("the server is no longer listed")]
     Unlisted,
@@ -103,7 +106,7 @@ impl Cause {
             // All servers were tried.
             (Self::Unreachable(_) | Self::TooManyCalls(_) | Self::TooManyConnections(_), _) => Advice::TryLater,
             (Self::Open(OpenError::TooManyStreams(_) | OpenError::Unacknowledged(_)), _) => Advice::TryLater,
-            (Self::NoRoute(_), _) => Advice::TryLater,
+            (Self::NoRoute(_) | Self::NoInstance(_), _) => Advice::TryLater,
             (Self::Open(_) | Self::Dial(_) | Self::Avoided, _) => Advice::AskAnother,
             #[cfg(feature = "grpc")]
             (Self::Grpc(Fact::Unsent, status), _)
@@ -143,6 +146,7 @@ impl Cause {
             | Self::Closed
             | Self::Encode(_)
             | Self::NoRoute(_)
+            | Self::NoInstance(_)
             | Self::Avoided => Fact::Unsent,
             Self::Answered(_) => Fact::Answered,
             #[cfg(feature = "grpc")]

@@ -36,6 +36,7 @@ pub const SERVERS_MAX: usize = 256;
 pub struct Directory {
     datacenter: Arc<str>,
     own_name: Arc<str>,
+    pub(crate) service_name: Option<Arc<str>>,
     order: Order,
     balance: Option<Balance>,
     has_breaker: bool,
@@ -78,6 +79,7 @@ impl Directory {
         let datacenter: Arc<str> = datacenter.into();
         Self {
             own_name: own_name.into(),
+            service_name: None,
             order,
             balance: None,
             has_breaker: order == Order::Balanced,
@@ -119,6 +121,13 @@ impl Directory {
         self.balance = Some(balance);
         self.datacenters.values_mut().flatten().for_each(|list| list.balance = Some(balance));
         self
+    }
+
+    /// Names the service in the error of a call that finds no server.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_service_name(self, service_name: Option<Arc<str>>) -> Self {
+        Self { service_name, ..self }
     }
 
     /// Adds a server, or replaces the server with the same name. Returns why it is not called, if so.

@@ -6,6 +6,6 @@ mod attempts; // the state machine of one call
 mod policy; // what differs between callers
 
 pub use attempts::{Attempts, Next, Remaining, Rules};
-pub use policy::{Fact, NOT_SERVING, Policy, Verdict};
+pub use policy::{Fact, NOT_SERVING, NOT_SERVING_KEY, Policy, Verdict};
 
 pub use crate::budget::RetryBudget;

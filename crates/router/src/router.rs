@@ -217,6 +217,17 @@ impl Router {
 
     /// Replaces the servers of the router's own datacenter. Servers that stay keep their health and their connections.
     pub fn set_servers(&self, datacenter: &str, servers: Vec<ServerMeta>) {
+        self.set_weighted_servers(datacenter, servers, |_| 1);
+    }
+
+    /// As [`set_servers`](Self::set_servers), with weights for [`Balance::RoundRobin`](crate::Balance::RoundRobin). Under every policy, a
+    /// server of weight 0 gets calls only if no other server is healthy. `weight_of` must not call the router.
+    pub fn set_weighted_servers(
+        &self,
+        datacenter: &str,
+        servers: Vec<ServerMeta>,
+        weight_of: impl Fn(&ServerMeta) -> u32,
+    ) {
         let mut directory = self.0.directory.lock();
         let known: Vec<_> = directory.servers(Area::Lan, datacenter).map(|(name, id)| (name.to_owned(), id)).collect();
         let gone = known.iter().filter(|(name, _)| servers.iter().all(|server| server.name != *name));
@@ -226,6 +237,7 @@ impl Router {
             log_misfit(Area::Lan, &server.name, directory.upsert(Area::Lan, server.clone(), now()));
         }
         directory.arrange(datacenter, &servers);
+        directory.weigh(datacenter, weight_of);
         drop(directory);
         gone.iter().for_each(|(server, id)| self.drain(server, *id));
         if servers.len() + gone.len() > known.len() {

@@ -4,7 +4,12 @@ use std::{sync::Arc, time::Instant};
 use fastrand::Rng;
 use proconsul_members::ServerMeta;
 
-use crate::{Area, Balance, LeaderStatus, Order, Peer, balance::score, budget::RetryBudget, health::Health};
+use crate::{
+    Area, Balance, LeaderStatus, Order, Peer,
+    balance::{Turn, score},
+    budget::RetryBudget,
+    health::Health,
+};
 
 /// Number of a server in a [`Directory`](crate::Directory). A server that comes back at another address has a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +31,9 @@ pub(crate) struct Listed {
     pub(crate) is_behind: bool,
     /// Its health check reports that it wants no calls.
     pub(crate) is_not_serving: bool,
+    /// The net/rpc services for which it wants no calls.
+    pub(crate) services_not_serving: Vec<String>,
+    pub(crate) turn: Turn,
     pub(crate) usage: Usage,
 }
 
@@ -55,8 +63,8 @@ pub(crate) struct ServerList {
     pub(crate) balance: Option<Balance>,
     /// Server of the latest call that stays with one server.
     pub(crate) sticky: Option<ServerId>,
-    /// Server of the latest call in turn.
-    turn: Option<ServerId>,
+    /// The virtual clock of the servers' [`Turn`]s.
+    pub(crate) clock: u128,
     pub(crate) budget: RetryBudget,
 }
 
@@ -68,6 +76,8 @@ pub(crate) struct Choice<'a> {
     /// The call stays with one server under every policy.
     pub(crate) is_sticky: bool,
     pub(crate) key: Option<u64>,
+    /// The net/rpc method, or nothing.
+    pub(crate) method: &'a str,
     /// This is the call's first attempt.
     pub(crate) is_new: bool,
     /// Servers that the call has tried.
@@ -101,9 +111,9 @@ pub(crate) enum Fitness {
     Fresh,
     /// It works, and this call has tried it.
     Tried,
-    /// It lacks the leader that another server has or is not serving, and this call has not tried it.
+    /// It lacks the leader that another server has, is not serving or has no weight, and this call has not tried it.
     Behind,
-    /// It lacks the leader that another server has or is not serving, and this call has tried it.
+    /// It lacks the leader that another server has, is not serving or has no weight, and this call has tried it.
     BehindAndTried,
     /// It is left out, and this call has not tried it.
     LeftOut,
@@ -122,7 +132,7 @@ impl ServerList {
             rebalance_at: None,
             balance,
             sticky: None,
-            turn: None,
+            clock: 0,
             budget: RetryBudget::default(),
         }
     }
@@ -222,8 +232,8 @@ impl ServerList {
         } else if let Some(key) = key {
             positions.max_by_key(|at| score(key, &self.servers[*at].peer.name))?
         } else if balance == Balance::RoundRobin {
-            let at = positions.min_by_key(|at| (Some(self.servers[*at].id) <= self.turn, self.servers[*at].id))?;
-            self.turn = Some(self.servers[at].id);
+            let at = positions.min_by_key(|at| (self.servers[*at].turn.due, self.servers[*at].id))?;
+            self.servers[at].turn.take(&mut self.clock);
             at
         } else if balance == Balance::StickyWrites {
             // The chosen server moves to the front, so that calls do not return to a server that recovers.
@@ -283,6 +293,8 @@ impl Listed {
             leader: LeaderStatus::default(),
             is_behind: false,
             is_not_serving: false,
+            services_not_serving: Vec::new(),
+            turn: Turn { weight: 1, due: 0 },
             usage: Usage::default(),
         }
     }
@@ -302,9 +314,15 @@ impl Listed {
                 return Fitness::Down;
             }
         }
+        let is_called =
+            |service: &String| wanted.choice.method.rsplit_once('.').is_some_and(|(called, _)| called == service);
+        let is_last_resort = self.is_behind
+            || self.is_not_serving
+            || self.turn.weight == 0
+            || self.services_not_serving.iter().any(is_called);
         match (is_usable, is_tried) {
-            (true, false) if self.is_behind || self.is_not_serving => Fitness::Behind,
-            (true, true) if self.is_behind || self.is_not_serving => Fitness::BehindAndTried,
+            (true, false) if is_last_resort => Fitness::Behind,
+            (true, true) if is_last_resort => Fitness::BehindAndTried,
             (true, false) => Fitness::Fresh,
             (true, true) => Fitness::Tried,
             (false, false) => Fitness::LeftOut,

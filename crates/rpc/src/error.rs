@@ -157,7 +157,7 @@ pub enum BuildError {
     },
     /// A client has no server.
     #[error(
-        "the client has no server: name one with `servers`, or let the stream of `discover` begin with a list, even an empty one"
+        "the client has no server: name one with `servers`, let the stream of `discover` begin with a list, or use `start_empty`"
     )]
     NoServers,
     /// A server's name is not `host:port`, or no name has an address.

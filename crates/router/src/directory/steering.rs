@@ -73,13 +73,28 @@ impl Directory {
         }
     }
 
+    /// Sets the weights of a list. A server with a new weight starts at a random point of its stride, so that even the first calls of many
+    /// clients are spread by weight.
+    pub(crate) fn weigh(&mut self, datacenter: &str, weight_of: impl Fn(&ServerMeta) -> u32) {
+        let mut random = self.random.fork();
+        let Some(list) = self.list_if_known(Area::Lan, datacenter) else { return };
+        for Listed { server, turn, .. } in &mut list.servers {
+            let weight = weight_of(server);
+            if weight != turn.weight || turn.due == 0 {
+                turn.weight = weight;
+                turn.due = list.clock + random.u128(1..=turn.stride());
+            }
+        }
+    }
+
     /// Chooses the servers whose health check is due. The only server of a list is never checked.
     pub(crate) fn health_checks(&mut self, can_check: impl Fn(&Arc<Peer>) -> bool, now: Instant) -> Vec<Pick> {
         let mut due = Vec::new();
         for list in self.datacenters.values_mut().flatten().filter(|list| list.servers.len() > 1) {
             for listed in &mut list.servers {
                 let is_due = !listed.health.is_left_out() && listed.usage.next_check.is_none_or(|next| next <= now);
-                if is_due && (listed.is_not_serving || listed.usage.is_recent && can_check(&listed.peer)) {
+                let is_avoided = listed.is_not_serving || !listed.services_not_serving.is_empty();
+                if is_due && (is_avoided || listed.usage.is_recent && can_check(&listed.peer)) {
                     listed.usage.is_recent = false;
                     listed.usage.next_check = Some(now + HEALTH_CHECK_INTERVAL);
                     due.push(Pick::new(list.area, listed, now));

@@ -81,6 +81,7 @@ fn remark(list: &ServerList, listed: &Listed) -> Option<String> {
     if listed.is_not_serving {
         remarks.push("it reports that it is not serving".to_owned());
     }
+    remarks.extend(listed.services_not_serving.iter().map(|name| format!("it reports that {name:?} is not serving")));
     if let Some(other) = same_address {
         remarks.push(format!("{} has the same address", other.server.name));
     }

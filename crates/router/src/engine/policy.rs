@@ -9,6 +9,9 @@ use crate::{Cause, Outcome};
 /// Error with which a service's `Status.Ping` reports that its server wants no calls.
 pub const NOT_SERVING: &str = "rpc: not serving";
 
+/// Key in the reply of that ping, with the list of the net/rpc services for which the server wants no calls.
+pub const NOT_SERVING_KEY: &str = "NotServing";
+
 /// Shortest time limit whose expiry says something about the server and not about the caller.
 const TELLING_TIMEOUT: Duration = Duration::from_secs(1);
 

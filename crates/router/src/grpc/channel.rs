@@ -97,19 +97,30 @@ impl Router {
     /// # }
     /// ```
     pub fn grpc(&self, datacenter: &str, settings: Http2Settings) -> GrpcChannel {
+        self.grpc_with_timeout(datacenter, settings, None)
+    }
+
+    /// As [`grpc`](Self::grpc). A request without a deadline waits at most `timeout` for the head of its response.
+    #[doc(hidden)]
+    pub fn grpc_with_timeout(
+        &self,
+        datacenter: &str,
+        settings: Http2Settings,
+        timeout: Option<Duration>,
+    ) -> GrpcChannel {
         let calls_max = settings.streams_max.saturating_mul(settings.connections_max).max(DATACENTER_CALLS_MAX);
-        self.channel(datacenter, settings, GrpcOptions { retries: false, calls_max, ..GrpcOptions::default() })
+        let options = GrpcOptions { retries: false, calls_max, ..GrpcOptions::default() };
+        GrpcChannel::of(datacenter.into(), Servers::Routed(Routed { timeout, ..self.routed(settings) }), options)
     }
 
     /// As [`grpc`](Self::grpc), with the settings for Consul's servers.
     #[doc(hidden)]
     pub fn consul_grpc(&self, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
-        self.channel(datacenter, Http2Settings::for_consul(), options)
+        GrpcChannel::of(datacenter.into(), Servers::Routed(self.routed(Http2Settings::for_consul())), options)
     }
 
-    fn channel(&self, datacenter: &str, settings: Http2Settings, options: GrpcOptions) -> GrpcChannel {
-        let routed = Routed { router: self.clone(), settings: Arc::new(settings) };
-        GrpcChannel::of(datacenter.into(), Servers::Routed(routed), options)
+    fn routed(&self, settings: Http2Settings) -> Routed {
+        Routed { router: self.clone(), settings: Arc::new(settings), timeout: None }
     }
 }
 

@@ -86,6 +86,8 @@ impl GrpcPool {
 pub(super) struct Routed {
     pub(super) router: Router,
     pub(super) settings: Arc<Http2Settings>,
+    /// Time limit up to the head of the response, for a request without a deadline.
+    pub(super) timeout: Option<Duration>,
 }
 
 impl Routed {
@@ -123,7 +125,8 @@ impl Exchange for GrpcCall<'_> {
 
     fn plan(&self) -> Plan {
         let GrpcRequest { parts, deadline, .. } = self.request;
-        let timeout = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let timeout =
+            deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())).or(self.routed.timeout);
         let key = parts.extensions.get::<BalanceKey>().map(|key| key.0);
         // Consul's gRPC calls are subscriptions and blocking queries above all, whose time says nothing about their server.
         let waits = self.routed.router.0.policy.is_consul && timeout.is_none();

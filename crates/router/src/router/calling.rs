@@ -127,9 +127,10 @@ impl<'c> Calling<'c> {
         let mut directory = self.inner.directory.lock();
         let picked = match self.to {
             Destination::Datacenter(name) => {
-                let Plan { any_server, is_sticky, key, .. } = self.plan;
+                let Plan { any_server, is_sticky, key, method, .. } = self.plan;
                 let exclude = &state.excluded();
-                let choice = Choice { any_server, is_sticky, key, is_new, avoid: &state.attempts.tried, exclude };
+                let choice =
+                    Choice { any_server, is_sticky, key, method, is_new, avoid: &state.attempts.tried, exclude };
                 directory.choose(name, choice, now)
             }
             Destination::Server { datacenter, address } => directory.pick_at(datacenter, address, now),
@@ -269,8 +270,12 @@ impl<'c> Calling<'c> {
         let mut state = self.state.lock();
         let is_timeout = matches!(cause, Cause::TimedOut(_));
         let explains = is_timeout && state.sent == 0 && !self.inner.policy.is_consul;
+        let mut cause = state.last_cause.take().filter(|_| explains).unwrap_or(cause);
+        if let (Cause::NoRoute(_), Some(name)) = (&cause, &self.inner.directory.lock().service_name) {
+            cause = Cause::NoInstance(Arc::clone(name));
+        }
         SendError {
-            cause: state.last_cause.take().filter(|_| explains).unwrap_or(cause),
+            cause,
             server: server.map(|(_, server)| server),
             attempts: state.made,
             attempts_sent: state.sent,
@@ -288,7 +293,7 @@ impl<'c> Calling<'c> {
         let state = self.state.lock();
         let mut exclude = state.excluded();
         exclude.push(server);
-        let choice = Choice { exclude: &exclude, ..Choice::avoiding(&state.attempts.tried) };
+        let choice = Choice { method: self.plan.method, exclude: &exclude, ..Choice::avoiding(&state.attempts.tried) };
         self.inner.directory.lock().alternative(name, choice, now())
     }
 

@@ -52,6 +52,7 @@ pub(crate) struct Plan {
     pub(super) any_server: bool,
     pub(super) is_sticky: bool,
     pub(super) key: Option<u64>,
+    pub(super) method: &'static str,
     pub(super) is_repeatable: bool,
     pub(super) waits: bool,
     /// The exchange is a ping or a check of one server.
@@ -86,12 +87,13 @@ pub(crate) trait Exchange: Sync {
 
 impl Plan {
     pub(crate) fn new(call: &Outgoing<'_>, options: &SendOptions<'_>) -> Self {
-        let Outgoing { repeatable, waits, timeout, .. } = *call;
+        let Outgoing { method, repeatable, waits, timeout, .. } = *call;
         let SendOptions { key, is_sticky, persistence, .. } = *options;
         Self {
             any_server: repeatable,
             is_sticky,
             key,
+            method,
             is_repeatable: repeatable,
             waits,
             is_probe: false,

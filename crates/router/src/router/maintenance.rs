@@ -1,13 +1,18 @@
 //! Work beside the calls: pings of servers that are left out, leader checks, rebalances, idle sessions.
+use std::collections::BTreeMap;
+
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{Inner, cut_off, exchange::NetRpcCall, now};
 use crate::{
     Cause, Outcome, Pick, Rebalance,
-    engine::NOT_SERVING,
+    engine::{NOT_SERVING, NOT_SERVING_KEY},
     pool::{PING, REAP_INTERVAL},
 };
+
+/// Size of the largest reply to a ping that is read for the health of services.
+const PING_REPLY_BYTES_MAX: usize = 8 * 1024;
 
 /// Does what is due until dropped.
 pub(super) async fn run(inner: &Inner) {
@@ -60,17 +65,27 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
         && let Some(probe) = inner.grpc.probe(&pick.server)
     {
         let responds = inner.probe(&pick, &probe).await.is_ok();
-        set_not_serving(inner, &pick, false);
+        set_not_serving(inner, &pick, false, Vec::new());
         return responds;
     }
     let result = inner.probe(&pick, &NetRpcCall::probe(PING)).await;
-    set_not_serving(inner, &pick, matches!(&result, Err(Cause::Answered(text)) if text.as_str() == NOT_SERVING));
+    let is_not_serving = matches!(&result, Err(Cause::Answered(text)) if text.as_str() == NOT_SERVING);
+    let services = result.as_deref().ok().and_then(services_not_serving).unwrap_or_default();
+    set_not_serving(inner, &pick, is_not_serving, services);
     result.is_ok()
 }
 
-fn set_not_serving(inner: &Inner, pick: &Pick, is_not_serving: bool) {
+fn services_not_serving(reply: &[u8]) -> Option<Vec<String>> {
+    if reply.len() > PING_REPLY_BYTES_MAX {
+        return None;
+    }
+    proconsul_msgpack::from_slice::<BTreeMap<String, _>>(reply).ok()?.remove(NOT_SERVING_KEY)
+}
+
+fn set_not_serving(inner: &Inner, pick: &Pick, is_not_serving: bool, services: Vec<String>) {
     if let Some(listed) = inner.directory.lock().listed(pick) {
         listed.is_not_serving = is_not_serving;
+        listed.services_not_serving = services;
     }
 }
 

@@ -2,13 +2,14 @@
 use std::{
     fmt::{self, Display},
     future::{Future, ready},
+    hash::RandomState,
     io,
     net::{IpAddr, SocketAddr},
     sync::{Arc, Weak},
     time::Duration,
 };
 
-use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt};
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
 use proconsul_mux::Route;
 use proconsul_router::{Balance, Directory, Io, Order, Policy, Router, RouterOptions};
 use proconsul_types::Secret;
@@ -19,7 +20,7 @@ use super::{
     Client, Outgoing, Servers, Shared,
     connector::{Connector, Open},
     dial::Dialler,
-    discovery::{Discovery, Lists},
+    discovery::{Discovery, Lists, subset, unweighted},
     options::is_sendable,
     target::{Scheme, Target},
 };
@@ -45,15 +46,18 @@ const DATACENTER: &str = "dc1";
 pub struct ClientBuilder {
     names: Vec<String>,
     lists: Option<Lists>,
+    starts_empty: bool,
+    service_name: Option<Arc<str>>,
     in_memory: Vec<Weak<Port>>,
     open: Option<Open>,
     dialler: Dialler,
     layers: Layers<Outgoing>,
     token: Option<Arc<Secret>>,
-    timeout: Option<Duration>,
+    /// `None`: the user has set neither a limit nor its absence.
+    timeout: Option<Option<Duration>>,
     message_bytes_max: usize,
     options: RouterOptions,
-    balance: Balance,
+    balance: Option<Balance>,
     #[cfg(feature = "grpc")]
     grpc: super::GrpcClientSettings,
     #[cfg(feature = "tls")]
@@ -65,15 +69,17 @@ impl Default for ClientBuilder {
         Self {
             names: Vec::new(),
             lists: None,
+            starts_empty: false,
+            service_name: None,
             in_memory: Vec::new(),
             open: None,
             dialler: Dialler::default(),
             layers: Layers::default(),
             token: None,
-            timeout: Some(CALL_TIMEOUT),
+            timeout: None,
             message_bytes_max: crate::MESSAGE_BYTES_MAX,
             options: RouterOptions::default(),
-            balance: Balance::default(),
+            balance: None,
             #[cfg(feature = "grpc")]
             grpc: Default::default(),
             #[cfg(feature = "tls")]
@@ -86,6 +92,10 @@ impl ClientBuilder {
     /// Adds servers as `host:port`, `http://host:port`, `https://host:port` or `unix://PATH`. An `https://` URL turns on TLS for the whole
     /// client, by default with the system's roots.
     /// Each address of a DNS name is a server, and names are [looked up again](crate::LOOKUP_INTERVAL).
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().servers(["billing.internal:7000", "10.0.0.7:7000"]);
+    /// ```
     pub fn servers(mut self, servers: impl IntoIterator<Item: Display>) -> Self {
         self.names.extend(servers.into_iter().map(|server| server.to_string()));
         self
@@ -93,18 +103,71 @@ impl ClientBuilder {
 
     /// Takes servers from a stream, whose each item replaces the item before it. A server that is no longer listed finishes its calls,
     /// and loses its watches. While the list is empty, also at the start, calls are [held](Self::hold).
-    /// Without other servers, [`build`](Self::build) waits up to 10 s for the first item, which may be empty.
+    /// Without other servers, [`build`](Self::build) waits up to 10 s for the first item, unless the client [starts empty](Self::start_empty).
+    ///
+    /// ```
+    /// let (lists, mut received) = tokio::sync::mpsc::channel(1);
+    /// let builder = proconsul_rpc::Client::builder().discover(futures_util::stream::poll_fn(move |cx| received.poll_recv(cx)));
+    /// lists.try_send(vec![([10, 0, 0, 7], 7000).into()]).unwrap();
+    /// ```
     pub fn discover(self, lists: impl Stream<Item = Vec<SocketAddr>> + Send + 'static) -> Self {
-        Self { lists: Some(lists.boxed()), ..self }
+        Self { lists: Some(lists.map(unweighted).boxed()), ..self }
+    }
+
+    /// As [`discover`](Self::discover), with a weight for each server. The default policy becomes [`Balance::RoundRobin`], which spreads all
+    /// calls in proportion to the weights. A server of weight 0 gets calls only if no other server is healthy.
+    ///
+    /// An address that is listed twice has its first weight. Of more than 256 servers, each client uses a random 256.
+    ///
+    /// ```
+    /// let stable = ([10, 0, 0, 7], 7000).into();
+    /// let canary = ([10, 0, 0, 8], 7000).into();
+    /// let lists = futures_util::stream::iter([vec![(stable, 95), (canary, 5)]]);
+    /// let builder = proconsul_rpc::Client::builder().discover_weighted(lists);
+    /// ```
+    pub fn discover_weighted(self, lists: impl Stream<Item = Vec<(SocketAddr, u32)>> + Send + 'static) -> Self {
+        let of_client = RandomState::new();
+        let lists = lists.map(move |list| subset(list, &of_client)).boxed();
+        Self { lists: Some(lists), balance: self.balance.or(Some(Balance::RoundRobin)), ..self }
+    }
+
+    /// Lets [`build`](Self::build) return without the first list of [`discover`](Self::discover). Calls are [held](Self::hold) until it comes.
+    ///
+    /// ```
+    /// # let lists = futures_util::stream::pending();
+    /// let builder = proconsul_rpc::Client::builder().discover(lists).start_empty();
+    /// ```
+    pub fn start_empty(self) -> Self {
+        Self { starts_empty: true, ..self }
+    }
+
+    /// Names the service in the error of a call that finds the list empty: `no server of "billing" is known`.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().service_name("billing");
+    /// ```
+    pub fn service_name(self, name: impl Into<String>) -> Self {
+        Self { service_name: Some(name.into().into()), ..self }
     }
 
     /// Adds a server of this process, which is reached without a socket and without TLS. Call it again for a test with several servers.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
+    /// let server = proconsul_rpc::Server::builder().in_memory().await?;
+    /// let client = proconsul_rpc::Client::builder().in_memory(&server).build().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn in_memory(mut self, server: &Server) -> Self {
         self.in_memory.push(Arc::downgrade(&server.port));
         self
     }
 
     /// Connects to all servers with TLS.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().tls(proconsul_rpc::Certificates::system_roots());
+    /// ```
     #[cfg(feature = "tls")]
     pub fn tls(self, certificates: crate::Certificates) -> Self {
         Self { certificates: Some(certificates), ..self }
@@ -147,6 +210,11 @@ impl ClientBuilder {
 
     /// Lets `open` make the connections, for tunnels and for servers with other type bytes. It returns a stream on which the server
     /// expects yamux for [`Route::RpcMulti`], or HTTP/2 for [`Route::InternalGrpc`].
+    ///
+    /// ```
+    /// // These servers speak only gRPC, and expect no type byte.
+    /// let builder = proconsul_rpc::Client::builder().connect_with(|address, _route| tokio::net::TcpStream::connect(address));
+    /// ```
     pub fn connect_with<IO, F>(self, open: impl Fn(SocketAddr, Route) -> F + Send + Sync + 'static) -> Self
     where
         IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -158,13 +226,24 @@ impl ClientBuilder {
     }
 
     /// Sends a token with every call of both RPC systems, for [`Context::token`](crate::Context::token).
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().token("s3cret");
+    /// ```
     pub fn token(self, token: impl Into<Box<str>>) -> Self {
         Self { token: Some(Arc::new(Secret::new(token))), ..self }
     }
 
-    /// Sets the time limit of a net/rpc call with all its attempts; `None` is no limit. The server learns it as the call's deadline.
+    /// Sets the time limit of a call with all its attempts; `None` is no limit. A call's own deadline replaces it.
+    ///
+    /// On net/rpc the default is [`CALL_TIMEOUT`], and the server learns the limit as the call's deadline. On gRPC there is no default, and the
+    /// limit ends with the response's headers, as tonic's does, so that it cuts no stream of responses.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().timeout(std::time::Duration::from_secs(5));
+    /// ```
     pub fn timeout(self, timeout: impl Into<Option<Duration>>) -> Self {
-        Self { timeout: timeout.into(), ..self }
+        Self { timeout: Some(timeout.into()), ..self }
     }
 
     /// Limits the encoded size of a net/rpc request, and of each item of a stream, as
@@ -179,6 +258,10 @@ impl ClientBuilder {
 
     /// Sets how long a call keeps trying after its first failure, such as while all servers restart. The default is 7 s. With zero, no
     /// call has a second attempt.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().hold(std::time::Duration::from_secs(30));
+    /// ```
     pub fn hold(mut self, hold: Duration) -> Self {
         self.options.hold = hold;
         self
@@ -192,11 +275,15 @@ impl ClientBuilder {
     /// let builder = Client::builder().servers(["primary:7000", "standby:7000"]).balance(Balance::FirstListed);
     /// ```
     pub fn balance(self, balance: Balance) -> Self {
-        Self { balance, ..self }
+        Self { balance: Some(balance), ..self }
     }
 
     /// Adds a tower layer to the calls of both RPC systems. The first layer is the outermost one. A layer sees a call once, with all the
     /// attempts of the router behind it. Streams and watches pass the layers, but do not wait inside them.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().layer(tower::limit::ConcurrencyLimitLayer::new(100));
+    /// ```
     pub fn layer<L>(mut self, layer: L) -> Self
     where
         L: Layer<Next<Outgoing>, Service: Clone + Send + Sync + 'static> + Send + 'static,
@@ -213,6 +300,13 @@ impl ClientBuilder {
 
     /// Finds the first servers, and returns the client. It does not connect yet.
     ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
+    /// let client = proconsul_rpc::Client::builder().servers(["192.0.2.1:7000"]).build().await?;
+    /// assert_eq!(client.servers().len(), 1);
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`BuildError`]: there is no server, or the certificates or the token cannot be used.
     pub async fn build(mut self) -> Result<Client, BuildError> {
@@ -224,10 +318,16 @@ impl ClientBuilder {
         if usize::from(needs_dialler) + usize::from(self.open.is_some()) + self.in_memory.len().min(1) > 1 {
             return Err(BuildError::TwoTransports);
         }
+        let in_memory = self.in_memory.len();
         self.join_in_memory();
+        if self.starts_empty {
+            self.lists = self.lists.map(|lists| stream::iter([Vec::new()]).chain(lists).boxed());
+        }
 
         let datacenter = Arc::<str>::from(DATACENTER);
-        let directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..)).with_balance(self.balance);
+        let directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..))
+            .with_balance(self.balance.unwrap_or_default())
+            .with_service_name(self.service_name);
         self.options.pool.connections_max = CONNECTIONS_MAX;
         #[cfg(feature = "grpc")]
         let http2 = self.grpc.into_http2(self.dialler.has_tls(), self.options.pool.connect_timeout);
@@ -236,14 +336,15 @@ impl ClientBuilder {
         let connector = Connector { open: self.open, dialler: Arc::new(self.dialler) };
         let router = Router::with_policy(directory, connector, self.options, Policy::SERVICE);
         let discovery = Discovery::new(router.clone(), Arc::clone(&datacenter), self.names);
+        discovery.add_in_memory(in_memory);
         discovery.start(self.lists.as_mut()).await?;
 
         let servers = Arc::new(Servers {
             #[cfg(feature = "grpc")]
-            grpc: router.grpc(&datacenter, http2),
+            grpc: router.grpc_with_timeout(&datacenter, http2, self.timeout.flatten()),
             router: router.clone(),
             datacenter,
-            timeout: self.timeout,
+            timeout: self.timeout.unwrap_or(Some(CALL_TIMEOUT)),
             token: self.token.into(),
             message_bytes_max: self.message_bytes_max,
         });
@@ -254,18 +355,18 @@ impl ClientBuilder {
             let files = crate::certificates::follow_files(tls);
             #[cfg(not(feature = "tls"))]
             let files = ready(());
-            tokio::join!(router.run(), discovery.follow(self.lists), files);
+            // Discovery is boxed, so that a client with fixed addresses gets its memory back.
+            tokio::join!(router.run(), Box::pin(async move { discovery.follow(self.lists).await }), files);
         });
         Ok(Client(Arc::new(Shared { servers, layers, maintenance, mock: Default::default() }), None))
     }
 
-    /// Gives each server in memory an address whose port is its position in the list, from 1.
+    /// Connects to the servers in memory, by the addresses of [`Discovery::add_in_memory`].
     fn join_in_memory(&mut self) {
         let ports = std::mem::take(&mut self.in_memory);
         if ports.is_empty() {
             return;
         }
-        self.names.extend((1..=ports.len()).map(|position| format!("0.0.0.0:{position}")));
         self.open = Some(Box::new(move |address, route| {
             let port = ports.get(usize::from(address.port()).wrapping_sub(1)).and_then(Weak::upgrade);
             let joined = port.ok_or(io::ErrorKind::ConnectionRefused.into()).and_then(|port| port.join(route));

@@ -30,11 +30,8 @@ impl Connect for Connector {
     fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
         Box::pin(async move {
             let Some(open) = &self.open else { return Ok(self.dialler.open(to, route).await?) };
-            let failed = |error: io::Error| DialError {
-                server: to.address.to_string(),
-                step: Step::Connect,
-                cause: error.into(),
-            };
+            let failed =
+                |error: io::Error| DialError { server: to.name.to_string(), step: Step::Connect, cause: error.into() };
             Ok(open(to.address, route).await.map_err(failed)?)
         })
     }

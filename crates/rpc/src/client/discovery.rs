@@ -1,9 +1,16 @@
 //! Keeps the router's list of servers current, from names and from the user's stream.
-use std::{collections::BTreeSet, future::pending, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    hash::{BuildHasher, RandomState},
+    io,
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{StreamExt, future::join_all, stream::BoxStream};
 use parking_lot::Mutex;
-use proconsul_router::{DIAL_TIMEOUT, Router, ServerMeta};
+use proconsul_router::{DIAL_TIMEOUT, Router, SERVERS_MAX, ServerMeta};
 use tokio::{
     net::lookup_host,
     time::{sleep, timeout},
@@ -15,20 +22,29 @@ use crate::BuildError;
 /// Time after which the names of the servers are looked up again.
 pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
-pub(super) type Lists = BoxStream<'static, Vec<SocketAddr>>;
+/// Lists of addresses with their weights.
+pub(super) type Lists = BoxStream<'static, Vec<(SocketAddr, u32)>>;
 
 /// The addresses of all sources. The router has their union.
 pub(super) struct Discovery {
     router: Router,
     datacenter: Arc<str>,
     names: Vec<String>,
-    /// The addresses of each name, and then those of the stream.
-    found: Mutex<Vec<Vec<SocketAddr>>>,
+    /// The addresses and weights by source: each name, the stream, and the servers in memory.
+    found: Mutex<Vec<Vec<(SocketAddr, u32)>>>,
 }
 
 impl Discovery {
     pub(super) fn new(router: Router, datacenter: Arc<str>, names: Vec<String>) -> Self {
-        Self { found: Mutex::new(vec![Vec::new(); names.len() + 1]), router, datacenter, names }
+        Self { found: Mutex::new(vec![Vec::new(); names.len() + 2]), router, datacenter, names }
+    }
+
+    /// Gives each server in memory an address whose port is its position, from 1.
+    pub(super) fn add_in_memory(&self, count: usize) {
+        if count > 0 {
+            let servers = (1..=u16::MAX).take(count).map(|port| (([0, 0, 0, 0], port).into(), 1));
+            self.replace(self.names.len() + 1, servers.collect());
+        }
     }
 
     /// Finds the first servers.
@@ -53,7 +69,7 @@ impl Discovery {
             .map_or(BuildError::NoServers, |(name, error)| BuildError::Lookup { name, error }))
     }
 
-    /// Follows the sources for ever. A name that cannot be found, and a stream that has ended, keep their last addresses.
+    /// Follows the sources for as long as they can change. A name that cannot be found, and a stream that has ended, keep their last addresses.
     pub(super) async fn follow(&self, lists: Option<Lists>) {
         let names = async {
             while self.names.iter().any(|name| Target::parse(name).is_ok_and(Target::is_looked_up)) {
@@ -69,7 +85,7 @@ impl Discovery {
                 self.replace(self.names.len(), list);
             }
         };
-        tokio::join!(names, stream, pending::<()>());
+        tokio::join!(names, stream);
     }
 
     /// Looks up all names at the same time, and returns those that fail.
@@ -77,7 +93,7 @@ impl Discovery {
         let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
             addresses_of(name, source)
                 .await
-                .map(|addresses| self.replace(source, addresses))
+                .map(|addresses| self.replace(source, unweighted(addresses)))
                 .err()
                 .map(|error| (name.clone(), error))
         });
@@ -89,18 +105,45 @@ impl Discovery {
     }
 
     /// Replaces the addresses of one source. Servers that stay keep their health and their connections.
-    fn replace(&self, source: usize, addresses: Vec<SocketAddr>) {
+    fn replace(&self, source: usize, addresses: Vec<(SocketAddr, u32)>) {
         let mut found = self.found.lock();
         found[source] = addresses;
-        let mut seen = BTreeSet::new();
-        let all =
-            found.iter().enumerate().flat_map(|(source, list)| list.iter().map(move |address| (source, *address)));
-        let servers = all.filter(|(_, address)| seen.insert(*address)).map(|(source, address)| {
-            let name = self.names.get(source).map_or_else(|| address.to_string(), |text| Target::name(text, address));
-            ServerMeta::at(&self.datacenter, &name, address)
+        let mut weights = BTreeMap::new();
+        let mut servers = Vec::new();
+        for (source, list) in found.iter().enumerate() {
+            for &(address, weight) in list {
+                weights.entry(address).or_insert_with(|| {
+                    servers.push(ServerMeta::at(&self.datacenter, &self.name_of(source, address), address));
+                    weight
+                });
+            }
+        }
+        self.router.set_weighted_servers(&self.datacenter, servers, |server| {
+            weights.get(&server.address).copied().unwrap_or(1)
         });
-        self.router.set_servers(&self.datacenter, servers.collect());
     }
+
+    /// Returns the name by which errors and the router know a server.
+    fn name_of(&self, source: usize, address: SocketAddr) -> String {
+        match self.names.get(source) {
+            Some(text) => Target::name(text, address),
+            None if source == self.names.len() => address.to_string(),
+            None => format!("in-memory server {}", address.port()),
+        }
+    }
+}
+
+pub(super) fn unweighted(addresses: Vec<SocketAddr>) -> Vec<(SocketAddr, u32)> {
+    addresses.into_iter().map(|address| (address, 1)).collect()
+}
+
+/// Cuts a list to the router's limit. Each client keeps another subset, which changes little from list to list.
+pub(super) fn subset(mut list: Vec<(SocketAddr, u32)>, of_client: &RandomState) -> Vec<(SocketAddr, u32)> {
+    if list.len() > SERVERS_MAX {
+        list.sort_by_cached_key(|(address, weight)| (*weight == 0, of_client.hash_one(address)));
+        list.truncate(SERVERS_MAX);
+    }
+    list
 }
 
 /// Returns the addresses of the name at `position` in the list.

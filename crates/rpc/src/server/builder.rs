@@ -263,7 +263,7 @@ impl ServerBuilder {
         #[cfg(feature = "grpc")]
         let is_serving = Box::new(super::grpc::overall_health(&self.grpc.health));
         #[cfg(not(feature = "grpc"))]
-        let is_serving = Box::new(|| true);
+        let is_serving = Box::new(|_: &str| true);
         let port = Port {
             #[cfg(feature = "grpc")]
             grpc: super::grpc::Grpc::new(self.grpc, layers.clone(), stop.subscribe()).await?,

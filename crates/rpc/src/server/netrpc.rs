@@ -68,8 +68,8 @@ struct Methods {
     /// look lost.
     handlers: Vec<Arc<Method>>,
     settings: Settings,
-    /// While it is false the built-in ping fails, so that clients prefer other servers.
-    is_serving: Box<dyn Fn() -> bool + Send + Sync>,
+    /// The health of a service, or with "" of the server. The built-in ping reports it, so that clients prefer other servers.
+    is_serving: Box<dyn Fn(&str) -> bool + Send + Sync>,
     layers: Option<Next<Incoming>>,
     stop: watch::Receiver<Stop>,
 }
@@ -80,7 +80,7 @@ impl NetRpc {
         layers: Option<Next<Incoming>>,
         limits: Limits,
         settings: Settings,
-        is_serving: Box<dyn Fn() -> bool + Send + Sync>,
+        is_serving: Box<dyn Fn(&str) -> bool + Send + Sync>,
         stop: watch::Receiver<Stop>,
     ) -> Result<Self, BuildError> {
         for (position, method) in methods.iter().enumerate() {
@@ -213,8 +213,15 @@ impl Dispatch {
 
 impl Methods {
     fn ping(&self) -> Result<Answer, Fault> {
-        if !(self.is_serving)() {
+        if !(self.is_serving)("") {
             return Err(Fault::answer("rpc: not serving"));
+        }
+        let mut services: Vec<_> = self.handlers.iter().filter_map(|it| Some(it.name().rsplit_once('.')?.0)).collect();
+        services.dedup();
+        services.retain(|service| !(self.is_serving)(service));
+        if !services.is_empty() {
+            let report = std::collections::BTreeMap::from([(proconsul_router::engine::NOT_SERVING_KEY, services)]);
+            return Ok(Answer::Now(proconsul_netrpc::Reply::value(report)));
         }
         Ok(Answer::Now(proconsul_netrpc::Reply::value(NoArgument)))
     }

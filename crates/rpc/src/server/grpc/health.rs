@@ -29,11 +29,11 @@ pub(super) async fn start_serving(reporter: &HealthReporter, names: &[&str]) {
     }
 }
 
-/// Returns a function that is false while the whole server is `NOT_SERVING`. It does not wait for a change that is under way.
-pub(crate) fn overall_health(reporter: &HealthReporter) -> impl Fn() -> bool + Send + Sync + use<> {
+/// Returns a function that is false while a service, or with "" the whole server, is `NOT_SERVING`. It never waits.
+pub(crate) fn overall_health(reporter: &HealthReporter) -> impl Fn(&str) -> bool + Send + Sync + use<> {
     let statuses = HealthService::from_health_reporter(reporter.clone());
-    move || {
-        let checked = tokio::task::coop::unconstrained(statuses.check(request_for(""))).now_or_never();
+    move |service| {
+        let checked = tokio::task::coop::unconstrained(statuses.check(request_for(service))).now_or_never();
         !matches!(checked, Some(Ok(response)) if response.get_ref().status() == ServingStatus::NotServing)
     }
 }

@@ -1,6 +1,7 @@
 //! The choice of a server for each call: policies, changing lists, and health.
 use std::collections::BTreeSet;
 
+use futures_util::stream;
 use proconsul_rpc::{Balance, Client};
 use tokio::time::sleep;
 use tonic_health::ServingStatus;
@@ -104,9 +105,12 @@ async fn an_empty_list_holds_calls_also_at_the_start() {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_that_is_not_serving_is_avoided_while_another_one_serves() {
-    for (system, service) in
-        [(System::NetRpc, ""), (System::Grpc, ""), (System::Grpc, "hashicorp.consul.dns.DNSService")]
-    {
+    for (system, service) in [
+        (System::NetRpc, ""),
+        (System::NetRpc, "Jobs"),
+        (System::Grpc, ""),
+        (System::Grpc, "hashicorp.consul.dns.DNSService"),
+    ] {
         let world = World::new(3).await;
         let client = world.builder().balance(Balance::RoundRobin).build().await.unwrap();
         let report = async |number: usize, status| {
@@ -120,4 +124,48 @@ async fn a_server_that_is_not_serving_is_avoided_while_another_one_serves() {
         report(2, ServingStatus::NotServing).await;
         assert_eq!(report(0, ServingStatus::Serving).await, [30, 0, 0]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_health_of_another_service_moves_no_call() {
+    let world = World::new(3).await;
+    let health = world.machines[0].state.lock().server.as_ref().unwrap().health().clone();
+    health.set_service_status("Echo", ServingStatus::NotServing).await;
+    let client = world.builder().balance(Balance::RoundRobin).build().await.unwrap();
+    assert_eq!(shares(&client, System::NetRpc, Job::write(200)).await, [10, 10, 10]);
+    assert!(client.servers().iter().any(|server| server.remark.as_ref().is_some_and(|it| it.contains("Echo"))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_calls_follow_the_weights_of_the_latest_list() {
+    for system in SYSTEMS {
+        let world = World::new(3).await;
+        let (lists, mut received) = tokio::sync::mpsc::channel(1);
+        let builder = world.connecting().discover_weighted(stream::poll_fn(move |cx| received.poll_recv(cx)));
+        let client = builder.service_name("billing").start_empty().build().await.unwrap();
+        let (result, time) = timed(Job::write(0).send(&client, system)).await;
+        let error = result.unwrap_err();
+        assert!(!error.may_have_run() && error.to_string().contains("billing") && time >= SECOND * 7, "{error}");
+
+        for (weights, expected) in
+            [([3, 2, 1], [15, 10, 5]), ([1, 0, 9], [3, 0, 27]), ([u32::MAX; 3], [10; 3]), ([0; 3], [10; 3])]
+        {
+            lists.send((0..3).map(address).zip(weights).chain([(address(0), 77)]).collect()).await.unwrap();
+            sleep(MS).await;
+            assert_eq!(shares(&client, system, Job::write(0)).await, expected);
+            assert_eq!(shares(&client, system, Job::read(0)).await, expected);
+        }
+        assert!(world.machines.iter().all(|machine| machine.state.lock().dials == 1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_use_different_parts_of_a_very_long_list() {
+    let servers = async || {
+        let list = (0..300).map(|number| (address(number), 1)).collect();
+        let client = Client::builder().discover_weighted(stream::iter([list])).build().await.unwrap();
+        BTreeSet::from_iter(client.servers().into_iter().map(|server| server.address.unwrap()))
+    };
+    let first = servers().await;
+    assert!(first.len() == 256 && first != servers().await);
 }

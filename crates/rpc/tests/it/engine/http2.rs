@@ -132,3 +132,10 @@ async fn a_traceparent_of_the_program_is_kept() {
     let response = trace::Span::carrying(trace::Context::remote(current, false)).instrument(call).await;
     assert_eq!(response.metadata().get("seen").unwrap(), OWN);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_timeout_of_a_client_cuts_no_stream_of_responses() {
+    let (server, _) = serve(|| stream::pending().boxed()).await;
+    let client = Client::builder().in_memory(&server).timeout(SECOND).build().await.unwrap();
+    assert!(timeout(SECOND * 5, open(&client, |_| ()).await.into_inner().message()).await.is_err());
+}

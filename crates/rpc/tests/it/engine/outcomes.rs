@@ -63,7 +63,8 @@ async fn a_timeout_says_whether_the_call_was_sent_and_why_not() {
     let check = async |may_have_run, text| {
         let netrpc = Job::write(5000).send(&client, System::NetRpc).await.unwrap_err();
         let grpc = Job::write(5000).send_on(client.channel(), Some(SECOND)).await.unwrap_err();
-        for error in [netrpc, grpc] {
+        let by_default = Job::write(5000).send(&client, System::Grpc).await.unwrap_err();
+        for error in [netrpc, grpc, by_default] {
             let said = error.to_string();
             assert!(error.is_timeout() && error.source().is_some(), "{said}");
             assert!(error.may_have_run() == may_have_run && said.contains(text), "{said}");
@@ -117,5 +118,16 @@ async fn a_server_that_accepts_and_stays_silent_has_run_nothing_and_the_error_ha
         world.machines[0].freeze(true);
         let error = Job::write(0).send(&world.client().await, system).await.unwrap_err();
         assert!(!error.may_have_run() && error.to_string().contains("speaks this protocol"), "{error:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn errors_name_a_server_in_memory_without_a_made_up_address() {
+    for system in SYSTEMS {
+        let server = proconsul_rpc::Server::builder().in_memory().await.unwrap();
+        let client = server.client().await.unwrap();
+        server.stop(SECOND).await;
+        let said = Job::write(0).send(&client, system).await.unwrap_err().to_string();
+        assert!(said.contains("in-memory server 1") && !said.contains("0.0.0.0"), "{said}");
     }
 }
