@@ -26,17 +26,18 @@ impl Mark {
     /// Returns true if the client of a request is a channel of proconsul. No other gets [`NotRun`](Self::NotRun): it may be the handler
     /// of a server that passes the metadata on to its own caller.
     pub(crate) fn is_understood(request: &HeaderMap) -> bool {
-        let user_agent = request.get(USER_AGENT).and_then(|value| value.to_str().ok());
         // A hop that relays the metadata keeps its caller's products, and appends its own.
-        user_agent
-            .and_then(|products| products.rsplit(' ').next())
-            .is_some_and(|last| last.starts_with("grpc-rust-proconsul/"))
+        let last = request.get(USER_AGENT).and_then(|products| products.as_bytes().rsplit(|byte| *byte == b' ').next());
+        last.is_some_and(|last| last.starts_with(b"grpc-rust-proconsul/"))
     }
 
     /// Leaves only `mark` in a head or in trailers.
     pub(crate) fn write(mark: Option<Self>, metadata: &mut HeaderMap) {
-        metadata.remove(NOT_RUN);
-        metadata.remove(ABORTED);
+        // Comparing the few keys costs less than hashing the two names.
+        if metadata.keys().any(|key| key.as_str().starts_with("proconsul-")) {
+            metadata.remove(NOT_RUN);
+            metadata.remove(ABORTED);
+        }
         let key = match mark {
             Some(Self::NotRun) => NOT_RUN,
             Some(Self::Aborted) => ABORTED,

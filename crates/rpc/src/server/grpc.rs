@@ -156,6 +156,9 @@ struct BehindLayers {
 impl Handler for BehindLayers {
     fn call(&self, mut request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
         let context = context_of(&mut request);
+        if self.layers.is_none() {
+            return Box::pin(start(&*self.handler, context, request));
+        }
         let request = Request::Grpc(Arc::clone(&self.handler), Box::new(request));
         Box::pin(Incoming::run(self.layers.clone(), context, request).map(|result| {
             Ok(match result {
@@ -169,13 +172,19 @@ impl Handler for BehindLayers {
 }
 
 /// Starts a handler, which finds its context among the request's extensions.
-pub(super) fn dispatch(handler: &dyn Handler, context: Context, mut request: http::Request<Body>) -> Calling {
+fn start(
+    handler: &dyn Handler,
+    context: Context,
+    mut request: http::Request<Body>,
+) -> impl Future<Output = Result<http::Response<Body>, Infallible>> + use<> {
     let deadline = context.deadline;
     request.extensions_mut().insert(context);
-    Box::pin(
-        crate::inherited::around_grpc(deadline, handler.call(request))
-            .map(|Ok(response)| Ok(Response(Reply::Grpc(Box::new(response))))),
-    )
+    crate::inherited::around_grpc(deadline, handler.call(request))
+}
+
+/// Starts a handler behind the last layer.
+pub(super) fn dispatch(handler: &dyn Handler, context: Context, request: http::Request<Body>) -> Calling {
+    Box::pin(start(handler, context, request).map(|Ok(response)| Ok(Response(Reply::Grpc(Box::new(response))))))
 }
 
 /// Returns the status for the error of a layer.

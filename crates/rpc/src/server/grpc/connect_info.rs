@@ -13,7 +13,12 @@ use tonic::{
 use crate::context::Caller;
 
 /// The extensions that every request of one connection gets.
-pub(crate) struct ConnectInfo(Extensions);
+pub(crate) struct ConnectInfo {
+    caller: Caller,
+    addresses: Option<TcpConnectInfo>,
+    /// A TCP connection in clear has none, so its calls clone no map.
+    others: Option<Extensions>,
+}
 
 impl ConnectInfo {
     pub(crate) async fn of(caller: Caller, io: &mut Stream) -> Self {
@@ -29,15 +34,12 @@ impl ConnectInfo {
                 Err(error) => tracing::warn!(%error, "the requests of a connection have no `peer_certs`"),
             }
         }
-        extensions.insert(caller);
-        Self(extensions)
+        Self { caller, addresses: extensions.remove(), others: (!extensions.is_empty()).then_some(extensions) }
     }
 
     pub(crate) fn in_memory(caller: Caller) -> Self {
-        let mut extensions = Extensions::new();
-        extensions.insert(TcpConnectInfo { local_addr: Some(caller.address()), remote_addr: Some(caller.address()) });
-        extensions.insert(caller);
-        Self(extensions)
+        let addresses = TcpConnectInfo { local_addr: Some(caller.address()), remote_addr: Some(caller.address()) };
+        Self { caller, addresses: Some(addresses), others: None }
     }
 }
 
@@ -48,7 +50,13 @@ impl MethodFilter for ConnectInfo {
     }
 
     fn annotate(&self, extensions: &mut Extensions) {
-        extensions.extend(self.0.clone());
+        if let Some(others) = &self.others {
+            extensions.extend(others.clone());
+        }
+        if let Some(addresses) = &self.addresses {
+            extensions.insert(addresses.clone());
+        }
+        extensions.insert(self.caller.clone());
     }
 }
 
