@@ -8,11 +8,7 @@ use proconsul_types::{
 /// Rows of health and reflection in the method table. The rate limiter does not count these methods, as in Consul, whose table lacks them.
 pub static BUILTIN_METHODS: [GrpcRow; 5] = ROWS;
 
-/// Former name of [`BUILTIN_METHODS`].
-#[deprecated(note = "renamed to `BUILTIN_METHODS`")]
-pub static ALSO: [GrpcRow; 5] = ROWS;
-
-const ROWS: [GrpcRow; 5] = [
+pub(crate) const ROWS: [GrpcRow; 5] = [
     row(
         "grpc.health.v1.Health.Check",
         "/grpc.health.v1.Health/Check",

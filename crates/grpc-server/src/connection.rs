@@ -17,7 +17,7 @@ use slab::Slab;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
-    ConnectionError, End, MethodFilter, Surface,
+    ConnectionError, MethodFilter, Surface,
     driver::{Driver, Wakeups},
     unfinished::UnfinishedMessages,
 };
@@ -119,17 +119,6 @@ impl Connection {
         // An `async fn` would keep a second copy of its arguments for the life of the connection.
         let mut driver = Driver::new(self, surface);
         poll_fn(move |cx| driver.poll(&mut io, &begun, cx))
-    }
-
-    /// Serves calls as [`run`](Self::run) does, and returns a less detailed error.
-    ///
-    /// # Errors
-    /// The connection ended for another reason than its client's wish.
-    pub async fn serve<IO>(self: Arc<Self>, surface: Arc<Surface>, io: IO, begun: impl Fn() -> bool) -> Result<(), End>
-    where
-        IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
-        self.run(surface, io, begun).await.map_err(End::new)
     }
 
     /// Makes [`stop`](Self::stop) wake a task.

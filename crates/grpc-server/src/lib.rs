@@ -8,6 +8,7 @@ mod end; // reasons for the end of a connection
 pub mod go_status; // statuses with grpc-go's texts
 #[doc(hidden)]
 pub mod http2; // HTTP/2 as a pure core
+mod legacy; // superseded items
 mod long_status; // shortens a status that repeats a large request
 mod mark; // metadata that says who has made a status
 mod message_buffer; // large requests, until they are complete
@@ -23,16 +24,17 @@ mod unfinished; // bound on unfinished messages
 mod whole_service; // rows for services without a table
 
 pub use answer::{Answer, Refusal};
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use builtin::{ALSO, BUILTIN_METHODS};
+pub use builtin::BUILTIN_METHODS;
 pub use call::{GrpcCall, Handler, Peer};
 pub use connection::{CallDescription, Connection, EXTERNAL_KEEPALIVE_TIMEOUT, KEEPALIVE_TIMEOUT};
-pub use end::{ConnectionError, End};
+pub use end::ConnectionError;
 #[doc(inline)]
 pub use http2::{
     CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, CLIENT_PING_STRIKES_MAX, HEADER_LIST_BYTES_MAX, KEEPALIVE_INTERVAL,
     PENDING_RESETS_MAX,
 };
+#[allow(deprecated, reason = "the names stay for programs that have them")]
+pub use legacy::{ALSO, End};
 #[doc(hidden)]
 pub use mark::Mark;
 pub use message_buffer::PASSED_ON_BYTES_MAX;

@@ -92,7 +92,7 @@ impl Dialler for Cluster {
             let service = StateChangeSubscriptionServer::new(fake.clone());
             let surface = Surface::with_methods(proconsul_proto::methods::all(), Internal, Arc::default(), limits);
             let connection = Connection::new(([127, 0, 0, 1], 0).into(), ());
-            tokio::spawn(connection.serve(Arc::new(surface.with(service)), there, || true));
+            tokio::spawn(connection.run(Arc::new(surface.with(service)), there, || true));
             Ok(Box::new(here) as Box<dyn Io>)
         })
     }

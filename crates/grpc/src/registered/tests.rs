@@ -23,7 +23,7 @@ fn shut(leads: bool) -> Surface {
 async fn status(surface: Surface, path: &str) -> Option<Status> {
     let (here, there) = tokio::io::duplex(16 * 1024);
     let connection = Connection::new(([127, 0, 0, 1], 1).into(), Reach::All);
-    tokio::spawn(connection.serve(Arc::new(surface), there, || true));
+    tokio::spawn(connection.run(Arc::new(surface), there, || true));
     let (mut client, io) = http2::handshake(TokioExecutor::new(), TokioIo::new(here)).await.expect("a connection");
     tokio::spawn(io);
     let request = Request::post(format!("http://server{path}")).header("content-type", "application/grpc");

@@ -69,9 +69,7 @@ async fn refusal(surfaces: &Surfaces, method: &str, options: &[(&str, &str)]) ->
     let mut texts = Vec::new();
     for surface in [&surfaces.internal, &surfaces.external].into_iter().filter(|it| row.is_on(it.listener())) {
         let (here, there) = tokio::io::duplex(16 * 1024);
-        tokio::spawn(
-            Connection::new(([127, 0, 0, 1], 1).into(), Reach::All).serve(Arc::clone(surface), there, || true),
-        );
+        tokio::spawn(Connection::new(([127, 0, 0, 1], 1).into(), Reach::All).run(Arc::clone(surface), there, || true));
         let (mut client, io) = http2::handshake(TokioExecutor::new(), TokioIo::new(here)).await.unwrap();
         tokio::spawn(io);
         let request = Request::post(format!("http://server{}", row.path)).header("content-type", "application/grpc");

@@ -62,7 +62,7 @@ impl World {
     async fn connect(&self) -> Client {
         let (here, there) = tokio::io::duplex(16 * 1024);
         let connection = Connection::new(([127, 0, 0, 1], 1).into(), Reach::All);
-        tokio::spawn(connection.serve(Arc::clone(&self.surface), there, || true));
+        tokio::spawn(connection.run(Arc::clone(&self.surface), there, || true));
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder.initial_stream_window_size(WINDOW_BYTES).initial_connection_window_size(self.window);
         let (sender, io) = builder.handshake(TokioIo::new(here)).await.expect("a connection");
