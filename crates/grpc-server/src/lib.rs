@@ -3,6 +3,7 @@ mod answer; // answers and refusals of calls
 mod builtin; // health and reflection in the method table
 mod call; // calls, and the services that answer them
 mod connection; // the shared handle of a connection
+mod dispatch; // the service behind the layers
 mod driver; // the task of a connection
 mod end; // reasons for the end of a connection
 pub mod go_status; // statuses with grpc-go's texts

@@ -11,18 +11,23 @@ use std::{
 
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
-use proconsul_budget::{LARGE_REQUEST_BYTES, poll_move_to_pool};
+use proconsul_budget::{LARGE_REQUEST_BYTES, poll_move_to_pool, spend_on_bytes};
 use proconsul_types::GRPC_PREFIX_BYTES;
 use tonic::{Status, body::Body};
 
 use crate::{
     Surface,
     driver::BodyReader,
+    settings::Rules,
     unfinished::{UnfinishedMessage, UnfinishedMessages},
 };
 
 /// Longest message, in bytes, that is passed on in pieces as they come. A longer one is buffered until it is complete.
 pub const PASSED_ON_BYTES_MAX: usize = 16 * 1024;
+
+/// Length from which an application's message is always decoded on the pool. Most shorter messages are decoded in less time than the move
+/// takes, so they are timed instead: once a call has overrun its turn, the connection's calls of that service start on the pool.
+const TIMED_BYTES_MAX: usize = 4 * LARGE_REQUEST_BYTES;
 
 /// Buffers the bytes of one request, in front of a decoder of messages of at most `max` bytes.
 #[derive(Debug)]
@@ -137,13 +142,19 @@ pub(crate) struct BufferedBody {
     inner: BodyReader,
     buffer: MessageBuffer,
     unfinished: UnfinishedMessage,
+    /// Length from which a message moves its call to the pool.
+    pool_bytes_min: usize,
 }
 
 impl BufferedBody {
     pub(crate) fn wrap(inner: BodyReader, surface: &Surface, unfinished: &Arc<UnfinishedMessages>) -> Body {
         let enforces_max = surface.settings.message_bytes_max.is_some();
         let buffer = MessageBuffer { enforces_max, ..MessageBuffer::new(surface.message_bytes_max()) };
-        Body::new(Self { inner, buffer, unfinished: UnfinishedMessage::new(unfinished) })
+        let pool_bytes_min = match surface.settings.rules {
+            Rules::Consul => LARGE_REQUEST_BYTES,
+            Rules::Application => TIMED_BYTES_MAX,
+        };
+        Body::new(Self { inner, buffer, pool_bytes_min, unfinished: UnfinishedMessage::new(unfinished) })
     }
 }
 
@@ -153,10 +164,11 @@ impl http_body::Body for BufferedBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         loop {
-            if self.buffer.released >= LARGE_REQUEST_BYTES {
+            if self.buffer.released >= self.pool_bytes_min {
                 std::task::ready!(poll_move_to_pool(cx));
             }
             if let Some(bytes) = self.buffer.next() {
+                spend_on_bytes(bytes.len());
                 return Poll::Ready(Some(Ok(Frame::data(bytes))));
             }
             if self.buffer.ended {

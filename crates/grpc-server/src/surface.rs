@@ -1,20 +1,10 @@
 //! Services behind one kind of connection.
-use std::{
-    collections::{HashMap, HashSet},
-    fmt,
-    future::Future,
-    net::SocketAddr,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{collections::HashSet, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
+use foldhash::HashMap;
 use http::{Request, Response, request::Parts};
 use metrics::Counter;
-use proconsul_budget::Work;
 use proconsul_layers::{RequestLimits, RequestRates, RpcType, SlowCalls, Stack, Trace, TraceLayer, stack};
-use proconsul_trace::Span;
 use proconsul_types::{CallInfo, ColdSort, GrpcListener, GrpcRow, metric};
 use tokio::time::Instant;
 use tonic::{Status, body::Body, server::NamedService};
@@ -22,9 +12,10 @@ use tower_layer::Layer;
 use tower_service::Service;
 
 use crate::{
-    Answer, BUILTIN_METHODS, GrpcCall, GrpcServerSettings, Handler, Mark, MethodFilter, Peer, Refusal,
-    go_status::{in_gos_words, malformed_method, unknown_method, unknown_service},
-    long_status, request_headers,
+    BUILTIN_METHODS, GrpcCall, GrpcServerSettings, Handler, Mark, MethodFilter, Peer,
+    dispatch::Dispatch,
+    go_status::{malformed_method, unknown_method, unknown_service},
+    request_headers,
     settings::Rules,
     traced::{self, ReturnHops},
     whole_service,
@@ -108,7 +99,7 @@ impl Surface {
         let rows: Vec<_> = rows.into_iter().collect();
         Self {
             listener,
-            methods: HashMap::new(),
+            methods: HashMap::default(),
             services: HashSet::new(),
             plain_http: None,
             settings: Arc::new(GrpcServerSettings::of_consul(listener)),
@@ -349,48 +340,6 @@ fn is_builtin(service: &str) -> bool {
 impl fmt::Debug for Surface {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Surface").field("listener", &self.listener).field("services", &self.services()).finish()
-    }
-}
-
-/// Innermost service: calls the method's handler.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Dispatch;
-
-type Dispatched = Pin<Box<dyn Future<Output = Result<Answer, Refusal>> + Send>>;
-
-impl Service<GrpcCall> for Dispatch {
-    type Response = Answer;
-    type Error = Refusal;
-    type Future = Dispatched;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Refusal>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, call: GrpcCall) -> Dispatched {
-        let GrpcCall { info, row, request, handler, rules, .. } = call;
-        Box::pin(async move {
-            // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
-            // large message, or before a scan.
-            let handling = Span::current().instrument(handler.call_when_ready(request));
-            let mut response = match Work::write(info.method_index, 0).complete(handling).await {
-                Ok(response) => response,
-                Err(never) => match never {},
-            };
-            long_status::shorten(response.headers_mut());
-            match Status::from_header_map(response.headers()) {
-                Some(status) if status.code() != tonic::Code::Ok => {
-                    Err(match in_gos_words(&status, row).filter(|_| rules == Rules::Consul) {
-                        Some(status) => Refusal::new(&status),
-                        None => Refusal(Box::new(response)),
-                    })
-                }
-                _ => {
-                    let trace = if rules == Rules::Application { Span::current() } else { Span::default() };
-                    Ok(Answer::new(response, row.server_streaming, info.deadline, trace))
-                }
-            }
-        })
     }
 }
 
