@@ -11,7 +11,7 @@ const MACOS: &str = "aarch64-apple-darwin";
 const COMPILER_VARIABLE: &str = "PROCONSUL_MACOS_RUSTC";
 
 /// Crates without C in their default features. The others would need a C compiler and the headers for macOS.
-const WITHOUT_C: &str = "acl admin backend bexpr budget convert decode dns envoy go-json grpc-server hcl hil http-client layers members \
+const WITHOUT_C: &str = "acl admin backend bexpr budget convert decode dns envoy go-json grpc-server hcl hil http-client http2 layers members \
     methods msgpack netrpc os proto proto-public raft rights rpc sockaddr state stream structs telemetry types xds-stream yamux";
 
 /// Crates whose protocol core, which is what remains without default features, has no C.

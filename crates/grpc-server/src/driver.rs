@@ -10,16 +10,16 @@ mod wakeups; // wake-ups of calls
 
 use std::{
     cell::Cell,
-    future::poll_fn,
     io,
     mem::{replace, take},
-    pin::{Pin, pin},
+    pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
 use proconsul_budget::{Account, connection_turn_is_over};
+use proconsul_http2::socket::{Writer, with_read_buffer};
 use proconsul_types::Stop;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -35,8 +35,6 @@ use age::AgeLimit;
 use calls::Calls;
 pub(crate) use {request_body::BodyReader, wakeups::Wakeups};
 
-/// Size of a thread's read buffer.
-const READ_BYTES: usize = 64 * 1024;
 /// Unwritten bytes from which on nothing is read. A client that stays there fails its keepalive.
 const BACKLOG_BYTES_STOP_READING: usize = 1024 * 1024;
 /// Rounds of one turn at most. Then the task yields to others.
@@ -51,15 +49,9 @@ pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {}
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> Transport for IO {}
 
-/// Buffers that a connection borrows for its turn.
-struct Buffers {
-    input: Box<[u8]>,
-    /// Empty between turns.
-    output: Vec<u8>,
-}
-
 thread_local! {
-    static BUFFERS: Cell<Option<Buffers>> = const { Cell::new(None) };
+    /// The buffer that a connection borrows for the output of its turn.
+    static OUTPUT: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
 /// State of a connection's task.
@@ -69,7 +61,7 @@ pub(crate) struct Driver {
     account: Account,
     /// Bytes that were read, and that the session has left for the next turn.
     unprocessed: Vec<u8>,
-    needs_flush: bool,
+    writer: Writer,
     timer: Timer,
     age: Option<Box<AgeLimit>>,
     closing: Option<Box<Closing>>,
@@ -94,7 +86,7 @@ impl Driver {
             calls: Calls::new(connection, surface, wakeups),
             account: Account::default(),
             unprocessed: Vec::new(),
-            needs_flush: false,
+            writer: Writer::default(),
             timer: Timer::default(),
             closing: None,
         }
@@ -107,26 +99,24 @@ impl Driver {
         begun: &dyn Fn() -> bool,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), ConnectionError>> {
-        let new = || Buffers { input: vec![0; READ_BYTES].into(), output: Vec::new() };
-        let mut buffers = BUFFERS.take().unwrap_or_else(new);
         // A connection with a backlog appends to its own buffer.
         let borrows_output = self.session.output().is_empty();
         if borrows_output {
-            *self.session.output() = take(&mut buffers.output);
+            self.session.output().frames = OUTPUT.take();
         }
         let serving = self.account.begin_turn();
-        let polled = self.turn(io, &mut buffers.input, begun, cx);
+        let polled = with_read_buffer(|input| self.turn(io, input, begun, cx));
         self.account = serving.end();
-        let output = self.session.output();
+        let output = &mut self.session.output().frames;
         if borrows_output {
             let backlog = output.clone();
-            buffers.output = replace(output, backlog);
-            buffers.output.clear();
-            buffers.output.shrink_to(2 * BACKLOG_BYTES_STOP_SERVING);
+            let mut buffer = replace(output, backlog);
+            buffer.clear();
+            buffer.shrink_to(2 * BACKLOG_BYTES_STOP_SERVING);
+            OUTPUT.set(buffer);
         } else if output.is_empty() {
             *output = Vec::new();
         }
-        BUFFERS.set(Some(buffers));
         polled
     }
 
@@ -241,25 +231,7 @@ impl Driver {
 
     /// Writes and flushes the session's output.
     fn poll_write(&mut self, io: &mut dyn Transport, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let (output, needs_flush, mut written) = (self.session.output(), &mut self.needs_flush, 0);
-        let write = poll_fn(|cx| {
-            while written < output.len() {
-                match ready!(Pin::new(&mut *io).poll_write(cx, &output[written..]))? {
-                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                    count => written += count,
-                }
-                *needs_flush = true;
-            }
-            if *needs_flush {
-                ready!(Pin::new(&mut *io).poll_flush(cx))?;
-                *needs_flush = false;
-            }
-            Poll::Ready(Ok(()))
-        });
-        // Calls may have used up the task's budget with the runtime. Their responses are written nevertheless.
-        let polled = pin!(coop::unconstrained(write)).poll(cx);
-        output.drain(..written);
-        polled
+        self.writer.poll_write(io, self.session.output(), cx)
     }
 
     /// Closes the connection step by step. It is ready when the connection may be dropped.

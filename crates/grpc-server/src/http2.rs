@@ -2,8 +2,6 @@
 //!
 //! Start at [`Session`]. It is public for the fuzz target only, and no stable interface. Not here: sockets, clocks, tasks and gRPC.
 //! Source: RFC 9113 and RFC 7541.
-mod frame; // frames, decoded and encoded
-mod hpack; // header compression
 mod limits; // limits on what a client can order
 mod liveness; // keepalive pings, and acknowledgements of the client's pings
 mod pings; // limit on the pings of a client
@@ -11,6 +9,8 @@ mod request; // validation of a request's header fields
 mod session; // streams and flow control of one connection
 #[cfg(test)]
 pub(crate) mod test_frames; // frames of a client, for tests
+
+use proconsul_http2::{frame, hpack};
 
 pub use frame::{ErrorCode, PREFACE, Violation};
 pub(crate) use limits::{BACKLOG_BYTES_STOP_SERVING, INITIAL_WINDOW_BYTES, RECEIVE_WINDOW_BYTES, WINDOW_BYTES_MAX};

@@ -22,15 +22,7 @@ const PERIOD_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 ///
 /// let settings = GrpcServerSettings::default()
 ///     .keepalive(Duration::from_secs(60), Duration::from_secs(10))
-///     .min_client_ping_interval(Duration::from_secs(10))
-///     .permit_pings_without_calls(false)
-///     .stream_window(4 << 20)
-///     .connection_window(16 << 20)
-///     .max_concurrent_streams(1000)
-///     .max_request_message_size(1 << 20)
-///     .max_header_list_size(16 << 10)
-///     .max_connection_age(Duration::from_secs(1800))
-///     .max_connection_age_grace(Duration::from_secs(60));
+///     .min_client_ping_interval(Duration::from_secs(10));
 /// ```
 #[derive(Clone, Debug)]
 #[must_use]
@@ -80,6 +72,12 @@ impl Default for GrpcServerSettings {
 impl GrpcServerSettings {
     /// Pings a client that has been silent for `interval`, and closes its connection if it stays silent for `timeout`. The defaults are
     /// 30 s and 20 s, and each is at least 100 ms. An interval of `Duration::MAX` turns the pings off.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// # use std::time::Duration;
+    /// let settings = GrpcServerSettings::default().keepalive(Duration::from_secs(60), Duration::from_secs(10));
+    /// ```
     pub fn keepalive(self, interval: Duration, timeout: Duration) -> Self {
         let [keepalive_interval, keepalive_timeout] =
             [interval, timeout].map(|time| time.clamp(PERIOD_MIN, PERIOD_MAX));
@@ -88,28 +86,54 @@ impl GrpcServerSettings {
 
     /// Enforces a least time between a client's pings, as in gRFC A8: the third early ping without a response in between closes the
     /// connection with `too_many_pings`. By default only a flood of 1,000 pings a second does.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// # use std::time::Duration;
+    /// let settings = GrpcServerSettings::default().min_client_ping_interval(Duration::from_secs(10));
+    /// ```
     pub fn min_client_ping_interval(self, interval: Duration) -> Self {
         Self { client_ping_min: interval, ..self }
     }
 
     /// With `false`, a client without calls may ping only every two hours. The default is `true`.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// let settings = GrpcServerSettings::default().permit_pings_without_calls(false);
+    /// ```
     pub fn permit_pings_without_calls(self, permit: bool) -> Self {
         Self { permits_idle_pings: permit, ..self }
     }
 
     /// Sets the request bytes that a client may send ahead of the handler that reads them: 64 KiB to 64 MiB, and 1 MiB by default. Until
-    /// its handler begins to read, a call has 64 KiB. The calls of a connection share 128 MiB, so many calls have smaller windows.
+    /// its handler begins to read, a call has 65 KiB. The calls of a connection share 128 MiB, so many calls have smaller windows.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// let settings = GrpcServerSettings::default().stream_window(4 << 20);
+    /// ```
     pub fn stream_window(self, bytes: u32) -> Self {
         Self { stream_window: bytes.clamp(INITIAL_WINDOW_BYTES, WINDOW_BYTES_MAX), ..self }
     }
 
     /// Sets the request bytes that may be in flight on one connection: 64 KiB to 64 MiB, and 1 MiB by default. Bytes that have arrived do
     /// not count, so an unread request stops no other.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// let settings = GrpcServerSettings::default().connection_window(16 << 20);
+    /// ```
     pub fn connection_window(self, bytes: u32) -> Self {
         Self { connection_window: bytes.clamp(INITIAL_WINDOW_BYTES + 1, WINDOW_BYTES_MAX), ..self }
     }
 
     /// Sets the number of concurrent calls of one connection: 1 to 65,536. The default is 65,536, and 2,048 on the external listener.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// let settings = GrpcServerSettings::default().max_concurrent_streams(1000);
+    /// ```
     pub fn max_concurrent_streams(self, streams: u32) -> Self {
         Self { streams_max: Some(streams.clamp(1, INTERNAL_STREAMS_MAX)), ..self }
     }
@@ -117,22 +141,44 @@ impl GrpcServerSettings {
     /// Rejects a request message of more bytes on the wire with `RESOURCE_EXHAUSTED`, for all services: up to 256 MiB. Each generated
     /// service also has its own limit of 4 MiB, which only its `max_decoding_message_size` raises. Messages in `grpc-web-text` cannot be
     /// measured, so this setting rejects them.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// let settings = GrpcServerSettings::default().max_request_message_size(1 << 20);
+    /// ```
     pub fn max_request_message_size(self, bytes: usize) -> Self {
         Self { message_bytes_max: Some(bytes.min(UNFINISHED_BYTES_MAX)), ..self }
     }
 
     /// Sets the size of a request's headers and metadata, in bytes: from 1 KiB to the default, 1 MiB.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// let settings = GrpcServerSettings::default().max_header_list_size(16 << 10);
+    /// ```
     pub fn max_header_list_size(self, bytes: u32) -> Self {
         Self { header_bytes_max: bytes.clamp(1024, HEADER_LIST_BYTES_MAX), ..self }
     }
 
     /// Tells a client to connect again after this time, which is at least 100 ms. Calls in progress go on. Each connection's time varies
     /// by 10 %, so that clients do not all return at once. By default a connection may be of any age.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// # use std::time::Duration;
+    /// let settings = GrpcServerSettings::default().max_connection_age(Duration::from_secs(1800));
+    /// ```
     pub fn max_connection_age(self, age: Duration) -> Self {
         Self { age_max: Some(age.clamp(PERIOD_MIN, PERIOD_MAX)), ..self }
     }
 
     /// Closes a connection this long after its [age](Self::max_connection_age), with the calls that remain. By default they may finish.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// # use std::time::Duration;
+    /// let settings = GrpcServerSettings::default().max_connection_age_grace(Duration::from_secs(60));
+    /// ```
     pub fn max_connection_age_grace(self, grace: Duration) -> Self {
         Self { age_grace: Some(grace.min(PERIOD_MAX)), ..self }
     }

@@ -6,7 +6,6 @@ mod channel; // the channel
 mod connection; // one HTTP/2 connection
 mod connections; // the connections to one server
 mod deadline; // the header `grpc-timeout`
-mod frames; // frames that h2 does not report
 mod health; // watches of a server's health
 mod legacy; // superseded items
 mod overload; // signal that a server sheds load
@@ -16,6 +15,7 @@ mod routed; // calls through a router
 mod settings; // settings of connections
 mod span; // the span of a call
 mod transport; // one attempt
+mod upload; // the body of a request, on its way
 
 pub use self::deadline::limit_time;
 pub use answer::{AnswerBody, is_answer, is_unsent};
@@ -33,6 +33,5 @@ pub use settings::{Http2Settings, Origin};
 #[doc(hidden)]
 pub use {
     answer::{may_have_run, with_outcome},
-    frames::FrameCounts,
     health::HealthReports,
 };

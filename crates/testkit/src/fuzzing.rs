@@ -14,6 +14,7 @@ mod dns; // DNS queries and answers
 mod gossip; // gossip between members of a pool
 mod hcl; // configuration files
 mod http2; // input of a gRPC connection
+mod http2_client; // input of a gRPC client
 mod login; // templates of bind names, bearer tokens
 mod mesh_certificate; // requests, certificates and names of the service mesh
 mod messages; // protobuf messages
@@ -42,6 +43,7 @@ pub use dns::dns_query;
 pub use gossip::{Seed, gossip_packets, gossip_seeds, gossip_snapshot, gossip_stream, gossip_tags};
 pub use hcl::hcl;
 pub use http2::http2;
+pub use http2_client::http2_client;
 pub use login::{bearer_tokens, interpolation};
 pub use mesh_certificate::mesh_certificate;
 pub use messages::messages;
@@ -72,6 +74,7 @@ pub const TARGETS: &[Target] = &[
     target!(detection),
     target!(yamux),
     target!(http2),
+    target!(http2_client),
     target!(msgpack_value),
     target!(msgpack_request),
     target!(netrpc_header),

@@ -32,7 +32,7 @@ const BUDGETS: &[Budget] = &[
     Budget { name: "netrpc", is_core: false, packages: 36, has_c: false },
     Budget { name: "rpc", is_core: false, packages: 60, has_c: false },
     Budget { name: "xds-stream", is_core: false, packages: 25, has_c: false },
-    Budget { name: "grpc-server", is_core: false, packages: 67, has_c: false },
+    Budget { name: "grpc-server", is_core: false, packages: 68, has_c: false },
     Budget { name: "acl", is_core: false, packages: 9, has_c: false },
     Budget { name: "hcl", is_core: false, packages: 7, has_c: false },
     Budget { name: "bexpr", is_core: false, packages: 9, has_c: false },

@@ -5,7 +5,7 @@ use super::{Checkout, Complaints};
 use crate::run::command;
 
 /// Crates with a core that does no I/O: without default features, they do not depend on [`RUNTIME`].
-const CORES: &[&str] = &["budget", "mux", "yamux", "netrpc", "gossip", "msgpack", "tls", "stream", "router"];
+const CORES: &[&str] = &["budget", "mux", "yamux", "http2", "netrpc", "gossip", "msgpack", "tls", "stream", "router"];
 
 /// Package that a core may not depend on.
 const RUNTIME: &str = "tokio";

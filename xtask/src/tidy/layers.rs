@@ -21,6 +21,7 @@ const FAMILIES: &[(&str, &[Crate])] = &[
             ("proconsul-grpc-server", Some(4)),
             ("proconsul-stream", Some(4)),
             ("proconsul-layers", Some(3)),
+            ("proconsul-http2", Some(3)),
             ("proconsul-yamux", Some(3)),
             ("proconsul-tls", Some(3)),
             ("proconsul-methods", Some(3)),

@@ -174,7 +174,7 @@ impl Calls {
         let understands_marks = session.rules() == Rules::Application && Mark::is_understood(&head.headers);
         let (writer, body) = if is_complete && body.len() <= WHOLE_BODY_BYTES_MAX.min(surface.message_bytes_max()) {
             session.release(stream, body.len());
-            (None, Body::new(WholeBody(body.into())))
+            (None, Body::new(WholeBody(body)))
         } else {
             let (writer, reader) = request_body::pipe(stream, body, is_complete, wakeups);
             let body = if surface.is_plain_http(&head) {

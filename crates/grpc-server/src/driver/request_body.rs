@@ -9,19 +9,20 @@ use std::{
 use bytes::Bytes;
 use http_body::Frame;
 use parking_lot::Mutex;
+use proconsul_http2::Chunks;
 use tonic::Status;
 
 use super::Wakeups;
 
 /// Body that had arrived completely when its call began.
-pub(super) struct WholeBody(pub(super) Bytes);
+pub(super) struct WholeBody(pub(super) Chunks);
 
 impl http_body::Body for WholeBody {
     type Data = Bytes;
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        Poll::Ready((!self.0.is_empty()).then(|| Ok(Frame::data(take(&mut self.0)))))
+        Poll::Ready(self.0.pop().map(|bytes| Ok(Frame::data(bytes))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -31,7 +32,7 @@ impl http_body::Body for WholeBody {
 
 /// Bytes on their way from the connection to a handler. The stream's window limits them.
 struct Pipe {
-    bytes: Vec<u8>,
+    bytes: Chunks,
     state: State,
     reader: Option<Waker>,
     has_reader: bool,
@@ -46,7 +47,7 @@ enum State {
 }
 
 /// Makes the two ends of a body that begins with `bytes`.
-pub(super) fn pipe(stream: u32, bytes: Vec<u8>, is_complete: bool, wakeups: &Arc<Wakeups>) -> (BodyWriter, BodyReader) {
+pub(super) fn pipe(stream: u32, bytes: Chunks, is_complete: bool, wakeups: &Arc<Wakeups>) -> (BodyWriter, BodyReader) {
     let state = if is_complete { State::Complete } else { State::Open };
     let pipe = Arc::new(Mutex::new(Pipe { bytes, state, reader: None, has_reader: true }));
     (BodyWriter(Arc::clone(&pipe)), BodyReader { pipe, stream, wakeups: Arc::clone(wakeups) })
@@ -66,7 +67,7 @@ impl BodyWriter {
         if !pipe.has_reader || pipe.state != State::Open {
             return false;
         }
-        pipe.bytes.extend_from_slice(bytes);
+        pipe.bytes.push(bytes);
         pipe.state = state;
         let reader = pipe.reader.take();
         drop(pipe);
@@ -91,14 +92,13 @@ pub(crate) struct BodyReader {
 }
 
 impl BodyReader {
-    /// Takes all bytes that have arrived. `None`: the body is complete. Bytes that arrived before an abort come before its error.
+    /// Takes the next bytes that have arrived. `None`: the body is complete. Bytes that arrived before an abort come before its error.
     pub(crate) fn poll_bytes(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
         let mut pipe = self.pipe.lock();
-        if !pipe.bytes.is_empty() {
-            let bytes = take(&mut pipe.bytes);
+        if let Some(bytes) = pipe.bytes.pop() {
             drop(pipe);
             self.wakeups.report_read(self.stream, bytes.len());
-            return Poll::Ready(Some(Ok(bytes.into())));
+            return Poll::Ready(Some(Ok(bytes)));
         }
         match pipe.state {
             State::Open => {

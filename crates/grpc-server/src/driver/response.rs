@@ -4,7 +4,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use http::{HeaderMap, Response};
 use http_body::Body as _;
 use tonic::{Status, body::Body};
@@ -77,9 +77,8 @@ impl ResponseBody {
         let mut taken = 0;
         loop {
             if !self.unsent.is_empty() {
-                let sent = session.send_data(stream, &self.unsent);
-                if sent < self.unsent.len() {
-                    self.unsent.advance(sent);
+                session.send_data(stream, &mut self.unsent);
+                if !self.unsent.is_empty() {
                     return self.wait(stream, session, false, cx);
                 }
                 self.unsent = Bytes::new();

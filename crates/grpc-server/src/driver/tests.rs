@@ -6,6 +6,8 @@ mod with_h2; // the h2 crate as the client
 
 use std::{
     convert::Infallible,
+    future::poll_fn,
+    pin::pin,
     sync::atomic::{AtomicUsize, Ordering::SeqCst},
 };
 

@@ -1,6 +1,8 @@
 //! Limits on the memory and the work that a client can order.
 use std::time::{Duration, Instant};
 
+pub(crate) use proconsul_http2::flow::INITIAL_WINDOW_BYTES;
+
 use super::frame::{ErrorCode, Violation};
 
 /// Size of a request's headers at most, in bytes, metadata included.
@@ -18,8 +20,9 @@ pub(super) const LARGE_HEADERS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Decoded header bytes after which `Session::receive` returns, so that other connections get their turn.
 pub(super) const DECODED_BYTES_PER_RECEIVE: usize = 512 * 1024;
 
-/// Size of every window before any setting or update.
-pub(crate) const INITIAL_WINDOW_BYTES: u32 = 65_535;
+/// Window of an application's call that no handler has read. It has room for the customary chunk of 64 KiB with the rest of its message,
+/// which HTTP/2's own initial window would delay by a round trip.
+pub(super) const FIRST_WINDOW_BYTES: u32 = 65 * 1024;
 /// Largest receive window that can be set.
 pub(crate) const WINDOW_BYTES_MAX: u32 = 64 * 1024 * 1024;
 /// Default receive window of the connection and of each stream.

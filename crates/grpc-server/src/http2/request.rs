@@ -4,19 +4,16 @@
 //! HashiCorp's consul-server-connection-manager, which is in every data plane, dials `consul://`, and grpc-go sends an empty authority.
 //! Source: RFC 9113, 8.1 to 8.3.
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version,
+    HeaderMap, Method, Request, Uri, Version,
     request::Parts,
     uri::{self, Authority, PathAndQuery, Scheme},
 };
 
 use super::{
-    frame::{ErrorCode, Violation},
+    frame::Violation,
     hpack::FIELD_OVERHEAD_BYTES,
     limits::{HEADER_BLOCK_BYTES_MAX, HEADER_LIST_BYTES_MAX},
 };
-
-/// Connection error for a block that exceeds [`HEADER_BLOCK_BYTES_MAX`].
-pub(super) const BLOCK_TOO_LARGE: Violation = Violation::new(ErrorCode::EnhanceYourCalm, "a header block is too large");
 
 /// Reason why a header list makes no request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +41,7 @@ impl HeaderList {
     pub(super) fn push(&mut self, name: &[u8], value: &[u8]) -> Result<(), Violation> {
         self.bytes += name.len() + value.len() + FIELD_OVERHEAD_BYTES;
         if self.bytes > HEADER_BLOCK_BYTES_MAX {
-            return Err(BLOCK_TOO_LARGE);
+            return Err(Violation::BLOCK_TOO_LARGE);
         }
         if self.bytes > HEADER_LIST_BYTES_MAX as usize {
             self.rejection = Some(Rejection::TooLarge);
@@ -114,34 +111,15 @@ impl HeaderList {
     }
 
     fn push_regular(&mut self, name: &[u8], value: &[u8]) -> Result<(), Rejection> {
-        if is_connection_specific(name) || (name == b"te" && value != b"trailers") {
-            return Err(Rejection::Malformed);
-        }
         if name == b"content-length" {
             let length = decimal(value).ok_or(Rejection::Malformed)?;
             if self.content_length.replace(length).is_some_and(|earlier| earlier != length) {
                 return Err(Rejection::Malformed);
             }
         }
-        // Names and values that nearly every call has need no allocation.
-        let name = match name {
-            b"grpc-timeout" => const { HeaderName::from_static("grpc-timeout") },
-            b"grpc-accept-encoding" => const { HeaderName::from_static("grpc-accept-encoding") },
-            b"x-consul-token" => const { HeaderName::from_static("x-consul-token") },
-            _ => HeaderName::from_lowercase(name).map_err(|_| Rejection::Malformed)?,
-        };
-        let value = match value {
-            b"application/grpc" => const { HeaderValue::from_static("application/grpc") },
-            b"trailers" => const { HeaderValue::from_static("trailers") },
-            _ => HeaderValue::from_bytes(value).map_err(|_| Rejection::Malformed)?,
-        };
+        let (name, value) = proconsul_http2::fields::parse(name, value).ok_or(Rejection::Malformed)?;
         self.headers.try_append(name, value).map(drop).map_err(|_| Rejection::TooLarge)
     }
-}
-
-/// Returns true for the fields of HTTP/1 connections, which HTTP/2 forbids.
-pub(super) fn is_connection_specific(name: &[u8]) -> bool {
-    matches!(name, b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade")
 }
 
 /// Decodes a number that consists of digits only.

@@ -11,9 +11,12 @@ use std::{
 
 use foldhash::HashMap;
 use http::request::Parts;
+use proconsul_http2::{
+    Chunks, Output,
+    flow::{ReceiveWindow, SendFlow, SendWindow, purge},
+};
 use proconsul_types::GrpcListener;
 
-use self::flow::ReceiveWindow;
 use super::{
     frame::{self, BlockStart, ErrorCode, PREFACE, U31_MAX, kind, setting},
     hpack,
@@ -33,28 +36,23 @@ const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
 #[derive(Debug)]
 pub struct Session {
     settings: Arc<GrpcServerSettings>,
-    output: Vec<u8>,
+    output: Output,
     /// Part of the preface that is still to come.
     preface: &'static [u8],
     has_settings: bool,
-    /// Beginning of a frame whose rest is still to come.
-    partial_frame: Vec<u8>,
+    reader: frame::Reader,
     partial_block: Option<Box<PartialBlock>>,
     decoder: hpack::Decoder,
-    server_table: ServerTable,
+    encoder_table: hpack::EncoderTable,
     /// Streams that are open or half-closed by the client. The end of a response closes its stream in both directions.
     streams: HashMap<u32, Stream>,
     /// Highest stream identifier of the client.
     last_stream: u32,
     /// Streams whose requests have not been taken, oldest first.
     new_requests: VecDeque<u32>,
-    /// Streams that have more to send and room in their own windows, in the order of their turns.
-    senders: VecDeque<u32>,
     /// Streams that the server has reset, oldest first.
     recent_resets: VecDeque<u32>,
-    send_window: u32,
-    /// The client's `SETTINGS_INITIAL_WINDOW_SIZE`.
-    initial_send_window: u32,
+    send_flow: SendFlow,
     receive_window: ReceiveWindow,
     /// Number of times that handlers have read request bytes.
     reads: u64,
@@ -75,7 +73,7 @@ pub struct NewRequest {
     pub stream: u32,
     pub head: Parts,
     /// Bytes of the body so far. They count as unread until they are [released](Session::release).
-    pub body: Vec<u8>,
+    pub body: Chunks,
     pub is_complete: bool,
 }
 
@@ -93,9 +91,7 @@ pub enum Event<'a> {
 struct Stream {
     /// The request, until it is taken.
     request: Option<Box<NewRequest>>,
-    /// Negative after the client has reduced its initial window.
-    send_window: i64,
-    sender: Sender,
+    send_window: SendWindow,
     receive_window: ReceiveWindow,
     /// Value of [`Session::reads`] after the last read of this request, or zero.
     last_read: u64,
@@ -107,30 +103,11 @@ struct Stream {
     large_header_bytes: usize,
 }
 
-/// What a stream's unsent data waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sender {
-    Idle,
-    /// The stream's own window is used up.
-    Blocked,
-    /// The stream is in [`Session::senders`].
-    Queued,
-}
-
 /// Header block whose `CONTINUATION` frames are still to come.
 #[derive(Debug)]
 struct PartialBlock {
     start: BlockStart,
     bytes: Vec<u8>,
-}
-
-/// Size of the dynamic table for responses, as the client knows it. The table is always empty, but a client that reduces
-/// `SETTINGS_HEADER_TABLE_SIZE` expects the next header block to confirm a size within its limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ServerTable {
-    Initial,
-    MustShrink,
-    Zero,
 }
 
 /// Progress of a graceful shutdown.
@@ -155,16 +132,19 @@ impl Session {
 
     /// Begins a connection. The server's settings are in the output at once.
     pub fn with_settings(settings: Arc<GrpcServerSettings>, now: Instant) -> Self {
-        let mut output = Vec::new();
-        let announced = [
+        let mut output = Output::default();
+        let mut announced = vec![
             (setting::MAX_CONCURRENT_STREAMS, settings.streams_max()),
             (setting::INITIAL_WINDOW_SIZE, flow::first_window(&settings)),
             (setting::MAX_FRAME_SIZE, frame::PAYLOAD_BYTES_MAX as u32),
             (setting::MAX_HEADER_LIST_SIZE, settings.header_bytes_max),
         ];
-        frame::put_settings(&mut output, &announced);
+        if settings.rules == Rules::Application {
+            announced.push((setting::MARKS_REFUSALS, setting::MARKS_REFUSALS_ON));
+        }
+        frame::put_settings(&mut output.frames, &announced);
         frame::put(
-            &mut output,
+            &mut output.frames,
             kind::WINDOW_UPDATE,
             0,
             0,
@@ -174,17 +154,15 @@ impl Session {
             output,
             preface: PREFACE,
             has_settings: false,
-            partial_frame: Vec::new(),
+            reader: frame::Reader::default(),
             partial_block: None,
             decoder: hpack::Decoder::default(),
-            server_table: ServerTable::Initial,
+            encoder_table: hpack::EncoderTable::default(),
             streams: HashMap::default(),
             last_stream: 0,
             new_requests: VecDeque::new(),
-            senders: VecDeque::new(),
             recent_resets: VecDeque::new(),
-            send_window: INITIAL_WINDOW_BYTES,
-            initial_send_window: INITIAL_WINDOW_BYTES,
+            send_flow: SendFlow::default(),
             receive_window: ReceiveWindow::new(settings.connection_window),
             reads: 0,
             large_header_bytes: 0,
@@ -202,7 +180,7 @@ impl Session {
     }
 
     /// Returns the bytes for the client. The caller removes what it has written, and may replace an empty buffer with its own.
-    pub fn output(&mut self) -> &mut Vec<u8> {
+    pub fn output(&mut self) -> &mut Output {
         &mut self.output
     }
 
@@ -224,15 +202,15 @@ impl Session {
 
     /// Returns false if there is no reason to call [`next_request`](Self::next_request) or [`next_sender`](Self::next_sender).
     pub fn has_work(&self) -> bool {
-        !self.is_congested() && (!self.new_requests.is_empty() || (self.send_window > 0 && !self.senders.is_empty()))
+        !self.is_congested() && (!self.new_requests.is_empty() || self.send_flow.has_sender())
     }
 
     /// Begins a graceful shutdown. Open streams go on, and so do streams that the client opens before it learns of the shutdown.
     pub fn shut_down(&mut self) {
         if self.shutdown == Shutdown::No {
             self.shutdown = Shutdown::Announced;
-            frame::put_go_away(&mut self.output, U31_MAX, ErrorCode::NoError, "");
-            frame::put(&mut self.output, kind::PING, 0, 0, &SHUTDOWN_PING);
+            frame::put_go_away(&mut self.output.frames, U31_MAX, ErrorCode::NoError, "");
+            frame::put(&mut self.output.frames, kind::PING, 0, 0, &SHUTDOWN_PING);
         }
     }
 
@@ -253,8 +231,8 @@ impl Session {
     pub fn handle_timeout(&mut self, now: Instant) -> Result<(), KeepaliveTimeout> {
         self.streams.shrink_to_fit();
         self.new_requests.shrink_to_fit();
-        self.senders.shrink_to_fit();
-        self.liveness.handle_timeout(now, &mut self.output).inspect_err(|_| self.go_away(ErrorCode::NoError, ""))
+        self.send_flow.senders.shrink_to_fit();
+        self.liveness.handle_timeout(now, &mut self.output.frames).inspect_err(|_| self.go_away(ErrorCode::NoError, ""))
     }
 
     /// Sends a final `GOAWAY`.
@@ -265,12 +243,12 @@ impl Session {
             Shutdown::No | Shutdown::Announced => self.last_stream,
         };
         self.shutdown = Shutdown::Final { last_stream };
-        frame::put_go_away(&mut self.output, last_stream, code, reason);
+        frame::put_go_away(&mut self.output.frames, last_stream, code, reason);
     }
 
     /// Sends `RST_STREAM`, and remembers the stream.
     fn put_reset(&mut self, id: u32, code: ErrorCode) {
-        frame::put(&mut self.output, kind::RST_STREAM, 0, id, &(code as u32).to_be_bytes());
+        frame::put(&mut self.output.frames, kind::RST_STREAM, 0, id, &(code as u32).to_be_bytes());
         if self.recent_resets.len() == REMEMBERED_RESETS_MAX {
             self.recent_resets.pop_front();
         }
@@ -282,12 +260,8 @@ impl Session {
         let stream = self.streams.remove(&id)?;
         self.large_header_bytes -= stream.large_header_bytes;
         self.release_connection(stream.receive_window.unread);
-        // A queue skips closed streams when their turn comes. It may stand still, so it is purged once most of its streams are closed.
-        for queue in [&mut self.new_requests, &mut self.senders] {
-            if queue.len() > 2 * self.streams.len() + 64 {
-                queue.retain(|id| self.streams.contains_key(id));
-            }
-        }
+        purge(&mut self.new_requests, &self.streams);
+        purge(&mut self.send_flow.senders, &self.streams);
         Some(stream)
     }
 }

@@ -5,15 +5,19 @@ use std::{
     fmt,
     future::poll_fn,
     pin::Pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use h2::{Reason, RecvStream};
+use http::HeaderName;
 use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
+use proconsul_http2::{
+    client::{Failure, Piece},
+    frame::ErrorCode,
+};
 use proconsul_types::WireText;
 use tokio::{
     sync::OwnedSemaphorePermit,
@@ -22,7 +26,7 @@ use tokio::{
 use tonic::{Code, Status};
 
 use super::{
-    connection::{Connection, OwnedTask, Shared},
+    connection::{Connection, OwnedTask, ResponseReader},
     overload::Overload,
     replay::REPEATABLE_BYTES_MAX,
 };
@@ -33,7 +37,7 @@ use crate::{
 };
 
 /// Metadata key with which a server's dispatch says that it has refused the call before any handler.
-pub(super) const NOT_RUN_KEY: &str = "proconsul-not-run";
+pub(super) const NOT_RUN_KEY: HeaderName = HeaderName::from_static("proconsul-not-run");
 
 /// Size of gRPC's prefix of a message.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -52,10 +56,10 @@ pub struct AnswerBody {
 
 /// Dropping this cancels the call at the server.
 struct OpenStream {
-    stream: RecvStream,
-    /// Data that was read before the caller got the response.
-    read_ahead: VecDeque<Bytes>,
-    connection: Arc<Connection>,
+    stream: ResponseReader,
+    /// What was read before the caller got the response.
+    read_ahead: VecDeque<Piece>,
+    _connection: Arc<Connection>,
     deadline: Option<Pin<Box<Sleep>>>,
     /// The mutex only makes the body `Sync`.
     failure: Mutex<Option<BoxFuture<'static, Cause>>>,
@@ -65,18 +69,18 @@ struct OpenStream {
 
 impl AnswerBody {
     pub(super) fn new(
-        stream: RecvStream,
+        stream: ResponseReader,
         connection: Arc<Connection>,
         in_flight: InFlight,
         upload: Option<OwnedTask>,
         deadline: Option<Instant>,
     ) -> Self {
         let liveness = Arc::clone(&connection.shared.liveness);
-        let deadline = deadline.filter(|_| !stream.is_end_stream()).map(|at| Box::pin(sleep_until(at)));
+        let deadline = deadline.filter(|_| !stream.is_read()).map(|at| Box::pin(sleep_until(at)));
         let open = OpenStream {
             stream,
             read_ahead: VecDeque::new(),
-            connection,
+            _connection: connection,
             deadline,
             failure: Mutex::new(None),
             upload,
@@ -96,13 +100,17 @@ impl AnswerBody {
         let mut missing = None;
         poll_fn(|cx| {
             while missing != Some(0) && open.read_ahead.len() < READ_AHEAD_FRAMES_MAX {
-                let data = match open.poll_data(cx) {
+                let data = match open.stream.poll_body(cx) {
                     Poll::Pending if missing.is_some() => return Poll::Pending,
-                    Poll::Ready(Some(Ok(data))) => data,
-                    Poll::Ready(Some(Err(error))) if !error.is_reset() => {
-                        return Poll::Ready(Err(Cause::Grpc(Fact::Lost, status(&error, &open.connection.shared))));
+                    Poll::Ready(Ok(Piece::Data(data))) => data,
+                    Poll::Ready(Ok(trailers @ Piece::End(Some(_)))) => {
+                        open.read_ahead.push_back(trailers);
+                        break;
                     }
-                    // h2 reports a reset again at the next poll.
+                    Poll::Ready(Err(error)) if error.failure.is_of_connection() => {
+                        return Poll::Ready(Err(Cause::Grpc(Fact::Lost, status(&error.failure))));
+                    }
+                    // The next poll reports the end or the reset again.
                     _ => break,
                 };
                 let expected = missing.unwrap_or_else(|| match data[..] {
@@ -112,7 +120,7 @@ impl AnswerBody {
                     _ => 0,
                 });
                 missing = Some(expected.saturating_sub(data.len()));
-                open.read_ahead.push_back(data);
+                open.read_ahead.push_back(Piece::Data(data));
             }
             Poll::Ready(Ok(()))
         })
@@ -135,38 +143,24 @@ impl AnswerBody {
 }
 
 impl OpenStream {
-    fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
-        self.stream.poll_data(cx).map_ok(|data| {
-            // This fails only on a stream that has closed.
-            let _closed = self.stream.flow_control().release_capacity(data.len());
-            data
-        })
-    }
-
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         // The deadline comes first, because a busy stream always has a frame ready.
         if self.deadline.as_mut().is_some_and(|deadline| deadline.poll_unpin(cx).is_ready()) {
             return Poll::Ready(Some(Err(deadline_exceeded(false))));
         }
-        if let Some(data) = self.read_ahead.pop_front() {
-            return Poll::Ready(Some(Ok(Frame::data(data))));
-        }
-        let frame = match self.poll_data(cx) {
-            Poll::Ready(Some(data)) => Some(data.map(Frame::data)),
-            Poll::Ready(None) => ready!(self.stream.poll_trailers(cx)).transpose().map(|trailers| {
-                let mut trailers = trailers?;
+        let piece =
+            self.read_ahead.pop_front().map_or_else(|| self.stream.poll_body(cx), |piece| Poll::Ready(Ok(piece)));
+        Poll::Ready(match piece {
+            Poll::Ready(Ok(Piece::Data(data))) => Some(Ok(Frame::data(data))),
+            Poll::Ready(Ok(Piece::End(trailers))) => trailers.map(|mut trailers| {
                 trailers.remove(NOT_RUN_KEY);
                 Ok(Frame::trailers(trailers))
             }),
+            Poll::Ready(Err(error)) => Some(Err(status(&error.failure))),
             Poll::Pending => {
                 let Some(failure) = self.failure.get_mut() else { return Poll::Pending };
-                return failure.poll_unpin(cx).map(|cause| Some(Err(no_answer(Code::Unavailable, cause.to_string()))));
+                Some(Err(no_answer(Code::Unavailable, ready!(failure.poll_unpin(cx)).to_string())))
             }
-        };
-        Poll::Ready(match frame {
-            // A server that has responded in full may stop the rest of the request in this way.
-            Some(Err(error)) if error.is_reset() && error.reason() == Some(Reason::NO_ERROR) => None,
-            frame => frame.map(|frame| frame.map_err(|error| status(&error, &self.connection.shared))),
         })
     }
 }
@@ -192,7 +186,7 @@ impl HttpBody for AnswerBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.open.as_ref().is_none_or(|open| open.read_ahead.is_empty() && open.stream.is_end_stream())
+        self.open.as_ref().is_none_or(|open| open.read_ahead.is_empty() && open.stream.is_read())
     }
 }
 
@@ -276,23 +270,17 @@ pub(super) fn status_of_cause(cause: Cause, may_have_run: bool) -> Status {
 }
 
 /// Status that Go's library gives this failure of HTTP/2. A lost connection is `UNAVAILABLE`, so that a retry may help.
-pub(super) fn status(error: &h2::Error, connection: &Shared) -> Status {
-    if connection.has_timed_out.load(Relaxed) {
-        return no_answer(Code::Unavailable, "the server has not responded within the keepalive's timeout");
-    }
-    let code = match error.reason() {
-        _ if error.is_go_away() && error.is_remote() => Code::Unavailable,
-        None | Some(Reason::REFUSED_STREAM) => Code::Unavailable,
-        Some(Reason::CANCEL) => Code::Cancelled,
-        Some(Reason::ENHANCE_YOUR_CALM) => Code::ResourceExhausted,
-        Some(Reason::INADEQUATE_SECURITY) => Code::PermissionDenied,
-        Some(_) => Code::Internal,
+pub(super) fn status(failure: &Failure) -> Status {
+    let code = match *failure {
+        Failure::Reset(code) if code == ErrorCode::RefusedStream as u32 => Code::Unavailable,
+        Failure::Reset(code) if code == ErrorCode::Cancel as u32 => Code::Cancelled,
+        Failure::Reset(code) if code == ErrorCode::EnhanceYourCalm as u32 => Code::ResourceExhausted,
+        Failure::Reset(code) if code == ErrorCode::InadequateSecurity as u32 => Code::PermissionDenied,
+        Failure::Reset(_) | Failure::Violation(_) | Failure::Malformed(_) | Failure::HeadersTooLarge(_) => {
+            Code::Internal
+        }
+        Failure::Cancelled => Code::Cancelled,
+        Failure::GoAway(_) | Failure::Disconnected { .. } | Failure::Silent | Failure::Retired => Code::Unavailable,
     };
-    no_answer(code, error.to_string())
-}
-
-/// Returns what the failure of a stream proves. h2 gives a server's GOAWAY only to the streams above that frame's last ID.
-pub(super) fn fact_of(error: &h2::Error) -> Fact {
-    let proof = if error.is_go_away() { Reason::NO_ERROR } else { Reason::REFUSED_STREAM };
-    if error.is_remote() && error.reason() == Some(proof) { Fact::Unsent } else { Fact::Lost }
+    no_answer(code, failure.to_string())
 }

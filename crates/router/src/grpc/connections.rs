@@ -9,10 +9,11 @@ use futures_util::{
     future::{BoxFuture, Shared},
 };
 use http::{
-    Uri,
+    Method, Uri,
     uri::{Authority, PathAndQuery, Scheme},
 };
 use parking_lot::Mutex;
+use proconsul_http2::hpack;
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
 use tokio::{sync::oneshot, time::timeout};
 
@@ -83,11 +84,11 @@ impl Connections {
 
     fn choose<'c>(&self, ready: &'c [Arc<Connection>]) -> Option<&'c Arc<Connection>> {
         let has_room = |connection: &&Arc<Connection>| {
-            let allowed = connection.sender.current_max_send_streams().saturating_sub(connection.shared.health.count());
+            let allowed = connection.streams_max().saturating_sub(connection.shared.health.count());
             Arc::strong_count(connection) <= allowed.min(self.settings.streams_max).max(1)
         };
         if ready.len() >= self.settings.connections_max {
-            // h2 queues a call until the server allows another stream.
+            // The connection queues a call until the server allows another stream.
             return ready.iter().min_by_key(|connection| Arc::strong_count(connection));
         }
         ready.iter().find(has_room)
@@ -135,14 +136,11 @@ impl Connections {
         }
     }
 
-    /// Completes a request's URI for this server. An authority that the caller has set stays.
-    pub(super) fn uri(&self, uri: &Uri) -> Uri {
-        let mut parts = uri.clone().into_parts();
-        parts.scheme = Some(self.origin.0.clone());
-        parts.authority.get_or_insert_with(|| self.origin.1.clone());
-        parts.path_and_query.get_or_insert_with(|| PathAndQuery::from_static("/"));
-        // A URI with all three parts is valid.
-        Uri::from_parts(parts).unwrap_or_default()
+    /// Appends the pseudo-header fields of a request to this server. An authority that the caller has set stays.
+    pub(super) fn put_target(&self, block: &mut Vec<u8>, method: &Method, uri: &Uri) {
+        let authority = uri.authority().unwrap_or(&self.origin.1);
+        let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
+        hpack::put_request(block, method.as_str(), self.origin.0.as_str(), authority.as_str(), path);
     }
 }
 

@@ -1,9 +1,9 @@
 //! The header `grpc-timeout`: a call's time limit.
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 
-pub(super) const TIMEOUT_KEY: &str = "grpc-timeout";
+pub(super) const TIMEOUT_KEY: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// Largest number that the header has room for: 8 digits.
 const DIGITS_MAX: u64 = 99_999_999;

@@ -1,15 +1,15 @@
 //! Follows a server's `grpc.health.v1.Health/Watch`, for the server as a whole and for each service that is called.
-use std::time::Instant;
+use std::{future::poll_fn, sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use h2::client::SendRequest;
-use http::{HeaderValue, Method, Request, header, uri::PathAndQuery};
+use http::{HeaderValue, Method, Uri, header};
 use parking_lot::Mutex;
+use proconsul_http2::{client::Piece, hpack};
 use tokio::{sync::watch, time::timeout_at};
 
 use super::{
     answer::PREFIX_BYTES,
-    connection::{Connection, OwnedTask},
+    connection::{Connection, OwnedTask, Shared},
     connections::Connections,
 };
 use crate::liveness::{SILENCE, now};
@@ -78,22 +78,20 @@ impl Watches {
         if let Some(at) = self.running.iter().position(|watch| *watch.service == *service) {
             return self.running.get(at);
         }
-        let limit = WATCHES_MAX.min(connection.sender.current_max_send_streams() / STREAMS_PER_WATCH);
+        let limit = WATCHES_MAX.min(connection.streams_max() / STREAMS_PER_WATCH);
         if self.is_stopped || self.running.len() >= limit {
             return None;
         }
         // A length below 128 is one byte in protobuf.
         let length = u8::try_from(service.len()).ok().filter(|length| *length < 128)?;
         let message = [&[0, 0, 0, 0, length + 2, 0x0a, length], service.as_bytes()].concat();
-        let mut request = Request::new(());
-        *request.method_mut() = Method::POST;
-        *request.uri_mut() = server.uri(&PathAndQuery::from_static("/grpc.health.v1.Health/Watch").into());
-        request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        request.headers_mut().insert(header::TE, HeaderValue::from_static("trailers"));
+        let mut block = Vec::new();
+        server.put_target(&mut block, &Method::POST, &Uri::from_static("/grpc.health.v1.Health/Watch"));
+        hpack::put_field(&mut block, &header::CONTENT_TYPE, &HeaderValue::from_static("application/grpc"));
         let (reports, is_serving) = watch::channel(None);
-        let sender = connection.sender.clone();
+        let shared = Arc::clone(&connection.shared);
         let task = OwnedTask::spawn(async move {
-            follow(sender, request, message.into(), &reports).await;
+            follow(shared, block, message.into(), &reports).await;
             reports.send_replace(Some(true));
         });
         let expected = now() + SILENCE + connection.handshake * 2;
@@ -104,18 +102,18 @@ impl Watches {
 
 /// Publishes each report until the stream ends or fails.
 async fn follow(
-    mut sender: SendRequest<Bytes>,
-    request: Request<()>,
-    message: Bytes,
+    shared: Arc<Shared>,
+    block: Vec<u8>,
+    mut message: Bytes,
     reports: &watch::Sender<Option<bool>>,
 ) -> Option<()> {
-    let (response, mut upload) = sender.send_request(request, false).ok()?;
-    upload.send_data(message, true).ok()?;
-    let mut body = response.await.ok()?.into_body();
+    let (mut writer, mut reader) = shared.open(|frames| frames.extend(block)).ok()?;
+    writer.is_complete = poll_fn(|cx| writer.poll_send(&mut message, cx)).await;
+    drop(writer);
+    reader.head().await.ok()?;
     let mut decoder = HealthReports::default();
     loop {
-        let data = body.data().await?.ok()?;
-        body.flow_control().release_capacity(data.len()).ok()?;
+        let Ok(Piece::Data(data)) = poll_fn(|cx| reader.poll_body(cx)).await else { return None };
         decoder.feed(&data)?;
         reports.send_replace(decoder.is_serving);
     }

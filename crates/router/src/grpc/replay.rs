@@ -109,15 +109,15 @@ impl HttpBody for Attempt {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let source = Arc::clone(&self.source);
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let Self { source, turn, at } = self.get_mut();
         let mut source = source.lock();
-        if source.turn != self.turn {
+        if source.turn != *turn {
             // A clean end would let the server take a part of the request for all of it.
             return Poll::Ready(Some(Err(Status::cancelled("another attempt sends the request"))));
         }
-        if let Some(piece) = source.sent(self.at) {
-            self.at += 1;
+        if let Some(piece) = source.sent(*at) {
+            *at += 1;
             return Poll::Ready(Some(Ok(Frame::data(piece))));
         }
         if source.ended {
@@ -130,7 +130,7 @@ impl HttpBody for Attempt {
         source.ended = frame.is_none() || source.body.is_end_stream();
         if let Some(piece) = frame.as_ref().and_then(Frame::data_ref) {
             source.keep(piece);
-            self.at += 1;
+            *at += 1;
         }
         Poll::Ready(frame.map(Ok))
     }

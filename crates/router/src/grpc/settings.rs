@@ -5,6 +5,7 @@ use http::{
     HeaderValue,
     uri::{Authority, Scheme},
 };
+use proconsul_http2::client::Config;
 
 use crate::{
     Peer,
@@ -88,19 +89,13 @@ impl Http2Settings {
         }
     }
 
-    pub(super) fn stream_window(&self) -> u32 {
-        self.stream_window_bytes.clamp(1, WINDOW_BYTES_MAX)
-    }
-
-    pub(super) fn builder(&self) -> h2::client::Builder {
-        let mut builder = h2::client::Builder::new();
-        builder
-            .enable_push(false)
-            .initial_window_size(self.stream_window())
-            .initial_connection_window_size(self.connection_window_bytes.clamp(1, WINDOW_BYTES_MAX))
-            .max_frame_size(self.frame_bytes_max.clamp(1 << 14, (1 << 24) - 1))
-            .max_header_list_size(self.header_list_bytes_max);
-        builder
+    pub(super) fn config(&self) -> Config {
+        Config {
+            stream_window: self.stream_window_bytes.clamp(1, WINDOW_BYTES_MAX),
+            connection_window: self.connection_window_bytes.clamp(1, WINDOW_BYTES_MAX),
+            frame_bytes_max: self.frame_bytes_max.clamp(1 << 14, (1 << 24) - 1),
+            header_bytes_max: self.header_list_bytes_max,
+        }
     }
 
     pub(super) fn timing(&self) -> Timing {

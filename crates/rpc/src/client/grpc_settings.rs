@@ -20,16 +20,7 @@ const CONNECTIONS_PER_SERVER_MAX: usize = 1024;
 ///
 /// let settings = proconsul_rpc::GrpcClientSettings::default()
 ///     .keepalive(Duration::from_secs(5), Duration::from_secs(20))
-///     .keepalive_while_idle(true)
-///     .stream_window(4 << 20)
-///     .connection_window(1 << 30)
-///     .max_concurrent_streams(100)
-///     .max_connections_per_server(8)
-///     .max_frame_size(64 << 10)
-///     .max_header_list_size(16 << 10)
-///     .watch_health(false)
-///     .user_agent(http::HeaderValue::from_static("billing/2.1"))
-///     .authority(http::uri::Authority::from_static("shop.example"));
+///     .keepalive_while_idle(true);
 /// ```
 #[derive(Clone, Debug, Default)]
 #[must_use]
@@ -42,6 +33,12 @@ impl GrpcClientSettings {
     /// Probes a server with calls in flight after at most `interval` of silence, and closes the connection if it stays silent for
     /// `timeout`, or longer on a slow link. The defaults are 8 s and 40 s, and the interval is at least 250 ms. A probe is a `SETTINGS`
     /// frame, which no server's limit on pings counts.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// # use std::time::Duration;
+    /// let settings = GrpcClientSettings::default().keepalive(Duration::from_secs(5), Duration::from_secs(20));
+    /// ```
     pub fn keepalive(mut self, interval: Duration, timeout: Duration) -> Self {
         self.http2.keepalive_interval = interval;
         self.http2.keepalive_timeout = timeout;
@@ -49,12 +46,22 @@ impl GrpcClientSettings {
     }
 
     /// With `true`, a connection without calls is probed too, and stays open.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().keepalive_while_idle(true);
+    /// ```
     pub fn keepalive_while_idle(mut self, enabled: bool) -> Self {
         self.http2.keepalive_while_idle = enabled;
         self
     }
 
     /// Sets the bytes of a response that may arrive before they are read. The default is 1 MiB.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().stream_window(4 << 20);
+    /// ```
     pub fn stream_window(mut self, bytes: u32) -> Self {
         self.http2.stream_window_bytes = bytes;
         self
@@ -62,6 +69,11 @@ impl GrpcClientSettings {
 
     /// Sets the same for a whole connection. The default is 2 GiB. With less than the sum of its calls' windows, unread streams can stop
     /// the other calls.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().connection_window(1 << 30);
+    /// ```
     pub fn connection_window(mut self, bytes: u32) -> Self {
         self.http2.connection_window_bytes = bytes;
         self
@@ -69,42 +81,77 @@ impl GrpcClientSettings {
 
     /// Sets the number of calls on one connection, unless the server allows fewer. A further call opens another connection. The default is
     /// 2,000, and the least is 1.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().max_concurrent_streams(100);
+    /// ```
     pub fn max_concurrent_streams(mut self, streams: u32) -> Self {
         self.http2.streams_max = streams.max(1) as usize;
         self
     }
 
     /// Sets the number of connections to one server: 1 to 1,024, and 32 by default. While all are full, calls wait.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().max_connections_per_server(8);
+    /// ```
     pub fn max_connections_per_server(mut self, connections: usize) -> Self {
         self.http2.connections_max = connections.clamp(1, CONNECTIONS_PER_SERVER_MAX);
         self
     }
 
     /// Sets the size of the largest frame that a server may send, in bytes. The default is 16 KiB.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().max_frame_size(64 << 10);
+    /// ```
     pub fn max_frame_size(mut self, bytes: u32) -> Self {
         self.http2.frame_bytes_max = bytes;
         self
     }
 
     /// Sets the size of a response's headers or trailers, in bytes. The default is 1 MiB, and the least is 1 KiB.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().max_header_list_size(16 << 10);
+    /// ```
     pub fn max_header_list_size(mut self, bytes: u32) -> Self {
         self.http2.header_list_bytes_max = bytes.max(1024);
         self
     }
 
     /// With `false`, a client with several servers does not watch their health service, and also calls those that are `NOT_SERVING`.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().watch_health(false);
+    /// ```
     pub fn watch_health(mut self, enabled: bool) -> Self {
         self.http2.watches_health = enabled;
         self
     }
 
     /// Puts a text in front of this library's `user-agent`.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().user_agent(http::HeaderValue::from_static("billing/2.1"));
+    /// ```
     pub fn user_agent(mut self, text: HeaderValue) -> Self {
         self.http2.user_agent = Some(text);
         self
     }
 
     /// Sets the `:authority` of all requests, for a proxy that routes by it. The default is the host and the port as they were written.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().authority(http::uri::Authority::from_static("shop.example"));
+    /// ```
     pub fn authority(mut self, authority: Authority) -> Self {
         self.authority = Some(authority);
         self

@@ -3,7 +3,6 @@ use std::time::{Duration, Instant};
 
 use proconsul_grpc_server::GrpcServerSettings;
 use proconsul_grpc_server::http2::{Event, PREFACE, Session, Violation};
-use proconsul_router::grpc::{FrameCounts, HealthReports};
 
 use super::pieces::pieces;
 
@@ -19,7 +18,6 @@ const FRAMES_PER_ROUND: usize = 4;
 /// neither the requests, nor the events, nor the server's bytes. The server writes whole frames, and a `GOAWAY` after a violation.
 pub fn http2(data: &[u8]) {
     let Some((&seed, bytes)) = data.split_first() else { return };
-    read_as_client(seed, bytes);
     let now = Instant::now();
     // An odd seed tries the rules for applications.
     let session = || match seed % 2 {
@@ -35,17 +33,6 @@ pub fn http2(data: &[u8]) {
         (output, last_kind) = (&output[9 + length..], Some(kind));
     }
     assert!(output.is_empty() && (whole.result.is_ok() || last_kind == Some(7)));
-}
-
-/// Gives the same bytes to the two readers of a client, whose results must not depend on where reads end either.
-fn read_as_client(seed: u8, bytes: &[u8]) {
-    let read = |pieces: Vec<&[u8]>| {
-        let mut frames = FrameCounts::default();
-        let mut reports = HealthReports::default();
-        pieces.iter().for_each(|piece| frames.feed(piece));
-        (frames, pieces.iter().try_for_each(|piece| reports.feed(piece)), reports)
-    };
-    assert_eq!(read(vec![bytes]), read(pieces(seed, bytes).collect()));
 }
 
 #[derive(PartialEq)]
@@ -73,7 +60,7 @@ fn converse(mut session: Session, now: Instant, bytes: &[u8], seed: Option<u8>) 
         respond(&mut session, &read, &mut log);
         Ok(())
     });
-    Outcome { log, output: std::mem::take(session.output()), result }
+    Outcome { log, output: std::mem::take(session.output().make_contiguous()), result }
 }
 
 /// Returns each request's headers and then data, until the request ends. `read` has the stream, length and end of each piece of a body.
@@ -88,10 +75,10 @@ fn respond(session: &mut Session, read: &[(u32, usize, bool)], log: &mut Vec<Str
         log.push(format!("{request:?}"));
         session.release(request.stream, request.body.len());
         session.send_head(request.stream, Default::default(), &request.head.headers, request.is_complete);
-        session.send_data(request.stream, &RESPONSE);
+        session.send_data(request.stream, &mut RESPONSE[..].into());
     }
     for _ in 0..FRAMES_PER_ROUND {
         let Some(stream) = session.next_sender() else { break };
-        session.send_data(stream, &RESPONSE);
+        session.send_data(stream, &mut RESPONSE[..].into());
     }
 }

@@ -181,3 +181,13 @@ async fn the_connect_timeout_covers_a_silent_server_on_both_systems() {
         to("127.0.0.1:1").connect_with(async |_, _| Ok(tokio::io::join(tokio::io::simplex(1).0, tokio::io::sink())));
     tokio::time::timeout(3 * SECOND, assert_not_run(silent.connect_timeout(SECOND), "stayed silent")).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_handler_on_tonics_server_cannot_claim_that_it_has_not_run() {
+    let tcp = TcpIncoming::bind(ANY_PORT.parse().unwrap()).unwrap();
+    let client = to(tcp.local_addr().unwrap()).build().await.unwrap();
+    tokio::spawn(transport::Server::builder().add_service(echo()).serve_with_incoming(tcp));
+    let status = say(client.channel(), "corrupt").await.unwrap_err();
+    assert!(status.message() == CORRUPT && !status.metadata().contains_key(MARKS[0]));
+    assert!(CallError::from(status).may_have_run());
+}

@@ -87,3 +87,17 @@ async fn unread_streams_and_a_full_connection_stop_no_other_call() {
         timeout(SECOND, say(channel, "")).await.unwrap().unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_outlasts_the_grace_period_learns_of_the_shutdown() {
+    let (server, channel) = in_memory(builder()).await;
+    let texts = split(&channel, "silence").await;
+    let stop = async {
+        sleep(SECOND / 10).await;
+        server.stop(SECOND / 10).await;
+    };
+    let (stream, unary, ()) = tokio::join!(count(texts), say(channel, "sleep"), stop);
+    for status in [stream.unwrap_err(), unary.unwrap_err()] {
+        assert!(status.code() == Code::Unavailable && status.message().contains("was shutting"), "{status}");
+    }
+}

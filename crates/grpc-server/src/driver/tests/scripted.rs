@@ -4,6 +4,8 @@ use std::{
     task::{Wake, Waker},
 };
 
+use proconsul_http2::socket::READ_BYTES;
+
 use super::*;
 use crate::http2::test_frames::*;
 
@@ -101,7 +103,7 @@ async fn the_calls_of_one_read_take_one_write_no_wake_up_and_leave_no_buffer() {
     let calls: Vec<u8> = (1..=64).flat_map(|number| call(2 * number + 1, "Unary")).collect();
     assert_eq!(script.exchange(&calls), [[HEADERS, DATA, HEADERS].repeat(64)]);
     assert_eq!(script.take_wakes(), 0);
-    assert_eq!((script.driver.session.output().capacity(), script.driver.unprocessed.capacity()), (0, 0));
+    assert_eq!((script.driver.session.output().frames.capacity(), script.driver.unprocessed.capacity()), (0, 0));
     assert!(size_of::<Driver>() <= 1024, "every connection holds {} bytes", size_of::<Driver>());
 }
 
@@ -173,7 +175,7 @@ async fn handlers_that_have_begun_run_and_expire_while_their_client_does_not_rea
     script.exchange(&[frame(DATA, END_STREAM, 3, &message(b"hi")), call(7, "Feed")].concat());
     tokio::time::sleep(Duration::from_secs(6)).await;
     script.exchange(&[]);
-    let backlog = split(script.driver.session.output());
+    let backlog = split(script.driver.session.output().make_contiguous());
     let others: Vec<_> = backlog.iter().filter(|sent| sent.stream != 5).map(|sent| (sent.kind, sent.stream)).collect();
     assert_eq!(others, [(HEADERS, 3), (HEADERS, 1)], "both handlers have returned; data and the new call wait");
     script.socket.is_full = false;
@@ -189,7 +191,7 @@ async fn a_backlog_is_written_in_order_and_then_freed() {
     assert!(script.exchange(&call(1, "Unary")).is_empty());
     script.socket.is_full = false;
     assert_eq!(script.exchange(&frame(PING, 0, 0, &[1; 8])), [[HEADERS, DATA, HEADERS, PING]]);
-    assert_eq!(script.driver.session.output().capacity(), 0);
+    assert_eq!(script.driver.session.output().frames.capacity(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -211,6 +213,7 @@ async fn after_a_violation_calls_end_at_once_and_the_socket_lingers_for_a_limite
 }
 
 #[tokio::test(start_paused = true)]
+#[expect(deprecated, reason = "it covers the released adapter too")]
 async fn a_stop_that_precedes_the_first_turn_is_not_lost() {
     let (connection, surface, _) = server();
     connection.stop(Stop::Drain);

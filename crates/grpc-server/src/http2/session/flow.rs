@@ -8,43 +8,15 @@ use std::cmp::Reverse;
 use super::Session;
 use crate::{
     GrpcServerSettings,
-    http2::{
-        frame::{self, kind},
-        limits::{APPLICATION_UNREAD_BYTES_MAX, INITIAL_WINDOW_BYTES, UNREAD_BYTES_MAX},
-    },
+    http2::limits::{APPLICATION_UNREAD_BYTES_MAX, FIRST_WINDOW_BYTES, UNREAD_BYTES_MAX},
     settings::Rules,
 };
-
-/// The window of one stream, or of the connection.
-#[derive(Debug)]
-pub(super) struct ReceiveWindow {
-    /// Bytes that the client may still send.
-    pub(super) available: u32,
-    /// Bytes received and not yet released.
-    pub(super) unread: u32,
-}
-
-impl ReceiveWindow {
-    pub(super) fn new(available: u32) -> Self {
-        Self { available, unread: 0 }
-    }
-
-    /// Reopens the window to `size`, as far as `unread_max` allows, if that at least doubles it. Small calls rarely cause an update.
-    pub(super) fn reopen(&mut self, stream: u32, size: u32, unread_max: u32, output: &mut Vec<u8>) {
-        let target = unread_max.saturating_sub(self.unread).min(size);
-        let increment = target.saturating_sub(self.available);
-        if increment >= self.available.max(1) {
-            self.available = target;
-            frame::put(output, kind::WINDOW_UPDATE, 0, stream, &increment.to_be_bytes());
-        }
-    }
-}
 
 /// Returns the window of a stream that no handler has read.
 pub(super) fn first_window(settings: &GrpcServerSettings) -> u32 {
     match settings.rules {
         Rules::Consul => settings.stream_window,
-        Rules::Application => INITIAL_WINDOW_BYTES,
+        Rules::Application => FIRST_WINDOW_BYTES.min(settings.stream_window),
     }
 }
 
@@ -60,7 +32,7 @@ impl Session {
         if stream.is_receiving {
             let share = APPLICATION_UNREAD_BYTES_MAX / 2 / open_streams;
             let size = share.clamp(first_window(&self.settings), self.settings.stream_window);
-            stream.receive_window.reopen(id, size, size, &mut self.output);
+            stream.receive_window.reopen(id, size, size, &mut self.output.frames);
         }
         self.release_connection(bytes);
     }
@@ -68,7 +40,7 @@ impl Session {
     pub(super) fn release_connection(&mut self, bytes: u32) {
         let unread_max = if self.rules() == Rules::Consul { UNREAD_BYTES_MAX } else { u32::MAX };
         self.receive_window.unread -= bytes;
-        self.receive_window.reopen(0, self.settings.connection_window, unread_max, &mut self.output);
+        self.receive_window.reopen(0, self.settings.connection_window, unread_max, &mut self.output.frames);
     }
 
     /// Returns the streams to reset because the connection has too many unread bytes. Of the streams with at least half an average

@@ -4,25 +4,21 @@
 use std::{mem::take, time::Instant};
 
 use http::{HeaderMap, StatusCode};
+use proconsul_http2::{Chunks, PeerSettings};
 
 use super::{
-    Event, NewRequest, PartialBlock, ReceiveWindow, SHUTDOWN_PING, Sender, ServerTable, Session, Shutdown, Stream,
-    flow::first_window,
+    Event, NewRequest, PartialBlock, ReceiveWindow, SHUTDOWN_PING, Session, Shutdown, Stream, flow::first_window,
 };
 use crate::http2::{
-    frame::{self, BlockStart, ErrorCode, Frame, PAYLOAD_BYTES_MAX, U31_MAX, Violation, flag, kind, setting},
-    hpack,
+    frame::{self, BlockStart, ErrorCode, Frame, PAYLOAD_BYTES_MAX, Violation, flag, kind},
     limits::{
         DECODED_BYTES_PER_RECEIVE, HEADER_BLOCK_BYTES_MAX, LARGE_HEADERS_BYTES_MAX, SMALL_HEADERS_BYTES,
         WASTED_FRAMES_PER_PING,
     },
-    request::{BLOCK_TOO_LARGE, HeaderList, Rejection},
+    request::{HeaderList, Rejection},
 };
 
 type Events<'a> = dyn FnMut(Event<'_>) + 'a;
-
-const WINDOW_OVERFLOW: Violation = Violation::new(ErrorCode::FlowControl, "a window exceeds its maximum");
-const IDLE_STREAM: Violation = Violation::protocol("a frame names a stream that was never opened");
 
 /// Streams whose windows are adjusted for the cost of one wasted frame.
 const STREAMS_PER_WASTED_FRAME: usize = 64;
@@ -44,23 +40,11 @@ impl Session {
     fn frames<'b>(&mut self, bytes: &'b [u8], now: Instant, events: &mut Events<'_>) -> Result<&'b [u8], Violation> {
         let (start, mut bytes) = bytes.split_at(self.preface.len().min(bytes.len()));
         self.preface = self.preface.strip_prefix(start).ok_or(Violation::protocol("the preface is not HTTP/2's"))?;
+        let mut reader = take(&mut self.reader);
         while !bytes.is_empty() && self.decoded_bytes < DECODED_BYTES_PER_RECEIVE {
-            if self.partial_frame.is_empty()
-                && let Some((frame, rest)) = frame::decode(bytes)?
-            {
-                self.frame(frame, now, events)?;
-                bytes = rest;
-                continue;
-            }
-            let mut partial = take(&mut self.partial_frame);
-            let (part, rest) = bytes.split_at((frame::length(&partial) - partial.len()).min(bytes.len()));
-            partial.extend_from_slice(part);
-            bytes = rest;
-            match frame::decode(&partial)? {
-                Some((frame, _)) => self.frame(frame, now, events)?,
-                None => self.partial_frame = partial,
-            }
+            reader.next(&mut bytes, PAYLOAD_BYTES_MAX, |frame| self.frame(frame, now, events))?;
         }
+        self.reader = reader;
         Ok(bytes)
     }
 
@@ -80,8 +64,8 @@ impl Session {
             Frame::Data { stream, bytes, flow_bytes, ends_stream } => {
                 self.data(stream, bytes, flow_bytes, ends_stream, events)
             }
-            Frame::Reset { stream } => self.reset(stream, events),
-            Frame::WindowUpdate { stream: 0, increment } => self.connection_window_update(increment),
+            Frame::Reset { stream, .. } => self.reset(stream, events),
+            Frame::WindowUpdate { stream: 0, increment } => self.send_flow.update_connection(increment),
             Frame::WindowUpdate { stream, increment } => self.stream_window_update(stream, increment, events),
             Frame::Ping(payload) => self.ping(payload, now),
             // The client acknowledges the ping after every request that it sent before it saw the first `GOAWAY`.
@@ -89,8 +73,8 @@ impl Session {
                 self.go_away(ErrorCode::NoError, "");
                 Ok(())
             }
-            Frame::GoAway { is_error: true } => Err(Violation::new(ErrorCode::NoError, "the client reported an error")),
-            Frame::GoAway { is_error: false } => {
+            Frame::GoAway { code: 1.., .. } => Err(Violation::new(ErrorCode::NoError, "the client reported an error")),
+            Frame::GoAway { code: 0, .. } => {
                 self.client_goes_away = true;
                 self.flood.waste(1)
             }
@@ -107,7 +91,12 @@ impl Session {
         if !self.liveness.has_sent_since_ping() {
             self.flood.waste(WASTED_FRAMES_PER_PING).map_err(|_| Violation::TOO_MANY_PINGS)?;
         }
-        self.liveness.ping(payload, self.settings.client_ping_min(!self.streams.is_empty()), now, &mut self.output)
+        self.liveness.ping(
+            payload,
+            self.settings.client_ping_min(!self.streams.is_empty()),
+            now,
+            &mut self.output.frames,
+        )
     }
 
     fn continuation(
@@ -116,14 +105,9 @@ impl Session {
         frame: Frame<'_>,
         events: &mut Events<'_>,
     ) -> Result<(), Violation> {
-        let (fragment, ends_block) = match frame {
-            Frame::Continuation { stream, fragment, ends_block } if stream == block.start.stream => {
-                (fragment, ends_block)
-            }
-            _ => return Err(Violation::protocol("another frame interrupts a header block")),
-        };
+        let (fragment, ends_block) = frame.continuing(block.start)?;
         if block.bytes.len() + fragment.len() > HEADER_BLOCK_BYTES_MAX {
-            return Err(BLOCK_TOO_LARGE);
+            return Err(Violation::BLOCK_TOO_LARGE);
         }
         block.bytes.extend_from_slice(fragment);
         if ends_block {
@@ -186,9 +170,8 @@ impl Session {
             }
         };
         let stream = Stream {
-            request: Some(Box::new(NewRequest { stream: id, head, body: Vec::new(), is_complete: ends_stream })),
-            send_window: self.initial_send_window.into(),
-            sender: Sender::Idle,
+            request: Some(Box::new(NewRequest { stream: id, head, body: Chunks::default(), is_complete: ends_stream })),
+            send_window: self.send_flow.open(),
             receive_window: ReceiveWindow::new(first_window(&self.settings)),
             last_read: 0,
             is_receiving: !ends_stream,
@@ -210,11 +193,11 @@ impl Session {
         events: &mut Events<'_>,
     ) -> Result<(), Violation> {
         if self.is_idle(id) {
-            return Err(IDLE_STREAM);
+            return Err(Violation::IDLE_STREAM);
         }
         // The frame counts for the connection's window even if its stream rejects it.
-        let exceeded = Violation::new(ErrorCode::FlowControl, "data exceeds the connection's window");
-        self.receive_window.available = self.receive_window.available.checked_sub(flow_bytes).ok_or(exceeded)?;
+        self.receive_window.available =
+            self.receive_window.available.checked_sub(flow_bytes).ok_or(Violation::WINDOW_EXCEEDED)?;
         self.flood.waste(usize::from(bytes.is_empty() && !is_last))?;
         match self.streams.get_mut(&id) {
             Some(stream) => match stream.accept(bytes.len() as u32, flow_bytes, is_last) {
@@ -223,11 +206,11 @@ impl Session {
                     if !is_last {
                         // Padding uses up the window, and no reader releases it.
                         let size = first_window(&self.settings);
-                        stream.receive_window.reopen(id, size, size, &mut self.output);
+                        stream.receive_window.reopen(id, size, size, &mut self.output.frames);
                     }
                     match &mut stream.request {
                         Some(request) => {
-                            request.body.extend_from_slice(bytes);
+                            request.body.push(bytes);
                             request.is_complete = is_last;
                         }
                         None => events(Event::Data { stream: id, bytes, is_last }),
@@ -250,7 +233,7 @@ impl Session {
         match self.remove(id) {
             Some(stream) if stream.request.is_some() => return self.flood.reset_pending(),
             Some(_) => events(Event::Reset { stream: id }),
-            None if self.is_idle(id) => return Err(IDLE_STREAM),
+            None if self.is_idle(id) => return Err(Violation::IDLE_STREAM),
             None => {}
         }
         Ok(())
@@ -259,70 +242,23 @@ impl Session {
     fn settings(&mut self, settings: &[[u8; 6]]) -> Result<(), Violation> {
         self.has_settings = true;
         self.flood.waste(1)?;
-        let mut initial_window = self.initial_send_window;
-        for &[high, low, value @ ..] in settings {
-            match (u16::from_be_bytes([high, low]), u32::from_be_bytes(value)) {
-                (setting::HEADER_TABLE_SIZE, bytes)
-                    if (bytes as usize) < hpack::TABLE_BYTES && self.server_table == ServerTable::Initial =>
-                {
-                    self.server_table = ServerTable::MustShrink;
-                }
-                (setting::ENABLE_PUSH, 2..) => return Err(Violation::protocol("SETTINGS_ENABLE_PUSH is invalid")),
-                (setting::INITIAL_WINDOW_SIZE, bytes) if bytes > U31_MAX => return Err(WINDOW_OVERFLOW),
-                (setting::INITIAL_WINDOW_SIZE, bytes) => initial_window = bytes,
-                (setting::MAX_FRAME_SIZE, bytes) if !(PAYLOAD_BYTES_MAX..1 << 24).contains(&(bytes as usize)) => {
-                    return Err(Violation::protocol("SETTINGS_MAX_FRAME_SIZE is invalid"));
-                }
-                _ => {}
-            }
+        let windows = self.streams.iter_mut().map(|(id, stream)| (*id, &mut stream.send_window));
+        if let Some(bytes) = PeerSettings::read(settings, &mut self.encoder_table)?.initial_window
+            && self.send_flow.set_initial_window(bytes, windows)?
+        {
+            self.flood.waste(self.streams.len() / STREAMS_PER_WASTED_FRAME)?;
         }
-        self.set_initial_send_window(initial_window)?;
-        frame::put(&mut self.output, kind::SETTINGS, flag::ACK, 0, &[]);
-        Ok(())
-    }
-
-    /// Changes the windows of all open streams by the difference to the previous initial size.
-    fn set_initial_send_window(&mut self, bytes: u32) -> Result<(), Violation> {
-        let change = i64::from(bytes) - i64::from(self.initial_send_window);
-        if change == 0 {
-            return Ok(());
-        }
-        self.initial_send_window = bytes;
-        self.flood.waste(self.streams.len() / STREAMS_PER_WASTED_FRAME)?;
-        let queued = self.senders.len();
-        for (id, stream) in &mut self.streams {
-            stream.send_window += change;
-            if stream.send_window > U31_MAX.into() {
-                return Err(WINDOW_OVERFLOW);
-            }
-            stream.unblock(*id, &mut self.senders);
-        }
-        // The map's order is random, and older streams go first.
-        self.senders.make_contiguous()[queued..].sort_unstable();
-        Ok(())
-    }
-
-    fn connection_window_update(&mut self, increment: u32) -> Result<(), Violation> {
-        if increment == 0 {
-            return Err(Violation::protocol("a window update is zero"));
-        }
-        self.send_window = Some(self.send_window + increment).filter(|sum| *sum <= U31_MAX).ok_or(WINDOW_OVERFLOW)?;
+        frame::put(&mut self.output.frames, kind::SETTINGS, flag::ACK, 0, &[]);
         Ok(())
     }
 
     fn stream_window_update(&mut self, id: u32, increment: u32, events: &mut Events<'_>) -> Result<(), Violation> {
         let Some(stream) = self.streams.get_mut(&id) else {
-            return if self.is_idle(id) { Err(IDLE_STREAM) } else { Ok(()) };
+            return if self.is_idle(id) { Err(Violation::IDLE_STREAM) } else { Ok(()) };
         };
-        stream.send_window += i64::from(increment);
-        if increment == 0 {
-            self.stream_error(id, ErrorCode::Protocol, events)
-        } else if stream.send_window > U31_MAX.into() {
-            self.stream_error(id, ErrorCode::FlowControl, events)
-        } else {
-            stream.unblock(id, &mut self.senders);
-            Ok(())
-        }
+        self.send_flow
+            .update_stream(id, &mut stream.send_window, increment)
+            .or_else(|code| self.stream_error(id, code, events))
     }
 
     /// Resets a stream because of a frame of the client.

@@ -1,9 +1,8 @@
 //! Responses: headers, data within the client's windows, and the end of a stream.
-use std::collections::VecDeque;
-
+use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
-use super::{Sender, ServerTable, Session, Stream};
+use super::Session;
 use crate::http2::{
     frame::{self, ErrorCode, PAYLOAD_BYTES_MAX, flag, kind},
     hpack,
@@ -20,32 +19,25 @@ impl Session {
         }
     }
 
-    /// Sends as many of `bytes` as fit into one frame and into the client's windows, and returns their number, which is zero while the
+    /// Takes as many of `bytes` as fit into one frame and into the client's windows, and returns their number, which is zero while the
     /// session is congested. If that is not all, [`next_sender`](Self::next_sender) returns the stream when it is its turn again.
-    pub fn send_data(&mut self, id: u32, bytes: &[u8]) -> usize {
-        let room = self.room();
-        let Some(stream) = self.streams.get_mut(&id) else { return bytes.len() };
-        let window = stream.send_window.clamp(0, room.into()) as usize;
-        let count = bytes.len().min(window).min(PAYLOAD_BYTES_MAX);
+    pub fn send_data(&mut self, id: u32, bytes: &mut Bytes) -> usize {
+        let turn_bytes = if self.is_congested() { 0 } else { PAYLOAD_BYTES_MAX };
+        let Some(stream) = self.streams.get_mut(&id) else { return std::mem::take(bytes).len() };
+        let count = self.send_flow.grant(id, &mut stream.send_window, bytes.len(), turn_bytes);
         if count > 0 {
-            stream.send_window -= count as i64;
-            self.send_window -= count as u32;
-            frame::put(&mut self.output, kind::DATA, 0, id, &bytes[..count]);
-            self.liveness.sent(count, &mut self.output);
-        }
-        if count < bytes.len() && stream.sender != Sender::Queued {
-            stream.sender = Sender::Blocked;
-            stream.unblock(id, &mut self.senders);
+            self.output.put_data(id, bytes, count);
+            self.liveness.sent(count, &mut self.output.frames);
         }
         count
     }
 
     /// Returns the next stream that had more to send and may go on. Streams take turns, one frame each.
     pub fn next_sender(&mut self) -> Option<u32> {
-        while self.room() > 0 {
-            let id = self.senders.pop_front()?;
+        while self.send_flow.has_sender() && !self.is_congested() {
+            let id = self.send_flow.senders.pop_front()?;
             if let Some(stream) = self.streams.get_mut(&id) {
-                stream.sender = Sender::Idle;
+                stream.send_window.begin_turn();
                 return Some(id);
             }
         }
@@ -60,8 +52,8 @@ impl Session {
         match trailers {
             Some(trailers) => self.put_block(id, None, trailers, true),
             None => {
-                frame::put(&mut self.output, kind::DATA, flag::END_STREAM, id, &[]);
-                self.liveness.sent(0, &mut self.output);
+                frame::put(&mut self.output.frames, kind::DATA, flag::END_STREAM, id, &[]);
+                self.liveness.sent(0, &mut self.output.frames);
             }
         }
         self.finish(id);
@@ -74,11 +66,6 @@ impl Session {
         }
     }
 
-    /// Returns the data bytes that the connection can send now.
-    fn room(&self) -> u32 {
-        if self.is_congested() { 0 } else { self.send_window }
-    }
-
     /// Closes a stream whose response is complete. A client that is still sending is told to stop (RFC 9113, 8.1).
     fn finish(&mut self, id: u32) {
         if self.remove(id).is_some_and(|stream| stream.is_receiving) {
@@ -87,26 +74,13 @@ impl Session {
     }
 
     pub(super) fn put_block(&mut self, id: u32, status: Option<StatusCode>, fields: &HeaderMap, ends_stream: bool) {
-        frame::put_block(&mut self.output, id, ends_stream, |block| {
-            if self.server_table == ServerTable::MustShrink {
-                self.server_table = ServerTable::Zero;
-                block.push(hpack::EMPTY_TABLE);
-            }
+        frame::put_block(&mut self.output.frames, id, ends_stream, |block| {
+            self.encoder_table.begin_block(block);
             if let Some(status) = status {
                 hpack::put_status(block, status);
             }
             hpack::put_fields(block, fields);
         });
-        self.liveness.sent(0, &mut self.output);
-    }
-}
-
-impl Stream {
-    /// Queues a blocked stream if its own window has room.
-    pub(super) fn unblock(&mut self, id: u32, senders: &mut VecDeque<u32>) {
-        if self.sender == Sender::Blocked && self.send_window > 0 {
-            self.sender = Sender::Queued;
-            senders.push_back(id);
-        }
+        self.liveness.sent(0, &mut self.output.frames);
     }
 }

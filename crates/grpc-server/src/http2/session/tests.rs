@@ -61,7 +61,7 @@ impl Peer {
 
     /// Takes the server's frames.
     fn frames(&mut self) -> Vec<Sent> {
-        split(&std::mem::take(self.session.output()))
+        split(&std::mem::take(self.session.output().make_contiguous()))
     }
 
     /// Takes the server's frames, as their types, flags and streams.
@@ -99,8 +99,9 @@ fn padding_priorities_continuations_trailers_and_unknown_frames_change_no_reques
     peer.send(&[frame(CONTINUATION, 0, 1, &[]), frame(CONTINUATION, END_HEADERS, 1, &block[5..])].concat());
     peer.send(&[frame(DATA, PADDED, 1, b"\x03ab\0\0\0"), frame(0x42, 0xff, 1, b"?"), frame(DATA, 0, 1, b"c")].concat());
     peer.send(&headers(1, &field("trailer", "x"), true));
-    let request = peer.session.next_request().expect("a request");
-    assert_eq!((request.head.uri.path(), &request.body[..], request.is_complete), ("/a/b", &b"abc"[..], true));
+    let mut request = peer.session.next_request().expect("a request");
+    let body = request.body.pop().expect("a body");
+    assert_eq!((request.head.uri.path(), &body[..], request.is_complete), ("/a/b", &b"abc"[..], true));
     assert_eq!(peer.frames(), []);
 }
 
@@ -108,14 +109,14 @@ fn padding_priorities_continuations_trailers_and_unknown_frames_change_no_reques
 fn data_waits_for_the_window_of_its_stream_through_changes_of_the_initial_size() {
     let mut peer = Peer::new(&[(INITIAL_WINDOW_SIZE, 10)]);
     peer.open(1);
-    assert_eq!((peer.session.send_data(1, &[0; 100]), peer.session.next_sender()), (10, None));
+    assert_eq!((peer.session.send_data(1, &mut vec![0; 100].into()), peer.session.next_sender()), (10, None));
     // The window becomes -6, and then zero.
     peer.send(&[settings(&[(INITIAL_WINDOW_SIZE, 4)]), window_update(1, 6)].concat());
-    assert_eq!((peer.session.next_sender(), peer.session.send_data(1, &[0; 90])), (None, 0));
+    assert_eq!((peer.session.next_sender(), peer.session.send_data(1, &mut vec![0; 90].into())), (None, 0));
     peer.send(&settings(&[(INITIAL_WINDOW_SIZE, 1000), (INITIAL_WINDOW_SIZE, 7)]));
-    assert_eq!((peer.session.next_sender(), peer.session.send_data(1, &[0; 90])), (Some(1), 3));
+    assert_eq!((peer.session.next_sender(), peer.session.send_data(1, &mut vec![0; 90].into())), (Some(1), 3));
     peer.send(&window_update(1, 1000));
-    assert_eq!((peer.session.next_sender(), peer.session.send_data(1, &[0; 87])), (Some(1), 87));
+    assert_eq!((peer.session.next_sender(), peer.session.send_data(1, &mut vec![0; 87].into())), (Some(1), 87));
     assert_eq!(peer.session.next_sender(), None);
 }
 
@@ -124,12 +125,12 @@ fn streams_take_turns_at_the_window_of_the_connection() {
     let (mut peer, bytes) = (Peer::new(&[(INITIAL_WINDOW_SIZE, 1 << 30)]), vec![0; 1 << 20]);
     for stream in [1, 3, 5] {
         peer.open(stream);
-        peer.session.send_data(stream, &bytes);
+        peer.session.send_data(stream, &mut bytes.clone().into());
     }
     let mut turns = Vec::new();
     for _ in 0..4 {
         while let Some(stream) = peer.session.next_sender() {
-            turns.push((stream, peer.session.send_data(stream, &bytes)));
+            turns.push((stream, peer.session.send_data(stream, &mut bytes.clone().into())));
         }
         peer.send(&window_update(0, 100));
     }
@@ -210,16 +211,16 @@ fn the_acknowledgement_of_a_bdp_ping_is_held_only_while_little_is_sent() {
     let holding = || {
         let mut peer = Peer::new(&[]);
         peer.open(1);
-        peer.session.send_data(1, &[0; 100]);
+        peer.session.send_data(1, &mut vec![0; 100].into());
         peer.send(&bdp_ping);
-        peer.session.send_data(1, &[0; 100]);
+        peer.session.send_data(1, &mut vec![0; 100].into());
         assert_eq!(peer.kinds(), [data, data]);
         peer
     };
     let mut peer = holding();
-    peer.session.send_data(1, &[0; BDP_SAMPLE_BYTES - 200]);
+    peer.session.send_data(1, &mut vec![0; BDP_SAMPLE_BYTES - 200].into());
     assert_eq!(peer.kinds(), [data, ack]);
-    peer.session.send_data(1, &[0; BDP_SAMPLE_BYTES]);
+    peer.session.send_data(1, &mut vec![0; BDP_SAMPLE_BYTES].into());
     peer.send(&bdp_ping);
     assert_eq!(peer.kinds(), [data, ack], "a bulk transfer is measured without delay");
     peer.send(&bdp_ping);

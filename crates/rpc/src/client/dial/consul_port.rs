@@ -121,6 +121,21 @@ impl AsyncWrite for ConsulFallback {
         Poll::Ready(Ok(count))
     }
 
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.state {
+            State::Decided => Pin::new(&mut self.io).poll_write_vectored(cx, parts),
+            _ => self.poll_write(cx, parts.iter().find(|part| !part.is_empty()).map_or(&[], |part| part)),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.io.is_write_vectored()
+    }
+
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_flush(cx)
     }

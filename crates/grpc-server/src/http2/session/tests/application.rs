@@ -42,9 +42,9 @@ fn the_keepalive_follows_its_setting() {
 fn a_window_grows_once_its_handler_reads() {
     let mut peer = peer_with(GrpcServerSettings::default().stream_window(500_000));
     peer.open(1);
-    peer.send(&frame(DATA, 0, 1, &[0; 13_107]).repeat(5));
+    peer.send(&frame(DATA, 0, 1, &[0; 13 * 1024]).repeat(5));
     assert_eq!(peer.frames(), []);
-    peer.session.release(1, 65_535);
+    peer.session.release(1, 65 * 1024);
     assert_eq!(peer.frames(), split(&window_update(1, 500_000)));
 }
 

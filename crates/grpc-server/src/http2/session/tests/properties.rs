@@ -51,7 +51,7 @@ fn encode(step: &Step, last: &mut u32) -> Vec<u8> {
 
 /// Sends the steps in pieces of `cut` bytes. After each group of steps the server sends all that its windows allow.
 fn run(groups: &[Vec<Step>], cut: usize) -> (Vec<Sent>, Vec<String>, Result<(), Violation>) {
-    let (mut peer, mut last, endless) = (Peer::new(&[]), 1, vec![0; 20_000]);
+    let (mut peer, mut last, endless) = (Peer::new(&[]), 1, bytes::Bytes::from(vec![0; 20_000]));
     peer.open(1);
     let mut sent = Vec::new();
     let result = groups.iter().try_for_each(|group| {
@@ -59,16 +59,16 @@ fn run(groups: &[Vec<Step>], cut: usize) -> (Vec<Sent>, Vec<String>, Result<(), 
         bytes.chunks(cut).try_for_each(|piece| peer.try_send(piece))?;
         while let Some(request) = peer.session.next_request() {
             peer.events.push(format!("{request:?}"));
-            peer.session.send_data(request.stream, &endless);
+            peer.session.send_data(request.stream, &mut endless.clone());
         }
         while let Some(stream) = peer.session.next_sender() {
-            peer.session.send_data(stream, &endless);
+            peer.session.send_data(stream, &mut endless.clone());
         }
         sent.extend(peer.frames());
         let session = &peer.session;
         let unread = session.streams.values().map(|stream| stream.receive_window.unread).sum::<u32>();
         assert_eq!(session.receive_window.unread, unread);
-        let is_stuck = |stream: &Stream| stream.sender == Sender::Blocked && stream.send_window > 0;
+        let is_stuck = |stream: &Stream| stream.send_window.is_blocked_with_room();
         assert!(!session.streams.values().any(is_stuck));
         Ok(())
     });

@@ -1,4 +1,3 @@
-use http::HeaderValue;
 use proptest::{collection::vec, prelude::*};
 
 use super::*;

@@ -6,48 +6,54 @@
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Length of a frame's header.
-pub(super) const HEADER_BYTES: usize = 9;
-/// Longest payload of a frame in either direction: the protocol's initial value, which every peer accepts.
-pub(super) const PAYLOAD_BYTES_MAX: usize = 16 * 1024;
+pub const HEADER_BYTES: usize = 9;
+/// Position of the flags in a frame's header.
+pub(crate) const FLAGS_OFFSET: usize = 4;
+/// Longest payload of a frame that is sent: the protocol's initial value, which every peer accepts.
+pub const PAYLOAD_BYTES_MAX: usize = 16 * 1024;
 /// Largest stream identifier, window and window increment.
-pub(super) const U31_MAX: u32 = (1 << 31) - 1;
+pub const U31_MAX: u32 = (1 << 31) - 1;
 
 /// Frame types.
-pub(crate) mod kind {
-    pub(crate) const DATA: u8 = 0;
-    pub(crate) const HEADERS: u8 = 1;
-    pub(crate) const PRIORITY: u8 = 2;
-    pub(crate) const RST_STREAM: u8 = 3;
-    pub(crate) const SETTINGS: u8 = 4;
-    pub(crate) const PUSH_PROMISE: u8 = 5;
-    pub(crate) const PING: u8 = 6;
-    pub(crate) const GOAWAY: u8 = 7;
-    pub(crate) const WINDOW_UPDATE: u8 = 8;
-    pub(crate) const CONTINUATION: u8 = 9;
+pub mod kind {
+    pub const DATA: u8 = 0;
+    pub const HEADERS: u8 = 1;
+    pub const PRIORITY: u8 = 2;
+    pub const RST_STREAM: u8 = 3;
+    pub const SETTINGS: u8 = 4;
+    pub const PUSH_PROMISE: u8 = 5;
+    pub const PING: u8 = 6;
+    pub const GOAWAY: u8 = 7;
+    pub const WINDOW_UPDATE: u8 = 8;
+    pub const CONTINUATION: u8 = 9;
 }
 
 /// Frame flags.
-pub(crate) mod flag {
-    pub(crate) const ACK: u8 = 0x1;
-    pub(crate) const END_STREAM: u8 = 0x1;
-    pub(crate) const END_HEADERS: u8 = 0x4;
-    pub(crate) const PADDED: u8 = 0x8;
-    pub(crate) const HAS_PRIORITY: u8 = 0x20;
+pub mod flag {
+    pub const ACK: u8 = 0x1;
+    pub const END_STREAM: u8 = 0x1;
+    pub const END_HEADERS: u8 = 0x4;
+    pub const PADDED: u8 = 0x8;
+    pub const HAS_PRIORITY: u8 = 0x20;
 }
 
 /// Identifiers of settings.
-pub(crate) mod setting {
-    pub(crate) const HEADER_TABLE_SIZE: u16 = 1;
-    pub(crate) const ENABLE_PUSH: u16 = 2;
-    pub(crate) const MAX_CONCURRENT_STREAMS: u16 = 3;
-    pub(crate) const INITIAL_WINDOW_SIZE: u16 = 4;
-    pub(crate) const MAX_FRAME_SIZE: u16 = 5;
-    pub(crate) const MAX_HEADER_LIST_SIZE: u16 = 6;
+pub mod setting {
+    pub const HEADER_TABLE_SIZE: u16 = 1;
+    pub const ENABLE_PUSH: u16 = 2;
+    pub const MAX_CONCURRENT_STREAMS: u16 = 3;
+    pub const INITIAL_WINDOW_SIZE: u16 = 4;
+    pub const MAX_FRAME_SIZE: u16 = 5;
+    pub const MAX_HEADER_LIST_SIZE: u16 = 6;
+    /// A private setting, which other peers ignore. With [`MARKS_REFUSALS_ON`], the server promises that only its own dispatch can mark a
+    /// call as not run.
+    pub const MARKS_REFUSALS: u16 = 0xf0c5;
+    /// Another use of the same identifier is unlikely to have this value.
+    pub const MARKS_REFUSALS_ON: u32 = u32::from_be_bytes(*b"mark");
 }
 
-/// Error code of a `RST_STREAM` or `GOAWAY` that the server sends.
+/// Error code of a `RST_STREAM` or `GOAWAY`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ErrorCode {
     NoError = 0x0,
     Protocol = 0x1,
@@ -56,13 +62,14 @@ pub enum ErrorCode {
     StreamClosed = 0x5,
     FrameSize = 0x6,
     RefusedStream = 0x7,
+    Cancel = 0x8,
     Compression = 0x9,
     EnhanceYourCalm = 0xb,
+    InadequateSecurity = 0xc,
 }
 
-/// Connection error: the client gets a `GOAWAY` with the code, and with the reason as debug data.
+/// Connection error: the peer gets a `GOAWAY` with the code, and with the reason as debug data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Violation {
     pub code: ErrorCode,
     pub reason: &'static str,
@@ -70,20 +77,23 @@ pub struct Violation {
 
 impl Violation {
     /// grpc-go's clients match on this reason, and ping less often after it.
-    pub(crate) const TOO_MANY_PINGS: Self = Self::new(ErrorCode::EnhanceYourCalm, "too_many_pings");
+    pub const TOO_MANY_PINGS: Self = Self::new(ErrorCode::EnhanceYourCalm, "too_many_pings");
+    pub const BLOCK_TOO_LARGE: Self = Self::new(ErrorCode::EnhanceYourCalm, "a header block is too large");
+    pub const IDLE_STREAM: Self = Self::protocol("a frame names a stream that was never opened");
+    pub const WINDOW_EXCEEDED: Self = Self::new(ErrorCode::FlowControl, "data exceeds the connection's window");
 
-    pub(super) const fn new(code: ErrorCode, reason: &'static str) -> Self {
+    pub const fn new(code: ErrorCode, reason: &'static str) -> Self {
         Self { code, reason }
     }
 
-    pub(super) const fn protocol(reason: &'static str) -> Self {
+    pub const fn protocol(reason: &'static str) -> Self {
         Self::new(ErrorCode::Protocol, reason)
     }
 }
 
-/// Frame of a client, without its padding.
+/// Frame of the peer, without its padding.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Frame<'a> {
+pub enum Frame<'a> {
     /// `flow_bytes` is the length that counts for flow control, which includes the padding.
     Data {
         stream: u32,
@@ -108,12 +118,15 @@ pub(super) enum Frame<'a> {
     },
     Reset {
         stream: u32,
+        code: u32,
     },
     Settings(&'a [[u8; 6]]),
     Ping([u8; 8]),
     PingAck([u8; 8]),
     GoAway {
-        is_error: bool,
+        last_stream: u32,
+        code: u32,
+        debug: &'a [u8],
     },
     WindowUpdate {
         stream: u32,
@@ -123,27 +136,69 @@ pub(super) enum Frame<'a> {
     Unknown,
 }
 
+impl<'a> Frame<'a> {
+    /// Returns the next fragment of an unfinished header block, and whether it is the last.
+    pub fn continuing(self, block: BlockStart) -> Result<(&'a [u8], bool), Violation> {
+        match self {
+            Self::Continuation { stream, fragment, ends_block } if stream == block.stream => Ok((fragment, ends_block)),
+            _ => Err(Violation::protocol("another frame interrupts a header block")),
+        }
+    }
+}
+
+/// Splits the peer's bytes into frames. Only a frame that a read has cut is copied.
+#[derive(Debug, Default)]
+pub struct Reader {
+    /// Beginning of a frame whose rest is still to come.
+    partial: Vec<u8>,
+}
+
+impl Reader {
+    /// Takes some of `bytes`, and calls `handle` if they complete a frame.
+    pub fn next(
+        &mut self,
+        bytes: &mut &[u8],
+        payload_bytes_max: usize,
+        handle: impl FnOnce(Frame<'_>) -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        if self.partial.is_empty()
+            && let Some((frame, rest)) = decode(bytes, payload_bytes_max)?
+        {
+            *bytes = rest;
+            return handle(frame);
+        }
+        let (part, rest) = bytes.split_at((length(&self.partial) - self.partial.len()).min(bytes.len()));
+        self.partial.extend_from_slice(part);
+        *bytes = rest;
+        if let Some((frame, _)) = decode(&self.partial, payload_bytes_max)? {
+            handle(frame)?;
+            self.partial = Vec::new();
+        }
+        Ok(())
+    }
+}
+
 /// Facts of the `HEADERS` frame that begins a header block.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct BlockStart {
-    pub(super) stream: u32,
-    pub(super) ends_stream: bool,
-    pub(super) depends_on_itself: bool,
+pub struct BlockStart {
+    pub stream: u32,
+    pub ends_stream: bool,
+    pub depends_on_itself: bool,
 }
 
 /// Returns the length of the frame that `bytes` begin with, header included, or the header's length while the header is incomplete.
-pub(super) fn length(bytes: &[u8]) -> usize {
+pub fn length(bytes: &[u8]) -> usize {
     let payload = |&[a, b, c, ..]: &[u8; HEADER_BYTES]| u32::from_be_bytes([0, a, b, c]) as usize;
     HEADER_BYTES + bytes.first_chunk().map_or(0, payload)
 }
 
 /// Decodes the first frame, and returns it with the bytes after it. `None`: the frame is incomplete.
-pub(super) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, &[u8])>, Violation> {
+fn decode(bytes: &[u8], payload_bytes_max: usize) -> Result<Option<(Frame<'_>, &[u8])>, Violation> {
     let Some((&[_, _, _, kind, flags, stream @ ..], rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
         return Ok(None);
     };
     let payload_bytes = length(bytes) - HEADER_BYTES;
-    if payload_bytes > PAYLOAD_BYTES_MAX {
+    if payload_bytes > payload_bytes_max {
         return Err(Violation::new(ErrorCode::FrameSize, "a frame exceeds SETTINGS_MAX_FRAME_SIZE"));
     }
     let Some((payload, rest)) = rest.split_at_checked(payload_bytes) else { return Ok(None) };
@@ -180,18 +235,18 @@ fn decode_payload(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Result<Fr
             };
             Frame::Priority { stream, error }
         }
-        RST_STREAM => exactly::<4>(payload).map(|_code| Frame::Reset { stream })?,
+        RST_STREAM => Frame::Reset { stream, code: u32::from_be_bytes(exactly(payload)?) },
         SETTINGS if has(flag::ACK) => exactly::<0>(payload).map(|_| Frame::SettingsAck)?,
         SETTINGS => match payload.as_chunks() {
             (settings, []) => Frame::Settings(settings),
             _ => return Err(WRONG_SIZE),
         },
-        PUSH_PROMISE => return Err(Violation::protocol("a client sent PUSH_PROMISE")),
+        PUSH_PROMISE => return Err(Violation::protocol("PUSH_PROMISE is not allowed")),
         PING if has(flag::ACK) => Frame::PingAck(exactly(payload)?),
         PING => Frame::Ping(exactly(payload)?),
         GOAWAY => {
-            let &[_, _, _, _, code @ ..] = payload.first_chunk::<8>().ok_or(WRONG_SIZE)?;
-            Frame::GoAway { is_error: code != [0; 4] }
+            let (&[a, b, c, d, code @ ..], debug) = payload.split_first_chunk::<8>().ok_or(WRONG_SIZE)?;
+            Frame::GoAway { last_stream: u31([a, b, c, d]), code: u32::from_be_bytes(code), debug }
         }
         WINDOW_UPDATE => Frame::WindowUpdate { stream, increment: u31(exactly(payload)?) },
         _ => Frame::Unknown,
@@ -216,20 +271,22 @@ fn u31(bytes: [u8; 4]) -> u32 {
 }
 
 /// Encodes the header of a frame.
-pub(super) fn header(kind: u8, flags: u8, stream: u32, payload_bytes: usize) -> [u8; HEADER_BYTES] {
+#[inline]
+pub fn header(kind: u8, flags: u8, stream: u32, payload_bytes: usize) -> [u8; HEADER_BYTES] {
     let ([_, a, b, c], [s0, s1, s2, s3]) = ((payload_bytes as u32).to_be_bytes(), stream.to_be_bytes());
     [a, b, c, kind, flags, s0, s1, s2, s3]
 }
 
 /// Appends a frame.
-pub(super) fn put(output: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
+#[inline]
+pub fn put(output: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
     output.reserve(HEADER_BYTES + payload.len());
     output.extend_from_slice(&header(kind, flags, stream, payload.len()));
     output.extend_from_slice(payload);
 }
 
 /// Appends a `SETTINGS` frame.
-pub(super) fn put_settings(output: &mut Vec<u8>, settings: &[(u16, u32)]) {
+pub fn put_settings(output: &mut Vec<u8>, settings: &[(u16, u32)]) {
     output.extend_from_slice(&header(kind::SETTINGS, 0, 0, 6 * settings.len()));
     for (id, value) in settings {
         output.extend_from_slice(&id.to_be_bytes());
@@ -238,13 +295,13 @@ pub(super) fn put_settings(output: &mut Vec<u8>, settings: &[(u16, u32)]) {
 }
 
 /// Appends a `GOAWAY` frame.
-pub(super) fn put_go_away(output: &mut Vec<u8>, last_stream: u32, code: ErrorCode, debug: &str) {
+pub fn put_go_away(output: &mut Vec<u8>, last_stream: u32, code: ErrorCode, debug: &str) {
     let payload = [&last_stream.to_be_bytes(), &(code as u32).to_be_bytes(), debug.as_bytes()].concat();
     put(output, kind::GOAWAY, 0, 0, &payload);
 }
 
 /// Appends the header block that `encode` writes, as a `HEADERS` frame and as many `CONTINUATION` frames as it needs.
-pub(super) fn put_block(output: &mut Vec<u8>, stream: u32, ends_stream: bool, encode: impl FnOnce(&mut Vec<u8>)) {
+pub fn put_block(output: &mut Vec<u8>, stream: u32, ends_stream: bool, encode: impl FnOnce(&mut Vec<u8>)) {
     let start = output.len();
     output.extend_from_slice(&[0; HEADER_BYTES]);
     encode(output);

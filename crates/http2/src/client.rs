@@ -1,0 +1,329 @@
+//! The client's side of one connection as a pure core: bytes go in, and bytes and wakers come out.
+//!
+//! A hostile server can order no more than this:
+//!
+//! | resource | limit |
+//! |---|---|
+//! | unread data | the windows of [`Config`] |
+//! | an incomplete frame | [`Config::frame_bytes_max`] |
+//! | a head or trailers | [`Config::header_bytes_max`]; beyond [`HEADER_EXCESS_BYTES_MAX`] more, the connection closes |
+//! | unwritten acknowledgements and window updates | [`REPLY_BYTES_MAX`] |
+//! | unwritten requests | [`BACKLOG_BYTES_STOP_DATA`] and [`BACKLOG_BYTES_STOP_OPENING`] |
+//! | work without a pause | [`WORK_BYTES_PER_RECEIVE`] |
+//! | streams | none, because push is off |
+mod error; // why a stream has failed
+mod receive; // frames of the server
+mod response; // responses, as callers read them
+mod send; // requests
+
+use std::{collections::VecDeque, sync::Arc, task::Waker};
+
+use bytes::Bytes;
+use foldhash::HashMap;
+use http::{HeaderMap, StatusCode};
+
+pub use self::{
+    error::{Failure, GoAway, StreamError},
+    response::Piece,
+};
+use crate::{
+    Chunks, Output,
+    flow::{self, INITIAL_WINDOW_BYTES, ReceiveWindow, SendFlow, SendWindow},
+    frame::{self, BlockStart, ErrorCode, PREFACE, U31_MAX, kind, setting},
+    hpack,
+};
+
+/// Unwritten output from which on data waits in its stream.
+pub const BACKLOG_BYTES_STOP_DATA: usize = 128 * 1024;
+/// Unwritten output from which on new streams wait.
+pub const BACKLOG_BYTES_STOP_OPENING: usize = 512 * 1024;
+/// Unwritten frames that the server's own frames have caused. A server that orders more without reading loses its connection.
+pub const REPLY_BYTES_MAX: usize = 1024 * 1024;
+/// Bytes by which a header block may exceed its limit, encoded or decoded, and fail only its own stream.
+pub const HEADER_EXCESS_BYTES_MAX: usize = 1024 * 1024;
+/// Decoded header bytes, or the like in other work, after which [`Session::receive`] returns. HPACK expands one byte to 4 KiB.
+pub const WORK_BYTES_PER_RECEIVE: usize = 512 * 1024;
+
+/// Streams for which a connection without calls keeps room.
+const IDLE_CAPACITY: usize = 128;
+
+/// What a client announces, in bytes. Each value must be in HTTP/2's range.
+#[derive(Clone, Copy, Debug)]
+pub struct Config {
+    pub stream_window: u32,
+    pub connection_window: u32,
+    pub frame_bytes_max: u32,
+    pub header_bytes_max: u32,
+}
+
+/// The client's side of one HTTP/2 connection.
+///
+/// A driver passes the server's bytes to [`receive`](Self::receive), writes [`take_output`](Self::take_output), and wakes
+/// [`woken`](Self::woken). Callers [`open`](Self::open) streams. A stream has a reader and a writer, and is cancelled and forgotten when
+/// both are released.
+#[derive(Debug)]
+pub struct Session {
+    config: Config,
+    output: Output,
+    /// The stream of the latest `DATA` frame in the output, and that frame's position.
+    last_data: Option<(u32, usize)>,
+    /// See [`REPLY_BYTES_MAX`].
+    reply_bytes: usize,
+    /// See [`WORK_BYTES_PER_RECEIVE`].
+    work_bytes: usize,
+    reader: frame::Reader,
+    partial_block: Option<Box<PartialBlock>>,
+    decoder: hpack::Decoder,
+    encoder_table: hpack::EncoderTable,
+    streams: HashMap<u32, Box<Stream>>,
+    /// Streams whose headers wait, oldest first.
+    queued: VecDeque<u32>,
+    next_stream: u32,
+    /// Highest stream whose headers have been put into the output.
+    last_opened: u32,
+    /// Highest stream whose headers the driver has taken. The server cannot know of a later stream.
+    last_taken: u32,
+    /// Streams that count towards the server's limit.
+    open_streams: u32,
+    streams_max: u32,
+    send_flow: SendFlow,
+    receive_window: ReceiveWindow,
+    has_settings: bool,
+    marks_refusals: bool,
+    awaits_settings_ack: bool,
+    go_away: Option<Arc<GoAway>>,
+    /// The reason why no further stream can be opened.
+    refusal: Option<Failure>,
+    is_closed: bool,
+    woken: Vec<Waker>,
+}
+
+#[derive(Debug)]
+struct Stream {
+    state: State,
+    send_window: SendWindow,
+    /// Rest of the request's latest piece.
+    unsent: Bytes,
+    request: Sending,
+    receive_window: ReceiveWindow,
+    response: Receiving,
+    head: Option<(StatusCode, HeaderMap)>,
+    data: Chunks,
+    trailers: Option<HeaderMap>,
+    has_reader: bool,
+    has_writer: bool,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum State {
+    /// This header block waits for the server's limit of streams, or for room in the output.
+    Queued(Vec<u8>),
+    Open,
+    Closed,
+}
+
+/// Progress of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sending {
+    FirstPiece,
+    Body,
+    /// The unsent data is the last.
+    LastPiece,
+    Complete,
+}
+
+/// Progress of a response.
+#[derive(Debug)]
+enum Receiving {
+    Head,
+    Body,
+    Complete,
+    Failed(StreamError),
+}
+
+/// Header block whose `CONTINUATION` frames are still to come.
+#[derive(Debug)]
+struct PartialBlock {
+    start: BlockStart,
+    bytes: Vec<u8>,
+    frames: usize,
+}
+
+impl Session {
+    /// Begins a connection. The preface and the client's settings are in the output at once.
+    pub fn new(config: Config) -> Self {
+        let mut output = Output::default();
+        output.frames.extend_from_slice(PREFACE);
+        let announced = [
+            (setting::ENABLE_PUSH, 0),
+            (setting::INITIAL_WINDOW_SIZE, config.stream_window),
+            (setting::MAX_FRAME_SIZE, config.frame_bytes_max),
+            (setting::MAX_HEADER_LIST_SIZE, config.header_bytes_max),
+        ];
+        frame::put_settings(&mut output.frames, &announced);
+        let mut receive_window = ReceiveWindow::new(INITIAL_WINDOW_BYTES);
+        receive_window.reopen(0, config.connection_window, config.connection_window, &mut output.frames);
+        Self {
+            config,
+            output,
+            last_data: None,
+            reply_bytes: 0,
+            work_bytes: 0,
+            reader: frame::Reader::default(),
+            partial_block: None,
+            decoder: hpack::Decoder::default(),
+            encoder_table: hpack::EncoderTable::default(),
+            streams: HashMap::default(),
+            queued: VecDeque::new(),
+            next_stream: 1,
+            last_opened: 0,
+            last_taken: 0,
+            open_streams: 0,
+            streams_max: U31_MAX,
+            send_flow: SendFlow::default(),
+            receive_window,
+            has_settings: false,
+            marks_refusals: false,
+            awaits_settings_ack: true,
+            go_away: None,
+            refusal: None,
+            is_closed: false,
+            woken: Vec::new(),
+        }
+    }
+
+    /// Returns true once the server's first `SETTINGS` have arrived.
+    pub fn has_settings(&self) -> bool {
+        self.has_settings
+    }
+
+    /// Returns true if the server has announced [`setting::MARKS_REFUSALS`].
+    pub fn marks_refusals(&self) -> bool {
+        self.marks_refusals
+    }
+
+    /// Returns the number of concurrent streams that the server allows. Further streams wait.
+    pub fn streams_max(&self) -> u32 {
+        self.streams_max
+    }
+
+    /// Returns the reason why no further stream can be opened, if there is one.
+    pub fn refusal(&self) -> Option<&Failure> {
+        self.refusal.as_ref()
+    }
+
+    /// Returns the wakers of the callers that can go on. The user of any method removes and wakes them, after it has released its lock.
+    pub fn woken(&mut self) -> &mut Vec<Waker> {
+        &mut self.woken
+    }
+
+    /// Sends `SETTINGS` that change nothing, which the server has to acknowledge. Earlier settings without an acknowledgement serve too.
+    pub fn probe(&mut self) {
+        if !std::mem::replace(&mut self.awaits_settings_ack, true) {
+            frame::put_settings(&mut self.output.frames, &[]);
+        }
+    }
+
+    /// Returns true until the server has acknowledged the latest [probe](Self::probe).
+    pub fn is_probing(&self) -> bool {
+        self.awaits_settings_ack
+    }
+
+    /// Opens no more streams, and closes the connection after the last one.
+    pub fn shut_down(&mut self) {
+        self.refuse_streams(&Failure::Retired);
+    }
+
+    /// Returns true if nothing more will be read, and nothing written after the current output.
+    pub fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    /// Fails all streams, because the byte stream has ended or has failed with `cause`.
+    pub fn disconnect(&mut self, cause: Option<Arc<str>>) {
+        self.abort(&Failure::Disconnected { go_away: self.go_away.clone(), cause });
+    }
+
+    /// Closes the connection, and fails all streams. The output is dropped, so the requests that began in it are unsent.
+    pub fn abort(&mut self, failure: &Failure) {
+        self.is_closed = true;
+        self.refuse_streams(failure);
+        self.fail_streams_after(self.last_taken, failure, true);
+        self.fail_streams_after(0, failure, false);
+        self.output = Output::default();
+    }
+
+    fn refuse_streams(&mut self, failure: &Failure) {
+        self.refusal.get_or_insert_with(|| failure.clone());
+        while let Some(id) = self.queued.pop_front() {
+            self.fail(id, failure.clone(), true);
+        }
+    }
+
+    fn fail_streams_after(&mut self, last: u32, failure: &Failure, is_unprocessed: bool) {
+        let mut ids: Vec<_> = self.streams.keys().copied().filter(|id| *id > last).collect();
+        // The map's order is random, and older calls are woken first.
+        ids.sort_unstable();
+        ids.into_iter().for_each(|id| self.fail(id, failure.clone(), is_unprocessed));
+    }
+
+    /// Closes a stream. What has arrived can still be read, and a complete response stays complete.
+    fn fail(&mut self, id: u32, failure: Failure, is_unprocessed: bool) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        match stream.response {
+            Receiving::Head => stream.response = Receiving::Failed(StreamError { failure, is_unprocessed }),
+            Receiving::Body => stream.response = Receiving::Failed(StreamError { failure, is_unprocessed: false }),
+            Receiving::Complete | Receiving::Failed(_) => {}
+        }
+        self.open_streams -= u32::from(stream.state == State::Open);
+        stream.state = State::Closed;
+        stream.unsent = Bytes::new();
+        self.woken.extend(stream.reader.take().into_iter().chain(stream.writer.take()));
+    }
+
+    /// Fails a stream, and tells the server if it is open.
+    fn reset(&mut self, id: u32, code: ErrorCode, failure: Failure) {
+        if self.streams.get(&id).is_some_and(|stream| stream.state == State::Open) {
+            frame::put(&mut self.output.frames, kind::RST_STREAM, 0, id, &(code as u32).to_be_bytes());
+        }
+        self.fail(id, failure, false);
+    }
+
+    /// Forgets a stream that has neither a reader nor a writer.
+    fn forget(&mut self, id: u32) {
+        if self.streams.remove(&id).is_some_and(|stream| stream.state == State::Open) {
+            self.open_streams -= 1;
+            frame::put(&mut self.output.frames, kind::RST_STREAM, 0, id, &(ErrorCode::Cancel as u32).to_be_bytes());
+        }
+        flow::purge(&mut self.queued, &self.streams);
+        flow::purge(&mut self.send_flow.senders, &self.streams);
+        if self.streams.is_empty() && self.streams.capacity() > IDLE_CAPACITY {
+            self.streams = HashMap::default();
+            self.queued = VecDeque::new();
+            self.send_flow.senders = VecDeque::new();
+        }
+    }
+}
+
+impl Stream {
+    /// Closes an open stream if both directions are complete.
+    fn close_if_complete(&mut self, open_streams: &mut u32) {
+        if self.request == Sending::Complete && matches!(self.response, Receiving::Complete) {
+            self.state = State::Closed;
+            *open_streams -= 1;
+        }
+    }
+}
+
+/// Stores a caller's waker.
+fn register(place: &mut Option<Waker>, waker: &Waker) {
+    match place {
+        Some(stored) => stored.clone_from(waker),
+        None => *place = Some(waker.clone()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

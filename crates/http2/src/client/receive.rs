@@ -1,0 +1,233 @@
+//! Frames of the server, and what each does to the connection.
+//!
+//! Frames of a closed stream are ignored, because they may have been under way when its call was cancelled.
+//! Source: RFC 9113, 5, 6 and 8.1.
+use std::{mem::take, sync::Arc};
+
+use http::{HeaderMap, StatusCode};
+
+use super::{
+    Config, Failure, GoAway, HEADER_EXCESS_BYTES_MAX, PartialBlock, REPLY_BYTES_MAX, Receiving, Session, State,
+    WORK_BYTES_PER_RECEIVE,
+};
+use crate::{
+    PeerSettings, fields,
+    frame::{self, BlockStart, ErrorCode, Frame, HEADER_BYTES, Violation, flag, kind},
+    hpack::FIELD_OVERHEAD_BYTES,
+};
+
+/// Bytes of a `GOAWAY`'s debug data that an error repeats.
+const DEBUG_BYTES_MAX: usize = 256;
+/// Work that a frame counts for each stream, if it visits all of them.
+const WORK_BYTES_PER_STREAM: usize = 16;
+
+impl Session {
+    /// Handles bytes of the server, which may end anywhere, and returns how many it has taken. That is fewer than all only after much
+    /// work; the caller lets others run, and passes the rest again. A connection error [closes](Self::is_closed) the session.
+    pub fn receive(&mut self, bytes: &[u8]) -> usize {
+        let mut reader = take(&mut self.reader);
+        let mut rest = bytes;
+        self.work_bytes = 0;
+        while !rest.is_empty() && !self.is_closed && self.work_bytes < WORK_BYTES_PER_RECEIVE {
+            let handled = reader.next(&mut rest, self.config.frame_bytes_max as usize, |frame| self.metered(frame));
+            if let Err(Violation { code, reason }) = handled {
+                self.abort(&Failure::Violation(reason));
+                frame::put_go_away(&mut self.output.frames, 0, code, reason);
+            }
+        }
+        self.reader = reader;
+        if self.is_closed { bytes.len() } else { bytes.len() - rest.len() }
+    }
+
+    /// Handles a frame, and counts the replies that it causes.
+    fn metered(&mut self, frame: Frame<'_>) -> Result<(), Violation> {
+        let before = self.output.frames.len();
+        self.frame(frame)?;
+        self.reply_bytes += self.output.frames.len() - before;
+        if self.reply_bytes > REPLY_BYTES_MAX {
+            return Err(Violation::new(ErrorCode::EnhanceYourCalm, "too many acknowledgements are unread"));
+        }
+        Ok(())
+    }
+
+    fn frame(&mut self, frame: Frame<'_>) -> Result<(), Violation> {
+        if let Some(block) = self.partial_block.take() {
+            return self.continuation(block, frame);
+        }
+        match frame {
+            Frame::Settings(settings) => self.settings(settings)?,
+            _ if !self.has_settings => return Err(Violation::protocol("the first frame is not SETTINGS")),
+            Frame::WindowUpdate { stream: 0, increment } => self.send_flow.update_connection(increment)?,
+            Frame::Headers { start: BlockStart { stream, .. }, .. }
+            | Frame::Data { stream, .. }
+            | Frame::Reset { stream, .. }
+            | Frame::WindowUpdate { stream, .. }
+                if stream > self.last_taken || stream.is_multiple_of(2) =>
+            {
+                return Err(Violation::IDLE_STREAM);
+            }
+            Frame::Headers { start, fragment, ends_block: true } => self.block(start, fragment)?,
+            Frame::Headers { start, fragment, ends_block: false } => {
+                self.partial_block = Some(Box::new(PartialBlock { start, bytes: fragment.to_vec(), frames: 1 }));
+            }
+            Frame::Continuation { .. } => return Err(Violation::protocol("CONTINUATION follows no HEADERS")),
+            Frame::Data { stream, bytes, flow_bytes, ends_stream } => {
+                // The frame counts for the connection's window whatever becomes of its stream.
+                let available = self.receive_window.available.checked_sub(flow_bytes);
+                self.receive_window.available = available.ok_or(Violation::WINDOW_EXCEEDED)?;
+                self.data(stream, bytes, flow_bytes, ends_stream);
+                let Config { connection_window, .. } = self.config;
+                self.receive_window.reopen(0, connection_window, connection_window, &mut self.output.frames);
+            }
+            Frame::Reset { stream, code } => {
+                self.fail(stream, Failure::Reset(code), code == ErrorCode::RefusedStream as u32);
+            }
+            Frame::WindowUpdate { stream: id, increment } => {
+                if let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state == State::Open)
+                    && let Err(code) = self.send_flow.update_stream(id, &mut stream.send_window, increment)
+                {
+                    self.reset(id, code, Failure::Malformed("a window update is zero or too large"));
+                }
+            }
+            Frame::Ping(payload) => frame::put(&mut self.output.frames, kind::PING, flag::ACK, 0, &payload),
+            Frame::SettingsAck => self.awaits_settings_ack = false,
+            Frame::GoAway { last_stream, code, debug } => self.go_away(last_stream, code, debug),
+            Frame::Priority { .. } | Frame::PingAck(_) | Frame::Unknown => {}
+        }
+        Ok(())
+    }
+
+    fn settings(&mut self, settings: &[[u8; 6]]) -> Result<(), Violation> {
+        let PeerSettings { initial_window, streams_max, marks_refusals } =
+            PeerSettings::read(settings, &mut self.encoder_table)?;
+        self.has_settings = true;
+        self.marks_refusals |= marks_refusals;
+        self.streams_max = streams_max.unwrap_or(self.streams_max);
+        if let Some(bytes) = initial_window {
+            self.work_bytes += self.streams.len() * WORK_BYTES_PER_STREAM;
+            let live = self.streams.iter_mut().filter(|(_, stream)| stream.state != State::Closed);
+            self.send_flow.set_initial_window(bytes, live.map(|(id, stream)| (*id, &mut stream.send_window)))?;
+        }
+        frame::put(&mut self.output.frames, kind::SETTINGS, flag::ACK, 0, &[]);
+        Ok(())
+    }
+
+    fn go_away(&mut self, last_stream: u32, code: u32, debug: &[u8]) {
+        self.work_bytes += self.streams.len() * WORK_BYTES_PER_STREAM;
+        let debug = debug[..debug.len().min(DEBUG_BYTES_MAX)].escape_ascii().to_string();
+        let failure = Failure::GoAway(Arc::clone(self.go_away.insert(Arc::new(GoAway { code, debug }))));
+        self.refuse_streams(&failure);
+        // A server that reports an error may have lost count, so only a graceful shutdown proves that a call has not run.
+        self.fail_streams_after(last_stream, &failure, code == ErrorCode::NoError as u32);
+    }
+
+    fn block_bytes_max(&self) -> usize {
+        (self.config.header_bytes_max as usize).saturating_add(HEADER_EXCESS_BYTES_MAX)
+    }
+
+    fn continuation(&mut self, mut block: Box<PartialBlock>, frame: Frame<'_>) -> Result<(), Violation> {
+        let (fragment, ends_block) = frame.continuing(block.start)?;
+        // The frames' headers count too, so that empty frames reach the limit.
+        block.frames += 1;
+        if block.bytes.len() + fragment.len() + block.frames * HEADER_BYTES > self.block_bytes_max() {
+            return Err(Violation::BLOCK_TOO_LARGE);
+        }
+        block.bytes.extend_from_slice(fragment);
+        if ends_block {
+            return self.block(block.start, &block.bytes);
+        }
+        self.partial_block = Some(block);
+        Ok(())
+    }
+
+    /// Handles a whole header block. It is decoded whatever becomes of its stream, because it changes the dynamic table.
+    fn block(&mut self, start: BlockStart, block: &[u8]) -> Result<(), Violation> {
+        let block_bytes_max = self.block_bytes_max();
+        let list_bytes_max = self.config.header_bytes_max;
+        let mut list = HeaderList::default();
+        let mut list_bytes = 0;
+        self.decoder.decode(block, &mut |name, value| {
+            list_bytes += name.len() + value.len() + FIELD_OVERHEAD_BYTES;
+            if list_bytes <= list_bytes_max as usize && list.push(name, value).is_none() {
+                list.is_malformed = true;
+            }
+            if list_bytes > block_bytes_max { Err(Violation::BLOCK_TOO_LARGE) } else { Ok(()) }
+        })?;
+        self.work_bytes += list_bytes;
+        if list_bytes > list_bytes_max as usize {
+            self.reset(start.stream, ErrorCode::Cancel, Failure::HeadersTooLarge(list_bytes_max));
+        } else if let Err(reason) = self.header_list(start, list) {
+            self.reset(start.stream, ErrorCode::Protocol, Failure::Malformed(reason));
+        }
+        Ok(())
+    }
+
+    /// Passes a head or trailers to their stream. The error is the reason of a stream error.
+    fn header_list(&mut self, start: BlockStart, list: HeaderList) -> Result<(), &'static str> {
+        let Some(stream) = self.streams.get_mut(&start.stream).filter(|stream| stream.state == State::Open) else {
+            return Ok(());
+        };
+        match (&stream.response, list.status) {
+            _ if list.is_malformed => return Err("a header field is malformed"),
+            (Receiving::Head, Some(status)) if !status.is_informational() => {
+                stream.head = Some((status, list.fields));
+                stream.response = Receiving::Body;
+            }
+            (Receiving::Head, Some(_)) if !start.ends_stream => return Ok(()),
+            (Receiving::Head, _) => return Err("the response has no status"),
+            (Receiving::Body, None) if start.ends_stream => stream.trailers = Some(list.fields),
+            _ => return Err("the response has a second head"),
+        }
+        if start.ends_stream {
+            stream.response = Receiving::Complete;
+            stream.close_if_complete(&mut self.open_streams);
+        }
+        self.woken.extend(stream.reader.take());
+        Ok(())
+    }
+
+    fn data(&mut self, id: u32, bytes: &[u8], flow_bytes: u32, ends_stream: bool) {
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state == State::Open) else { return };
+        if !matches!(stream.response, Receiving::Body) {
+            return self.reset(id, ErrorCode::Protocol, Failure::Malformed("data is outside of a response's body"));
+        }
+        let Some(available) = stream.receive_window.available.checked_sub(flow_bytes) else {
+            return self.reset(id, ErrorCode::FlowControl, Failure::Malformed("data exceeds the stream's window"));
+        };
+        stream.receive_window.available = available;
+        if stream.has_reader {
+            stream.data.push(bytes);
+            stream.receive_window.unread += bytes.len() as u32;
+            self.receive_window.unread += bytes.len() as u32;
+        }
+        if ends_stream {
+            stream.response = Receiving::Complete;
+            stream.close_if_complete(&mut self.open_streams);
+        } else {
+            // No reader releases padding and dropped data.
+            let Config { stream_window, .. } = self.config;
+            stream.receive_window.reopen(id, stream_window, stream_window, &mut self.output.frames);
+        }
+        self.woken.extend(stream.reader.take());
+    }
+}
+
+/// Collects the fields of a head or of trailers.
+#[derive(Default)]
+struct HeaderList {
+    status: Option<StatusCode>,
+    fields: HeaderMap,
+    is_malformed: bool,
+}
+
+impl HeaderList {
+    /// `None`: the field is invalid, or out of place.
+    fn push(&mut self, name: &[u8], value: &[u8]) -> Option<()> {
+        if name == b":status" && self.status.is_none() && self.fields.is_empty() {
+            self.status = Some(StatusCode::from_bytes(value).ok()?);
+            return Some(());
+        }
+        let (name, value) = fields::parse(name, value)?;
+        self.fields.try_append(name, value).ok().map(drop)
+    }
+}

@@ -1,0 +1,200 @@
+//! Requests: their headers within the server's limit of streams, and their data within its windows.
+use std::{
+    mem::{replace, take},
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+
+use super::{
+    BACKLOG_BYTES_STOP_DATA, BACKLOG_BYTES_STOP_OPENING, Failure, Receiving, Sending, Session, State, Stream, register,
+};
+use crate::{
+    Chunks, Output,
+    flow::ReceiveWindow,
+    frame::{self, ErrorCode, FLAGS_OFFSET, PAYLOAD_BYTES_MAX, U31_MAX, flag, kind},
+};
+
+/// Room that a new request reserves in the output, so that a small call allocates once.
+const SMALL_REQUEST_BYTES: usize = 512;
+
+impl Session {
+    /// Opens a stream with the header block that `encode` appends, and returns its identifier.
+    ///
+    /// # Errors
+    /// The connection takes no more streams, and nothing was sent.
+    pub fn open(&mut self, encode: impl FnOnce(&mut Vec<u8>)) -> Result<u32, Failure> {
+        if self.next_stream > U31_MAX {
+            self.shut_down();
+        }
+        if let Some(refusal) = &self.refusal {
+            return Err(refusal.clone());
+        }
+        let id = self.next_stream;
+        self.next_stream += 2;
+        let state = if self.queued.is_empty() && self.can_open() {
+            self.put_headers(id, encode);
+            State::Open
+        } else {
+            // The encoder has no state, so a block can be made now and be sent later, or never.
+            let mut block = Vec::new();
+            encode(&mut block);
+            self.queued.push_back(id);
+            State::Queued(block)
+        };
+        let stream = Stream {
+            state,
+            send_window: self.send_flow.open(),
+            unsent: Bytes::new(),
+            request: Sending::FirstPiece,
+            receive_window: ReceiveWindow::new(self.config.stream_window),
+            response: Receiving::Head,
+            head: None,
+            data: Chunks::default(),
+            trailers: None,
+            has_reader: true,
+            has_writer: true,
+            reader: None,
+            writer: None,
+        };
+        self.streams.insert(id, Box::new(stream));
+        Ok(id)
+    }
+
+    /// Takes the next piece of a request once the previous piece is in the output. False: the stream has closed.
+    pub fn poll_send(&mut self, id: u32, piece: &mut Bytes, cx: &mut Context<'_>) -> Poll<bool> {
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state != State::Closed) else {
+            return Poll::Ready(false);
+        };
+        if !stream.unsent.is_empty() {
+            register(&mut stream.writer, cx.waker());
+            return Poll::Pending;
+        }
+        stream.unsent = take(piece);
+        stream.writer = None;
+        // A request's first frame goes with its headers, so a small call does not queue behind uploads.
+        let has_turn = match replace(&mut stream.request, Sending::Body) {
+            Sending::FirstPiece => self.output.len() < BACKLOG_BYTES_STOP_OPENING,
+            _ => self.output.len() < BACKLOG_BYTES_STOP_DATA && self.send_flow.senders.is_empty(),
+        };
+        self.send_frame(id, has_turn);
+        self.give_turns();
+        Poll::Ready(true)
+    }
+
+    /// Is ready when the stream has closed, so that a writer need not wait for its next piece.
+    pub fn poll_closed(&mut self, id: u32, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state != State::Closed) else {
+            return Poll::Ready(());
+        };
+        register(&mut stream.writer, cx.waker());
+        Poll::Pending
+    }
+
+    /// Releases a stream's writer. A request that is not complete is cancelled, so that the server cannot take a part for the whole.
+    pub fn release_writer(&mut self, id: u32, is_complete: bool) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        stream.has_writer = false;
+        stream.writer = None;
+        let has_reader = stream.has_reader;
+        if is_complete {
+            stream.request = Sending::LastPiece;
+            self.send_frame(id, false);
+        } else {
+            self.reset(id, ErrorCode::Cancel, Failure::Cancelled);
+        }
+        if !has_reader {
+            self.forget(id);
+        }
+    }
+
+    /// Returns false if there is no reason to call [`take_output`](Self::take_output).
+    #[inline]
+    pub fn has_output(&self) -> bool {
+        !self.output.is_empty()
+            || self.send_flow.has_sender()
+            || !self.queued.is_empty() && self.can_open()
+            || self.is_drained()
+    }
+
+    /// Takes the bytes for the server. The driver writes all of them before it takes more.
+    pub fn take_output(&mut self) -> Output {
+        while self.can_open()
+            && let Some(id) = self.queued.pop_front()
+        {
+            if let Some(stream) = self.streams.get_mut(&id)
+                && let State::Queued(block) = &mut stream.state
+            {
+                let block = take(block);
+                stream.state = State::Open;
+                self.put_headers(id, |frames| frames.extend_from_slice(&block));
+                self.send_frame(id, true);
+            }
+        }
+        self.give_turns();
+        if self.is_drained() {
+            self.is_closed = true;
+            frame::put_go_away(&mut self.output.frames, 0, ErrorCode::NoError, "");
+        }
+        self.last_taken = self.last_opened;
+        self.last_data = None;
+        self.reply_bytes = 0;
+        take(&mut self.output)
+    }
+
+    fn is_drained(&self) -> bool {
+        self.refusal.is_some() && self.open_streams == 0 && !self.is_closed
+    }
+
+    fn can_open(&self) -> bool {
+        self.open_streams < self.streams_max && self.output.len() < BACKLOG_BYTES_STOP_OPENING
+    }
+
+    fn put_headers(&mut self, id: u32, encode: impl FnOnce(&mut Vec<u8>)) {
+        self.open_streams += 1;
+        self.last_opened = id;
+        self.output.frames.reserve(SMALL_REQUEST_BYTES);
+        frame::put_block(&mut self.output.frames, id, false, |block| {
+            self.encoder_table.begin_block(block);
+            encode(block);
+        });
+    }
+
+    /// Lets the waiting streams send, one frame each in turn, until the output or the connection's window is full.
+    fn give_turns(&mut self) {
+        while self.send_flow.has_sender()
+            && self.output.len() < BACKLOG_BYTES_STOP_DATA
+            && let Some(id) = self.send_flow.senders.pop_front()
+        {
+            if let Some(stream) = self.streams.get_mut(&id) {
+                stream.send_window.begin_turn();
+                self.send_frame(id, true);
+            }
+        }
+    }
+
+    /// Sends one frame of a stream's data if it has its turn, and queues the stream for the rest. The end of a request needs no turn.
+    fn send_frame(&mut self, id: u32, has_turn: bool) {
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state == State::Open) else { return };
+        let turn_bytes = if has_turn { PAYLOAD_BYTES_MAX } else { 0 };
+        let count = self.send_flow.grant(id, &mut stream.send_window, stream.unsent.len(), turn_bytes);
+        if count > 0 {
+            self.last_data = Some((id, self.output.frames.len()));
+            self.output.put_data(id, &mut stream.unsent, count);
+        }
+        if !stream.unsent.is_empty() {
+            return;
+        }
+        // An empty piece still holds its buffer.
+        stream.unsent = Bytes::new();
+        self.woken.extend(stream.writer.take());
+        if stream.request == Sending::LastPiece {
+            match self.last_data {
+                Some((last, position)) if last == id => self.output.frames[position + FLAGS_OFFSET] = flag::END_STREAM,
+                _ => frame::put(&mut self.output.frames, kind::DATA, flag::END_STREAM, id, &[]),
+            }
+            stream.request = Sending::Complete;
+            stream.close_if_complete(&mut self.open_streams);
+        }
+    }
+}

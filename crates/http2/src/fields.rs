@@ -1,0 +1,33 @@
+//! Validation of the regular header fields of requests and responses.
+//!
+//! Source: RFC 9113, 8.2. Values may begin or end with white space, as in grpc-go.
+use http::{HeaderName, HeaderValue, header};
+
+/// Returns true for the fields of HTTP/1 connections, which HTTP/2 forbids.
+#[inline]
+pub fn is_connection_specific(name: &[u8]) -> bool {
+    matches!(name, b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade")
+}
+
+/// Converts a field, unless it makes its message malformed. Names and values that nearly every call has need no allocation.
+#[inline]
+pub fn parse(name: &[u8], value: &[u8]) -> Option<(HeaderName, HeaderValue)> {
+    let name = match name {
+        b"content-type" => header::CONTENT_TYPE,
+        b"user-agent" => header::USER_AGENT,
+        b"te" if value == b"trailers" => header::TE,
+        b"grpc-status" => const { HeaderName::from_static("grpc-status") },
+        b"grpc-timeout" => const { HeaderName::from_static("grpc-timeout") },
+        b"grpc-accept-encoding" => const { HeaderName::from_static("grpc-accept-encoding") },
+        b"x-consul-token" => const { HeaderName::from_static("x-consul-token") },
+        _ if name == b"te" || is_connection_specific(name) => return None,
+        _ => HeaderName::from_lowercase(name).ok()?,
+    };
+    let value = match value {
+        b"application/grpc" => const { HeaderValue::from_static("application/grpc") },
+        b"trailers" => const { HeaderValue::from_static("trailers") },
+        b"0" => const { HeaderValue::from_static("0") },
+        _ => HeaderValue::from_bytes(value).ok()?,
+    };
+    Some((name, value))
+}

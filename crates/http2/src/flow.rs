@@ -1,0 +1,171 @@
+//! Flow control: the windows of both directions, and the turns of the streams that send.
+//!
+//! Source: RFC 9113, 5.2 and 6.9.
+use std::collections::VecDeque;
+
+use crate::frame::{self, ErrorCode, U31_MAX, Violation, kind};
+
+/// Size of every window before any setting or update.
+pub const INITIAL_WINDOW_BYTES: u32 = 65_535;
+
+pub(crate) const WINDOW_OVERFLOW: Violation = Violation::new(ErrorCode::FlowControl, "a window exceeds its maximum");
+
+/// The window for the peer's data, of one stream or of the connection.
+#[derive(Debug)]
+pub struct ReceiveWindow {
+    /// Bytes that the peer may still send.
+    pub available: u32,
+    /// Bytes received and not yet released.
+    pub unread: u32,
+}
+
+impl ReceiveWindow {
+    /// Creates a window that the peer knows to have this size.
+    pub fn new(available: u32) -> Self {
+        Self { available, unread: 0 }
+    }
+
+    /// Reopens the window to `size`, as far as `unread_max` allows, if that at least doubles it. Small calls rarely cause an update.
+    #[inline]
+    pub fn reopen(&mut self, stream: u32, size: u32, unread_max: u32, output: &mut Vec<u8>) {
+        let target = unread_max.saturating_sub(self.unread).min(size);
+        let increment = target.saturating_sub(self.available);
+        if increment >= self.available.max(1) {
+            self.available = target;
+            frame::put(output, kind::WINDOW_UPDATE, 0, stream, &increment.to_be_bytes());
+        }
+    }
+}
+
+/// The window for one stream's own data.
+#[derive(Debug)]
+pub struct SendWindow {
+    /// Negative after the peer has reduced its initial window.
+    bytes: i64,
+    sender: Sender,
+}
+
+/// What a stream's unsent data waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sender {
+    Idle,
+    /// The stream's own window is used up.
+    Blocked,
+    /// The stream is in [`SendFlow::senders`].
+    Queued,
+}
+
+impl SendWindow {
+    /// Returns true if the stream has to join the queue of senders. [`SendFlow`] never leaves it in this state.
+    pub fn is_blocked_with_room(&self) -> bool {
+        self.sender == Sender::Blocked && self.bytes > 0
+    }
+
+    /// Notes that the stream has left the queue of senders.
+    pub fn begin_turn(&mut self) {
+        self.sender = Sender::Idle;
+    }
+}
+
+/// The connection's window for its own data, and the streams that wait for it.
+#[derive(Debug)]
+pub struct SendFlow {
+    window: u32,
+    /// The peer's `SETTINGS_INITIAL_WINDOW_SIZE`.
+    initial_window: u32,
+    /// Streams that have more to send and room in their own windows, in the order of their turns. Some may have closed since.
+    pub senders: VecDeque<u32>,
+}
+
+impl Default for SendFlow {
+    fn default() -> Self {
+        Self { window: INITIAL_WINDOW_BYTES, initial_window: INITIAL_WINDOW_BYTES, senders: VecDeque::new() }
+    }
+}
+
+impl SendFlow {
+    /// Returns the window of a new stream.
+    pub fn open(&self) -> SendWindow {
+        SendWindow { bytes: self.initial_window.into(), sender: Sender::Idle }
+    }
+
+    /// Returns true if a stream waits for its turn, and the connection's window has room.
+    #[inline]
+    pub fn has_sender(&self) -> bool {
+        self.window > 0 && !self.senders.is_empty()
+    }
+
+    /// Takes up to `wanted` bytes from both windows, but no more than `turn_bytes`. A stream that gets less waits for another turn.
+    #[inline]
+    pub fn grant(&mut self, id: u32, stream: &mut SendWindow, wanted: usize, turn_bytes: usize) -> usize {
+        let count = wanted.min(turn_bytes).min(stream.bytes.clamp(0, self.window.into()) as usize);
+        stream.bytes -= count as i64;
+        self.window -= count as u32;
+        if count < wanted && stream.sender != Sender::Queued {
+            stream.sender = Sender::Blocked;
+            self.unblock(id, stream);
+        }
+        count
+    }
+
+    /// Handles a `WINDOW_UPDATE` of the connection.
+    pub fn update_connection(&mut self, increment: u32) -> Result<(), Violation> {
+        if increment == 0 {
+            return Err(Violation::protocol("a window update is zero"));
+        }
+        self.window = Some(self.window + increment).filter(|sum| *sum <= U31_MAX).ok_or(WINDOW_OVERFLOW)?;
+        Ok(())
+    }
+
+    /// Handles a `WINDOW_UPDATE` of a stream. The error is a stream error.
+    pub fn update_stream(&mut self, id: u32, stream: &mut SendWindow, increment: u32) -> Result<(), ErrorCode> {
+        stream.bytes += i64::from(increment);
+        if increment == 0 {
+            return Err(ErrorCode::Protocol);
+        }
+        if stream.bytes > U31_MAX.into() {
+            return Err(ErrorCode::FlowControl);
+        }
+        self.unblock(id, stream);
+        Ok(())
+    }
+
+    /// Changes the windows of all streams by the difference to the previous initial size. Returns false if there is no difference.
+    pub fn set_initial_window<'s>(
+        &mut self,
+        bytes: u32,
+        streams: impl Iterator<Item = (u32, &'s mut SendWindow)>,
+    ) -> Result<bool, Violation> {
+        let change = i64::from(bytes) - i64::from(self.initial_window);
+        if change == 0 {
+            return Ok(false);
+        }
+        self.initial_window = bytes;
+        let queued = self.senders.len();
+        for (id, stream) in streams {
+            stream.bytes += change;
+            if stream.bytes > U31_MAX.into() {
+                return Err(WINDOW_OVERFLOW);
+            }
+            self.unblock(id, stream);
+        }
+        // The streams come in any order, and older streams go first.
+        self.senders.make_contiguous()[queued..].sort_unstable();
+        Ok(true)
+    }
+
+    /// Queues a blocked stream if its own window has room.
+    fn unblock(&mut self, id: u32, stream: &mut SendWindow) {
+        if stream.is_blocked_with_room() {
+            stream.sender = Sender::Queued;
+            self.senders.push_back(id);
+        }
+    }
+}
+
+/// Removes the closed streams from a queue once they are most of it. A queue skips them when their turn comes, but it may stand still.
+pub fn purge<S>(queue: &mut VecDeque<u32>, streams: &foldhash::HashMap<u32, S>) {
+    if queue.len() > 2 * streams.len() + 64 {
+        queue.retain(|id| streams.contains_key(id));
+    }
+}

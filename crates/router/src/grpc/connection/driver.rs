@@ -1,0 +1,230 @@
+//! The task of a connection: it moves bytes between the socket and the session, and probes a quiet server.
+//!
+//! Callers encode their requests in their own tasks. No system call is made, and no task is woken, under the session's lock.
+use std::{
+    future::poll_fn,
+    io,
+    mem::{swap, take},
+    pin::Pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::{Context, Poll, Waker, ready},
+    time::Duration,
+};
+
+use parking_lot::MutexGuard;
+use proconsul_http2::{
+    Output,
+    client::{Failure, Session},
+    socket::{Writer, with_read_buffer},
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::timeout,
+};
+
+use super::{Shared, State};
+use crate::{
+    Io,
+    liveness::{Timing, now},
+};
+
+/// Time that a connection without users has to write its last frames.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Reads, each with a write, after which the task yields to others.
+const ROUNDS_MAX: usize = 16;
+
+pub(super) struct Driver {
+    io: Box<dyn Io>,
+    shared: Arc<Shared>,
+    /// Bytes that were read, and that the session has left for the next turn.
+    unprocessed: Vec<u8>,
+    unwritten: Output,
+    writer: Writer,
+    /// Changes places with the session's list, so that neither is allocated again.
+    woken: Vec<Waker>,
+    /// The last turn has put off its write.
+    owes_write: bool,
+    /// The connection has closed, or has lost all its users.
+    is_closing: bool,
+}
+
+impl Driver {
+    pub(super) fn new(io: Box<dyn Io>, shared: Arc<Shared>) -> Self {
+        let unwritten = shared.state.lock().session.take_output();
+        Self {
+            io,
+            shared,
+            unprocessed: Vec::new(),
+            unwritten,
+            writer: Writer::default(),
+            woken: Vec::new(),
+            owes_write: false,
+            is_closing: false,
+        }
+    }
+
+    /// Writes the preface, and waits for the server's SETTINGS.
+    pub(super) fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Failure>> {
+        // A failed write is repeated in the turn, which reports it.
+        let _preface = self.writer.poll_write(&mut self.io, &mut self.unwritten, cx);
+        let _closed = self.poll_turn(cx);
+        let session = &self.shared.state.lock().session;
+        match session.refusal() {
+            Some(failure) => Poll::Ready(Err(failure.clone())),
+            None if session.has_settings() => Poll::Ready(Ok(())),
+            None => Poll::Pending,
+        }
+    }
+
+    /// Drives the connection to its end.
+    ///
+    /// A server with gRPC's defaults closes a connection at the third PING within five minutes. So the probe is a SETTINGS frame that
+    /// changes nothing, which the server has to acknowledge at once (RFC 9113, 6.5.3).
+    pub(super) async fn run(mut self: Box<Self>, timing: Timing, handshake: Duration, probes_while_idle: bool) {
+        let shared = Arc::clone(&self.shared);
+        let _idle = probes_while_idle.then(|| shared.liveness.begin());
+        let probe = || {
+            shared.update(Session::probe);
+            poll_fn(|_| if shared.state.lock().session.is_probing() { Poll::Pending } else { Poll::Ready(true) })
+        };
+        tokio::select! {
+            biased;
+            () = poll_fn(|cx| self.poll_turn(cx)) => {}
+            () = shared.liveness.watch(timing, handshake, || shared.state.lock().last_input, probe) => {
+                return self.end(|session| session.abort(&Failure::Silent));
+            }
+        }
+        let _closed_anyway = timeout(CLOSE_TIMEOUT, poll_fn(|cx| self.poll_close(cx))).await;
+    }
+
+    /// Runs one turn. It is ready when the connection is to be closed.
+    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut is_readable = true;
+        for _ in 0..ROUNDS_MAX {
+            let mut callers = 0;
+            if is_readable {
+                match self.poll_receive(cx) {
+                    Poll::Ready(woken) => callers = woken,
+                    Poll::Pending => is_readable = false,
+                }
+            }
+            // The runtime runs a task right after the task that has woken it, so each of these callers would get a write of its own for
+            // its next request. A task that yields runs after all of them.
+            if !take(&mut self.owes_write) && callers > 1 {
+                self.owes_write = true;
+                break;
+            }
+            let has_more = self.send(cx);
+            if self.is_closing {
+                return Poll::Ready(());
+            }
+            if !is_readable && !has_more {
+                return Poll::Pending;
+            }
+            if !self.unprocessed.is_empty() {
+                break;
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    /// Passes the next bytes of the server to the session, and returns the number of callers that they have woken.
+    fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
+        with_read_buffer(|input| {
+            let unprocessed = take(&mut self.unprocessed);
+            let mut buffer = ReadBuf::new(input);
+            if unprocessed.is_empty() {
+                let error = ready!(Pin::new(&mut self.io).poll_read(cx, &mut buffer)).err();
+                if error.is_some() || buffer.filled().is_empty() {
+                    self.disconnect(error);
+                    return Poll::Ready(0);
+                }
+            }
+            let bytes = if unprocessed.is_empty() { buffer.filled() } else { &unprocessed };
+            let mut state = self.shared.state.lock();
+            state.last_input = now();
+            self.unprocessed = bytes[state.session.receive(bytes)..].to_vec();
+            self.shared.streams_max.store(state.session.streams_max(), Relaxed);
+            Poll::Ready(wake_callers(&self.shared, state, &mut self.woken))
+        })
+    }
+
+    /// Writes one batch of output. Returns true if there may be another; otherwise the socket or a caller wakes the task.
+    fn send(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut state = self.shared.state.lock();
+        if self.unwritten.is_empty() && state.session.has_output() {
+            self.unwritten = state.session.take_output();
+        }
+        let has_more = state.session.has_output();
+        self.is_closing = state.session.is_closed() || state.is_abandoned;
+        if !state.task.as_ref().is_some_and(|task| task.will_wake(cx.waker())) {
+            state.task = Some(cx.waker().clone());
+        }
+        wake_callers(&self.shared, state, &mut self.woken);
+        match self.writer.poll_write(&mut self.io, &mut self.unwritten, cx) {
+            Poll::Pending => false,
+            Poll::Ready(Ok(())) => {
+                self.unwritten = Output::default();
+                has_more
+            }
+            Poll::Ready(Err(error)) => {
+                // The server's last responses, and its reason, may still be unread.
+                for _ in 0..ROUNDS_MAX {
+                    if self.is_closing || self.poll_receive(cx).is_pending() {
+                        break;
+                    }
+                }
+                self.disconnect(Some(error));
+                false
+            }
+        }
+    }
+
+    /// Writes the last frames, and shuts the socket down.
+    fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        loop {
+            ready!(self.writer.poll_write(&mut self.io, &mut self.unwritten, cx))?;
+            self.unwritten = self.shared.update(Session::take_output);
+            if self.unwritten.is_empty() {
+                return Pin::new(&mut self.io).poll_shutdown(cx);
+            }
+        }
+    }
+
+    fn disconnect(&mut self, error: Option<io::Error>) {
+        self.end(|session| session.disconnect(error.map(|error| error.to_string().into())));
+    }
+
+    /// Fails the remaining calls, and writes nothing more.
+    fn end(&mut self, close: impl FnOnce(&mut Session)) {
+        self.is_closing = true;
+        self.unwritten = Output::default();
+        let mut state = self.shared.state.lock();
+        close(&mut state.session);
+        wake_callers(&self.shared, state, &mut self.woken);
+    }
+}
+
+/// Calls on other runtimes must not wait for a task that is gone.
+impl Drop for Driver {
+    fn drop(&mut self) {
+        self.end(|session| session.abort(&Failure::Retired));
+        let reason = self.shared.state.lock().session.refusal().cloned();
+        tracing::debug!(?reason, "a gRPC connection has closed");
+    }
+}
+
+/// Releases the lock, wakes the callers that can go on, and returns their number.
+fn wake_callers(shared: &Shared, mut state: MutexGuard<'_, State>, woken: &mut Vec<Waker>) -> usize {
+    swap(woken, state.session.woken());
+    let is_over = state.session.refusal().is_some();
+    drop(state);
+    // This comes first, so that a call that is sent again finds another connection.
+    if is_over {
+        shared.retire();
+    }
+    let count = woken.len();
+    woken.drain(..).for_each(Waker::wake);
+    count
+}

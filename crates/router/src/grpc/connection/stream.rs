@@ -1,0 +1,80 @@
+//! The two halves of a stream, which callers use in their own tasks.
+use std::{
+    future::poll_fn,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
+use proconsul_http2::client::{Failure, Piece, StreamError};
+
+use super::Shared;
+
+impl Shared {
+    /// Opens a stream with the header block that `encode` appends. The stream is cancelled when both halves are dropped.
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(RequestWriter, ResponseReader), Failure> {
+        let opened = self.state.lock().session.open(encode);
+        let id = opened.inspect_err(|_| self.retire())?;
+        let writer = RequestWriter { shared: Arc::clone(self), id, is_complete: false };
+        Ok((writer, ResponseReader { shared: Arc::clone(self), id }))
+    }
+}
+
+/// Sends a request. The connection's task is woken only by [`flush`](Self::flush) and by the drop, so a unary call is one write.
+pub(crate) struct RequestWriter {
+    shared: Arc<Shared>,
+    id: u32,
+    /// The drop ends the request if this is true, and cancels it otherwise.
+    pub(crate) is_complete: bool,
+}
+
+impl RequestWriter {
+    /// Takes `piece` once the previous piece is on its way. False: the stream has closed.
+    pub(crate) fn poll_send(&mut self, piece: &mut Bytes, cx: &mut Context<'_>) -> Poll<bool> {
+        self.shared.state.lock().session.poll_send(self.id, piece, cx)
+    }
+
+    pub(crate) fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.shared.state.lock().session.poll_closed(self.id, cx)
+    }
+
+    pub(crate) fn flush(&self) {
+        self.shared.update(|_| ());
+    }
+}
+
+impl Drop for RequestWriter {
+    fn drop(&mut self) {
+        self.shared.update(|session| session.release_writer(self.id, self.is_complete));
+    }
+}
+
+/// Reads a response.
+pub(crate) struct ResponseReader {
+    shared: Arc<Shared>,
+    id: u32,
+}
+
+impl ResponseReader {
+    pub(crate) fn head(&mut self) -> impl Future<Output = Result<(StatusCode, HeaderMap), StreamError>> {
+        poll_fn(|cx| self.shared.state.lock().session.poll_head(self.id, cx))
+    }
+
+    pub(crate) fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Result<Piece, StreamError>> {
+        self.shared.update(|session| session.poll_body(self.id, cx))
+    }
+
+    pub(crate) fn is_read(&self) -> bool {
+        self.shared.state.lock().session.is_read(self.id)
+    }
+}
+
+impl Drop for ResponseReader {
+    fn drop(&mut self) {
+        self.shared.update(|session| session.release_reader(self.id));
+    }
+}

@@ -1,0 +1,141 @@
+//! A connection against the server of the `h2` crate.
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use h2::{RecvStream, server::SendResponse};
+use http::{HeaderMap, HeaderName, Request, Response};
+use proconsul_http2::{
+    client::{Failure, Piece},
+    hpack,
+};
+use proptest::{collection::vec, prelude::*, sample::select};
+use tokio::{
+    io::{DuplexStream, duplex},
+    runtime::{Builder, Runtime},
+    time::{sleep, timeout},
+};
+
+use super::*;
+
+#[derive(Clone, Debug)]
+struct Call {
+    metadata_bytes: usize,
+    pieces: Vec<usize>,
+    /// The caller leaves after the head of the response.
+    is_cancelled: bool,
+}
+
+fn runtime() -> Runtime {
+    Builder::new_current_thread().enable_time().start_paused(true).build().unwrap()
+}
+
+async fn serve(builder: h2::server::Builder, io: DuplexStream) -> Result<(), h2::Error> {
+    let mut connection = builder.handshake(io).await?;
+    while let Some((request, respond)) = connection.accept().await.transpose()? {
+        tokio::spawn(echo(request, respond));
+    }
+    Ok(())
+}
+
+/// Returns the request's metadata as the head and as the trailers, and its data in between.
+async fn echo(request: Request<RecvStream>, mut respond: SendResponse<Bytes>) -> Result<(), h2::Error> {
+    let (mut head, mut body) = request.into_parts();
+    assert!(head.uri == "https://a:1/b/c" && head.headers.remove("te").is_some());
+    let mut response = Response::new(());
+    *response.headers_mut() = head.headers.clone();
+    let mut stream = respond.send_response(response, false)?;
+    while let Some(data) = body.data().await.transpose()? {
+        body.flow_control().release_capacity(data.len())?;
+        stream.send_data(data, false)?;
+    }
+    stream.send_trailers(head.headers)
+}
+
+fn open(connection: &Connection, metadata: &HeaderMap) -> (RequestWriter, ResponseReader) {
+    let encode = |block: &mut Vec<u8>| {
+        hpack::put_request(block, "POST", "https", "a:1", "/b/c");
+        hpack::put_fields(block, metadata);
+    };
+    connection.shared.open(encode).unwrap()
+}
+
+async fn check(connection: &Connection, call: &Call) {
+    let metadata =
+        HeaderMap::from_iter([(HeaderName::from_static("x"), "z".repeat(call.metadata_bytes).parse().unwrap())]);
+    let sent = Bytes::from_iter((0..call.pieces.iter().sum()).map(|position: usize| (position % 251) as u8));
+    let (mut writer, mut reader) = open(connection, &metadata);
+    let mut unsent = sent.clone();
+    let upload = async move {
+        for length in &call.pieces {
+            let mut piece = unsent.split_to(*length);
+            assert!(poll_fn(|cx| writer.poll_send(&mut piece, cx)).await);
+            writer.flush();
+        }
+        writer.is_complete = true;
+        drop(writer);
+    };
+    let download = async move {
+        assert_eq!(reader.head().await.unwrap().1, metadata);
+        if call.is_cancelled {
+            return;
+        }
+        let mut received = Vec::new();
+        loop {
+            match poll_fn(|cx| reader.poll_body(cx)).await.unwrap() {
+                Piece::Data(data) => received.extend_from_slice(&data),
+                Piece::End(trailers) => return assert!(received == sent && trailers == Some(metadata)),
+            }
+        }
+    };
+    join(upload, download).await;
+}
+
+fn call() -> impl Strategy<Value = Call> {
+    let piece = prop_oneof![0..20_usize, 16_380..16_390_usize, 0..70_000_usize];
+    (select(vec![0, 1, 127, 300, 20_000]), vec(piece, 0..4), prop::bool::weighted(0.2))
+        .prop_map(|(metadata_bytes, pieces, is_cancelled)| Call { metadata_bytes, pieces, is_cancelled })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn h2_echoes_any_calls_under_any_settings(
+        calls in vec(call(), 1..7),
+        windows in prop::array::uniform3(select(vec![2000, 65_535, 1 << 20])),
+        streams_max in 1..5_u32,
+        table_bytes in select(vec![0, 4096]),
+        frame_bytes_max in 16_384..100_000_u32,
+        pipe_bytes in select(vec![333, 20_000, 1 << 20]),
+    ) {
+        let [stream_window_bytes, connection_window_bytes, server_window] = windows;
+        // No probe may wake a task whose wake-up was lost.
+        let first_probe = Duration::from_secs(3600);
+        let settings = Http2Settings { stream_window_bytes, connection_window_bytes, frame_bytes_max, first_probe, ..Http2Settings::default() };
+        let mut server = h2::server::Builder::new();
+        server.initial_window_size(server_window).max_concurrent_streams(streams_max).header_table_size(table_bytes);
+        runtime().block_on(async {
+            let (near, far) = duplex(pipe_bytes);
+            let serving = tokio::spawn(serve(server, far));
+            let connection = Connection::start(Box::new(near), "h2", &settings, now()).await.unwrap();
+            let limit = Duration::from_millis(100);
+            timeout(limit, join_all(calls.iter().map(|call| check(&connection, call)))).await.unwrap();
+            sleep(limit).await;
+            assert!(connection.takes_calls() && !connection.marks_refusals);
+            drop(connection);
+            let closed = timeout(limit, serving).await.unwrap().unwrap();
+            assert!(closed.err().is_none_or(|error| error.is_io()));
+        });
+    }
+}
+
+#[test]
+fn a_call_fails_when_the_runtime_of_its_connection_is_gone() {
+    let first = runtime();
+    let (near, far) = duplex(1000);
+    first.spawn(serve(h2::server::Builder::new(), far));
+    let connection = first.block_on(Connection::start(Box::new(near), "h2", &Http2Settings::default(), now())).unwrap();
+    let (_writer, mut reader) = open(&connection, &HeaderMap::new());
+    drop(first);
+    assert_eq!(runtime().block_on(reader.head()).unwrap_err().failure, Failure::Retired);
+    assert!(!connection.takes_calls());
+}
