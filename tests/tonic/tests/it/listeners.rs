@@ -92,3 +92,34 @@ async fn an_http1_request_may_come_byte_by_byte_and_finishes_at_a_stop() {
     let (stopped, read) = tokio::join!(timeout(20 * SECOND, server.stop(HOUR)), near.read_to_string(&mut response));
     assert!(stopped.is_ok() && read.is_ok() && response.starts_with("HTTP/1.1 200"), "{response}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_upgraded_connection_is_counted_until_its_end_and_closed_after_the_grace_period() {
+    for client_leaves in [true, false] {
+        let (ended, mut handler_ended) = tokio::sync::mpsc::channel(1);
+        let mirror = async move |request: axum::extract::Request| {
+            tokio::spawn(async move {
+                let socket = hyper_util::rt::TokioIo::new(hyper::upgrade::on(request).await.unwrap());
+                let (mut from, mut to) = tokio::io::split(socket);
+                ended.send(tokio::io::copy(&mut from, &mut to).await.is_ok()).await
+            });
+            http::StatusCode::SWITCHING_PROTOCOLS
+        };
+        let (mut near, far) = tokio::io::duplex(1000);
+        let listener = Listener::incoming(futures_util::stream::iter([std::io::Result::Ok(far)]));
+        let server = builder().http(Router::new().route("/", any(mirror))).listen(listener).await.unwrap();
+        near.write_all(b"GET / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: mirror\r\n\r\n").await.unwrap();
+        sleep(HOUR).await;
+        near.write_all(b"!").await.unwrap();
+        while near.read_u8().await.unwrap() != b'!' {}
+        assert_eq!(server.connections().entries().len(), 1);
+        if client_leaves {
+            near.shutdown().await.unwrap();
+        }
+        let began = tokio::time::Instant::now();
+        server.stop(60 * SECOND).await;
+        assert_eq!(began.elapsed().as_secs(), if client_leaves { 0 } else { 60 });
+        assert_eq!(timeout(SECOND, handler_ended.recv()).await.unwrap(), Some(client_leaves));
+        timeout(SECOND, near.read_u8()).await.unwrap().unwrap_err();
+    }
+}

@@ -1,4 +1,6 @@
 //! HTTP/1 connections to the service for plain HTTP. Its HTTP/2 requests share their connections with gRPC.
+mod loan; // sockets that outlive an upgrade
+
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use hyper::{server::conn::http1::Builder, service::service_fn};
@@ -11,6 +13,7 @@ use proconsul_mux::{
 use proconsul_types::Stop;
 use tonic::body::Body;
 
+use self::loan::Loan;
 use super::ConnectInfo;
 use crate::server::Port;
 
@@ -27,13 +30,25 @@ pub(crate) async fn serve_http1(port: &Port, handler: &dyn Handler, mut io: Stre
     });
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(REQUEST_HEAD_TIMEOUT);
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service).with_upgrades());
+    let (mut loan, io) = Loan::of(io);
+    let requests = async {
+        let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service).with_upgrades());
+        tokio::select! {
+            result = &mut connection => return result.map_or_else(|error| reason_of(&error, &entry), |()| Reason::PeerClosed),
+            () = port.asked_to_stop(Stop::Drain) => connection.as_mut().graceful_shutdown(),
+        }
+        let _stopped_anyway = connection.await;
+        Reason::Stopped
+    };
+    let with_upgrade = async {
+        let reason = requests.await;
+        loan.returned().await;
+        reason
+    };
     tokio::select! {
-        result = &mut connection => return result.map_or_else(|error| reason_of(&error, &entry), |()| Reason::PeerClosed),
-        () = port.asked_to_stop(Stop::Drain) => connection.as_mut().graceful_shutdown(),
+        reason = with_upgrade => reason,
+        () = port.asked_to_stop(Stop::Now) => Reason::Stopped,
     }
-    futures_util::future::select(connection, pin!(port.asked_to_stop(Stop::Now))).await;
-    Reason::Stopped
 }
 
 fn reason_of(error: &hyper::Error, entry: &Entry) -> Reason {
