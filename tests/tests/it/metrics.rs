@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proconsul_types::metric::{METRICS, Metric};
+use proconsul_types::metric::{Kind, METRICS, Metric};
 use regex::Regex;
 
 /// Lines around the generated table.
@@ -18,7 +18,7 @@ fn the_table_in_the_docs_is_that_of_the_code() {
     let text = fs::read_to_string(&file).expect("docs/metrics.md");
     let (before, rest) = text.split_once(BEGIN).expect("the line that the table begins after");
     let (_, after) = rest.split_once(END).expect("the line that the table ends before");
-    let new = format!("{before}{BEGIN}\n\n{}\n{END}{after}", table());
+    let new = format!("{before}{BEGIN}\n\n{}\n{END}{after}", tables());
     if env::var_os("UPDATE").is_some() {
         fs::write(&file, new).expect("docs/metrics.md");
         return;
@@ -26,16 +26,20 @@ fn the_table_in_the_docs_is_that_of_the_code() {
     assert!(text == new, "docs/metrics.md is not what proconsul_types::metric says: run this test with UPDATE=1");
 }
 
-fn table() -> String {
-    let rows = METRICS.iter().map(|metric| row(metric));
-    format!("| name | kind | labels | what |\n|---|---|---|---|\n{}", rows.collect::<String>())
+fn tables() -> String {
+    let tables =
+        [(Kind::Counter, "Counters"), (Kind::Gauge, "Gauges"), (Kind::Histogram, "Histograms")].map(|(kind, title)| {
+            let rows: String = METRICS.iter().filter(|metric| metric.kind == kind).map(|metric| row(metric)).collect();
+            format!("### {title}\n\n| name, labels and unit | meaning |\n|---|---|\n{rows}")
+        });
+    tables.join("\n")
 }
 
 fn row(metric: &Metric) -> String {
-    let labels: Vec<String> = metric.labels.iter().map(|label| format!("`{label}`")).collect();
+    let labels = if metric.labels.is_empty() { String::new() } else { format!("{{{}}}", metric.labels.join(", ")) };
     let unit = metric.unit.as_str();
-    let unit = if unit.is_empty() { String::new() } else { format!(", {unit}") };
-    format!("| `{}` | {}{unit} | {} | {} |\n", metric.name, metric.kind, labels.join(", "), metric.help)
+    let unit = if unit.is_empty() { String::new() } else { format!(" ({unit})") };
+    format!("| `{}{labels}`{unit} | {} |\n", metric.name, metric.help)
 }
 
 #[test]

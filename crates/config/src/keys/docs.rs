@@ -3,8 +3,8 @@ use std::{collections::HashMap, fs, path::PathBuf};
 
 use proconsul_server::Config;
 
-use super::{Effect, Key, Keys, Kind, TOP, all};
-use crate::{FLAGS, Form, reload::RELOADED};
+use super::{Effect, Keys, Kind, TOP, all};
+use crate::{FLAGS, reload::RELOADED};
 
 fn page(name: &str) -> PathBuf {
     let manifest_dir = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
@@ -15,7 +15,6 @@ fn page(name: &str) -> PathBuf {
 fn the_tables_in_the_docs_are_those_of_the_keys() {
     for (file, name, table) in [
         ("configuration.md", "keys in effect", in_effect()),
-        ("configuration.md", "flags", flags()),
         ("configuration.md", "keys of definitions", definitions()),
         (
             "run/running.md",
@@ -49,18 +48,39 @@ fn the_example_in_the_docs_loads() {
     assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
 }
 
+/// The rows of a Markdown table, in which keys with the same description share a row.
+#[derive(Default)]
+struct Table(Vec<(Vec<String>, String)>);
+
+impl Table {
+    fn add(&mut self, key: String, description: String) {
+        match self.0.iter_mut().find(|(_, known)| *known == description) {
+            Some((keys, _)) => keys.push(key),
+            None => self.0.push((vec![key], description)),
+        }
+    }
+
+    fn below(&self, header: &str) -> String {
+        let rows = self.0.iter().map(|(keys, description)| format!("| {} | {description} |\n", keys.join(", ")));
+        header.to_owned() + &rows.collect::<Vec<_>>().concat()
+    }
+}
+
 fn in_effect() -> String {
-    let mut text = "| key | type | default | meaning |\n|---|---|---|---|\n".to_owned();
+    let mut table = Table::default();
     for (path, key) in all() {
         if let Effect::Sets(_, meaning) = key.effect {
             let meaning = match key.moved {
                 "" => meaning.to_owned(),
                 now => format!("{meaning}; use `{now}`"),
             };
-            text += &row(&path, key, &meaning);
+            let flags = FLAGS.iter().filter(|flag| flag.key == path && !flag.help.is_empty());
+            let names = flags.fold(format!("`{path}`"), |names, flag| format!("{names} (`--{}`)", flag.name));
+            let value = if key.default.is_empty() { name(key.kind).to_owned() } else { format!("`{}`", key.default) };
+            table.add(names, format!("{value} | {meaning}"));
         }
     }
-    text
+    table.below("| key (flag) | default, or type | meaning |\n|---|---|---|\n")
 }
 
 /// Lists the keys of a service and of a check.
@@ -76,13 +96,12 @@ fn definitions() -> String {
     "| block | keys |\n|---|---|\n".to_owned() + &blocks.map(row).concat()
 }
 
-fn flags() -> String {
-    let mut text = "| flag | key |\n|---|---|\n".to_owned();
+#[test]
+fn every_flag_in_effect_stands_beside_its_key() {
+    let table = in_effect();
     for flag in FLAGS.iter().filter(|flag| !flag.help.is_empty()) {
-        let value = if flag.form() == Form::Bool { String::new() } else { format!(" {}", flag.value) };
-        text += &format!("| `--{}{value}` | `{}` |\n", flag.name, flag.key);
+        assert!(table.contains(&format!("(`--{}`)", flag.name)), "{}", flag.name);
     }
-    text
 }
 
 fn flags_without_effect() -> String {
@@ -91,9 +110,9 @@ fn flags_without_effect() -> String {
 }
 
 fn without_effect() -> String {
-    let mut text = "| key | type | Consul's default | note |\n|---|---|---|---|\n".to_owned();
-    rows(&TOP, "", Effect::None, &mut HashMap::new(), &mut text);
-    text
+    let mut table = Table::default();
+    rows(&TOP, "", Effect::None, &mut HashMap::new(), &mut table);
+    table.below("| keys (Consul's default) | note |\n|---|---|\n")
 }
 
 /// Appends the rows of `keys` and of the keys below them. A table that occurs in several places is written once; the others refer to it.
@@ -102,7 +121,7 @@ fn rows(
     path: &str,
     inherited: Effect,
     written: &mut HashMap<*const Keys, String>,
-    text: &mut String,
+    table: &mut Table,
 ) {
     written.insert(keys, path.to_owned());
     for key in keys.0 {
@@ -127,17 +146,13 @@ fn rows(
         let notes: Vec<String> = notes.filter(|note| !note.is_empty()).collect();
         // A block needs no row, because its keys' rows repeat its effect.
         if below.is_none() || same.is_some() || !key.moved.is_empty() {
-            *text += &row(&path, key, &notes.join("; "));
+            let default = if key.default.is_empty() { String::new() } else { format!(" (`{}`)", key.default) };
+            table.add(format!("`{path}`{default}"), notes.join("; "));
         }
         if let Some(below) = below.filter(|_| same.is_none()) {
-            rows(below, &path, effect, written, text);
+            rows(below, &path, effect, written, table);
         }
     }
-}
-
-fn row(path: &str, key: &Key, note: &str) -> String {
-    let default = if key.default.is_empty() { String::new() } else { format!("`{}`", key.default) };
-    format!("| `{path}` | {} | {default} | {note} |\n", name(key.kind))
 }
 
 fn name(kind: Kind) -> &'static str {

@@ -8,31 +8,15 @@ use serde_json::{Map, Value, json};
 
 use crate::{Param, Permission, Route, Verb, routes, routes::AREAS};
 
-/// Parameters that the page explains once, and not for each route.
-const COMMON: Param = Param::group(&[
-    Param::QUERY,
-    Param::HASH,
-    Param::CACHED,
-    Param::FILTER,
-    Param::NEAR,
-    Param::NODE_META,
-    Param::PEER,
-]);
-
 const INTRODUCTION: &str = "# HTTP routes
 
-This page and [openapi.json](../openapi.json) are generated from the route table: `UPDATE=1 cargo test -p proconsul-http reference`.
-[http.md](http.md) explains what all routes share. Bodies and responses are those of Consul 1.21.
+Parameters, bodies and responses are the same as in Consul 1.21. [openapi.json](../openapi.json) also has each route's parameters and RPC
+methods. Both files are generated from the route table: `UPDATE=1 cargo test -p proconsul-http reference`.
 
 A caller without the permission gets status 403. Where the permission *filters*, the response leaves out what the caller may not read.
-`local` routes are served by the agent itself; the others call the named net/rpc or gRPC methods.
 
-## Common parameters
-
-Every route takes `token` and `pretty`. These have the same meaning on each route that lists them:
-
-| parameter | meaning |
-|---|---|
+| route | purpose | permission |
+|---|---|---|
 ";
 
 #[test]
@@ -68,22 +52,10 @@ fn the_table_has_the_127_paths_of_consul_1_21_and_3_newer_ones_and_each_row_once
 
 fn page() -> String {
     let mut page = INTRODUCTION.to_owned();
-    let mut common = Vec::new();
-    COMMON.flatten_into(&mut common);
-    for param in &common {
-        writeln!(page, "| `{}` | {} |", param.name, param.help).unwrap();
-    }
     for (area, routes) in AREAS {
-        writeln!(page, "\n## {area}\n\n| route | purpose | parameters | permission | calls |\n|---|---|---|---|---|")
-            .unwrap();
+        writeln!(page, "| **{area}** | | |").unwrap();
         for route in *routes {
-            let is_common = |param: &&Param| common.iter().any(|known| known.help == param.help);
-            let params = route.query_params();
-            let (shared, own): (Vec<&Param>, Vec<&Param>) = params.iter().partition(is_common);
-            let shared: Vec<_> = shared.iter().map(|param| format!("`{}`", param.name)).collect();
-            let own = own.iter().map(|param| format!("`{}`: {}", param.name, param.help));
-            let lines: Vec<_> = own.chain(Some(shared.join(", ")).filter(|line| !line.is_empty())).collect();
-            let cells = [&format!("`{route:?}`"), route.summary, &lines.join("<br>"), &permission(route), route.method];
+            let cells = [&format!("`{route:?}`"), route.summary, &permission(route)];
             writeln!(page, "| {} |", cells.map(|cell| cell.replace('|', "\\|")).join(" | ")).unwrap();
         }
     }
