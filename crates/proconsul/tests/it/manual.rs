@@ -1,7 +1,7 @@
 //! The commands in the manual work.
 //!
 //! Every `proconsul` command on every page, in a code block or in a sentence, must pass the argument parser. The code blocks of the
-//! README and of the guides are also run, in their order, against servers of the test's own.
+//! tour and of the guides are also run, in their order, against servers of the test's own.
 mod coverage; // every page with runnable commands is followed, or listed with a reason
 mod guide; // follows one page, and compares what its commands print
 mod guides; // the pages that are followed
@@ -11,10 +11,10 @@ mod shell; // splits a code block into commands and words
 mod terminal; // runs commands as a reader does, on ports that the operating system picks
 mod tools; // the programs other than proconsul that the manual uses
 
-/// The README's watch with its own requests, as the blocking query that `--watch` repeats.
+/// The tour's watch with its own requests, as the blocking query that `--watch` repeats.
 #[test]
-fn the_readmes_key_is_written_a_query_parks_and_wakes() {
-    let blocks = markdown::Page::read("README.md").blocks;
+fn the_tours_key_is_written_a_query_parks_and_wakes() {
+    let blocks = markdown::Page::read("docs/tour.md").blocks;
     let calls = blocks.iter().flat_map(|block| shell::commands(&block.script)).flat_map(|command| command.programs);
     let calls: Vec<_> = calls.filter(|words| words.get(3).is_some_and(|method| method.starts_with("KVS."))).collect();
     let [write, watch, change] = &calls[..] else { panic!("three calls: {calls:?}") };

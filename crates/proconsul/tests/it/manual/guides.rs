@@ -6,7 +6,7 @@ use super::{
 
 /// All groups.
 pub(super) const FOLLOWED: &[&[Guide]] =
-    &[&[README], ACLS, CLUSTERS, MESH, &[PEERING], CALLS, HTTP_AND_DNS, COMMANDS, SERVERS];
+    &[&[README, TOUR], ACLS, CLUSTERS, MESH, &[PEERING], CALLS, HTTP_AND_DNS, COMMANDS, SERVERS];
 
 /// A server with ACLs that still allows calls without a token.
 const WITH_ACLS: &[&str] = &["--dev", "--hcl", "acl { enabled = true }"];
@@ -20,8 +20,15 @@ const JWT_FILES: &[(&str, &str)] =
 const BOOTSTRAP: &str = "export CONSUL_HTTP_TOKEN=$(proconsul acl bootstrap | awk '/^SecretID/ { print $2 }')";
 const REGISTER_WEB: &str = "proconsul services register -name web -port 8080";
 
-const README: Guide = Guide {
-    page: "README.md",
+const README: Guide = Guide { page: "README.md", prints: &[("server --dev", "")], ..GUIDE };
+
+#[test]
+fn the_first_command_of_the_readme_works() {
+    README.follow();
+}
+
+const TOUR: Guide = Guide {
+    page: "docs/tour.md",
     prints: &[
         ("-d hello", "true"),
         ("kv/a?raw", "hello"),
@@ -40,8 +47,8 @@ const README: Guide = Guide {
 };
 
 #[test]
-fn the_tour_of_the_readme_works() {
-    let mut terminal = README.follow();
+fn the_tour_works() {
+    let mut terminal = TOUR.follow();
 
     // The last server requires mTLS, and the commands that inspect it still work.
     for command in shell::commands("proconsul conns\nproconsul top\nproconsul routes") {
