@@ -11,7 +11,10 @@ use proconsul_structs::{
     methods::intention::Match,
     query::QueryOptions,
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::{
+    GoQuoted,
+    intention::{Effect, Source},
+};
 
 use crate::{
     Agent,
@@ -99,10 +102,9 @@ impl Agent {
     }
 }
 
-/// An intention whose source is a peer's service never applies to a local service of the same name.
 fn has_source(intention: &Intention, namespace: &str, name: &str) -> bool {
-    let covers = |pattern: &GoStr, value: &str| *pattern == "*" || *pattern == value;
-    intention.source_peer.is_empty() && covers(&intention.source_ns, namespace) && covers(&intention.source_name, name)
+    Source { peer: &intention.source_peer, namespace: &intention.source_ns, name: &intention.source_name }
+        .covers(namespace, name)
 }
 
 fn decide(matched: Option<&Intention>, acl: AclFacts) -> Decision {
@@ -115,17 +117,14 @@ fn decide(matched: Option<&Intention>, acl: AclFacts) -> Decision {
             },
         };
     };
+    let permissions = intention.permissions.as_ref().map_or(0, Vec::len);
+    let effect = Effect::of(intention.action == IntentionAction::Allow, permissions, needs_token(intention));
     // Permissions and tokens apply to single HTTP requests, so they cannot allow a whole connection.
-    let (layer, authorized, detail) = match intention.permissions.as_ref().map_or(0, Vec::len) {
-        0 if intention.action == IntentionAction::Allow && needs_token(intention) => {
-            (7, false, "JWT required".to_owned())
-        }
-        0 => (
-            4,
-            intention.action == IntentionAction::Allow,
-            format!("Action: {}", intention.action.to_string().to_uppercase()),
-        ),
-        permissions => (7, false, format!("Permissions: {permissions}")),
+    let authorized = effect == Effect::Allow;
+    let (layer, detail) = match effect {
+        Effect::Allow | Effect::Deny => (4, format!("Action: {}", intention.action.to_string().to_uppercase())),
+        Effect::NeedsToken if permissions == 0 => (7, "JWT required".to_owned()),
+        Effect::NeedsToken | Effect::ByPermissions => (7, format!("Permissions: {permissions}")),
     };
     let Intention { source_ns, source_name, destination_ns, destination_name, precedence, .. } = intention;
     let prefix = |partition: &GoStr| if partition.is_empty() { String::new() } else { format!("{partition}/") };

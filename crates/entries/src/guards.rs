@@ -9,6 +9,7 @@ use proconsul_structs::{
     intention::Intention,
     proxy::EnvoyExtension,
 };
+use proconsul_types::intention::is_inbound_callout;
 
 use crate::refusal::items;
 
@@ -22,13 +23,9 @@ pub fn is_required_callout(extension: &EnvoyExtension, proxy_type: &str) -> bool
     let argument = |name: &str| {
         let (_, value) =
             extension.arguments.iter().flatten().find(|(key, _)| key.eq_ignore_ascii_case(name.as_bytes()))?;
-        value.as_str().filter(|text| !text.is_empty())
+        value.as_str()
     };
-    extension.required
-        && (extension.name == "builtin/ext-authz" || extension.name == "builtin/ext-proc")
-        && argument("ProxyType").unwrap_or("connect-proxy") == proxy_type
-        // All listeners of a gateway count as outbound.
-        && (proxy_type != "connect-proxy" || argument("ListenerType") != Some("outbound"))
+    extension.required && is_inbound_callout(&extension.name, proxy_type, argument)
 }
 
 /// Returns the first guard of an entry that no proxy can enforce.

@@ -13,6 +13,8 @@ mod const_text; // text that is compared while compiling
 pub mod fold; // letter case of names
 mod grpc_method; // one row of the method table for gRPC
 mod ids; // names and numbers that must not be mixed up
+#[doc(hidden)]
+pub mod intention; // the rules of intentions that agents and applications share
 mod method; // one row of the method table, and the closed sets in it
 pub mod metric; // the table of metrics
 pub mod nearest; // suggestions for misspelt names

@@ -270,6 +270,10 @@ metrics! {
         "time until the active root certificate expires; reported by the leader";
     MESH_ACTIVE_SIGNING_CA_EXPIRY = "mesh.active-signing-ca.expiry", Gauge, Seconds, [],
         "time until the certificate that signs leaves expires; reported by the leader";
+    MESH_NATIVE_AGENT_ERRORS = "mesh.native.agent_errors", Counter, Count, [],
+        "failed watches and check updates, in a program on `proconsul-mesh`";
+    MESH_NATIVE_DENIALS = "mesh.native.denials", Counter, Count, [],
+        "denials by intentions, in a program on `proconsul-mesh`";
     PEERING_EXPORTED_SERVICES = "peering.exported_services", Gauge, Count, ["peer_name", "peer_id"],
         "services that are exported to a peer";
     PEERING_HEALTHY = "peering.healthy", Gauge, Count, ["peer_name", "peer_id"],
