@@ -4,7 +4,6 @@ mod flags; // Consul's flags and environment variables, and the choice of a tran
 pub(crate) mod methods; // net/rpc methods as requests of the HTTP API
 mod request; // requests, responses and errors
 pub(crate) mod shaped; // JSON of the API, by the shapes of the structures
-mod tls; // verification of the agent, and the client certificate
 
 use anyhow::{Context, Result};
 
@@ -12,10 +11,10 @@ pub(crate) use {
     client::Client,
     flags::{
         ClientFlags, ConnectionFlags, NativeChoice, QueryFlags, Settings, TenancyFlags, flag_or_variable, switch,
-        variable, without_port,
+        variable,
     },
+    proconsul_http_client::agent::{SettingNames, TlsSettings, without_port},
     request::{Fields, HttpError, Request},
-    tls::TlsSettings,
 };
 
 /// Runs a command to its end on a new runtime.

@@ -6,6 +6,10 @@ pub mod bounded; // the client for Vault, auth methods and cloud auto-join
 #[cfg(feature = "proxies")]
 mod proxy; // proxies of the environment
 
+#[cfg(feature = "agent")]
+#[doc(hidden)]
+pub mod agent; // the address and the TLS settings of an agent
+
 use std::{
     error::Error,
     future::poll_fn,

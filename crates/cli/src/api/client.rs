@@ -26,7 +26,7 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::{
-    Settings, TenancyFlags,
+    SettingNames, Settings, TenancyFlags,
     request::{Body, HttpError, Request, Response},
 };
 
@@ -68,7 +68,8 @@ impl Client {
     /// A file for HTTPS cannot be used.
     pub(crate) fn new(settings: Settings) -> Result<Self> {
         let endpoint = &settings.endpoint;
-        let tls = endpoint.is_tls.then(|| settings.tls.connector(endpoint.host_and_port().0)).transpose()?;
+        let tls = endpoint.is_tls.then(|| settings.tls.dial(endpoint.host_and_port().0, SettingNames::FLAGS));
+        let tls = tls.transpose()?.map(|dial| (dial.config.into(), dial.name));
         Ok(Self { settings, tls, idle: Mutex::new(None), time_limit: None })
     }
 

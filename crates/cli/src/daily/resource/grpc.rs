@@ -14,7 +14,7 @@ use tonic::{Request, Status, metadata::AsciiMetadataValue};
 
 use super::{All, Definition, One, created, full_name, json_of, title};
 use crate::{
-    api::{TlsSettings, flag_or_variable, switch, variable, without_port},
+    api::{SettingNames, TlsSettings, flag_or_variable, switch, variable, without_port},
     daily::output::line,
     input::file_or_stdin,
     operator::boolean,
@@ -150,7 +150,7 @@ impl Port {
             server_name: None,
             skip_verify: verifies != Some(true),
         };
-        settings.dial(host).map(GrpcPort::tls)
+        settings.dial(host, SettingNames::FLAGS).map(GrpcPort::tls)
     }
 
     fn request<M>(&self, message: M) -> Result<Request<M>> {
