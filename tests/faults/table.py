@@ -113,6 +113,8 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  "troubleshoot names each of six causes", _MESH, _NONE),
         Scenario("mesh-filters", "mesh.filters", "1 min",
                  "JWT providers, Lua, external authorization and property override", _MESH, _NONE),
+        Scenario("mesh-native", "mesh.native", "3 min",
+                 "services of proconsul-mesh under faults, and beside sidecars", (ENVOY,)),
         Scenario("mesh-nomad", "mesh.nomad", "2 min",
                  "a Nomad job with two groups, sidecars and workload identities", (*_MESH, NOMAD)),
     ],

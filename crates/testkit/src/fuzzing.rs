@@ -17,6 +17,8 @@ mod http2; // input of a gRPC connection
 mod http2_client; // input of a gRPC client
 mod login; // templates of bind names, bearer tokens
 mod mesh_certificate; // requests, certificates and names of the service mesh
+#[cfg(feature = "agent")]
+mod mesh_intentions; // decisions of a server in the mesh
 mod messages; // protobuf messages
 mod msgpack; // MessagePack values and requests
 mod netrpc; // net/rpc headers and request streams
@@ -46,6 +48,8 @@ pub use http2::http2;
 pub use http2_client::http2_client;
 pub use login::{bearer_tokens, interpolation};
 pub use mesh_certificate::mesh_certificate;
+#[cfg(feature = "agent")]
+pub use mesh_intentions::mesh_intentions;
 pub use messages::messages;
 pub use msgpack::{msgpack_request, msgpack_value};
 pub use netrpc::netrpc_header;
@@ -108,6 +112,8 @@ pub const TARGETS: &[Target] = &[
     target!(consul_boltdb),
     #[cfg(feature = "agent")]
     target!(http_head),
+    #[cfg(feature = "agent")]
+    target!(mesh_intentions),
     #[cfg(feature = "agent")]
     target!(http_body),
     #[cfg(feature = "agent")]

@@ -12,6 +12,7 @@ const FAMILIES: &[(&str, &[Crate])] = &[
     (
         "rpc",
         &[
+            ("proconsul-mesh", Some(7)),
             ("proconsul-rpc", Some(6)),
             ("proconsul-client", Some(6)),
             ("proconsul-router", Some(5)),

@@ -1,0 +1,173 @@
+//! One request to the agent, and the meaning of its errors.
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::{Method, client::conn::http1::Builder, http::response::Parts};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use proconsul_http_client::Connection;
+use proconsul_rpc::BoxError;
+use serde::{Deserialize, Deserializer, de::DeserializeOwned};
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::{Agent, Error};
+
+/// Time limit of a request, beyond its wait. The agent itself holds a request for 7 s while there is no leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Size of the largest response, which has room for about 20,000 instances.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+
+/// Length at which the agent's message in an error is cut.
+const MESSAGE_CHARS_MAX: usize = 400;
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+/// Refuses a name that would mean something else in a path, a SPIFFE ID or an intention.
+pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Error> {
+    if matches!(name, "" | "." | "..") || name.contains(|c: char| c.is_control() || c == '/' || c == '*') {
+        return Err(Error::Setting(format!("{name:?} cannot be {what}: use letters, digits and hyphens")));
+    }
+    Ok(())
+}
+
+/// Reads `null` as the default value, since Go writes it for an empty list or map.
+pub(crate) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Request {
+    verb: Method,
+    /// The path after `/v1/`, with the query.
+    target: String,
+    body: Bytes,
+    wait: Duration,
+    /// What the request does, for errors.
+    action: String,
+    /// The ACL rules that it needs.
+    rules: String,
+}
+
+impl Request {
+    /// Begins a `GET` of `route` followed by `name`.
+    pub(crate) fn new(route: &str, name: &str) -> Self {
+        Self { target: format!("{route}{}", utf8_percent_encode(name, ESCAPED)), ..Self::default() }
+    }
+
+    pub(crate) fn parameter(mut self, name: &str, value: &str) -> Self {
+        let separator = if self.target.contains('?') { '&' } else { '?' };
+        self.target += &format!("{separator}{name}={}", utf8_percent_encode(value, ESCAPED));
+        self
+    }
+
+    pub(crate) fn sending(self, verb: Method, body: &Value) -> Self {
+        Self { verb, body: body.to_string().into(), ..self }
+    }
+
+    pub(super) fn blocking(self, index: u64, wait: Duration) -> Self {
+        Self { wait, ..self.parameter("index", &index.to_string()).parameter("wait", &format!("{}s", wait.as_secs())) }
+    }
+
+    /// Describes a request that only `service` itself may make.
+    pub(crate) fn by_owner(self, action: &str, service: &str) -> Self {
+        let rules = format!("the service identity {service:?}, or `service {service:?} {{ policy = \"write\" }}`");
+        Self { action: format!("{action} {service:?}"), rules, ..self }
+    }
+
+    /// Describes a request that the callers of `service` make.
+    pub(crate) fn by_reader(self, action: &str, service: &str) -> Self {
+        let rules = format!(
+            "a service identity, or `service_prefix {service:?} {{ policy = \"read\" }}` and `node_prefix \"\" {{ policy = \"read\" }}`"
+        );
+        Self { action: format!("{action} {service:?}"), rules, ..self }
+    }
+
+    pub(crate) fn denied(&self, cause: String) -> Error {
+        Error::Permission { action: self.action.clone(), cause, rules: self.rules.clone() }
+    }
+
+    fn failed(&self, status: u16, cause: String) -> Error {
+        match status {
+            403 => self.denied(cause),
+            _ if cause.contains("Connect must be enabled") => Error::MeshOff,
+            _ => Error::Agent { action: self.action.clone(), status, cause },
+        }
+    }
+}
+
+/// A successful response. It has no `Debug`, because its body may have a key.
+pub(crate) struct Reply {
+    pub(super) index: u64,
+    /// The token may not read a part of the result.
+    pub(crate) is_filtered: bool,
+    body: Bytes,
+}
+
+impl Reply {
+    /// Decodes the body. The error leaves out the parser's message, which would quote the body.
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        serde_json::from_slice(&self.body).map_err(|error| {
+            Error::Response(format!("it is not the expected JSON, at line {}, column {}", error.line(), error.column()))
+        })
+    }
+}
+
+/// Requests, one after the other, on a connection that is kept between them. All requests of this crate may be repeated.
+pub(crate) struct Session {
+    agent: Agent,
+    idle: Option<Connection<Full<Bytes>>>,
+}
+
+impl Session {
+    pub(crate) fn new(agent: &Agent) -> Self {
+        Self { agent: agent.clone(), idle: None }
+    }
+
+    pub(crate) async fn send(&mut self, request: &Request) -> Result<Reply, Error> {
+        let limit = request.wait + REQUEST_TIMEOUT;
+        let response = timeout(limit, Box::pin(self.exchange(request))).await;
+        let response = response.unwrap_or_else(|_| Err(format!("no response in {limit:?}").into()));
+        let settings = &self.agent.0;
+        let (head, body) = response.map_err(|error| Error::NoAgent {
+            address: settings.address.clone(),
+            cause: error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}")),
+        })?;
+        if !head.status.is_success() {
+            let message = settings.without_token(String::from_utf8_lossy(&body).trim());
+            let message = message.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MESSAGE_CHARS_MAX);
+            return Err(request.failed(head.status.as_u16(), message.collect()));
+        }
+        let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
+        Ok(Reply {
+            index: header("x-consul-index").and_then(|index| index.parse().ok()).unwrap_or(0),
+            is_filtered: header("x-consul-results-filtered-by-acls") == Some("true"),
+            body,
+        })
+    }
+
+    async fn exchange(&mut self, request: &Request) -> Result<(Parts, Bytes), BoxError> {
+        let settings = &self.agent.0;
+        let mut message = hyper::Request::new(Full::new(request.body.clone()));
+        *message.method_mut() = request.verb.clone();
+        *message.uri_mut() = format!("{}/v1/{}", settings.endpoint.prefix, request.target).parse()?;
+        *message.headers_mut() = settings.headers.clone();
+
+        if let Some(idle) = &mut self.idle
+            && !idle.is_reusable().await
+        {
+            self.idle = None;
+        }
+        let mut connection = match self.idle.take() {
+            Some(idle) => idle,
+            None => Connection::open(settings.connect().await?, &Builder::new()).await?,
+        };
+        let (head, body) = connection.send(message).await?.into_parts();
+        let reading: futures_util::future::BoxFuture<'_, _> =
+            Box::pin(Limited::new(body, RESPONSE_BYTES_MAX).collect());
+        let body = connection.during(reading).await?.to_bytes();
+        self.idle = Some(connection);
+        Ok((head, body))
+    }
+}

@@ -1,0 +1,139 @@
+//! The leaf certificate of a service and the roots of the mesh, as the agent renews them.
+mod tls; // rustls configurations that use the current leaf and roots
+
+use std::{fmt, sync::Arc};
+
+use proconsul_ca::SpiffeId;
+use proconsul_tls::{Pool, provider};
+use rustls::{
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    sign::CertifiedKey,
+};
+use serde::Deserialize;
+use tokio::sync::watch;
+use tracing::Instrument;
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+use crate::{
+    Agent, DEFAULT_TENANT, Error,
+    agent::{Reply, Request, Watch, or_default},
+};
+
+/// The credentials of one service. Their watches end when this is dropped.
+pub(crate) struct Identity {
+    pub(crate) service: String,
+    leaf: watch::Receiver<Leaf>,
+    roots: watch::Receiver<Roots>,
+}
+
+impl Identity {
+    pub(crate) async fn follow(agent: &Agent, service: String) -> Result<Arc<Self>, Error> {
+        let roots = Request::new("agent/connect/ca/roots", "").by_owner("read the mesh's roots for", &service);
+        let leaf = Request::new("agent/connect/ca/leaf/", &service).by_owner("get the certificate of", &service);
+        let span = tracing::info_span!("identity", service);
+        // The leaf comes first: once it is signed, there is a root.
+        let leaf = follow(Watch::new(agent, leaf), Leaf::read).instrument(span.clone()).await?;
+        let roots = follow(Watch::new(agent, roots), Roots::read).instrument(span).await?;
+        Ok(Arc::new(Self { service, leaf, roots }))
+    }
+}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Identity").field("service", &self.service).finish_non_exhaustive()
+    }
+}
+
+/// Reads a value, and keeps it current for as long as the receiver exists.
+async fn follow<T: Send + Sync + 'static>(
+    mut source: Watch,
+    read: fn(&Reply) -> Result<T, Error>,
+) -> Result<watch::Receiver<T>, Error> {
+    let (sender, receiver) = watch::channel(read(&source.first().await?)?);
+    let following = async move {
+        loop {
+            tokio::select! {
+                value = source.next(read) => drop(sender.send_replace(value)),
+                () = sender.closed() => return,
+            }
+        }
+    };
+    tokio::spawn(following.in_current_span());
+    Ok(receiver)
+}
+
+struct Leaf {
+    pair: Arc<CertifiedKey>,
+    datacenter: String,
+}
+
+impl Leaf {
+    fn read(reply: &Reply) -> Result<Self, Error> {
+        #[derive(Deserialize)]
+        struct Issued {
+            #[serde(rename = "CertPEM")]
+            chain: String,
+            #[serde(rename = "PrivateKeyPEM")]
+            key: String,
+        }
+        let Issued { chain, key } = reply.json()?;
+        // The errors of a PEM parser may quote the key, so they are left out.
+        Self::from_pem(&chain, &key)
+            .ok_or_else(|| Error::Response("it has no service's certificate with its key".into()))
+    }
+
+    fn from_pem(chain: &str, key: &str) -> Option<Self> {
+        let chain: Vec<_> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>().ok()?;
+        let datacenter = ServiceId::of(chain.first()?)?.datacenter;
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).ok()?;
+        Some(Self { pair: Arc::new(CertifiedKey::from_der(chain, key, provider()).ok()?), datacenter })
+    }
+}
+
+#[derive(Clone)]
+struct Roots {
+    pool: Pool,
+    trust_domain: String,
+}
+
+impl Roots {
+    fn read(reply: &Reply) -> Result<Self, Error> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Listed {
+            trust_domain: String,
+            #[serde(deserialize_with = "or_default")]
+            roots: Vec<Root>,
+        }
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Root {
+            root_cert: String,
+        }
+        let Listed { trust_domain, roots } = reply.json()?;
+        let pem: String = roots.into_iter().map(|root| root.root_cert + "\n").collect();
+        let pool = Pool::from_pem(pem.as_bytes()).map_err(|error| Error::Response(error.to_string()))?;
+        Ok(Self { pool, trust_domain })
+    }
+}
+
+/// The SPIFFE ID of a service in the default namespace and partition.
+pub(crate) struct ServiceId {
+    trust_domain: String,
+    datacenter: String,
+    pub(crate) name: String,
+}
+
+impl ServiceId {
+    /// Reads the only URI of a certificate. Its subject and its DNS names prove nothing, because their holder chooses them.
+    pub(crate) fn of(certificate: &[u8]) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+        let names = &certificate.subject_alternative_name().ok()??.value.general_names;
+        let uris: Vec<_> = names.iter().filter(|name| matches!(name, GeneralName::URI(_))).collect();
+        let [GeneralName::URI(uri)] = uris[..] else { return None };
+        let id = SpiffeId::parse(uri).ok()?;
+        let proconsul_ca::Identity::Service { namespace, datacenter, name } = id.identity else { return None };
+        let is_default = namespace == DEFAULT_TENANT && id.partition == DEFAULT_TENANT;
+        is_default.then_some(Self { trust_domain: id.host, datacenter, name })
+    }
+}

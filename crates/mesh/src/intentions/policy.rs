@@ -1,0 +1,74 @@
+//! Decisions by the intentions for one service.
+//!
+//! The servers select and order the intentions, and [`Source`] and [`Effect`] are the rules of the agent's `connect/authorize`. The agent
+//! leaves layer 7 permissions to Envoy, so only those are evaluated by this crate.
+use proconsul_rpc::guard::CallHead;
+use proconsul_types::intention::{Effect, Source};
+use serde::Deserialize;
+
+use super::permission::{CallPath, JwtRequirement, Match, Permission};
+use crate::{DEFAULT_TENANT, agent::or_default};
+
+/// The intentions for one service, in order of precedence. It is public for its fuzz target.
+#[derive(Default, Deserialize)]
+pub struct Policy(Vec<Intention>);
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Intention {
+    source_peer: String,
+    source_partition: String,
+    source_sameness_group: String,
+    #[serde(rename = "SourceNS")]
+    source_namespace: String,
+    source_name: String,
+    action: String,
+    #[serde(deserialize_with = "or_default")]
+    permissions: Vec<Permission>,
+    #[serde(rename = "JWT", deserialize_with = "or_default")]
+    jwt: JwtRequirement,
+}
+
+const NEEDS_TOKEN: &str = "the intention asks for a JWT, which only a sidecar verifies";
+
+impl Policy {
+    /// Decides on a call or, without one, on a whole connection. The error is the reason for the denial.
+    pub fn decide(&self, caller: &str, call: Option<&dyn CallHead>, default_allow: bool) -> Result<(), &'static str> {
+        let by_default = |reason| if default_allow { Ok(()) } else { Err(reason) };
+        let Some(intention) = self.0.iter().find(|intention| intention.covers(caller)) else {
+            return by_default("no intention allows it: add one with `proconsul intention create`");
+        };
+        if !intention.source_sameness_group.is_empty() {
+            return Err("the intention has a sameness group, which only a sidecar evaluates");
+        }
+        let call = match Effect::of(intention.action == "allow", intention.permissions.len(), intention.jwt.is_set()) {
+            Effect::Allow => return Ok(()),
+            Effect::Deny => return Err("an intention denies it"),
+            Effect::NeedsToken => return Err(NEEDS_TOKEN),
+            Effect::ByPermissions => call.ok_or("the intention has permissions, and this protocol has no paths")?,
+        };
+        let sent = call.path();
+        let path = CallPath::new(&sent).ok_or("the path is not in its normal form")?;
+        for permission in &intention.permissions {
+            return match permission.selects(call, &path) {
+                Match::No => continue,
+                _ if !permission.allows() => Err("a permission of the intention denies this call"),
+                _ if permission.jwt.is_set() => Err(NEEDS_TOKEN),
+                Match::Unknown => Err("a permission of the intention cannot be evaluated for this call"),
+                Match::Yes => Ok(()),
+            };
+        }
+        by_default("no permission of the intention allows this call")
+    }
+}
+
+impl Intention {
+    fn covers(&self, caller: &str) -> bool {
+        let source = Source {
+            peer: self.source_peer.as_bytes(),
+            namespace: self.source_namespace.as_bytes(),
+            name: self.source_name.as_bytes(),
+        };
+        source.covers(DEFAULT_TENANT, caller) && matches!(&*self.source_partition, "" | DEFAULT_TENANT)
+    }
+}

@@ -1,0 +1,130 @@
+use std::borrow::Cow;
+
+use proconsul_rpc::guard::CallHead;
+use serde_json::{Value, json};
+
+use super::Policy;
+
+/// A `GET` with a path, and the values of the header `role`.
+struct Get<'a>(&'a str, &'a [&'a str]);
+
+impl CallHead for Get<'_> {
+    fn verb(&self) -> &str {
+        "GET"
+    }
+
+    fn path(&self) -> Cow<'_, str> {
+        self.0.into()
+    }
+
+    fn header(&self, name: &str) -> Vec<Cow<'_, [u8]>> {
+        self.1.iter().filter(|_| name == "role").map(|value| value.as_bytes().into()).collect()
+    }
+}
+
+fn allows(mut intention: Value, call: Option<&dyn CallHead>, default_allow: bool) -> bool {
+    intention["SourceNS"] = "default".into();
+    intention["SourceName"] = "shop".into();
+    serde_json::from_value::<Policy>(json!([intention])).unwrap().decide("shop", call, default_allow).is_ok()
+}
+
+/// Returns whether a permission with these conditions allows the call as an `allow`, and denies it as a `deny`.
+fn allows_and_denies(http: &Value, call: &Get<'_>) -> (bool, bool) {
+    let with = |action| json!({"Permissions": [{"Action": action, "HTTP": http}]});
+    (allows(with("allow"), Some(call), false), !allows(with("deny"), Some(call), true))
+}
+
+const SELECTED: (bool, bool) = (true, true);
+const NOT_SELECTED: (bool, bool) = (false, false);
+const ALWAYS_DENIED: (bool, bool) = (false, true);
+
+#[test]
+fn a_path_is_selected_only_if_all_its_readings_agree() {
+    let long = "/a".repeat(30_000);
+    for (http, path, expected) in [
+        (json!({"PathExact": "/a"}), "/a", SELECTED),
+        (json!({"PathExact": "/a"}), "/ab", NOT_SELECTED),
+        (json!({"PathExact": "/a"}), "/%61", ALWAYS_DENIED),
+        (json!({"PathExact": "/a%20b"}), "/a%20b", SELECTED),
+        (json!({"PathPrefix": "/a/"}), "/a/b%20c", SELECTED),
+        (json!({"PathPrefix": "/a/"}), "/a/../b", ALWAYS_DENIED),
+        (json!({"PathPrefix": "/a/"}), "/a/%252e%252e/b", ALWAYS_DENIED),
+        (json!({"PathPrefix": "/"}), "*", ALWAYS_DENIED),
+        (json!({"PathRegex": "/a|/b"}), "/b", SELECTED),
+        (json!({"PathRegex": "/a|/b"}), "/a/b", NOT_SELECTED),
+        (json!({"PathRegex": "/a)|(/b"}), "/a", ALWAYS_DENIED),
+        (json!({"PathRegex": ".{100}.*"}), &long, ALWAYS_DENIED),
+        (json!({"PathRegex": "(", "Methods": ["PUT"]}), "/a", NOT_SELECTED),
+        (json!({"PathExact": "/a", "Query": "b"}), "/a", ALWAYS_DENIED),
+    ] {
+        assert_eq!(allows_and_denies(&http, &Get(path, &[])), expected, "{http} {path}");
+    }
+}
+
+#[test]
+fn a_repeated_or_missing_header_escapes_no_denial_and_gains_no_permission() {
+    for (mut header, values, expected) in [
+        (json!({"Exact": "admin"}), &["admin"][..], SELECTED),
+        (json!({"Exact": "admin"}), &["admin", "guest"], ALWAYS_DENIED),
+        (json!({"Exact": "admin"}), &["guest", "admin"], ALWAYS_DENIED),
+        (json!({"Exact": "admin"}), &[], NOT_SELECTED),
+        (json!({"Exact": "admin", "Invert": true}), &[], ALWAYS_DENIED),
+        (json!({"Exact": "admin", "Invert": true}), &["admin"], NOT_SELECTED),
+        (json!({"Present": true, "Invert": true}), &[], SELECTED),
+        (json!({"Suffix": "MIN", "IgnoreCase": true}), &["admin"], SELECTED),
+        (json!({"Prefix": "administrator"}), &["admin"], NOT_SELECTED),
+        (json!({"Glob": "*"}), &["admin"], ALWAYS_DENIED),
+    ] {
+        header["Name"] = "Role".into();
+        assert_eq!(allows_and_denies(&json!({"Header": [header]}), &Get("/", values)), expected, "{header} {values:?}");
+    }
+}
+
+#[test]
+fn what_cannot_be_evaluated_denies_under_either_default() {
+    let jwt = json!({"Providers": [{"Name": "sso"}]});
+    let everything = json!({"Action": "allow", "HTTP": {"PathPrefix": "/"}});
+    for default_allow in [false, true] {
+        for intention in [
+            json!({"Action": "allow", "JWT": jwt}),
+            json!({"Permissions": [everything], "JWT": jwt}),
+            json!({"Permissions": [{"Action": "allow", "JWT": jwt}, everything]}),
+            json!({"Permissions": [{"Action": "deny", "JWT": jwt}, everything]}),
+            json!({"Action": "audit"}),
+            json!({"Action": "allow", "SourceSamenessGroup": "all"}),
+        ] {
+            assert!(!allows(intention.clone(), Some(&Get("/", &[])), default_allow), "{intention}");
+        }
+        assert!(!allows(json!({"Permissions": [everything]}), None, default_allow));
+        assert_eq!(allows(json!({"Action": "allow", "SourcePeer": "east"}), None, default_allow), default_allow);
+    }
+}
+
+/// Resolves a path as the most lenient router would.
+fn leniently_resolved(path: &str) -> Vec<String> {
+    let decode = |text: &str| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let mut resolved = Vec::new();
+    for segment in decode(&decode(path)).split(['/', '\\']) {
+        match segment.split([';', '\0']).next().unwrap() {
+            "" | "." => {}
+            ".." => drop(resolved.pop()),
+            name => resolved.push(name.to_owned()),
+        }
+    }
+    resolved
+}
+
+#[test]
+fn no_spelling_of_a_path_enters_a_denied_folder_or_leaves_an_allowed_one() {
+    let parts = ["/", "/", "/a/", "a", "b", ".", "..", "%2e", "%2F", "%5c", "\\", ";", "%61", "%2561", "%00", "%"];
+    let mut random = fastrand::Rng::with_seed(1);
+    for _ in 0..1000 {
+        let middle: String = (0..random.usize(..6)).filter_map(|_| random.choice(parts)).collect();
+        let path = format!("/{middle}/x");
+        let is_inside = leniently_resolved(&path)[0] == "a";
+        for http in [json!({"PathPrefix": "/a/"}), json!({"PathRegex": "/a/.*"})] {
+            let (allows, denies) = allows_and_denies(&http, &Get(&path, &[]));
+            assert!(if is_inside { denies } else { !allows }, "{http} {path}");
+        }
+    }
+}

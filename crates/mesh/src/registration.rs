@@ -1,0 +1,215 @@
+//! The settings with which a server is registered.
+use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
+
+use proconsul_rpc::{BuildError, Listener, Server, ServerBuilder};
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use crate::{
+    Agent, Error, Instance,
+    agent::check_name,
+    identity::Identity,
+    instance::{Definition, check_id},
+    intentions::Intentions,
+};
+
+const CHECK_TTL_DEFAULT: Duration = Duration::from_secs(10);
+const CHECK_TTL_MIN: Duration = Duration::from_secs(1);
+
+/// Shortest time after which an agent removes a critical instance.
+const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
+
+/// Longest time that a setting can have. Go's durations overflow at 292 years.
+const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// A server, and the settings with which it is registered. [`Mesh::register`](crate::Mesh::register) and [`Agent::register`] return it.
+#[derive(Debug)]
+#[must_use = "call `bind` to start and register the server"]
+pub struct Registration {
+    agent: Agent,
+    identity: Option<Arc<Identity>>,
+    service: String,
+    server: ServerBuilder,
+    id: Option<String>,
+    tags: Vec<String>,
+    meta: BTreeMap<String, String>,
+    weight: u16,
+    advertised: Option<(String, u16)>,
+    check_ttl: Duration,
+    deregister_after: Duration,
+}
+
+impl Registration {
+    pub(crate) fn new(agent: Agent, identity: Option<Arc<Identity>>, service: String, server: ServerBuilder) -> Self {
+        Self {
+            agent,
+            identity,
+            service,
+            server,
+            id: None,
+            tags: Vec::new(),
+            meta: BTreeMap::new(),
+            weight: 1,
+            advertised: None,
+            check_ttl: CHECK_TTL_DEFAULT,
+            deregister_after: DEREGISTER_AFTER_MIN,
+        }
+    }
+
+    /// Adds a tag, by which [clients select instances](crate::Lookup::tag).
+    ///
+    /// ```
+    /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
+    /// let instance = mesh.register(server).tag("v2").bind("0.0.0.0:0").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn tag(mut self, tag: impl Into<String>) -> Self {
+        self.tags.push(tag.into());
+        self
+    }
+
+    /// Adds metadata, which a [filter](crate::Lookup::filter) sees as `Service.Meta`.
+    ///
+    /// ```
+    /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
+    /// let instance = mesh.register(server).meta("zone", "a").bind("0.0.0.0:0").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn meta(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.meta.insert(key.into(), value.into());
+        self
+    }
+
+    /// Sets this instance's share of the calls, relative to the weights of the others. The default is 1, and the agent rejects 0.
+    ///
+    /// ```
+    /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
+    /// let instance = mesh.register(server).weight(3).bind("0.0.0.0:0").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn weight(self, weight: u16) -> Self {
+        Self { weight, ..self }
+    }
+
+    /// Sets the ID, which has to be unique on the agent. The default consists of the service's name, the host and the port.
+    ///
+    /// ```
+    /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
+    /// let instance = mesh.register(server).id("billing-blue").bind("0.0.0.0:0").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn id(self, id: impl Into<String>) -> Self {
+        Self { id: Some(id.into()), ..self }
+    }
+
+    /// Registers another address than the listener's, as in a container. An empty host is the address of the agent's node, and port 0 is
+    /// the listener's port.
+    ///
+    /// ```
+    /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
+    /// let instance = mesh.register(server).advertise("10.0.0.7", 31000).bind("0.0.0.0:7000").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn advertise(self, host: impl Display, port: u16) -> Self {
+        Self { advertised: Some((host.to_string(), port)), ..self }
+    }
+
+    /// Sets the time after which a killed or frozen process turns critical. The default is 10 s, and the least is 1 s. The check is
+    /// updated five times in that time, and whenever the [server's health](Server::health) changes.
+    ///
+    /// ```
+    /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
+    /// let instance = mesh.register(server).check_ttl(std::time::Duration::from_secs(3)).bind("0.0.0.0:0").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn check_ttl(self, ttl: Duration) -> Self {
+        Self { check_ttl: ttl.clamp(CHECK_TTL_MIN, DURATION_MAX), ..self }
+    }
+
+    /// Sets the time after which the agent removes a critical instance. The default and the least is one minute.
+    ///
+    /// ```
+    /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
+    /// let instance = mesh.register(server).deregister_after(std::time::Duration::from_secs(600)).bind("0.0.0.0:0").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn deregister_after(self, time: Duration) -> Self {
+        Self { deregister_after: time.clamp(DEREGISTER_AFTER_MIN, DURATION_MAX), ..self }
+    }
+
+    /// Starts the server on `host:port`, and registers it. Port 0 is any free port. For the host `0.0.0.0` or `[::]`, clients get the
+    /// address of the agent's node. In the mesh, the port opens only after the intentions have been read.
+    ///
+    /// ```
+    /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
+    /// let instance = mesh.register(server).bind("0.0.0.0:0").await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// There is no agent, the token may not register the service, the agent rejects a setting, or the server cannot be built.
+    pub async fn bind(self, address: impl Display) -> Result<Instance, Error> {
+        Box::pin(self.start(|server| server.bind(address))).await
+    }
+
+    /// As [`bind`](Self::bind), with a listener of your own.
+    ///
+    /// ```
+    /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
+    /// let listener = tokio::net::TcpListener::bind("0.0.0.0:0").await?;
+    /// let instance = mesh.register(server).listen(listener).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`bind`](Self::bind). A listener without a TCP port needs [`advertise`](Self::advertise).
+    pub async fn listen(self, listener: impl Into<Listener>) -> Result<Instance, Error> {
+        Box::pin(self.start(|server| server.listen(listener))).await
+    }
+
+    async fn start<F>(mut self, open: impl FnOnce(ServerBuilder) -> F) -> Result<Instance, Error>
+    where
+        F: Future<Output = Result<Server, BuildError>>,
+    {
+        check_name("the name of a service", &self.service)?;
+        let mut server = std::mem::take(&mut self.server);
+        let mut watches = JoinSet::new();
+        if let Some(identity) = self.identity.clone() {
+            let (intentions, tasks) = Intentions::follow(&self.agent, &self.service).await?;
+            server = server.tls(identity.for_server()?).guard(intentions);
+            watches = tasks;
+        }
+        let server = open(server).await?;
+        let definition = self.definition(&server)?;
+        Instance::register(&self.agent, server, definition, watches).await
+    }
+
+    fn definition(&self, server: &Server) -> Result<Definition, Error> {
+        let bound = server.address();
+        let own_host = if bound.ip().is_unspecified() { String::new() } else { bound.ip().to_string() };
+        let (host, port) = self.advertised.clone().unwrap_or((own_host, 0));
+        let port = [port, bound.port()].into_iter().find(|port| *port != 0).ok_or_else(|| {
+            Error::Setting("the server has no TCP port to register: bind it to `host:port`, or call `advertise`".into())
+        })?;
+        let place = if host.is_empty() { port.to_string() } else { format!("{host}-{port}") };
+        let id = self.id.clone().unwrap_or_else(|| format!("{}-{place}", self.service));
+        check_name("the ID of an instance", &id)?;
+        let body = json!({
+            "ID": id,
+            "Name": self.service,
+            "Address": host,
+            "Port": port,
+            "Tags": self.tags,
+            "Meta": self.meta,
+            "Weights": {"Passing": self.weight, "Warning": 1},
+            "Connect": {"Native": self.identity.is_some()},
+            "Check": {
+                "CheckID": check_id(&id),
+                "Name": "Server health",
+                "TTL": format!("{}ms", self.check_ttl.as_millis()),
+                "DeregisterCriticalServiceAfter": format!("{}s", self.deregister_after.as_secs()),
+            },
+        });
+        Ok(Definition { service: self.service.clone(), id, check_ttl: self.check_ttl, body })
+    }
+}

@@ -1,0 +1,263 @@
+//! The agents of a test.
+use std::{
+    env, fs,
+    net::SocketAddr,
+    path::PathBuf,
+    process::{Child, Command},
+    sync::LazyLock,
+    time::{Duration, Instant},
+};
+
+use proconsul_http_client::Stream;
+use proconsul_mesh::{Agent, Mesh};
+use serde_json::{Value, json};
+use tempfile::{NamedTempFile, TempDir};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpSocket, TcpStream},
+};
+
+pub(crate) const ROOT: &str = "5f0c2a9e-7d41-4b6a-9c33-0e8d1f2b4a67";
+
+/// Longest wait for an event, on a starved machine.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(150);
+
+static PROGRAM: LazyLock<PathBuf> =
+    LazyLock::new(|| env::var_os("PROCONSUL_BIN").map_or_else(|| build("--bin=proconsul"), PathBuf::from));
+
+static IS_CONSUL: LazyLock<bool> = LazyLock::new(|| {
+    !String::from_utf8_lossy(&Command::new(&*PROGRAM).arg("version").output().unwrap().stdout).contains("proconsul")
+});
+
+pub(crate) fn is_scenario() -> bool {
+    env::var_os("PROCONSUL_MESH_SCENARIO").is_some()
+}
+
+/// Builds a program as `cargo test --workspace` has: with the workspace's features, and without this package's variables.
+pub(crate) fn build(target: &str) -> PathBuf {
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(["build", "--workspace", target, "--message-format=json"]);
+    cargo.args((!cfg!(debug_assertions)).then_some("--release"));
+    remove_variables(&mut cargo, &["CARGO_PKG_", "CARGO_MANIFEST_"]);
+    let output = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let mut messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    messages.find_map(|message| message.unwrap()["executable"].as_str().map(PathBuf::from)).unwrap()
+}
+
+pub(crate) fn remove_variables(command: &mut Command, prefixes: &[&str]) {
+    for (name, _) in env::vars_os() {
+        if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            command.env_remove(name);
+        }
+    }
+}
+
+pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let started = Instant::now();
+    while !soon(condition()).await {
+        assert!(started.elapsed() < PATIENCE, "never: {what}");
+        tokio::time::sleep((started.elapsed() / 10).max(Duration::from_millis(20))).await;
+    }
+}
+
+pub(crate) fn soon<T>(event: impl Future<Output = T>) -> impl Future<Output = T> {
+    let event = Box::pin(event);
+    async { tokio::time::timeout(PATIENCE, event).await.expect("the event comes") }
+}
+
+/// A port that the operating system gives to nobody else, but on which a server can listen.
+pub(crate) struct ReservedPort {
+    _socket: Option<TcpSocket>,
+    pub(crate) address: SocketAddr,
+}
+
+impl ReservedPort {
+    pub(crate) fn new() -> Self {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        Self { address: socket.local_addr().unwrap(), _socket: cfg!(target_os = "linux").then_some(socket) }
+    }
+}
+
+/// A process that is killed when it is dropped. A test that fails prints its output.
+pub(crate) struct Process {
+    pub(crate) child: Child,
+    log: NamedTempFile,
+}
+
+impl Process {
+    pub(crate) fn start(command: &mut Command) -> Self {
+        let log = NamedTempFile::new().unwrap();
+        let output = || log.as_file().try_clone().unwrap();
+        Self { child: command.stdout(output()).stderr(output()).spawn().unwrap(), log }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ended = (self.child.kill(), self.child.wait());
+        if std::thread::panicking() {
+            eprintln!("---- process {}\n{}", self.child.id(), fs::read_to_string(self.log.path()).unwrap_or_default());
+        }
+    }
+}
+
+/// Sends a request whose head lacks only its last lines, and returns the status and the body.
+pub(crate) async fn exchange(mut io: impl Stream, head: &str, body: &str) -> Option<(u16, String)> {
+    let request =
+        format!("{head}\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    io.write_all(request.as_bytes()).await.ok()?;
+    let mut response = Vec::new();
+    let _may_lack_close_notify = soon(io.read_to_end(&mut response)).await;
+    let (head, body) = str::from_utf8(&response).ok()?.split_once("\r\n\r\n")?;
+    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+}
+
+pub(crate) struct Node {
+    process: Option<Process>,
+    folder: TempDir,
+    /// HTTP, gRPC, the server port and gossip.
+    ports: [ReservedPort; 4],
+    pub(crate) config: Value,
+}
+
+impl Node {
+    fn new(name: &str, settings: [&Value; 2]) -> Self {
+        let folder = TempDir::new().unwrap();
+        let ports = [(); 4].map(|()| ReservedPort::new());
+        let [http, grpc, server, gossip] = ports.each_ref().map(|port| port.address.port());
+        let mut config = json!({
+            "node_name": name,
+            "data_dir": folder.path().join("data"),
+            "bind_addr": "127.0.0.1",
+            "disable_update_check": true,
+            "log_level": "warn",
+            "performance": {"raft_multiplier": 1},
+            // The reservation does not cover UDP, so proconsul chooses the port of gossip itself.
+            "ports": {"http": http, "grpc": grpc, "server": server, "serf_lan": if *IS_CONSUL || is_scenario() { gossip } else { 0 },
+                "serf_wan": -1, "dns": -1, "grpc_tls": -1},
+            "connect": {"enabled": true},
+            "acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": ROOT, "agent": ROOT}},
+        });
+        if !*IS_CONSUL {
+            config["ports"]["admin"] = json!(-1);
+        }
+        config.as_object_mut().unwrap().extend(settings.into_iter().flat_map(|more| more.as_object().unwrap().clone()));
+        Self { process: None, folder, ports, config }
+    }
+
+    pub(crate) async fn start(&mut self) {
+        let file = self.folder.path().join("config.json");
+        fs::write(&file, self.config.to_string()).unwrap();
+        self.process = Some(Process::start(self.command().args(["agent", "-config-file"]).arg(file)));
+        until("the agent is ready", async || {
+            assert_eq!(self.process.as_mut().unwrap().child.try_wait().unwrap(), None);
+            // The leader registers its node after it has set up ACLs and the CA. An agent would cache a token that is used too early.
+            let nodes = self.request("GET", "catalog/nodes?consistent", &Value::Null).await;
+            nodes.is_some_and(|(_, nodes)| nodes.contains(&self.config["node_name"].to_string()))
+        })
+        .await;
+    }
+
+    /// Kills the agent, and removes its registrations from its disk.
+    pub(crate) fn crash(&mut self) {
+        self.process = None;
+        for saved in ["data/services", "data/checks"] {
+            let _may_be_absent = fs::remove_dir_all(self.folder.path().join(saved));
+        }
+    }
+
+    pub(crate) fn variables(&self, token: &str) -> [(&'static str, String); 3] {
+        let [http, grpc, ..] = self.ports.each_ref().map(|port| port.address.to_string());
+        [("CONSUL_HTTP_ADDR", http), ("CONSUL_GRPC_ADDR", grpc), ("CONSUL_HTTP_TOKEN", token.to_owned())]
+    }
+
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&*PROGRAM);
+        remove_variables(&mut command, &["CONSUL_"]);
+        command.envs(self.variables(ROOT));
+        command
+    }
+
+    async fn request(&self, verb: &str, path: &str, body: &Value) -> Option<(u16, String)> {
+        let head = format!("{verb} /v1/{path} HTTP/1.0\r\nX-Consul-Token: {ROOT}");
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        exchange(TcpStream::connect(self.ports[0].address).await.ok()?, &head, &body).await
+    }
+}
+
+pub(crate) struct Datacenter {
+    /// The agent of the services.
+    pub(crate) local: Node,
+    /// `None`: the local agent is the server.
+    pub(crate) server: Option<Node>,
+}
+
+impl Datacenter {
+    pub(crate) async fn start() -> Self {
+        Self::with(json!({})).await
+    }
+
+    pub(crate) async fn with(settings: Value) -> Self {
+        let mut server = Node::new("server", [&json!({"server": true, "bootstrap": true}), &settings]);
+        server.start().await;
+        if !is_scenario() {
+            return Self { local: server, server: None };
+        }
+        let mut local = Node::new("client", [&json!({"retry_join": [server.ports[3].address]}), &settings]);
+        local.start().await;
+        Self { local, server: Some(server) }
+    }
+
+    pub(crate) async fn api(&self, verb: &str, path: &str, body: Value) -> Value {
+        let (status, text) = self.local.request(verb, path, &body).await.unwrap();
+        assert_eq!(status, 200, "{verb} {path} {body}: {text}");
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Value {
+        self.api("GET", path, Value::Null).await
+    }
+
+    pub(crate) async fn put(&self, path: &str, body: Value) -> Value {
+        self.api("PUT", path, body).await
+    }
+
+    /// Returns a new token with the identity of `service`.
+    pub(crate) async fn token(&self, service: &str) -> String {
+        let token = self.put("acl/token", json!({"ServiceIdentities": [{"ServiceName": service}]})).await;
+        token["SecretID"].as_str().unwrap().to_owned()
+    }
+
+    pub(crate) fn agent(&self, token: &str) -> Agent {
+        Agent::from_vars(self.local.variables(token)).unwrap()
+    }
+
+    pub(crate) async fn join(&self, service: &str) -> Mesh {
+        self.agent(&self.token(service).await).join(service).await.unwrap()
+    }
+
+    pub(crate) async fn protocol(&self, service: &str, protocol: &str) {
+        self.put("config", json!({"Kind": "service-defaults", "Name": service, "Protocol": protocol})).await;
+    }
+
+    pub(crate) async fn intentions(&self, service: &str, sources: Value) {
+        self.put("config", json!({"Kind": "service-intentions", "Name": service, "Sources": sources})).await;
+    }
+
+    /// Sets the only intention for `service`, whose source is `shop`.
+    pub(crate) async fn shop_to(&self, service: &str, action: &str) {
+        self.intentions(service, json!([{"Name": "shop", "Action": action}])).await;
+    }
+
+    /// Waits until the checks of the instances of `service` have these statuses.
+    pub(crate) async fn lists(&self, service: &str, statuses: &[&str]) {
+        until(&format!("{service} is {statuses:?}"), async || {
+            let checks = self.get(&format!("health/checks/{service}")).await;
+            checks.as_array().unwrap().iter().map(|check| &check["Status"]).eq(statuses)
+        })
+        .await;
+    }
+}

@@ -1,0 +1,136 @@
+//! No call fails while instances are replaced, the agent restarts, or the root rotates.
+use std::{collections::BTreeSet, time::Duration};
+
+use proconsul_mesh::{Instance, Mesh};
+use proconsul_rpc::Client;
+use serde_json::json;
+use tokio::{sync::watch, task::JoinSet};
+
+use crate::{
+    datacenter::{Datacenter, PATIENCE, soon, until},
+    service::{ANY_PORT, OpenStreams, ProbeClient, RawCaller, grpc_caller, server},
+};
+
+/// Callers of both RPC systems. Their calls are not repeatable, and the first error fails the test.
+struct Load {
+    /// The labels of the instances that have responded.
+    reached: watch::Sender<BTreeSet<String>>,
+    callers: JoinSet<()>,
+}
+
+impl Load {
+    fn start(client: &Client, callers: usize, pause: Duration) -> Self {
+        let reached = watch::Sender::new(BTreeSet::new());
+        let caller = |_| {
+            let client = client.clone();
+            let reached = reached.clone();
+            async move {
+                loop {
+                    // With a fixed number, the balancer's rotation could send every `label` to the same instance.
+                    for _ in 0..fastrand::u8(1..=2) {
+                        grpc_caller(&client).await.unwrap();
+                    }
+                    let label = ProbeClient::new(&client).label().await.unwrap();
+                    reached.send_if_modified(|reached| reached.insert(label));
+                    tokio::time::sleep(pause).await;
+                }
+            }
+        };
+        Self { callers: (0..callers).map(caller).collect(), reached }
+    }
+
+    /// Waits for a new response of the instance `label`.
+    async fn reaches(&mut self, label: &str) {
+        self.reached.send_modify(BTreeSet::clear);
+        let mut reached = self.reached.subscribe();
+        tokio::select! {
+            biased;
+            ended = self.callers.join_next() => panic!("a call has failed: {ended:?}"),
+            _ = soon(reached.wait_for(|reached| reached.contains(label))) => {}
+        }
+    }
+}
+
+async fn billing_and_shop() -> (Datacenter, Mesh, Mesh) {
+    let datacenter = Datacenter::start().await;
+    datacenter.shop_to("billing", "allow").await;
+    let billing = datacenter.join("billing").await;
+    let shop = datacenter.join("shop").await;
+    (datacenter, billing, shop)
+}
+
+async fn serve(mesh: &Mesh, label: &str) -> Instance {
+    mesh.register(server(label)).check_ttl(PATIENCE).bind(ANY_PORT).await.unwrap()
+}
+
+#[tokio::test]
+async fn three_instances_are_replaced_one_by_one() {
+    let (datacenter, billing, shop) = billing_and_shop().await;
+    let mut instances = vec![serve(&billing, "a").await, serve(&billing, "b").await, serve(&billing, "c").await];
+    let mut load = Load::start(&shop.client("billing").await.unwrap(), 4, Duration::from_millis(10));
+    for (old, new) in [("a", "d"), ("b", "e"), ("c", "f")] {
+        load.reaches(old).await;
+        instances.remove(0).stop(PATIENCE).await;
+        instances.push(serve(&billing, new).await);
+        load.reaches(new).await;
+    }
+    datacenter.lists("billing", &["passing"; 3]).await;
+}
+
+#[tokio::test]
+async fn the_agent_restarts_without_its_registrations_and_with_another_default() {
+    let (mut datacenter, billing, shop) = billing_and_shop().await;
+    let instance = crate::service::serve(&billing, "a").await;
+    let client = shop.client("billing").configure(|client| client.hold(PATIENCE)).await.unwrap();
+    let stranger = RawCaller::new(&datacenter, Some("stranger")).await;
+    let mut load = Load::start(&client, 1, Duration::from_millis(50));
+    load.reaches("a").await;
+
+    datacenter.local.crash();
+    shop.client("billing").await.unwrap_err();
+    for _ in 0..5 {
+        load.reaches("a").await;
+    }
+    assert_eq!(stranger.status(instance.address(), "GET /", &[]).await, Some(403));
+
+    datacenter.local.config["default_intention_policy"] = "allow".into();
+    datacenter.local.start().await;
+    until("it is registered again", async || datacenter.get("agent/services").await[instance.id()].is_object()).await;
+    until("the new default holds", async || stranger.status(instance.address(), "GET /", &[]).await == Some(200)).await;
+    let _later = serve(&billing, "b").await;
+    load.reaches("b").await;
+
+    datacenter.server.as_mut().unwrap_or(&mut datacenter.local).crash();
+    shop.client("search").await.unwrap_err();
+    load.reaches("b").await;
+}
+
+#[tokio::test]
+async fn a_root_rotates_and_no_connection_closes() {
+    let (datacenter, billing, shop) = billing_and_shop().await;
+    let instance = serve(&billing, "a").await;
+    let client = shop.client("billing").await.unwrap();
+    let mut streams = OpenStreams::open(&client).await;
+    let mut load = Load::start(&client, 1, Duration::from_millis(200));
+    let with_old_leaf = RawCaller::new(&datacenter, Some("shop")).await;
+    let leaf = async || {
+        with_old_leaf.connect(instance.address()).await.unwrap().get_ref().1.peer_certificates().unwrap()[0].to_vec()
+    };
+    let old_leaf = leaf().await;
+
+    // Two rotations, because the first root has cross-signed the second: only a peer that follows the roots accepts the third.
+    for bits in [384, 256] {
+        let config = json!({"PrivateKeyType": "ec", "PrivateKeyBits": bits});
+        datacenter.put("connect/ca/configuration", json!({"Provider": "consul", "Config": config})).await;
+    }
+    let newcomer = RawCaller::new(&datacenter, Some("newcomer")).await;
+    until("the new root is trusted", async || newcomer.status(instance.address(), "GET /", &[]).await == Some(403))
+        .await;
+    // The agent spreads the renewals over 30 s.
+    until("the leaf is renewed", async || leaf().await != old_leaf).await;
+
+    assert_eq!(with_old_leaf.status(instance.address(), "GET /", &[]).await, Some(200));
+    assert_eq!(grpc_caller(&shop.client("billing").await.unwrap()).await.unwrap(), "shop");
+    streams.echo(2).await;
+    load.reaches("a").await;
+}

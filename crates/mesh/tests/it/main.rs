@@ -1,0 +1,15 @@
+//! Services beside a real agent whose ACLs deny by default.
+//!
+//! `PROCONSUL_BIN` names the agent's program, which may be Consul. The fault scenario `mesh-native` also sets `PROCONSUL_MESH_SCENARIO`:
+//! the services then use a client agent in front of the server, and the tests check times, and wait for the removal of a killed instance.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
+
+mod bad_input; // errors with their remedies, and secrets
+mod datacenter; // the agents of a test
+mod discovery; // registration, health, and the choice of instances
+mod example; // examples/billing.rs, as processes
+mod faults; // replaced instances, a restarted agent and a new root, under load
+mod guide; // the code of the guide
+mod intentions; // every way into a server
+mod service; // the service of the tests, and its callers
+mod sidecars; // both directions through a real Envoy
