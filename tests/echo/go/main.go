@@ -9,10 +9,10 @@ import (
 	"log"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -54,6 +54,7 @@ func followCommands(system system, address string, inFlight, size int) {
 		payload[position] = byte(position % 251)
 	}
 	var clients []echoFunc
+	var latencies []time.Duration
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		command, argument, _ := strings.Cut(lines.Text(), " ")
 		number := must(strconv.Atoi(argument))
@@ -68,34 +69,41 @@ func followCommands(system system, address string, inFlight, size int) {
 			}
 			fmt.Println(number)
 		case "run":
-			fmt.Println(run(clients, inFlight, time.Duration(number)*time.Millisecond, payload))
+			latencies = run(clients, inFlight, time.Duration(number)*time.Millisecond, payload)
+			fmt.Println(len(latencies))
+		case "percentile":
+			slices.Sort(latencies)
+			fmt.Println(latencies[len(latencies)*number/100].Nanoseconds())
 		default:
 			log.Fatal("unknown command")
 		}
 	}
 }
 
-func run(clients []echoFunc, inFlight int, length time.Duration, payload []byte) int64 {
+func run(clients []echoFunc, inFlight int, length time.Duration, payload []byte) []time.Duration {
 	end := time.Now().Add(length)
-	var total atomic.Int64
+	latencies := make([][]time.Duration, len(clients)*inFlight)
 	var callers sync.WaitGroup
-	for _, echo := range clients {
-		for range inFlight {
+	for client, echo := range clients {
+		for caller := range inFlight {
 			callers.Add(1)
 			go func() {
 				defer callers.Done()
-				var calls int64
-				for ; time.Until(end) > 0; calls++ {
+				var own []time.Duration
+				for began := time.Now(); len(own) == 0 || began.Before(end); {
 					if len(must(echo(payload))) != len(payload) {
 						log.Fatal("the reply has another length")
 					}
+					latency := time.Since(began)
+					own = append(own, latency)
+					began = began.Add(latency)
 				}
-				total.Add(calls)
+				latencies[client*inFlight+caller] = own
 			}()
 		}
 	}
 	callers.Wait()
-	return total.Load()
+	return slices.Concat(latencies...)
 }
 
 func must[T any](value T, err error) T {

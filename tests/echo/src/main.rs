@@ -1,15 +1,21 @@
 //! Measures one echo service on the RPC crates and on their peers. See `README.md`.
 mod bad_days; // three servers, of which one fails
-mod load; // the client's process
+mod count; // instructions under callgrind
 mod measure; // starts servers and clients, and reads their CPU time and memory
-mod report; // tables and goals
+mod report; // tables
 mod systems; // the echo service in each Rust system
 
 use std::{fmt, io, net::SocketAddr, time::Duration};
 
 use anyhow::Result;
 use clap::{Parser, Subcommand, ValueEnum};
+use echo_peers::{
+    load::{Load, mark},
+    message::Message,
+};
 use tokio::runtime::Runtime;
+
+use crate::systems::System;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -20,17 +26,23 @@ struct Options {
     /// Systems to measure. The default is all.
     #[arg(long, value_delimiter = ',', default_values_t = System::value_variants().to_vec(), hide_default_value = true)]
     systems: Vec<System>,
-    /// Sizes of the byte string.
-    #[arg(long, value_delimiter = ',', default_values_t = [100, 65536])]
-    bytes: Vec<usize>,
+    /// Sizes of a byte string, `record` for a structure of 1 KiB, or `stream` for replies of 100 bytes.
+    #[arg(long, alias = "bytes", value_delimiter = ',', default_value = "100,record,65536,stream")]
+    messages: Vec<Message>,
+    /// Whether the connections use mTLS.
+    #[arg(long, value_delimiter = ',', default_value = "false,true")]
+    tls: Vec<bool>,
+    /// Instead of timing, counts the instructions of this many calls. It needs valgrind.
+    #[arg(long, value_name = "CALLS")]
+    count: Option<usize>,
     /// Connections x calls in flight on each.
     #[arg(long, value_delimiter = ',', value_parser = Shape::parse, default_value = "1x1,1x64,64x1")]
     shapes: Vec<Shape>,
     /// Rounds of each system in each cell. With 0, CPU is not measured.
-    #[arg(long, default_value_t = 21)]
+    #[arg(long, default_value_t = 11)]
     rounds: usize,
     /// Length of a round in milliseconds.
-    #[arg(long, default_value_t = 150)]
+    #[arg(long, default_value_t = 80)]
     millis: u64,
     /// Number of idle connections. With 0, memory is not measured.
     #[arg(long, default_value_t = 2000)]
@@ -59,26 +71,45 @@ enum Role {
     },
     /// Prints its address, and serves.
     #[command(hide = true)]
-    Server { system: System },
-    /// Follows the commands `connect CONNECTIONS` and `run MILLISECONDS`, and prints the number of calls after each.
+    Server { system: System, in_flight: usize },
+    /// Prints the number of calls for the commands `connect CONNECTIONS` and `run MILLISECONDS`, and a latency of the last run,
+    /// in ns, for `percentile PERCENT`. The Rust clients also follow `calls NUMBER` and `mark`.
     #[command(hide = true)]
-    Client { system: System, address: SocketAddr, in_flight: usize, bytes: usize },
+    Client {
+        system: System,
+        #[command(flatten)]
+        load: Load,
+    },
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum System {
-    ProconsulRpc,
-    BareCrates,
-    Tonic,
-    Tarpc,
-    GrpcGo,
-    GoNetrpc,
-    RawTcp,
+impl Options {
+    fn cases(&self) -> Vec<Case> {
+        let mut cases = Vec::new();
+        for &has_tls in &self.tls {
+            for &message in &self.messages {
+                cases.extend(self.shapes.iter().map(|&shape| Case { message, shape, has_tls }));
+            }
+        }
+        cases
+    }
 }
 
-impl fmt::Display for System {
+/// A row of the tables.
+#[derive(Clone, Copy)]
+struct Case {
+    message: Message,
+    shape: Shape,
+    has_tls: bool,
+}
+
+impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+        match self.message {
+            Message::Bytes(bytes) if bytes % 1024 == 0 => write!(f, "{} KiB", bytes / 1024)?,
+            Message::Bytes(bytes) => write!(f, "{bytes} bytes")?,
+            other => write!(f, "{other}")?,
+        }
+        write!(f, ", {}x{}{}", self.shape.connections, self.shape.in_flight, if self.has_tls { ", mTLS" } else { "" })
     }
 }
 
@@ -100,22 +131,24 @@ impl Shape {
 fn main() -> Result<()> {
     let options = Options::parse();
     match options.role {
-        None => {
-            let results = measure::all(&options)?;
-            report::print(&options.systems, &results);
-        }
+        None => match options.count {
+            Some(calls) => count::print(&options, calls)?,
+            None => report::print(&measure::all(&options)?),
+        },
         Some(Role::BadDays) => bad_days::measure()?,
         Some(Role::Replica { address, .. }) => bad_days::serve(address)?,
         Some(Role::Balanced { system, protocol, interval_millis, deadline_millis, servers }) => {
             let [interval, deadline] = [interval_millis, deadline_millis].map(Duration::from_millis);
             bad_days::call(system, protocol, &servers, bad_days::Pace { interval, deadline })?;
         }
-        Some(Role::Server { system }) => {
+        Some(Role::Server { system, in_flight }) => {
             let runtime = Runtime::new()?;
-            println!("{}", runtime.block_on(systems::serve(system))?);
-            io::copy(&mut io::stdin(), &mut io::sink())?;
+            println!("{}", system.serve(&runtime, in_flight)?);
+            for _command in io::stdin().lines() {
+                println!("{}", mark());
+            }
         }
-        Some(Role::Client { system, address, in_flight, bytes }) => systems::load(system, address, in_flight, bytes)?,
+        Some(Role::Client { system, load }) => system.load(load)?,
     }
     Ok(())
 }

@@ -10,15 +10,17 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use echo_peers::{message::Message, net::PEM_VARIABLES};
+use proconsul_tls::create::{self, CaRequest, CertRequest, Kind};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
-use crate::{Options, Shape, System};
+use crate::{Case, Options, Shape, System};
 
 /// Longest wait for a process's response, on top of the length of a round.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Rounds after which the processes are replaced, so that no figure depends on the memory layout of one process.
-const ROUNDS_PER_PROCESS: usize = 7;
+const ROUNDS_PER_PROCESS: usize = 4;
 
 /// Connections that are open before memory is first read, so that the costs of a process's start are not counted.
 const WARM_CONNECTIONS: usize = 100;
@@ -35,10 +37,19 @@ pub struct Results {
 }
 
 pub struct Cell {
-    pub bytes: usize,
-    pub shape: Shape,
-    /// The median of the CPU time of server and client for each call, in µs.
-    pub micros: Vec<(System, f64)>,
+    pub case: Case,
+    /// The medians of the rounds.
+    pub figures: Vec<(System, Figures)>,
+}
+
+/// CPU time for each call or streamed item, and the latency of a whole call, in µs.
+#[derive(Clone)]
+pub struct Figures {
+    pub client: f64,
+    pub server: f64,
+    pub both: f64,
+    pub p50: f64,
+    pub p99: f64,
 }
 
 /// Resident bytes for each idle connection.
@@ -51,55 +62,66 @@ pub struct IdleMemory {
 pub fn all(options: &Options) -> Result<Results> {
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
-    if options.systems.iter().any(|system| is_go(*system)) {
+    if options.systems.iter().any(|system| system.is_go()) {
         build_go()?;
     }
     let mut results = Results { cells: Vec::new(), memory: Vec::new() };
     if options.rounds > 0 {
-        for &bytes in &options.bytes {
-            for &shape in &options.shapes {
-                eprintln!("{bytes} bytes, {}x{}", shape.connections, shape.in_flight);
-                results.cells.push(cell(options, bytes, shape)?);
-            }
+        for case in options.cases() {
+            eprintln!("{case}");
+            results.cells.push(cell(options, case)?);
         }
     }
     if options.idle > 0 {
         eprintln!("{} idle connections", options.idle);
-        for &system in options.systems.iter().filter(|system| **system != System::RawTcp) {
+        let without_own_client = [System::RawTcp, System::Pajamax, System::ProconsulGrpcServer];
+        for &system in options.systems.iter().filter(|system| !without_own_client.contains(system)) {
             results.memory.push(idle_memory(system, options.idle)?);
         }
     }
     Ok(results)
 }
 
-fn cell(options: &Options, bytes: usize, shape: Shape) -> Result<Cell> {
+fn cell(options: &Options, case: Case) -> Result<Cell> {
+    let systems: Vec<System> = options.systems.iter().copied().filter(|system| system.runs(case)).collect();
     let start = |&system| -> Result<Pair> {
-        let mut pair = Pair::start(system, shape.in_flight, bytes, GOGC_FOR_CPU)?;
-        pair.connect(shape.connections)?;
+        let mut pair = Pair::start(system, case, |_| program(system, GOGC_FOR_CPU))?;
+        pair.connect(case.shape.connections)?;
         // The first round warms up, and is not counted.
         pair.round(options.millis)?;
         Ok(pair)
     };
     let mut pairs = Vec::new();
-    let mut rounds = vec![Vec::new(); options.systems.len()];
+    let mut rounds = vec![Vec::new(); systems.len()];
     for round in 0..options.rounds {
         if round % ROUNDS_PER_PROCESS == 0 {
-            pairs = options.systems.iter().map(start).collect::<Result<_>>()?;
+            pairs = systems.iter().map(start).collect::<Result<_>>()?;
         }
         for (pair, rounds) in pairs.iter_mut().zip(&mut rounds) {
             rounds.push(pair.round(options.millis)?);
         }
     }
-    Ok(Cell { bytes, shape, micros: options.systems.iter().copied().zip(rounds.into_iter().map(median)).collect() })
+    Ok(Cell { case, figures: systems.into_iter().zip(rounds.iter().map(|rounds| medians(rounds))).collect() })
 }
 
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    (values[(values.len() - 1) / 2] + values[values.len() / 2]) / 2.0
+fn medians(rounds: &[Figures]) -> Figures {
+    let median = |figure: fn(&Figures) -> f64| {
+        let mut values: Vec<f64> = rounds.iter().map(figure).collect();
+        values.sort_by(f64::total_cmp);
+        (values[(values.len() - 1) / 2] + values[values.len() / 2]) / 2.0
+    };
+    Figures {
+        client: median(|round| round.client),
+        server: median(|round| round.server),
+        both: median(|round| round.both),
+        p50: median(|round| round.p50),
+        p99: median(|round| round.p99),
+    }
 }
 
 fn idle_memory(system: System, connections: usize) -> Result<IdleMemory> {
-    let mut pair = Pair::start(system, 1, 100, "100")?;
+    let case = Case { message: Message::Bytes(100), shape: Shape { connections, in_flight: 1 }, has_tls: false };
+    let mut pair = Pair::start(system, case, |_| program(system, "100"))?;
     let mut resident_after = |connections| -> Result<_> {
         pair.connect(connections)?;
         thread::sleep(SETTLE);
@@ -112,34 +134,51 @@ fn idle_memory(system: System, connections: usize) -> Result<IdleMemory> {
 }
 
 /// The two processes of a system. The client is dropped first.
-struct Pair {
-    client: Process,
-    server: Process,
+pub struct Pair {
+    pub client: Process,
+    pub server: Process,
 }
 
 impl Pair {
-    fn start(system: System, in_flight: usize, bytes: usize, gogc: &str) -> Result<Self> {
-        let server = Process::start(system, "server", &[], gogc)?;
+    /// Starts both processes. `program` returns the command for a role.
+    pub fn start(system: System, case: Case, program: impl Fn(&str) -> Result<Command>) -> Result<Self> {
+        let identity = case.has_tls.then(issue_identity).transpose()?;
+        let start = |role, arguments: &[String]| {
+            let mut command = program(role)?;
+            command.envs(PEM_VARIABLES.iter().zip(identity.iter().flatten()));
+            Process::spawn(command, system, role, arguments)
+        };
+        let server = start("server", &[case.shape.in_flight.to_string()])?;
         let address = server.response(Duration::ZERO)?;
-        let client = Process::start(system, "client", &[address, in_flight.to_string(), bytes.to_string()], gogc)?;
+        let client = start("client", &[address, case.shape.in_flight.to_string(), case.message.to_string()])?;
         Ok(Self { client, server })
     }
 
-    fn connect(&mut self, connections: usize) -> Result<()> {
+    pub fn connect(&mut self, connections: usize) -> Result<()> {
         self.client.command(&format!("connect {connections}"), Duration::ZERO).map(drop)
     }
 
-    /// Returns the CPU time of both processes for each call, in µs.
-    fn round(&mut self, millis: u64) -> Result<f64> {
+    fn round(&mut self, millis: u64) -> Result<Figures> {
         let before = self.cpu_nanos()?;
         let calls = self.client.command(&format!("run {millis}"), Duration::from_millis(millis))?;
-        ensure!(calls > 0, "{} has made no call in a round: raise --millis", self.client.name);
-        Ok((self.cpu_nanos()? - before) / 1000.0 / calls as f64)
+        let after = self.cpu_nanos()?;
+        let [client, server] = [0, 1].map(|side| (after[side] - before[side]) / 1000.0 / calls as f64);
+        let p50 = self.client.command("percentile 50", Duration::ZERO)? as f64 / 1000.0;
+        let p99 = self.client.command("percentile 99", Duration::ZERO)? as f64 / 1000.0;
+        Ok(Figures { client, server, both: client + server, p50, p99 })
     }
 
-    fn cpu_nanos(&self) -> Result<f64> {
-        Ok(self.server.cpu_nanos()? + self.client.cpu_nanos()?)
+    fn cpu_nanos(&self) -> Result<[f64; 2]> {
+        Ok([self.client.cpu_nanos()?, self.server.cpu_nanos()?])
     }
+}
+
+/// Returns the values of [`PEM_VARIABLES`], from a new CA.
+fn issue_identity() -> Result<[String; 3]> {
+    let ca = create::ca(&CaRequest::default())?;
+    let request = CertRequest { kind: Kind::Server { node: None }, ..CertRequest::default() };
+    let leaf = create::cert(&request, &ca.cert_pem, &ca.key_pem)?;
+    Ok([ca.cert_pem, leaf.cert_pem, leaf.key_pem])
 }
 
 pub struct Process {
@@ -150,13 +189,17 @@ pub struct Process {
 
 impl Process {
     pub fn start(system: System, role: &str, arguments: &[String], gogc: &str) -> Result<Self> {
-        let mut child = Command::new(if is_go(system) { go_program()? } else { env::current_exe()? })
+        Self::spawn(program(system, gogc)?, system, role, arguments)
+    }
+
+    fn spawn(mut command: Command, system: System, role: &str, arguments: &[String]) -> Result<Self> {
+        let mut child = command
             .args([role, &system.to_string()])
             .args(arguments)
-            .env("GOGC", gogc)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .spawn()?;
+            .spawn()
+            .with_context(|| format!("{} cannot be started", command.get_program().display()))?;
         let output = BufReader::new(child.stdout.take().context("no standard output")?);
         let (sender, lines) = mpsc::channel();
         thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
@@ -171,7 +214,7 @@ impl Process {
         Ok(kill_process(Pid::from_child(&self.child), signal)?)
     }
 
-    fn command(&mut self, command: &str, length: Duration) -> Result<u64> {
+    pub fn command(&mut self, command: &str, length: Duration) -> Result<u64> {
         self.send(command)?;
         Ok(self.response(length)?.parse()?)
     }
@@ -204,8 +247,10 @@ fn first_number(text: &str) -> Result<f64> {
     Ok(text.split_whitespace().next().context("no number")?.parse()?)
 }
 
-fn is_go(system: System) -> bool {
-    matches!(system, System::GrpcGo | System::GoNetrpc)
+fn program(system: System, gogc: &str) -> Result<Command> {
+    let mut command = Command::new(if system.is_go() { go_program()? } else { env::current_exe()? });
+    command.env("GOGC", gogc);
+    Ok(command)
 }
 
 fn go_program() -> Result<PathBuf> {

@@ -1,89 +1,79 @@
-//! Prints the results as Markdown, and judges the goals.
+//! Prints the results as Markdown.
 use crate::{
-    Shape, System,
-    measure::{Cell, IdleMemory, Results},
+    System::{self, *},
+    measure::{Cell, Figures, Results},
 };
 
-const PEERS: [System; 4] = [System::Tonic, System::Tarpc, System::GrpcGo, System::GoNetrpc];
+pub fn print(results: &Results) {
+    println!("In parentheses: the first figure of the row, divided by this one.\n");
+    let cpu = |title, systems, figure: fn(&Figures) -> f64| {
+        let row = |cell: &Cell| {
+            (cell.case.to_string(), cell.figures.iter().map(|(system, all)| (*system, figure(all))).collect())
+        };
+        print_comparison(title, systems, results.cells.iter().map(row).collect());
+    };
+    let both = |figures: &Figures| figures.both;
+    cpu("net/rpc: CPU for each call, µs", &[ProconsulRpc, Tarpc, VoloThrift, Tonic, GoNetrpc, RawTcp], both);
+    cpu("gRPC: CPU for each call, µs", &[ProconsulGrpc, Tonic, GrpcGo], both);
+    cpu("server's CPU under tonic's client, µs", &[ProconsulGrpcServer, Pajamax, Tonic], |figures| figures.server);
 
-pub fn print(systems: &[System], results: &Results) {
-    println!("In parentheses: the figure of proconsul-rpc divided by this one.\n");
-    if !results.cells.is_empty() {
-        print_cpu(systems, &results.cells);
-    }
-    if !results.memory.is_empty() {
-        print_memory(&results.memory);
-    }
-    let cells = || results.cells.iter();
-    let pipelined = cells().filter(|cell| cell.shape == Shape { connections: 1, in_flight: 64 });
-    let server_memory = |system| Some(results.memory.iter().find(|row| row.system == system)?.server);
-    let memory = server_memory(System::ProconsulRpc).zip(server_memory(System::Tonic));
-    let memory = memory.map(|(ours, tonic)| ("the server".to_owned(), ours / tonic));
+    let memory = |title, systems| {
+        let server = results.memory.iter().map(|row| (row.system, row.server / 1000.0)).collect();
+        let client = results.memory.iter().map(|row| (row.system, row.client / 1000.0)).collect();
+        print_comparison(title, systems, vec![("server".into(), server), ("client".into(), client)]);
+    };
+    memory("net/rpc: an idle connection, kB", &[ProconsulRpc, Tarpc, VoloThrift, GoNetrpc]);
+    memory("gRPC: an idle connection, kB", &[ProconsulGrpc, Tonic, GrpcGo]);
 
-    print_goal("Less CPU for a call than each peer in every cell", ratios(cells(), &PEERS), |ratio| ratio < 1.0);
-    print_goal("Half of tonic's CPU at 1x64", ratios(pipelined, &[System::Tonic]), |ratio| ratio <= 0.5);
-    print_goal("A fifth of tonic's memory for an idle connection", Vec::from_iter(memory), |ratio| ratio <= 0.2);
-    print_goal("The builder within 5 % of the bare crates", ratios(cells(), &[System::BareCrates]), |ratio| {
-        ratio <= 1.05
-    });
+    print_pairs("CPU of client/server, µs", &results.cells, |figures| [figures.client, figures.server]);
+    print_pairs("latency, p50/p99, µs", &results.cells, |figures| [figures.p50, figures.p99]);
 }
 
-fn print_cpu(systems: &[System], cells: &[Cell]) {
-    print_head("CPU for each call, µs", systems.iter().copied());
-    for cell in cells {
-        print_row(&label(cell), &cell.micros, 1);
+/// A label, and a value for each system that was measured.
+type Row<T> = (String, Vec<(System, T)>);
+
+fn value_of<T>(values: &[(System, T)], wanted: System) -> Option<&T> {
+    values.iter().find(|(system, _)| *system == wanted).map(|(_, value)| value)
+}
+
+/// Prints the rows in which the first system was measured, with its ratio to each other system.
+fn print_comparison(title: &str, systems: &[System], rows: Vec<Row<f64>>) {
+    let compare = |(label, figures): Row<f64>| {
+        let first = *value_of(&figures, systems[0])?;
+        let text = |(system, figure): (System, f64)| {
+            let ratio = if system == systems[0] { String::new() } else { format!(" ({:.2})", first / figure) };
+            (system, number(figure) + &ratio)
+        };
+        Some((label, figures.into_iter().map(text).collect()))
+    };
+    print_table(title, systems, rows.into_iter().filter_map(compare).collect());
+}
+
+fn print_pairs(title: &str, cells: &[Cell], pair: fn(&Figures) -> [f64; 2]) {
+    let text = |(system, figures): &(System, Figures)| (*system, pair(figures).map(number).join("/"));
+    let rows = cells.iter().map(|cell| (cell.case.to_string(), cell.figures.iter().map(text).collect()));
+    print_table(title, clap::ValueEnum::value_variants(), rows.collect());
+}
+
+/// Prints a table without its empty columns.
+fn print_table(title: &str, systems: &[System], rows: Vec<Row<String>>) {
+    if rows.is_empty() {
+        return;
+    }
+    let is_measured = |system: &System| rows.iter().any(|(_, texts)| value_of(texts, *system).is_some());
+    let columns: Vec<System> = systems.iter().copied().filter(is_measured).collect();
+    let names: Vec<String> = columns.iter().map(System::to_string).collect();
+    println!("| {title} | {} |\n|---|{}", names.join(" | "), "--:|".repeat(columns.len()));
+    for (label, texts) in &rows {
+        let texts: Vec<&str> =
+            columns.iter().map(|system| value_of(texts, *system).map_or("", String::as_str)).collect();
+        println!("| {label} | {} |", texts.join(" | "));
     }
     println!();
 }
 
-fn print_memory(memory: &[IdleMemory]) {
-    print_head("memory for each idle connection, bytes", memory.iter().map(|row| row.system));
-    print_row("server", &memory.iter().map(|row| (row.system, row.server)).collect::<Vec<_>>(), 0);
-    print_row("client", &memory.iter().map(|row| (row.system, row.client)).collect::<Vec<_>>(), 0);
-    println!();
-}
-
-fn print_head(title: &str, systems: impl ExactSizeIterator<Item = System>) {
-    let rule = "--:|".repeat(systems.len());
-    let names: String = systems.map(|system| format!(" {system} |")).collect();
-    println!("| {title} |{names}\n|---|{rule}");
-}
-
-fn print_row(label: &str, figures: &[(System, f64)], decimals: usize) {
-    let column = |&(system, figure): &(System, f64)| match ratio(figures, system) {
-        Some(ratio) if system != System::ProconsulRpc => format!(" {figure:.decimals$} ({ratio:.2}) |"),
-        _ => format!(" {figure:.decimals$} |"),
-    };
-    println!("| {label} |{}", figures.iter().map(column).collect::<String>());
-}
-
-fn label(cell: &Cell) -> String {
-    let size = match cell.bytes {
-        bytes if bytes > 0 && bytes % 1024 == 0 => format!("{} KiB", bytes / 1024),
-        bytes => format!("{bytes} bytes"),
-    };
-    format!("{size}, {}x{}", cell.shape.connections, cell.shape.in_flight)
-}
-
-fn ratio(figures: &[(System, f64)], other: System) -> Option<f64> {
-    let figure = |wanted| Some(figures.iter().find(|(system, _)| *system == wanted)?.1);
-    Some(figure(System::ProconsulRpc)? / figure(other)?)
-}
-
-/// Returns the measured ratios to these systems, each with its place.
-fn ratios<'c>(cells: impl Iterator<Item = &'c Cell>, others: &[System]) -> Vec<(String, f64)> {
-    let compare = |cell: &Cell, other| Some((format!("{other} at {}", label(cell)), ratio(&cell.micros, other)?));
-    cells.flat_map(|cell| others.iter().filter_map(move |other| compare(cell, *other))).collect()
-}
-
-fn print_goal(goal: &str, ratios: Vec<(String, f64)>, holds: fn(f64) -> bool) {
-    let describe = |(place, ratio): &(String, f64)| format!("{ratio:.3} for {place}");
-    let misses: Vec<_> = ratios.iter().filter(|(_, ratio)| !holds(*ratio)).map(describe).collect();
-    match ratios.iter().max_by(|left, right| left.1.total_cmp(&right.1)) {
-        None => println!("- {goal}: not measured."),
-        Some(worst) if misses.is_empty() => {
-            println!("- {goal}: **holds**. The highest ratio of the {} measured is {}.", ratios.len(), describe(worst));
-        }
-        Some(_) => println!("- {goal}: **missed**, with {}.", misses.join("; ")),
-    }
+/// Formats a figure with about three digits.
+fn number(figure: f64) -> String {
+    let decimals = usize::from(figure < 100.0) + usize::from(figure < 10.0);
+    format!("{figure:.decimals$}")
 }

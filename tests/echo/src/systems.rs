@@ -1,55 +1,84 @@
-//! The echo service in each Rust system.
-mod bare;
-pub mod builder;
-mod raw_tcp;
-mod with_tarpc;
-pub mod with_tonic;
+//! The systems, and what each can do.
+pub mod builder; // proconsul-rpc with a service trait
+mod grpc; // proconsul-rpc with tonic's generated code
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{fmt, net::SocketAddr};
 
 use anyhow::{Result, bail};
-use tokio::net::{TcpListener, TcpStream};
+use clap::ValueEnum;
+pub use echo_peers::with_tonic;
+use echo_peers::{
+    load::{Load, follow_commands},
+    message::Message,
+    raw_tcp, with_pajamax, with_tarpc, with_volo,
+};
+use tokio::runtime::Runtime;
 
-use crate::{System, load::follow_commands};
+use crate::Case;
 
-const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum System {
+    ProconsulRpc,
+    Tarpc,
+    VoloThrift,
+    GoNetrpc,
+    RawTcp,
+    ProconsulGrpc,
+    Tonic,
+    GrpcGo,
+    /// Under tonic's client.
+    ProconsulGrpcServer,
+    /// Under tonic's client.
+    Pajamax,
+}
 
-/// Starts a server in the background, and returns its address.
-pub async fn serve(system: System) -> Result<SocketAddr> {
-    match system {
-        System::ProconsulRpc => builder::serve().await,
-        System::BareCrates => bare::serve(),
-        System::Tonic => with_tonic::serve(),
-        System::Tarpc => accept(with_tarpc::serve).await,
-        System::RawTcp => accept(raw_tcp::serve).await,
-        System::GrpcGo | System::GoNetrpc => bail!("{system} is in the Go program"),
+impl fmt::Display for System {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
     }
 }
 
-pub fn load(system: System, address: SocketAddr, in_flight: usize, bytes: usize) -> Result<()> {
-    match system {
-        System::ProconsulRpc => follow_commands::<builder::Client>(address, in_flight, 1, bytes),
-        System::BareCrates => follow_commands::<bare::Client>(address, in_flight, 1, bytes),
-        System::Tonic => follow_commands::<with_tonic::Client>(address, in_flight, 1, bytes),
-        System::Tarpc => follow_commands::<with_tarpc::EchoClient>(address, in_flight, 1, bytes),
-        // Without framing, one task sends all the calls in flight as one batch.
-        System::RawTcp => follow_commands::<raw_tcp::Client>(address, 1, in_flight, bytes),
-        System::GrpcGo | System::GoNetrpc => bail!("{system} is in the Go program"),
+impl System {
+    pub fn is_go(self) -> bool {
+        matches!(self, Self::GrpcGo | Self::GoNetrpc)
     }
-}
 
-/// Serves each connection in a task of its own.
-async fn accept<F: Future<Output: Send> + Send + 'static>(serve: fn(TcpStream) -> F) -> Result<SocketAddr> {
-    let listener = TcpListener::bind(ANY_PORT).await?;
-    let address = listener.local_addr()?;
-    tokio::spawn(async move {
-        while let Ok(stream) = listener.accept().await.and_then(|(stream, _)| without_delay(stream)) {
-            tokio::spawn(serve(stream));
+    pub fn runs(self, Case { message, shape, has_tls }: Case) -> bool {
+        match (self, message) {
+            (Self::ProconsulRpc | Self::ProconsulGrpc | Self::Tonic, _) => true,
+            (_, Message::Stream) => false,
+            (Self::Tarpc, _) | (Self::RawTcp, Message::Bytes(_)) => true,
+            (Self::VoloThrift, _) | (Self::GoNetrpc | Self::GrpcGo, Message::Bytes(_)) => !has_tls,
+            (Self::Pajamax | Self::ProconsulGrpcServer, Message::Bytes(bytes)) => {
+                !has_tls && bytes * shape.in_flight <= with_pajamax::IN_FLIGHT_BYTES_MAX
+            }
+            (_, Message::Record) => false,
         }
-    });
-    Ok(address)
-}
+    }
 
-fn without_delay(stream: TcpStream) -> std::io::Result<TcpStream> {
-    stream.set_nodelay(true).map(|()| stream)
+    /// Starts a server in the background, and returns its address.
+    pub fn serve(self, runtime: &Runtime, in_flight: usize) -> Result<SocketAddr> {
+        match self {
+            Self::ProconsulRpc => runtime.block_on(builder::serve(builder::server())),
+            Self::ProconsulGrpc | Self::ProconsulGrpcServer => runtime.block_on(builder::serve(grpc::server())),
+            Self::Tonic => with_tonic::serve(runtime),
+            Self::Pajamax => with_pajamax::serve(),
+            Self::Tarpc => with_tarpc::serve(runtime),
+            Self::VoloThrift => with_volo::serve(runtime, in_flight),
+            Self::RawTcp => raw_tcp::serve(runtime),
+            Self::GrpcGo | Self::GoNetrpc => bail!("{self} is in the Go program"),
+        }
+    }
+
+    pub fn load(self, load: Load) -> Result<()> {
+        match self {
+            Self::ProconsulRpc => follow_commands::<builder::Client>(load, 1),
+            Self::ProconsulGrpc => follow_commands::<with_tonic::Client<grpc::Proconsul>>(load, 1),
+            Self::Tonic | Self::Pajamax | Self::ProconsulGrpcServer => with_tonic::load(load),
+            Self::Tarpc => with_tarpc::load(load),
+            Self::VoloThrift => with_volo::load(load),
+            Self::RawTcp => raw_tcp::load(load),
+            Self::GrpcGo | Self::GoNetrpc => bail!("{self} is in the Go program"),
+        }
+    }
 }

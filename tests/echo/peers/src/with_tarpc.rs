@@ -10,11 +10,18 @@ use tarpc::{
     server::{BaseChannel, Channel},
     tokio_serde::formats::Bincode,
 };
-use tokio::net::TcpStream;
+use tokio::runtime::Runtime;
+
+use crate::{
+    load::{Load, follow_commands},
+    message::Record,
+    net::{self, Io},
+};
 
 #[tarpc::service]
 pub trait Echo {
     async fn mirror(payload: Bytes) -> Bytes;
+    async fn record(record: Record) -> Record;
 }
 
 #[derive(Clone)]
@@ -24,20 +31,38 @@ impl Echo for Mirror {
     async fn mirror(self, _: Context, payload: Bytes) -> Bytes {
         payload
     }
+
+    async fn record(self, _: Context, record: Record) -> Record {
+        record
+    }
 }
 
-pub async fn serve(stream: TcpStream) {
+pub fn serve(runtime: &Runtime) -> Result<SocketAddr> {
+    net::accept(runtime, serve_connection)
+}
+
+pub fn load(load: Load) -> Result<()> {
+    follow_commands::<EchoClient>(load, 1)
+}
+
+async fn serve_connection(stream: Box<dyn Io>) {
     let calls = BaseChannel::with_defaults(Transport::from((stream, Bincode::default()))).execute(Mirror.serve());
     calls.for_each(|call| async { drop(tokio::spawn(call)) }).await;
 }
 
 impl crate::load::EchoClient for EchoClient {
-    async fn connect(address: SocketAddr) -> Result<Self> {
-        let stream = super::without_delay(TcpStream::connect(address).await?)?;
+    type Record = Record;
+
+    async fn connect(load: Load) -> Result<Self> {
+        let stream = net::connect(load.address).await?;
         Ok(Self::new(tarpc::client::Config::default(), Transport::from((stream, Bincode::default()))).spawn())
     }
 
     async fn echo(&mut self, payload: Bytes) -> Result<Bytes> {
         Ok(self.mirror(context::current(), payload).await?)
+    }
+
+    async fn echo_record(&mut self, record: Record) -> Result<Record> {
+        Ok(self.record(context::current(), record).await?)
     }
 }

@@ -1,0 +1,9 @@
+//! The load of the echo benchmark, and its service on other RPC libraries. A change of the RPC crates does not rebuild this crate.
+pub mod load; // the client's process
+pub mod message; // what is sent
+pub mod net; // sockets and mTLS
+pub mod raw_tcp;
+pub mod with_pajamax;
+pub mod with_tarpc;
+pub mod with_tonic;
+pub mod with_volo;

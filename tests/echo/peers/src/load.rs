@@ -1,0 +1,149 @@
+//! The load of a client, which is the same for every system.
+use std::{
+    io,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, bail, ensure};
+use bytes::Bytes;
+use tokio::{runtime::Runtime, task::JoinSet};
+
+use crate::message::{Message, Record, STREAM_ITEMS};
+
+#[derive(Clone, Copy, clap::Args)]
+pub struct Load {
+    pub address: SocketAddr,
+    pub in_flight: usize,
+    pub message: Message,
+}
+
+/// A client with one connection, which its clones share.
+pub trait EchoClient: Clone + Send + 'static {
+    type Record: From<Record> + PartialEq + Send;
+
+    fn connect(load: Load) -> impl Future<Output = Result<Self>>;
+
+    fn echo(&mut self, payload: Bytes) -> impl Future<Output = Result<Bytes>> + Send;
+
+    fn echo_record(&mut self, _: Self::Record) -> impl Future<Output = Result<Self::Record>> + Send {
+        async { bail!("this system has no structured messages") }
+    }
+
+    /// Reads a stream that repeats the payload, and returns the sum of the items' lengths.
+    fn repeat(&mut self, _: Bytes) -> impl Future<Output = Result<usize>> + Send {
+        async { bail!("this system has no streams") }
+    }
+}
+
+/// Follows the commands on standard input. One echo counts as `batch` calls.
+pub fn follow_commands<C: EchoClient>(load: Load, batch: usize) -> Result<()> {
+    let runtime = Runtime::new()?;
+    let (bytes, batch) = match load.message {
+        Message::Bytes(bytes) => (bytes * batch, batch),
+        Message::Record => (100, 1),
+        Message::Stream => (100, STREAM_ITEMS),
+    };
+    // Static, so that all callers share it without a reference count, as they do in Go.
+    let payload = Bytes::from_static(Vec::from_iter((0..bytes).map(|position| (position % 251) as u8)).leak());
+    let mut clients: Vec<C> = Vec::new();
+    let mut latencies = Vec::new();
+    for line in io::stdin().lines() {
+        let line = line?;
+        let (command, number) = line.split_once(' ').unwrap_or((&line, "0"));
+        let number: usize = number.parse()?;
+        let response = match command {
+            "connect" => runtime.block_on(connect(&mut clients, load, number, &payload))?,
+            "run" | "calls" => {
+                let until = match command {
+                    "run" => Until::Time(Instant::now() + Duration::from_millis(number as u64)),
+                    _ => Until::Calls(number.div_ceil(clients.len() * load.in_flight * batch)),
+                };
+                latencies = runtime.block_on(run(&clients, load, until, &payload))?;
+                latencies.iter().map(Vec::len).sum::<usize>() * batch
+            }
+            "percentile" => {
+                let mut all = latencies.concat();
+                let rank = all.len() * number / 100;
+                all.select_nth_unstable(rank).1.as_nanos() as usize
+            }
+            "mark" => mark(),
+            _ => bail!("unknown command"),
+        };
+        println!("{response}");
+    }
+    Ok(())
+}
+
+/// Under callgrind, a call of this function ends one profile and begins the next.
+#[inline(never)]
+pub fn mark() -> usize {
+    std::hint::black_box(module_path!().len())
+}
+
+#[derive(Clone, Copy)]
+enum Until {
+    Time(Instant),
+    /// Calls of each caller.
+    Calls(usize),
+}
+
+/// Adds connections, and checks the content of one reply on each.
+async fn connect<C: EchoClient>(clients: &mut Vec<C>, load: Load, count: usize, payload: &Bytes) -> Result<usize> {
+    for _ in 0..count {
+        let mut client = C::connect(load).await?;
+        ensure!(client.echo(payload.clone()).await? == payload, "the reply differs from the request");
+        if load.message == Message::Record {
+            ensure!(
+                client.echo_record(Record::sample().into()).await? == Record::sample().into(),
+                "the record differs"
+            );
+        }
+        clients.push(client);
+    }
+    Ok(count)
+}
+
+/// Returns the latencies of each caller.
+async fn run<C: EchoClient>(clients: &[C], load: Load, until: Until, payload: &Bytes) -> Result<Vec<Vec<Duration>>> {
+    let mut callers = JoinSet::new();
+    for client in clients {
+        for _ in 0..load.in_flight {
+            callers.spawn(call_until(client.clone(), load.message, payload.clone(), until));
+        }
+    }
+    callers.join_all().await.into_iter().collect()
+}
+
+async fn call_until<C: EchoClient>(
+    mut client: C,
+    message: Message,
+    payload: Bytes,
+    until: Until,
+) -> Result<Vec<Duration>> {
+    let mut latencies = Vec::new();
+    // A reply is the next request, so that no copy of a record is measured.
+    let mut record = None;
+    let mut began = Instant::now();
+    loop {
+        match message {
+            Message::Bytes(_) => {
+                ensure!(client.echo(payload.clone()).await?.len() == payload.len(), "the reply has another length");
+            }
+            Message::Record => {
+                record = Some(client.echo_record(record.unwrap_or_else(|| Record::sample().into())).await?);
+            }
+            Message::Stream => {
+                ensure!(client.repeat(payload.clone()).await? == payload.len() * STREAM_ITEMS, "items are missing");
+            }
+        }
+        let now = Instant::now();
+        latencies.push(now - began);
+        began = now;
+        match until {
+            Until::Time(end) if now >= end => return Ok(latencies),
+            Until::Calls(calls) if latencies.len() >= calls => return Ok(latencies),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! The messages of the benchmark.
+use std::{fmt, str::FromStr};
+
+use serde::{Deserialize, Serialize};
+
+/// Replies to one call of [`Message::Stream`].
+pub const STREAM_ITEMS: usize = 1000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Message {
+    /// A byte string of this length, there and back.
+    Bytes(usize),
+    /// [`Record::sample`], there and back.
+    Record,
+    /// A stream of replies of 100 bytes.
+    Stream,
+}
+
+impl FromStr for Message {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match (text, text.parse()) {
+            ("record", _) => Ok(Self::Record),
+            ("stream", _) => Ok(Self::Stream),
+            (_, Ok(bytes @ 1..)) => Ok(Self::Bytes(bytes)),
+            _ => Err("write a positive number of bytes, `record` or `stream`"),
+        }
+    }
+}
+
+impl fmt::Display for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Bytes(bytes) => bytes.fmt(f),
+            Self::Record => f.write_str("record"),
+            Self::Stream => f.write_str("stream"),
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize, prost::Message)]
+pub struct Record {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(message, repeated, tag = "2")]
+    pub entries: Vec<Entry>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize, prost::Message)]
+pub struct Entry {
+    #[prost(string, tag = "1")]
+    pub key: String,
+    #[prost(string, tag = "2")]
+    pub value: String,
+    #[prost(int64, tag = "3")]
+    pub version: i64,
+    #[prost(bool, tag = "4")]
+    pub active: bool,
+}
+
+impl Record {
+    /// Returns a record with 49 values, which takes 1 KiB as protobuf.
+    pub fn sample() -> Self {
+        let entry = |number: i64| Entry {
+            key: format!("settings/billing/{number:07}"),
+            value: format!("{number:048}"),
+            version: 1_000_000 + number,
+            active: true,
+        };
+        Self { name: "billing-europe".into(), entries: (0..12).map(entry).collect() }
+    }
+}

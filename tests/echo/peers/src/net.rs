@@ -1,0 +1,100 @@
+//! Sockets, and mTLS with the same rustls and certificates for every system.
+use std::{
+    env,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
+
+use anyhow::Result;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpStream},
+    runtime::Runtime,
+};
+use tokio_rustls::{
+    TlsAcceptor, TlsConnector,
+    rustls::{
+        ClientConfig, RootCertStore, ServerConfig,
+        crypto::aws_lc_rs::default_provider,
+        pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+        server::WebPkiClientVerifier,
+    },
+};
+
+pub const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+pub const SERVER_NAME: &str = "server.dc1.consul";
+
+/// The environment variables that hold the fields of [`Pem`]. A process that has them uses mTLS.
+pub const PEM_VARIABLES: [&str; 3] = ["ECHO_CA", "ECHO_CERTIFICATE", "ECHO_KEY"];
+
+/// The identity of both sides.
+pub struct Pem {
+    pub ca: String,
+    pub certificate: String,
+    pub key: String,
+}
+
+impl Pem {
+    pub fn from_environment() -> Option<Self> {
+        let [ca, certificate, key] = PEM_VARIABLES.map(|name| env::var(name).ok());
+        Some(Self { ca: ca?, certificate: certificate?, key: key? })
+    }
+
+    fn parse(&self) -> Result<(Arc<RootCertStore>, Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_slice(self.ca.as_bytes())?)?;
+        let chain = vec![CertificateDer::from_pem_slice(self.certificate.as_bytes())?];
+        Ok((Arc::new(roots), chain, PrivateKeyDer::from_pem_slice(self.key.as_bytes())?))
+    }
+
+    fn acceptor(self) -> Result<TlsAcceptor> {
+        let (roots, chain, key) = self.parse()?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::new(default_provider())).build()?;
+        let builder = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(verifier);
+        Ok(Arc::new(builder.with_single_cert(chain, key)?).into())
+    }
+}
+
+pub trait Io: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Io for T {}
+
+pub async fn connect(address: SocketAddr) -> Result<Box<dyn Io>> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    let Some(pem) = Pem::from_environment() else { return Ok(Box::new(stream)) };
+    let (roots, chain, key) = pem.parse()?;
+    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_client_auth_cert(chain, key)?;
+    let mut stream = TlsConnector::from(Arc::new(config)).connect(SERVER_NAME.try_into()?, stream).await?;
+    // With the default limit, a message of 64 KiB takes two writes.
+    stream.get_mut().1.set_buffer_limit(None);
+    Ok(Box::new(stream))
+}
+
+/// Serves each connection in a task of its own.
+pub fn accept<F>(runtime: &Runtime, serve: fn(Box<dyn Io>) -> F) -> Result<SocketAddr>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    let listener = runtime.block_on(TcpListener::bind(ANY_PORT))?;
+    let address = listener.local_addr()?;
+    let tls = Pem::from_environment().map(Pem::acceptor).transpose()?;
+    runtime.spawn(async move {
+        while let Ok(stream) = next_connection(&listener, tls.as_ref()).await {
+            tokio::spawn(serve(stream));
+        }
+    });
+    Ok(address)
+}
+
+async fn next_connection(listener: &TcpListener, tls: Option<&TlsAcceptor>) -> Result<Box<dyn Io>> {
+    let (stream, _) = listener.accept().await?;
+    stream.set_nodelay(true)?;
+    let Some(tls) = tls else { return Ok(Box::new(stream)) };
+    Ok(Box::new(tls.accept_with(stream, |session| session.set_buffer_limit(None)).await?))
+}
