@@ -4,7 +4,14 @@ use std::time::Duration;
 
 use proconsul_types::Advice;
 
-use crate::{Backoff, Options};
+// A re-export, as an alias of a type would not let programs import its variants.
+#[doc(hidden)]
+pub use crate::AnswerKind as Heard;
+use crate::{Backoff, IMMEDIATE_ANSWER_MAX, Options};
+
+/// Former name of [`IMMEDIATE_ANSWER_MAX`].
+#[deprecated(note = "renamed to `IMMEDIATE_ANSWER_MAX`")]
+pub const QUICK_TURN: Duration = IMMEDIATE_ANSWER_MAX;
 
 /// Decision after an attempt that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,8 +8,6 @@
 mod ask; // traits that set a request's token, datacenter and query options
 mod client; // the client
 mod cluster; // servers of a cluster, found and followed
-#[cfg(feature = "views")]
-mod cut_off; // leader checks for the subscriptions of views
 mod dialling; // connections within a time limit
 mod error; // errors of calls, with advice on a retry
 mod gate; // limit on concurrent calls
@@ -37,7 +35,7 @@ pub use client::Client;
 pub use cluster::{CLUSTER_REFRESH, CLUSTER_SERVERS_MAX, Cluster, ClusterOptions};
 pub use error::CallError;
 #[allow(deprecated, reason = "the names stay for programs that have them")]
-pub use legacy::{Next, Retries};
+pub use legacy::{Heard, Next, QUICK_TURN, Retries};
 pub use lifetime::lifetime;
 pub use lock::{LOCK_FLAGS, LOCK_RETRY, LOCK_UNCONFIRMED, Lock, LockError};
 pub use operations::{changes_nothing, retried_as};
@@ -50,8 +48,6 @@ pub use session::{LOCK_DELAY, SESSION_TTL, Session, SessionOptions};
 pub use shared_token::SharedToken;
 pub use watch::{Watch, WatchOptions};
 pub use watching::{AnswerKind, IMMEDIATE_ANSWER_MAX, Watching};
-#[allow(deprecated, reason = "the names stay for programs that have them")]
-pub use watching::{Heard, QUICK_TURN};
 
 /// Markers of the methods and all that they carry.
 pub use proconsul_structs as structs;

@@ -24,7 +24,8 @@ use crate::{AnswerKind, Backoff, CallError, CallOptions, Cause, Client, Watching
 ///
 /// The first answer comes at once, later ones when they differ from the previous answer. Answers are not buffered: the next question
 /// is asked when the last item was taken. An error is an item, too, once the call's own retries have failed. The watch goes on
-/// when the next item is read, after a pause that grows from error to error.
+/// when the next item is read, after a pause that grows from error to error. The first answer after an error is an item even
+/// if it is unchanged, so that the last item is always the current state.
 pub struct Watch<Reply>(BoxStream<'static, Result<Reply, CallError>>);
 
 /// Settings of a watch.
@@ -53,6 +54,8 @@ struct State<Request> {
     hasher: RandomState,
     pause: Duration,
     pace: Duration,
+    /// The last item was an error.
+    has_failed: bool,
 }
 
 impl<Reply: Send + 'static> Watch<Reply> {
@@ -66,7 +69,8 @@ impl<Reply: Send + 'static> Watch<Reply> {
         request.options_mut().allow_not_modified_response = true;
         let watching = Watching::new(options.backoff, options.every_index);
         let hasher = RandomState::new();
-        let state = State { client, request, watching, hasher, pause: Duration::ZERO, pace: options.pace };
+        let state =
+            State { client, request, watching, hasher, pause: Duration::ZERO, pace: options.pace, has_failed: false };
         Self(unfold(state, |mut state| async move { Some((state.next::<M>().await, state)) }).boxed())
     }
 
@@ -106,9 +110,10 @@ impl<Request: HasQueryOptions> State<Request> {
                 self.watching.failed();
             }
             self.pause = self.watching.pause((self.client.options().random)()).max(self.pace);
+            let follows_error = mem::replace(&mut self.has_failed, heard.is_err());
             match heard {
-                Ok((AnswerKind::Nothing, _)) => {}
-                Ok((AnswerKind::News, reply)) => return Ok(reply),
+                Ok((AnswerKind::Nothing, _)) if !follows_error => {}
+                Ok((_, reply)) => return Ok(reply),
                 Err(error) => return Err(error),
             }
         }

@@ -9,10 +9,6 @@ use crate::Backoff;
 /// may be unable to block.
 pub const IMMEDIATE_ANSWER_MAX: Duration = Duration::from_millis(200);
 
-/// Former name of [`IMMEDIATE_ANSWER_MAX`].
-#[deprecated(note = "renamed to `IMMEDIATE_ANSWER_MAX`")]
-pub const QUICK_TURN: Duration = IMMEDIATE_ANSWER_MAX;
-
 /// Kind of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnswerKind {
@@ -21,10 +17,6 @@ pub enum AnswerKind {
     /// The content that it has seen last.
     Nothing,
 }
-
-// A re-export, as an alias of a type would not let programs import its variants.
-#[doc(hidden)]
-pub use self::AnswerKind as Heard;
 
 /// The state of a watch between its questions.
 ///

@@ -1,5 +1,8 @@
 //! The retry budget: a limit on the repetitions of attempts that may have run, so that retries cannot overload servers.
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// Time after which the retry of a blocking query counts as a success if it is still waiting. Its response may be minutes away.
+pub(crate) const QUERY_ACCEPTED_AFTER: Duration = Duration::from_millis(250);
 
 /// Retries that each call earns.
 const RETRIES_PER_CALL: f64 = 0.2;
@@ -54,8 +57,6 @@ impl RetryBudget {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

@@ -245,22 +245,10 @@ impl Directory {
     pub fn ended(&mut self, pick: &Pick, outcome: Outcome, now: Instant) -> Option<BreakerChange> {
         let has_breaker = self.has_breaker;
         let list = self.list_of(pick)?;
-        let Listed { health, usage, .. } = list.by_id(pick.id)?;
-        let was_left_out = health.is_left_out();
-        if pick.waits {
-            usage.waiting -= 1;
-            match outcome {
-                Outcome::Answered(_) => health.answers(now),
-                other => health.end(other, pick.began, pick.is_trial, now),
-            }
-        } else {
-            health.in_flight -= 1;
-            health.end(outcome, pick.began, pick.is_trial, now);
-        }
-        if health.in_flight == 0 {
-            usage.busy_since = None;
-        }
-        let change = match (was_left_out, health.is_left_out()) {
+        let listed = list.by_id(pick.id)?;
+        let was_left_out = listed.health.is_left_out();
+        pick.end(listed, outcome, now);
+        let change = match (was_left_out, listed.health.is_left_out()) {
             (false, true) => Some(BreakerChange::LeftOut),
             (true, false) => Some(BreakerChange::Back),
             _ => None,
@@ -348,6 +336,23 @@ impl Pick {
             has_peers: false,
             is_trial,
             waits: false,
+        }
+    }
+
+    /// Counts the end of the call in its server's record.
+    pub(crate) fn end(&self, Listed { health, usage, .. }: &mut Listed, outcome: Outcome, now: Instant) {
+        if self.waits {
+            usage.waiting -= 1;
+            match outcome {
+                Outcome::Answered(_) => health.answers(now),
+                other => health.end(other, self.began, self.is_trial, now),
+            }
+        } else {
+            health.in_flight -= 1;
+            health.end(outcome, self.began, self.is_trial, now);
+        }
+        if health.in_flight == 0 {
+            usage.busy_since = None;
         }
     }
 

@@ -7,7 +7,6 @@ mod connection; // one HTTP/2 connection
 mod connections; // the connections to one server
 mod deadline; // the header `grpc-timeout`
 mod health; // watches of a server's health
-mod legacy; // superseded items
 mod overload; // signal that a server sheds load
 mod replay; // request bodies that can be sent again
 mod retry; // Consul's service config
@@ -18,11 +17,11 @@ mod transport; // one attempt
 mod upload; // the body of a request, on its way
 
 pub use self::deadline::limit_time;
+#[allow(deprecated, reason = "the name stays for programs that have it")]
+pub use crate::legacy::any_server::AnyServer;
 pub use answer::{AnswerBody, is_answer, is_unsent};
 pub use attempts::Repeatable;
 pub use channel::{CALLS_MAX, GrpcChannel, GrpcOptions, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, REDIAL};
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use legacy::AnyServer;
 #[doc(hidden)]
 pub use overload::Overload;
 pub use replay::REPLAY_BYTES_MAX;

@@ -16,6 +16,10 @@ pub const SILENT_AFTER: Duration = Duration::from_millis(2500);
 const LATENCY_MEMORY: Duration = Duration::from_secs(5);
 /// Least weight of a new latency beside the earlier ones.
 const LATENCY_WEIGHT_MIN: f64 = 0.1;
+/// Time in which less than that weight fades, so that frequent calls need not compute it.
+const LATENCY_WEIGHT_MIN_FOR: Duration = Duration::from_millis(500);
+/// Longest wait for a response that counts as latency. By then a frozen server is suspected, and one long call must not starve a server.
+const STALL_MAX: Duration = Duration::from_secs(1);
 /// Two latencies are alike if neither is more than this many times the other.
 const ALIKE_FACTOR: f64 = 2.0;
 /// Difference of two latencies that never counts, in seconds.
@@ -59,6 +63,8 @@ pub(crate) struct Health {
     measured: Option<Instant>,
     /// Calls without an answer yet, except blocking queries.
     pub(crate) in_flight: u32,
+    /// Time at which that number last rose from zero.
+    busy_since: Option<Instant>,
     /// Failures since the last answer.
     pub(crate) failures: u32,
     /// Time of the last answer.
@@ -115,6 +121,7 @@ impl Health {
             latency: 0.0,
             measured: None,
             in_flight: 0,
+            busy_since: None,
             failures: 0,
             answered: None,
             failing: None,
@@ -211,6 +218,9 @@ impl Health {
 
     /// Counts a call to the server. Returns whether it is a trial.
     pub(crate) fn begin(&mut self, now: Instant) -> bool {
+        if self.in_flight == 0 {
+            self.busy_since = Some(now);
+        }
         self.in_flight += 1;
         self.calls += 1;
         if let Some(breaker) = &mut self.breaker {
@@ -272,11 +282,11 @@ impl Health {
     }
 
     fn measure(&mut self, seconds: f64, now: Instant) {
-        let weight = self.measured.map_or(1.0, |measured| {
-            let since = now.saturating_duration_since(measured);
-            (1.0 - fading(since)).max(LATENCY_WEIGHT_MIN)
-        });
-        let earlier = self.latency_seconds(now);
+        let (earlier, weight) = match self.measured.map(|measured| now.saturating_duration_since(measured)) {
+            None => (0.0, 1.0),
+            Some(since) if since < LATENCY_WEIGHT_MIN_FOR => (self.latency, LATENCY_WEIGHT_MIN),
+            Some(since) => (self.latency_seconds(now), (1.0 - fading(since)).max(LATENCY_WEIGHT_MIN)),
+        };
         self.latency = earlier + (seconds - earlier) * weight;
         self.measured = Some(now);
     }
@@ -290,9 +300,17 @@ impl Health {
         }
     }
 
+    /// Returns the latency that a new call can expect. The calls in flight show that a server has become slow before any of them returns.
+    fn expected_seconds(&self, now: Instant) -> f64 {
+        let owed_since = self.busy_since.max(self.answered).filter(|_| self.in_flight > 0);
+        let stall = owed_since.map(|since| now.saturating_duration_since(since)).filter(|stall| *stall <= STALL_MAX);
+        self.latency_seconds(now).max(stall.unwrap_or_default().as_secs_f64())
+    }
+
     /// Returns whether a call is better off here than at `other`.
     pub(crate) fn is_better_than(&self, other: &Self, now: Instant) -> bool {
-        let (here, there) = (self.latency_seconds(now), other.latency_seconds(now));
+        let here = self.expected_seconds(now);
+        let there = other.expected_seconds(now);
         let (load_here, load_there) = (f64::from(self.in_flight) + 1.0, f64::from(other.in_flight) + 1.0);
         let alike = |one: f64, another: f64| one <= another * ALIKE_FACTOR + ALIKE_SECONDS;
         if alike(here, there) && alike(there, here) {

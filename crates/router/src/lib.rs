@@ -24,6 +24,8 @@ pub mod grpc;
 mod health; // health of one server
 mod leader_status; // leader checks of one server
 #[cfg(feature = "driver")]
+mod legacy; // superseded items
+#[cfg(feature = "driver")]
 mod liveness; // signs of life on a connection
 mod no_route; // reasons why no server can be chosen
 mod order; // order in which servers are asked

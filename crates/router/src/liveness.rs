@@ -1,6 +1,7 @@
 //! Watches one connection for signs of life while calls wait on it. net/rpc and gRPC share this.
 mod round_trip; // the estimate of the round-trip time
 mod silence; // when a quiet server is pinged, suspected and given up
+mod woken; // polls a future only when it has woken
 
 use std::{
     future::{pending, poll_fn},
@@ -136,15 +137,23 @@ impl Liveness {
                 pong.set(self.time_ping(ping()).fuse());
             }
             let input = poll_fn(|_| if last_input() > seen { Poll::Ready(()) } else { Poll::Pending });
+            let call_or_timer = pin!(async {
+                tokio::select! {
+                    biased;
+                    () = self.begun.notified() => true,
+                    () = sleep_until(next) => false,
+                }
+            });
             tokio::select! {
                 biased;
-                sample = &mut pong => match sample {
+                sample = &mut pong, if !pong.is_terminated() => match sample {
                     Some(sample) => silence.round_trip.measured(sample, now()),
                     None => silence.round_trip.missed(now()),
                 },
                 () = input, if silence.standing != Standing::Responsive => {}
-                () = self.begun.notified() => silence.call_began(now()),
-                () = sleep_until(next) => {}
+                is_call = woken::when_woken(call_or_timer) => if is_call {
+                    silence.call_began(now());
+                },
             }
         }
     }

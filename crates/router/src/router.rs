@@ -3,7 +3,7 @@ mod attempt; // one attempt in flight
 mod calling; // the driver of a call
 mod cut_off; // leader checks, and moves away from a server that is cut off
 mod exchange; // a call or a connection, as the retries see it
-mod legacy; // superseded entry points
+mod first_look; // the timer that attempts share
 mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
 mod options; // settings
@@ -27,11 +27,12 @@ use tokio::sync::Notify;
 
 pub(crate) use self::{
     attempt::Attempt,
-    exchange::{Exchange, Plan},
+    exchange::{Exchange, NetRpcCall, Plan},
+    metrics::Series,
 };
 use self::{
     cut_off::CutOffs,
-    exchange::{NetRpcCall, OpenRoute, OpenStream},
+    exchange::{OpenRoute, OpenStream},
     metrics::Metrics,
     redials::Redials,
 };
@@ -44,7 +45,9 @@ pub use self::{
 };
 use crate::{
     Area, Cause, Connect, DatacenterMap, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RpcStream, ServerId,
-    ServerView, liveness::now,
+    ServerView,
+    liveness::now,
+    server_list::{Choice, Fitness},
 };
 
 /// Calls servers of any datacenter. Clones are the same router.
@@ -281,6 +284,12 @@ impl Router {
     /// Returns whether a datacenter is known.
     pub fn has_datacenter(&self, datacenter: &str) -> bool {
         self.0.directory.lock().has_datacenter(datacenter)
+    }
+
+    /// Returns true if each server of a datacenter is suspected or keeps failing.
+    #[doc(hidden)]
+    pub fn is_suspected(&self, datacenter: &str) -> bool {
+        self.0.directory.lock().alternative(datacenter, Choice::default(), now()) >= Fitness::LeftOut
     }
 
     /// Returns the server of a datacenter at this address.

@@ -35,6 +35,9 @@ pub(crate) struct Listed {
     pub(crate) services_not_serving: Vec<String>,
     pub(crate) turn: Turn,
     pub(crate) usage: Usage,
+    /// Handles of its metrics, which the router keeps here to save each call a lookup.
+    #[cfg(feature = "driver")]
+    pub(crate) series: Option<Arc<crate::router::Series>>,
 }
 
 /// Use of a server by callers, which decides how often its leader is checked.
@@ -157,7 +160,11 @@ impl ServerList {
                 (listed.peer, listed.server, listed.has_failed) = (peer_of(&server), server, false);
             }
             Some(at) => self.servers[at] = Listed::new(server, next_id),
-            None => self.servers.push(Listed::new(server, next_id)),
+            None => {
+                // A record is large, and many clients have one server.
+                self.servers.reserve_exact(1);
+                self.servers.push(Listed::new(server, next_id));
+            }
         }
         self.is_offline = false;
         self.mark_replaced();
@@ -226,7 +233,9 @@ impl ServerList {
             Some(Balance::StickyWrites) if any_server => Balance::LatencyAndLoad,
             Some(balance) => balance,
         };
-        let at = if fitness >= Fitness::LeftOut {
+        let at = if self.servers.len() == 1 && balance != Balance::StickyWrites {
+            0
+        } else if fitness >= Fitness::LeftOut {
             // The server whose last failure is the oldest.
             positions.min_by_key(|at| self.servers[*at].health.trial_at())?
         } else if let Some(key) = key {
@@ -296,6 +305,8 @@ impl Listed {
             services_not_serving: Vec::new(),
             turn: Turn { weight: 1, due: 0 },
             usage: Usage::default(),
+            #[cfg(feature = "driver")]
+            series: None,
         }
     }
 

@@ -21,15 +21,15 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{TryFutureExt, future::BoxFuture};
+use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use proconsul_audit::Auditor;
 use proconsul_client::{Cause, Options, changes_nothing, lifetime};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
 use proconsul_raft::Raft;
 use proconsul_router::{
-    Destination, NoRoute, Persistence, Policy,
-    engine::{Attempts, Next, Remaining, RetryBudget, Rules, Verdict},
+    Destination, NoRoute, Policy,
+    engine::{RetryBudget, Retrying, Rules, Verdict},
     waits_for_news,
 };
 use proconsul_services::{
@@ -39,7 +39,7 @@ use proconsul_services::{
 };
 use proconsul_trace::Span;
 use proconsul_types::{CallInfo, WireText};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tower_service::Service;
 
 use self::addressed::without_token;
@@ -200,19 +200,8 @@ impl Forwarder {
     /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and then handles the call.
     async fn send_to_leader(&self, methods: &Methods, call: &ForwardedCall) -> Result<Answer, Failure> {
         let Options { hold, backoff, random, .. } = *self.options.read();
-        let now = || Instant::now().into_std();
-        let began = now();
-        let rules = Rules {
-            is_repeatable: call.is_read(),
-            waits: call.waits,
-            persistence: Persistence::Hold,
-            hold,
-            fills_hold: true,
-            backoff,
-        };
-        let mut attempts = Attempts::new(rules, began);
-        self.retry_budget.lock().deposit();
-        let mut is_retry = false;
+        let rules = Rules { waits: call.waits, ..Rules::holding(call.is_read(), hold, backoff) };
+        let mut retrying = Retrying::new(rules, &self.retry_budget, random);
         loop {
             let leader = self.leader();
             let (verdict, failure) = match &leader {
@@ -223,10 +212,8 @@ impl Forwarder {
                     }
                 }
                 Ok(address) => {
-                    let sent = self.send_until_deposed(*address, call, hold).await;
-                    if is_retry {
-                        self.retry_budget.lock().retried(sent.is_ok(), now());
-                    }
+                    let sent = self.send_until_deposed(*address, call, hold, &retrying).await;
+                    retrying.ended(sent.is_ok());
                     match sent {
                         Ok(body) => return Ok(reply(body)),
                         Err(error) => (error.verdict(), error.into()),
@@ -234,18 +221,13 @@ impl Forwarder {
                 }
                 Err(unknown) => (Verdict::UNSENT, unknown.clone()),
             };
-            is_retry = true;
-            let mut next = attempts.failed(verdict, Remaining::Tried, now(), random());
-            loop {
-                let Next::TryLater(after) = next else { return Err(failure) };
+            let pause = |after| {
                 tracing::debug!(method = call.info.method.name, fault = %failure, ?after, "a call waits for the leader");
-                let pause = Span::child(if leader.is_ok() { "pause before retry" } else { "wait for a leader" });
-                let has_changed = pause.instrument(timeout(after, self.leader_differs_from(&leader))).await.is_ok();
-                // The budget protects a leader that fails calls. Its successor has not seen this call.
-                if attempts.is_within_budget(|| has_changed || self.retry_budget.lock().withdraw(began, now())) {
-                    break;
-                }
-                next = attempts.pause(now(), random());
+                let span = Span::child(if leader.is_ok() { "pause before retry" } else { "wait for a leader" });
+                span.instrument(timeout(after, self.leader_differs_from(&leader))).map(|changed| changed.is_ok())
+            };
+            if !retrying.again(verdict, pause).await {
+                return Err(failure);
             }
         }
     }
@@ -257,8 +239,12 @@ impl Forwarder {
         address: SocketAddr,
         call: &ForwardedCall,
         hold: Duration,
+        retrying: &Retrying<'_>,
     ) -> Result<Bytes, SendError> {
         let deposed = async {
+            if call.waits {
+                retrying.waiting().await;
+            }
             if call.is_read() {
                 sleep(FORMER_LEADER_GRACE).await;
                 let mut known = Ok(address);

@@ -11,15 +11,19 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response};
+use parking_lot::Mutex;
 use proconsul_proto_public::{
     pbdataplane::{
         DataplaneFeatures, GetSupportedDataplaneFeaturesRequest, dataplane_service_client::DataplaneServiceClient,
     },
     pbserverdiscovery::{WatchServersRequest, server_discovery_service_client::ServerDiscoveryServiceClient},
 };
-use proconsul_router::grpc::{
-    Overload,
-    attempts::{self, Server, Target},
+use proconsul_router::{
+    engine::RetryBudget,
+    grpc::{
+        Overload,
+        attempts::{self, Server, Target},
+    },
 };
 use proconsul_structs::Token;
 use tokio::{
@@ -112,6 +116,7 @@ pub struct WatchedChannel {
     current: Receiver<Option<Current>>,
     token: Option<HeaderValue>,
     options: Arc<GrpcOptions>,
+    budget: Arc<Mutex<RetryBudget>>,
     _task: Arc<Task>,
 }
 
@@ -135,7 +140,10 @@ impl ServerWatch {
         let (tell_list, lists) = channel(Arc::default());
         let runner = Runner { names, options, token: token.clone(), tell, tell_list, servers: Servers::default() };
         let task = Arc::new(Task(tokio::spawn(runner.run())));
-        Ok(Self { channel: WatchedChannel { current, token, options: calls, _task: task }, lists })
+        Ok(Self {
+            channel: WatchedChannel { current, token, options: calls, budget: Arc::default(), _task: task },
+            lists,
+        })
     }
 
     /// The server in use, as soon as there is one.
@@ -304,6 +312,10 @@ impl Target for WatchedChannel {
         let found = timeout_at(deadline.map_or(soon, |at| at.min(soon)), current.wait_for(is_good)).await;
         let Current { channel, overload, .. } = found.ok()?.ok()?.clone()?;
         Some(Server { channel, overload })
+    }
+
+    fn budget(&self) -> &Mutex<RetryBudget> {
+        &self.budget
     }
 }
 

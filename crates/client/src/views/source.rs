@@ -1,24 +1,22 @@
 //! Subscriptions over gRPC.
 use std::{
     fmt,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use futures_util::{StreamExt, future::BoxFuture, stream::BoxStream};
-use parking_lot::Mutex;
+use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream::BoxStream};
 use proconsul_proto::pbsubscribe::{SubscribeRequest, state_change_subscription_client::StateChangeSubscriptionClient};
-use proconsul_router::RpcSession;
 use proconsul_stream::Message;
 use proconsul_types::{Advice, WireText};
-use tokio::sync::SetOnce;
 use tonic::{Code, Status};
 
 use super::update::{Updates, decode};
 use crate::{
-    Backoff, Dialler, cut_off,
+    Backoff, Dialler, Options,
+    cluster::HERE,
     grpc::{GrpcChannel, GrpcOptions, MESSAGE_BYTES_MAX, is_answer},
-    task::Task,
+    servers::Servers,
 };
 
 /// Pauses between attempts to connect to a server port for subscriptions. All views share them.
@@ -54,23 +52,9 @@ impl Source for GrpcChannel {
 pub struct ServerPorts(Arc<Ports>);
 
 struct Ports {
-    channels: Vec<GrpcChannel>,
-    dialler: Box<dyn Dialler>,
-    dial_timeout: Duration,
-    turn: Mutex<Turn>,
-}
-
-/// The server in use.
-struct Turn {
-    /// It grows whenever a server is left, and selects the server.
-    number: usize,
-    checks: Weak<LeaderChecks>,
-}
-
-/// Leader checks of one server. They run for as long as a subscription there holds them.
-struct LeaderChecks {
-    cut_off: Arc<SetOnce<()>>,
-    _task: Task,
+    servers: Servers,
+    options: GrpcOptions,
+    channel: OnceLock<GrpcChannel>,
 }
 
 impl ServerPorts {
@@ -80,13 +64,11 @@ impl ServerPorts {
         dialler: impl Dialler + Clone,
         options: GrpcOptions,
     ) -> Self {
-        let number = usize::try_from((options.random)() >> 32).unwrap_or_default();
-        let turn = Mutex::new(Turn { number, checks: Weak::new() });
-        // A view subscribes again by itself, and on another server.
-        let options = GrpcOptions { retries: false, ..options };
-        let channel = |server: S| GrpcChannel::new(server.into(), dialler.clone(), options.clone());
-        let channels = servers.into_iter().map(channel).collect();
-        Self(Arc::new(Ports { channels, dialler: Box::new(dialler), dial_timeout: options.dial_timeout, turn }))
+        let mut names: Vec<String> = servers.into_iter().map(Into::into).collect();
+        let first = usize::try_from((options.random)() >> 32).unwrap_or_default().checked_rem(names.len());
+        names.rotate_left(first.unwrap_or_default());
+        let settings = Options { dial_timeout: options.dial_timeout, random: options.random, ..Options::default() };
+        Self(Arc::new(Ports { servers: Servers::new(names, dialler, &settings), options, channel: OnceLock::new() }))
     }
 
     /// The settings of [`GrpcOptions`] with [`SUBSCRIBE_REDIAL`].
@@ -96,58 +78,17 @@ impl ServerPorts {
 }
 
 impl Ports {
-    /// Uses the next server from now on, unless another subscription has caused that already.
-    fn leave(&self, turn: usize) {
-        self.advance(turn, 1);
-    }
-
-    fn advance(&self, from: usize, steps: usize) {
-        let mut turn = self.turn.lock();
-        if turn.number == from {
-            *turn = Turn { number: from.wrapping_add(steps), checks: Weak::new() };
+    /// Moves new subscriptions away from a server that has failed one, unless they have moved already.
+    fn ended(&self, server: &str, status: &Status) {
+        if has_failed(status) {
+            self.servers.go_elsewhere(server);
         }
-    }
-
-    /// Returns the current turn, and the leader checks of its server.
-    fn enter(self: &Arc<Self>) -> (usize, Arc<LeaderChecks>) {
-        let mut turn = self.turn.lock();
-        let checks = turn.checks.upgrade().unwrap_or_else(|| {
-            let cut_off = Arc::new(SetOnce::new());
-            let task = tokio::spawn(Arc::clone(self).check_leader(turn.number, Arc::clone(&cut_off)));
-            Arc::new(LeaderChecks { cut_off, _task: Task(task) })
-        });
-        turn.checks = Arc::downgrade(&checks);
-        (turn.number, checks)
-    }
-
-    /// Waits until the server of a turn is cut off, and then moves to a server that has a leader.
-    async fn check_leader(self: Arc<Self>, turn: usize, signal: Arc<SetOnce<()>>) {
-        let count = self.channels.len();
-        if count < 2 {
-            return;
-        }
-        let current = turn % count;
-        let kept = Mutex::new(None::<Arc<RpcSession>>);
-        let check = async |at: usize| {
-            let open = kept.lock().clone().filter(|session| at == current && !session.is_over());
-            let session = match open {
-                Some(session) => session,
-                None => cut_off::connect(&*self.dialler, self.channels[at].server(), self.dial_timeout).await?,
-            };
-            if at == current {
-                *kept.lock() = Some(Arc::clone(&session));
-            }
-            cut_off::check_on(&session).await
-        };
-        let successor = cut_off::until_cut_off(count, current, || true, check).await;
-        self.advance(turn, (successor + count - current) % count);
-        let _only_set_here = signal.set(());
     }
 }
 
 impl fmt::Debug for Ports {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Ports").field("channels", &self.channels).finish_non_exhaustive()
+        f.debug_struct("Ports").field("server", &self.servers.preferred()).finish_non_exhaustive()
     }
 }
 
@@ -155,34 +96,17 @@ impl Source for ServerPorts {
     fn subscribe(&self, request: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, Status>> {
         let ports = Arc::clone(&self.0);
         Box::pin(async move {
-            let (turn, checks) = ports.enter();
-            let at = turn.checked_rem(ports.channels.len());
-            let Some(channel) = at.and_then(|at| ports.channels.get(at)) else {
-                return Err(Status::unavailable("there is no server to subscribe on"));
-            };
-            let opened = channel.subscribe(request).await;
-            let subscribed = opened.inspect_err(|status| {
-                if has_failed(status) {
-                    ports.leave(turn);
-                }
-            })?;
-            let cut_off = async move { *checks.cut_off.wait().await };
-            Ok(until_failure(subscribed.take_until(cut_off).boxed(), ports, turn))
+            let channel = ports.channel.get_or_init(|| ports.servers.router().named_grpc(HERE, ports.options.clone()));
+            let first_tried = ports.servers.preferred();
+            let subscribed =
+                channel.subscribe(request).await.inspect_err(|status| ports.ended(&first_tried, status))?;
+            // The router may have moved on while it opened the subscription.
+            let server = ports.servers.preferred();
+            let end =
+                futures_util::stream::once(async { Err(Status::unavailable("the server ended the subscription")) });
+            Ok(subscribed.chain(end).inspect_err(move |status| ports.ended(&server, status)).boxed())
         })
     }
-}
-
-/// Passes a subscription on, and leaves its server when it ends by the server's failure.
-fn until_failure(subscribed: Subscribed, ports: Arc<Ports>, turn: usize) -> Subscribed {
-    let end = futures_util::stream::once(async { Err(Status::unavailable("the server ended the subscription")) });
-    let watched = subscribed.chain(end).inspect(move |message| {
-        if let Err(status) = message
-            && has_failed(status)
-        {
-            ports.leave(turn);
-        }
-    });
-    watched.boxed()
 }
 
 /// Returns whether another server may do better.

@@ -235,3 +235,15 @@ async fn a_view_of_its_own_ends_with_its_last_handle() {
     drop(other);
     first.send.closed().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_unchanged_state_follows_an_error() {
+    let (view, first, mut opened) = with_web().await;
+    let mut states = view.states();
+    states.next().await.unwrap().unwrap();
+    first.fail(Code::Unavailable).await;
+    opened.recv().await.unwrap().fail(Code::Unavailable).await;
+    states.next().await.unwrap().unwrap_err();
+    let _quiet = opened.recv().await;
+    assert_eq!(tokio::time::timeout(VIEW_RESET, states.next()).await.unwrap().unwrap().unwrap().index, 5);
+}

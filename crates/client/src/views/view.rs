@@ -8,7 +8,7 @@ use proconsul_proto::pbsubscribe::SubscribeRequest;
 use proconsul_stream::{Effect, Fold, Reading, View as Core};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Status};
 
@@ -26,6 +26,9 @@ pub const VIEW_BACKOFF: Backoff = Backoff { first: Duration::from_millis(400), m
 pub const VIEW_RESET: Duration = Duration::from_secs(30);
 /// Time that a view of a store stays without readers; as in Consul.
 pub const IDLE_TTL: Duration = Duration::from_secs(20 * 60);
+
+/// Time after which a subscription that continues without events counts as accepted.
+const RESUMED_AFTER: Duration = Duration::from_secs(1);
 
 /// Content of a view: a subscription, and the way to fold its events.
 pub trait Topic: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
@@ -212,7 +215,15 @@ impl<T: Topic> Shared<T> {
             Err(status) => return self.ended(status),
         };
         loop {
-            let message = match messages.next().await {
+            // A subscription that continues at the current index sends nothing, and the readers' last item must not stay an error.
+            let has_failed = index > 0 && self.told.borrow().is_some();
+            let next =
+                if has_failed { timeout(RESUMED_AFTER, messages.next()).await } else { Ok(messages.next().await) };
+            let Ok(next) = next else {
+                self.told.send_replace(None);
+                continue;
+            };
+            let message = match next {
                 Some(Ok(message)) => message,
                 Some(Err(status)) => return self.ended(status),
                 None => return self.ended(Status::unavailable("the subscription has ended")),

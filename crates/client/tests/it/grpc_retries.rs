@@ -129,3 +129,18 @@ async fn a_deadline_is_for_all_attempts() {
     assert!(!proconsul_client::grpc::is_answer(&late));
     assert_eq!(server.attempts.load(SeqCst), 1);
 }
+
+#[tokio::test]
+async fn the_retries_of_a_channel_stay_within_the_budget() {
+    let (address, server) = start(&[Code::Unavailable], HeaderMap::new()).await;
+    let channel = channel(address);
+    let began = std::time::Instant::now();
+    let calls = (0..50).map(async |_| {
+        let mut request = tonic::Request::new(QueryRequest::default());
+        request.set_timeout(Duration::from_secs(1));
+        DnsServiceClient::new(channel.clone()).query(request).await.expect_err("played");
+    });
+    futures_util::future::join_all(calls).await;
+    // The calls, a fifth of them, the floor, and its refill.
+    assert!(server.attempts.load(SeqCst) as u64 <= 50 + 10 + 10 + began.elapsed().as_secs() + 1);
+}

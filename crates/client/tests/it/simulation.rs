@@ -327,3 +327,14 @@ async fn a_watch_ends_up_with_the_truth() {
         assert!(asked < 40 * 3 + 60, "seed {seed}: {asked} questions, {errors} errors");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_yields_its_unchanged_value_after_an_error() {
+    let cluster = FakeCluster::new(World { index: 5, content: 1 });
+    let mut watch = client(&cluster).watch::<kvs::Get>(question());
+    assert_eq!(content(watch.next().await), (5, 1));
+    cluster.always(Some(Fault::Answers("Permission denied")));
+    watch.next().await.unwrap_err();
+    cluster.always(None);
+    assert_eq!(content(tokio::time::timeout(SEC * 5, watch.next()).await.unwrap()), (5, 1));
+}

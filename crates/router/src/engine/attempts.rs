@@ -62,6 +62,11 @@ pub enum Next {
 }
 
 impl Rules {
+    /// Returns the rules of a call that is held for all of `hold`.
+    pub fn holding(is_repeatable: bool, hold: Duration, backoff: Backoff) -> Self {
+        Self { is_repeatable, waits: false, persistence: Persistence::Hold, hold, fills_hold: true, backoff }
+    }
+
     /// Returns true if the call may leave a suspected server, or start a second attempt beside it.
     pub(crate) fn may_move(&self) -> bool {
         !self.hold.is_zero() && self.persistence != Persistence::Once
@@ -97,10 +102,13 @@ impl Attempts {
             self.held_since = None;
             self.pauses = 0;
         }
-        // All watches of a lost server move together, and none of them completes soon. So their first move is outside the budget.
-        self.needs_budget |= may_have_run && !(waits && self.held_since.is_none());
+        // A blocking query that the engine itself moves has not failed.
+        self.needs_budget |= may_have_run && !(waits && verdict.is_move);
         self.held_since.get_or_insert(if verdict.was_held && !waits { attempted_at } else { now });
 
+        if let Some(pause) = verdict.pause {
+            return Next::TryLater(pause);
+        }
         // The list of tried servers limits the attempts without a pause, so a healthy server gets its turn even after the hold time.
         let may_go_on = verdict.fact != Fact::Answered || !self.hold_left(now).is_zero();
         match (verdict.advice, remaining) {
@@ -222,7 +230,7 @@ mod tests {
         let lost = Policy::CONSUL.judge(&Cause::ClosedByPeer);
         for minute in 1..4 {
             assert_eq!(attempts.failed(lost, Remaining::Tried, began + SEC * 60 * minute, 0), LATER);
-            assert!(attempts.is_within_budget(|| false));
+            assert!(!attempts.is_within_budget(|| false) && attempts.is_within_budget(|| true));
         }
     }
 

@@ -61,6 +61,10 @@ pub struct Verdict {
     /// The attempt was a wait for a server or a leader, so its duration counts towards the hold time.
     pub(crate) was_held: bool,
     pub(crate) lacks_leader: bool,
+    /// The engine has cancelled the attempt, because its server was removed or cut off.
+    pub(crate) is_move: bool,
+    /// A pause that takes the place of the backoff and the hold time.
+    pub(crate) pause: Option<Duration>,
     /// The next server is dialled even for a call that has no second attempt.
     pub(crate) dials_next: bool,
 }
@@ -73,6 +77,8 @@ impl Verdict {
         may_pause: true,
         was_held: false,
         lacks_leader: false,
+        is_move: false,
+        pause: None,
         dials_next: false,
     };
 }
@@ -128,6 +134,8 @@ impl Policy {
             was_held: !self.follows_leader && (fact != Fact::Lost || matches!(cause, Cause::Frozen(_))),
             dials_next: self == Self::CONSUL_NAMED && matches!(cause, Cause::Dial(_)),
             lacks_leader: matches!(cause, Cause::CutOff),
+            is_move: matches!(cause, Cause::CutOff | Cause::Unlisted),
+            pause: None,
         };
         match cause {
             Cause::NoRoute(_) if self.is_consul => verdict.advice = Advice::Report,

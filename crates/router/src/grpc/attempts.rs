@@ -1,18 +1,19 @@
-//! A call on a channel. [`GrpcOptions::retries`] repeats whole calls on top of it, by the service config of Consul's agents.
-use std::{future::Future, time::Duration};
-
+//! A call whose channel chooses the server itself. The engine decides on its attempts, with Consul's service config as the policy.
+use futures_util::FutureExt;
 use http::{Request, Response};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status, body::Body};
 
 use super::{
-    ATTEMPTS_MAX, GrpcChannel, GrpcOptions,
+    GrpcChannel, GrpcOptions,
     answer::{self, AnswerBody},
     overload::Overload,
-    retry::{self, Pushback},
+    retry::ServiceConfig,
     span,
     transport::{GrpcRequest, retryable_status},
 };
+use crate::engine::{RetryBudget, Retrying};
 
 /// Extension of a request that may run twice. After a lost connection, the channel sends it again at once, on a new connection.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,6 +24,9 @@ pub struct Repeatable;
 pub trait Target: Sync {
     /// Returns the server for the next attempt. `None`: there is none before `deadline`, or none soon.
     fn next(&self, deadline: Option<Instant>) -> impl Future<Output = Option<Server>> + Send;
+
+    /// Returns the retry budget of all its calls.
+    fn budget(&self) -> &Mutex<RetryBudget>;
 }
 
 /// A server that an attempt goes to.
@@ -64,34 +68,40 @@ async fn repeat(
     request: &GrpcRequest,
 ) -> Result<Response<AnswerBody>, Status> {
     let mut last = answer::no_answer(Code::Unavailable, "no server is connected to");
-    let mut made = 0;
+    let mut policy = ServiceConfig {
+        options,
+        path: request.parts.uri.path(),
+        is_declared_repeatable: request.is_repeatable,
+        made: 0,
+    };
+    let mut retrying = Retrying::new(policy.rules(), target.budget(), options.random);
+    let mut may_have_run = false;
     while let Some(Server { channel, overload }) = target.next(request.deadline).await {
-        made += 1;
         let mut result = Box::pin(channel.send(request)).await;
-        let (status, pushback) = match &mut result {
+        let failure = match &mut result {
             Ok(response) => {
                 response.body_mut().overload = Some(overload.clone());
                 response.body_mut().detach_upload();
-                let Some(status) = retryable_status(response) else { return result };
-                (status, Pushback::of(response.headers()))
+                retryable_status(response)
             }
-            Err(status) => (status.clone(), Pushback::Silent),
+            Err(status) => Some(status.clone()),
         };
+        retrying.ended(failure.is_none());
+        let Some(status) = failure else { return result };
         overload.ended_with(status.code());
-        let is_lost = answer::may_have_run(&status) == Some(true) && !channel.is_routed();
-        let pause = match is_lost && request.is_repeatable && made < ATTEMPTS_MAX {
-            true => Some(Duration::ZERO),
-            false if options.retries => {
-                retry::next(request.parts.uri.path(), status.code(), made, pushback, (options.random)())
-            }
-            false => None,
+        let verdict = policy.judge(&status);
+        may_have_run |= answer::may_have_run(&status) != Some(false);
+        last = if policy.made > 1 && result.is_err() { answer::with_outcome(status, may_have_run) } else { status };
+        // The response gives up its place among the channel's calls before a pause.
+        let mut result = Some(result);
+        let pause = |pause| {
+            tracing::debug!(server = %channel.server(), code = ?last.code(), ?pause, "the call is attempted again");
+            result = None;
+            sleep(pause).map(|()| false)
         };
-        // An earlier call may have run.
-        last = if made > 1 && result.is_err() { answer::with_outcome(status, true) } else { status };
-        let Some(pause) = pause.filter(|_| request.body.is_whole()) else { return result.map_err(|_| last) };
-        tracing::debug!(server = %channel.server(), code = ?last.code(), made, ?pause, "the call is attempted again");
-        drop(result);
-        sleep(pause).await;
+        if !request.body.is_whole() || !retrying.again(verdict, pause).await {
+            return result.and_then(Result::ok).ok_or(last);
+        }
     }
     Err(last)
 }

@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     Backoff, Cause, DIAL_TIMEOUT, Dialler, Router,
+    engine::RetryBudget,
     pool::{DATACENTER_CALLS_MAX, Unrouted},
 };
 
@@ -80,6 +81,8 @@ struct Inner {
     servers: Servers,
     options: GrpcOptions,
     permits: Arc<Semaphore>,
+    /// A router has its own.
+    budget: Mutex<RetryBudget>,
 }
 
 enum Servers {
@@ -119,8 +122,20 @@ impl Router {
         GrpcChannel::of(datacenter.into(), Servers::Routed(self.routed(Http2Settings::for_consul())), options)
     }
 
+    /// As [`consul_grpc`](Self::consul_grpc), for servers that are dialled by name. A call tries each server once, and is not held.
+    #[doc(hidden)]
+    pub fn named_grpc(&self, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
+        let settings = Http2Settings {
+            origin: Some(Arc::new(|server| origin_of(&server.name))),
+            connect_timeout: options.dial_timeout,
+            ..Http2Settings::for_consul()
+        };
+        let routed = Routed { redial: Some(options.clone()), ..self.routed(settings) };
+        GrpcChannel::of(datacenter.into(), Servers::Routed(routed), options)
+    }
+
     fn routed(&self, settings: Http2Settings) -> Routed {
-        Routed { router: self.clone(), settings: Arc::new(settings), timeout: None }
+        Routed { router: self.clone(), settings: Arc::new(settings), timeout: None, redial: None }
     }
 }
 
@@ -154,7 +169,7 @@ impl GrpcChannel {
 
     fn of(server: Arc<str>, servers: Servers, options: GrpcOptions) -> Self {
         let permits = Arc::new(Semaphore::new(options.calls_max.clamp(1, Semaphore::MAX_PERMITS)));
-        Self(Arc::new(Inner { server, servers, options, permits }))
+        Self(Arc::new(Inner { server, servers, options, permits, budget: Mutex::default() }))
     }
 
     /// The server.
@@ -173,25 +188,31 @@ impl GrpcChannel {
         }
     }
 
-    pub(super) fn is_routed(&self) -> bool {
-        matches!(self.0.servers, Servers::Routed(_))
-    }
-
     /// Waits for a place among the channel's calls, sends a request, and returns the head of its response.
     pub(super) async fn send(&self, request: &GrpcRequest) -> Result<Response<AnswerBody>, Status> {
         // The semaphore is never closed.
-        let permit = attempts::until(request.deadline, Arc::clone(&self.0.permits).acquire_owned()).await;
-        let permit = permit.ok_or_else(|| answer::deadline_exceeded(true))?;
+        let permit = match Arc::clone(&self.0.permits).try_acquire_owned() {
+            Ok(permit) => Some(permit),
+            Err(_) => {
+                let waiting = Box::pin(attempts::until(request.deadline, Arc::clone(&self.0.permits).acquire_owned()));
+                waiting.await.ok_or_else(|| answer::deadline_exceeded(true))?.ok()
+            }
+        };
         let mut response = match &self.0.servers {
             Servers::One(server) => request.attempt(server, &Unrouted(None)).await.map_err(failed)?,
             Servers::Routed(routed) => routed.send(&self.0.server, request).await?,
         };
-        response.body_mut().permit = permit.ok();
+        response.body_mut().permit = permit;
         Ok(response)
     }
 
     /// Makes a call whose attempts and deadline are all up to the router.
-    async fn call_routed(self, request: Request<Body>, is_forwarded: bool) -> Result<Response<AnswerBody>, Status> {
+    ///
+    /// # Errors
+    /// No server has responded.
+    #[doc(hidden)]
+    pub async fn call_routed(&self, request: Request<Body>) -> Result<Response<AnswerBody>, Status> {
+        let is_forwarded = matches!(&self.0.servers, Servers::Routed(routed) if routed.router.0.policy.is_consul);
         let (mut parts, body) = request.into_parts();
         let span = span::begin(&mut parts, is_forwarded);
         let request = GrpcRequest::new(parts, body);
@@ -212,6 +233,10 @@ impl Target for GrpcChannel {
     async fn next(&self, _: Option<Instant>) -> Option<Server> {
         Some(Server { channel: self.clone(), overload: Overload::default() })
     }
+
+    fn budget(&self) -> &Mutex<RetryBudget> {
+        &self.0.budget
+    }
 }
 
 impl Service<Request<Body>> for GrpcChannel {
@@ -226,10 +251,8 @@ impl Service<Request<Body>> for GrpcChannel {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let channel = self.clone();
         match &self.0.servers {
-            Servers::Routed(routed) if !self.0.options.retries => {
-                Box::pin(channel.call_routed(request, routed.router.0.policy.is_consul))
-            }
-            _ => Box::pin(async move { attempts::call(&channel, &channel.0.options, request).await }),
+            Servers::Routed(_) => Box::pin(async move { channel.call_routed(request).await }),
+            Servers::One(_) => Box::pin(async move { attempts::call(&channel, &channel.0.options, request).await }),
         }
     }
 }

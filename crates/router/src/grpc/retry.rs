@@ -1,10 +1,15 @@
-//! The service config of Consul's agents, for [`GrpcOptions::retries`](super::GrpcOptions::retries). Pure: the status and the number of attempts go in, a pause or none comes out.
+//! The service config of Consul's agents as a policy of the engine, for [`GrpcOptions::retries`]. Pure.
 use std::time::Duration;
 
 use http::HeaderMap;
-use tonic::Code;
+use proconsul_types::Advice;
+use tonic::{Code, Status};
 
-use crate::Backoff;
+use super::{GrpcOptions, answer};
+use crate::{
+    Backoff, CALL_BACKOFF, HOLD,
+    engine::{Fact, Rules, Verdict},
+};
 
 /// Number of attempts of a call, the first one included; as in Consul's agents.
 pub const ATTEMPTS_MAX: u32 = 5;
@@ -38,9 +43,42 @@ pub(super) fn only_reads(path: &str) -> bool {
     REPEATABLE.contains(&path) || matches!(resource_method, Some("Read" | "List" | "ListByOwner" | "WatchList"))
 }
 
+/// The policy of one call.
+pub(super) struct ServiceConfig<'a> {
+    pub(super) options: &'a GrpcOptions,
+    pub(super) path: &'a str,
+    pub(super) is_declared_repeatable: bool,
+    /// Attempts that were judged.
+    pub(super) made: u32,
+}
+
+impl ServiceConfig<'_> {
+    pub(super) fn rules(&self) -> Rules {
+        Rules::holding(self.is_declared_repeatable || REPEATABLE.contains(&self.path), HOLD, CALL_BACKOFF)
+    }
+
+    pub(super) fn judge(&mut self, status: &Status) -> Verdict {
+        self.made += 1;
+        let fact = match answer::may_have_run(status) {
+            Some(true) => Fact::Lost,
+            Some(false) => Fact::Unsent,
+            None if status.code() == Code::ResourceExhausted => Fact::Refused,
+            None => Fact::Answered,
+        };
+        let pause = if fact == Fact::Lost && self.is_declared_repeatable && self.made < ATTEMPTS_MAX {
+            Some(Duration::ZERO)
+        } else {
+            let pushback = Pushback::of(status.metadata().as_ref());
+            next(self.path, status.code(), self.made, pushback, (self.options.random)())
+                .filter(|_| self.options.retries)
+        };
+        Verdict { fact, advice: pause.map_or(Advice::Report, |_| Advice::TryLater), pause, ..Verdict::UNSENT }
+    }
+}
+
 /// Returns whether a method that ended with `code` may be attempted again. A server sends `RESOURCE_EXHAUSTED` before it does anything,
 /// so that a retry is right for every method.
-pub(super) fn may_retry(path: &str, code: Code) -> bool {
+fn may_retry(path: &str, code: Code) -> bool {
     match code {
         Code::ResourceExhausted => true,
         Code::Cancelled
@@ -51,20 +89,13 @@ pub(super) fn may_retry(path: &str, code: Code) -> bool {
         | Code::OutOfRange
         | Code::Internal
         | Code::Unavailable => REPEATABLE.contains(&path),
-        Code::Ok
-        | Code::InvalidArgument
-        | Code::NotFound
-        | Code::AlreadyExists
-        | Code::PermissionDenied
-        | Code::Unimplemented
-        | Code::DataLoss
-        | Code::Unauthenticated => false,
+        _ => false,
     }
 }
 
 /// A server's instruction on retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pushback {
+enum Pushback {
     /// None.
     Silent,
     /// Retry after this time.
@@ -74,7 +105,7 @@ pub(super) enum Pushback {
 }
 
 impl Pushback {
-    pub(super) fn of(headers: &HeaderMap) -> Self {
+    fn of(headers: &HeaderMap) -> Self {
         let Some(value) = headers.get(PUSHBACK_KEY) else { return Self::Silent };
         let pause = value.to_str().ok().and_then(|text| text.parse::<u32>().ok());
         pause.map_or(Self::Never, |millis| Self::After(Duration::from_millis(millis.into())))
@@ -82,7 +113,7 @@ impl Pushback {
 }
 
 /// Returns the pause before the next attempt after `made` ones; `None`: there is none. `random` is any number.
-pub(super) fn next(path: &str, code: Code, made: u32, pushback: Pushback, random: u64) -> Option<Duration> {
+fn next(path: &str, code: Code, made: u32, pushback: Pushback, random: u64) -> Option<Duration> {
     if made >= ATTEMPTS_MAX || !may_retry(path, code) {
         return None;
     }

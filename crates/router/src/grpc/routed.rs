@@ -9,13 +9,13 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
-    AnswerBody, Http2Settings, answer,
+    AnswerBody, GrpcOptions, Http2Settings, answer,
     connections::{Connections, origin_of},
     retry,
     transport::{GrpcRequest, retryable_status},
 };
 use crate::{
-    Cause, Destination, Io, Outgoing, Peer, Router, SendOptions,
+    Cause, Destination, Io, Outgoing, Peer, Persistence, Router, SendOptions,
     engine::Fact,
     liveness::Standing,
     pool::{CONNECT_TIMEOUT, Progress},
@@ -54,14 +54,15 @@ impl GrpcPool {
         self.0.lock().get(server).cloned().map(Probe)
     }
 
-    fn connections(&self, attempt: &Attempt<'_>, settings: &Arc<Http2Settings>) -> Arc<Connections> {
+    fn connections(&self, attempt: &Attempt<'_>, Routed { settings, redial, .. }: &Routed) -> Arc<Connections> {
         let mut servers = self.0.lock();
         if let Some(connections) = servers.get(attempt.server()) {
             return Arc::clone(connections);
         }
         let peer = Arc::clone(attempt.server());
         let pool = attempt.pool().clone();
-        let server = pool.name_of(&peer);
+        // A server that is known by name has a made-up address.
+        let server = if peer.address.ip().is_unspecified() { peer.name.to_string() } else { pool.name_of(&peer) };
         let connections = Connections {
             origin: settings
                 .origin
@@ -75,7 +76,7 @@ impl GrpcPool {
                 async move { Ok(Box::new(pool.open(&peer, Route::InternalGrpc).await?) as Box<dyn Io>) }.boxed()
             }),
             dial_timeout: settings.connect_timeout,
-            redial: None,
+            redial: redial.clone(),
             state: Mutex::default(),
         };
         Arc::clone(servers.entry(Arc::clone(attempt.server())).or_insert(Arc::new(connections)))
@@ -88,6 +89,8 @@ pub(super) struct Routed {
     pub(super) settings: Arc<Http2Settings>,
     /// Time limit up to the head of the response, for a request without a deadline.
     pub(super) timeout: Option<Duration>,
+    /// With these pauses between dials, calls fail at once instead of being held.
+    pub(super) redial: Option<GrpcOptions>,
 }
 
 impl Routed {
@@ -131,7 +134,8 @@ impl Exchange for GrpcCall<'_> {
         // Consul's gRPC calls are subscriptions and blocking queries above all, whose time says nothing about their server.
         let waits = self.routed.router.0.policy.is_consul && timeout.is_none();
         let call = Outgoing { repeatable: self.is_repeatable(), timeout, waits, ..Outgoing::default() };
-        Plan::new(&call, &SendOptions { key, ..SendOptions::default() })
+        let persistence = if self.routed.redial.is_some() { Persistence::EachServerOnce } else { Persistence::Hold };
+        Plan::new(&call, &SendOptions { key, persistence, ..SendOptions::default() })
     }
 
     fn can_send_again(&self) -> bool {
@@ -144,7 +148,7 @@ impl Exchange for GrpcCall<'_> {
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
         let inner = &self.routed.router.0;
-        let connections = inner.grpc.connections(attempt, &self.routed.settings);
+        let connections = inner.grpc.connections(attempt, self.routed);
         let mut response = self.request.attempt(&connections, attempt).await?;
         if self.is_repeatable() {
             response.body_mut().complete_first_message().await?;
@@ -175,7 +179,7 @@ impl Exchange for Routed {
     }
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<(), Cause> {
-        self.router.0.grpc.connections(attempt, &self.settings).get(attempt).await.map(drop)
+        self.router.0.grpc.connections(attempt, self).get(attempt).await.map(drop)
     }
 }
 

@@ -1,21 +1,27 @@
 //! One attempt in flight: it follows the transport's progress, acts on suspicion, and reports its outcome to the directory.
 use std::{
     future::poll_fn,
-    sync::Arc,
-    task::Poll,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::{Poll, ready},
     time::{Duration, Instant},
 };
 
-use futures_util::future::OptionFuture;
+use futures_util::{FutureExt, future::OptionFuture};
 use parking_lot::Mutex;
 
 use super::{
     calling::{Calling, Failure},
     exchange::{Destination, Exchange},
+    first_look::FirstLook,
     now,
 };
 use crate::{
     BreakerChange, Cause, Outcome, Peer, Pick, Pool, TRIAL_PAUSE_MIN,
+    budget::QUERY_ACCEPTED_AFTER,
     liveness::{Liveness, PING_TIMEOUT, SILENCE, SILENCE_TIMEOUT, Standing, sleep_until},
     pool::{Progress, late},
     server_list::Fitness,
@@ -29,7 +35,9 @@ pub(crate) struct Attempt<'c> {
     stage: Mutex<Stage>,
     /// An earlier attempt of the call may have run.
     is_retry: bool,
-    has_ended: bool,
+    /// The transport has returned `Pending`. Until then, the time of the pick stands for the clock.
+    has_waited: AtomicBool,
+    has_ended: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -53,9 +61,18 @@ impl Stage {
 }
 
 impl<'c> Attempt<'c> {
-    pub(super) fn new(call: &'c Calling<'c>, pick: Pick, is_retry: bool) -> Self {
+    pub(super) fn new(call: &'c Calling<'c>, pick: Pick) -> Self {
+        let is_retry = call.sent.load(Relaxed) > 0;
         let deadline = call.plan.deadline(call.began, pick.began);
-        Self { call, pick, deadline, stage: Mutex::new(Stage::Starting), is_retry, has_ended: false }
+        Self {
+            call,
+            pick,
+            deadline,
+            stage: Mutex::new(Stage::Starting),
+            is_retry,
+            has_waited: false.into(),
+            has_ended: false.into(),
+        }
     }
 
     pub(crate) fn pool(&self) -> &Pool {
@@ -67,39 +84,50 @@ impl<'c> Attempt<'c> {
     }
 
     pub(crate) fn time_left(&self) -> Option<Duration> {
-        self.deadline.map(|deadline| deadline.saturating_duration_since(now()))
+        let now = if self.has_waited.load(Relaxed) { now() } else { self.pick.began };
+        self.deadline.map(|deadline| deadline.saturating_duration_since(now))
     }
 
-    pub(super) async fn run<E: Exchange>(mut self, exchange: &E) -> Result<E::Output, Failure> {
-        let result = exchange.span(&self.pick.server).instrument_fallible(self.supervised(exchange)).await;
-        self.has_ended = true;
-        self.report(result.as_ref().err());
-        result.map_err(|cause| Failure { cause, server: Some((self.pick.id, Arc::clone(&self.pick.server))) })
-    }
-
-    async fn supervised<E: Exchange>(&self, exchange: &E) -> Result<E::Output, Cause> {
-        // The futures are created where they are awaited, and rare steps are boxed: this is the memory of a forwarded blocking query.
-        tokio::select! {
-            biased;
-            result = async {
+    pub(super) async fn run<E: Exchange>(&self, exchange: &E) -> Result<E::Output, Failure> {
+        let result = {
+            // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
+            let mut transport = pin!(async {
                 if self.pick.has_failures {
                     Box::pin(self.wait_for_redial()).await?;
                 }
                 exchange.run(self).await
-            } => result,
-            cause = async {
-                // Most attempts end before their first look, and so cost one timer.
-                sleep_until(self.deadline.into_iter().chain([self.pick.began + SILENCE]).min()).await;
-                Box::pin(self.supervise(|| exchange.can_hedge())).await
-            } => Err(cause),
+            });
+            let mut first_look = None;
+            let mut supervisor = None;
+            let supervised = poll_fn(move |cx| {
+                if let Poll::Ready(result) = transport.as_mut().poll(cx) {
+                    return Poll::Ready(result);
+                }
+                self.has_waited.store(true, Relaxed);
+                if supervisor.is_none() && !self.is_retry {
+                    ready!(
+                        first_look.get_or_insert_with(|| FirstLook::new(self.pick.began, self.deadline)).poll_unpin(cx)
+                    );
+                }
+                supervisor
+                    .get_or_insert_with(|| self.supervise(|| exchange.can_hedge()).boxed())
+                    .poll_unpin(cx)
+                    .map(Err)
+            });
+            exchange.span(&self.pick.server).instrument_fallible(supervised).await
+        };
+        self.has_ended.store(true, Relaxed);
+        if result.is_err() || !self.report_plain_success() {
+            self.report(result.as_ref().err());
         }
+        result.map_err(|cause| Failure { cause, server: Some((self.pick.id, Arc::clone(&self.pick.server))) })
     }
 
     /// Waits out the pause after the server's failed dial, unless another server can take the call.
     async fn wait_for_redial(&self) -> Result<(), Cause> {
         let Some((until, cause)) = self.call.inner.redials.pause_of(self.pick.id, now()) else { return Ok(()) };
         self.prefer_untried()?;
-        self.call.state.lock().last_cause = Some(cause);
+        self.call.state().last_cause = Some(cause);
         sleep_until(Some(until)).await;
         self.check_listed()
     }
@@ -107,6 +135,7 @@ impl<'c> Attempt<'c> {
     /// Looks at the attempt whenever something may have changed. Returns the cause for which the attempt is cancelled.
     async fn supervise(&self, can_hedge: impl Fn() -> bool) -> Cause {
         let Calling { inner, plan, .. } = self.call;
+        let mut is_moved_query = self.is_retry && plan.waits;
         loop {
             let stage = self.stage.lock().clone();
             let standing_changed = OptionFuture::from(stage.liveness().map(|liveness| liveness.changed()));
@@ -124,6 +153,10 @@ impl<'c> Attempt<'c> {
                 },
                 Some(()) = standing_changed => {}
                 () = advanced => {}
+                () = tokio::time::sleep(QUERY_ACCEPTED_AFTER), if is_moved_query && matches!(stage, Stage::Sent(_)) => {
+                    is_moved_query = false;
+                    self.report_retry(true);
+                }
                 () = sleep_until(next_look.into_iter().chain(self.deadline).min()) => {}
             }
         }
@@ -207,7 +240,7 @@ impl<'c> Attempt<'c> {
         if self.call.alternative_to(self.pick.id) > Fitness::Fresh {
             return Ok(());
         }
-        self.call.state.lock().attempts.tried.push(self.pick.id);
+        self.call.state().attempts.tried.push(self.pick.id);
         Err(Cause::Avoided)
     }
 
@@ -216,7 +249,10 @@ impl<'c> Attempt<'c> {
     }
 
     fn set_suspected(&self, is_suspected: bool) {
-        let mut state = self.call.state.lock();
+        if !is_suspected && self.call.state.get().is_none() {
+            return;
+        }
+        let mut state = self.call.state();
         let was_suspected = state.suspected.contains(&self.pick.id);
         if is_suspected && !was_suspected {
             state.suspected.push(self.pick.id);
@@ -244,6 +280,27 @@ impl<'c> Attempt<'c> {
     fn check_listed(&self) -> Result<(), Cause> {
         let is_chosen_by_caller = matches!(self.call.to, Destination::Server { .. });
         if is_chosen_by_caller || self.is_listed() { Ok(()) } else { Err(Cause::Avoided) }
+    }
+
+    fn report_retry(&self, has_succeeded: bool) {
+        if let Some(budget) = self.call.inner.directory.lock().budget(&self.pick.server.datacenter) {
+            budget.retried(has_succeeded, now());
+        }
+    }
+
+    /// Reports a success that changes nothing but its server's figures. Returns false if it has to be [reported](Self::report) in full.
+    fn report_plain_success(&self) -> bool {
+        let inner = self.call.inner;
+        let now = now();
+        let outcome = Outcome::Answered(now.saturating_duration_since(self.pick.began));
+        let mut directory = inner.directory.lock();
+        let Some(listed) = directory.listed(&self.pick) else { return false };
+        let is_plain = !(self.is_retry || self.pick.has_failures || listed.health.is_left_out());
+        if is_plain {
+            self.pick.end(listed, outcome, now);
+            listed.series.get_or_insert_with(|| inner.metrics.series(&self.pick.server)).attempted(outcome);
+        }
+        is_plain
     }
 
     fn report(&self, cause: Option<&Cause>) {
@@ -286,13 +343,10 @@ impl<'c> Attempt<'c> {
             },
             None => {}
         }
-        if self.is_retry
-            && may_have_run
-            && let Some(budget) = directory.budget(&self.pick.server.datacenter)
-        {
-            budget.retried(cause.is_none(), now);
-        }
         drop(directory);
+        if self.is_retry && may_have_run {
+            self.report_retry(cause.is_none());
+        }
 
         match cause {
             Some(cause @ Cause::Dial(_)) if !inner.policy.is_consul => {
@@ -301,7 +355,7 @@ impl<'c> Attempt<'c> {
             None if self.pick.has_failures => inner.redials.forget(self.pick.id),
             _ => {}
         }
-        inner.metrics.attempted(&self.pick.server, outcome);
+        inner.metrics.series(&self.pick.server).attempted(outcome);
         let server = &self.pick.server;
         match change {
             Some(BreakerChange::LeftOut) => {
@@ -331,13 +385,13 @@ impl Progress for Attempt<'_> {
             self.steer_away()?;
         }
         *stage = Stage::Sent(liveness.cloned());
-        self.call.state.lock().sent += 1;
+        self.call.sent.fetch_add(1, Relaxed);
         Ok(())
     }
 
     fn unsent(&self) {
         if let Stage::Sent(_) = std::mem::replace(&mut *self.stage.lock(), Stage::Starting) {
-            self.call.state.lock().sent -= 1;
+            self.call.sent.fetch_sub(1, Relaxed);
         }
     }
 
@@ -354,7 +408,7 @@ impl Progress for Attempt<'_> {
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        if !self.has_ended {
+        if !*self.has_ended.get_mut() {
             self.call.inner.directory.lock().ended(&self.pick, Outcome::Abandoned, now());
         }
     }

@@ -1,13 +1,17 @@
 //! The driver of a call: it starts the attempts, polls them, and does what [`Attempts`] decides.
 use std::{
     future::poll_fn,
-    pin::{Pin, pin},
-    sync::Arc,
+    pin::pin,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+    },
     task::Poll,
     time::{Duration, Instant},
 };
 
-use parking_lot::Mutex;
+use futures_util::{FutureExt, future::BoxFuture};
+use parking_lot::{Mutex, MutexGuard};
 use proconsul_trace::Span;
 use proconsul_types::Advice;
 use tokio::time::timeout;
@@ -30,23 +34,23 @@ pub(super) struct Calling<'c> {
     pub(super) to: Destination<'c>,
     pub(super) plan: Plan,
     pub(super) began: Instant,
-    pub(super) state: Mutex<State>,
+    /// Attempts that may have run, those in flight included.
+    pub(super) sent: AtomicU32,
+    /// Another attempt is to start beside the suspected ones. Only attempts that were just polled set this, so it needs no waker.
+    wants_hedge: AtomicBool,
+    /// A call whose first attempt succeeds promptly never has this.
+    pub(super) state: OnceLock<Box<Mutex<State>>>,
 }
 
 pub(super) struct State {
     pub(super) attempts: Attempts,
     /// Attempts so far, without those that were steered to another server.
     made: u32,
-    /// Attempts that may have run, those in flight included.
-    pub(super) sent: u32,
     in_flight: usize,
     /// Servers of the attempts in flight that are suspected.
     pub(super) suspected: Vec<ServerId>,
     /// Servers that have rejected an attempt beside a suspected one. They get no further such attempt.
     rejecting: Vec<ServerId>,
-    /// Another attempt is to start beside the suspected ones.
-    wants_hedge: bool,
-    is_new: bool,
     /// The latest failure, which explains a call that then times out before it is sent.
     pub(super) last_cause: Option<Cause>,
 }
@@ -57,81 +61,111 @@ pub(super) struct Failure {
     pub(super) server: Option<(ServerId, Arc<Peer>)>,
 }
 
+impl From<NoRoute> for Failure {
+    fn from(reason: NoRoute) -> Self {
+        Self { cause: Cause::NoRoute(reason), server: None }
+    }
+}
+
+type Running<'a, T> = Vec<BoxFuture<'a, Result<T, Failure>>>;
+
 impl Inner {
     /// Makes a call or a connection, with as many attempts as it may have.
     pub(crate) async fn make<E: Exchange>(&self, to: Destination<'_>, exchange: &E) -> Result<E::Output, SendError> {
         let call = Calling::new(self, to, exchange.plan());
-        // Nearly every call has one attempt at a time, which needs no allocation.
-        let mut first = pin!(None);
-        let mut hedges: Vec<Pin<Box<_>>> = Vec::new();
-        loop {
-            let mut failure = match call.begin().map(|attempt| attempt.run(exchange)) {
-                Ok(attempt) if first.is_none() => {
-                    first.set(Some(attempt));
-                    None
-                }
-                Ok(attempt) => {
-                    hedges.push(Box::pin(attempt));
-                    None
-                }
-                Err(reason) => Some(Failure { cause: Cause::NoRoute(reason), server: None }),
-            };
-            while failure.as_ref().is_none_or(|failure| call.goes_on_despite(failure)) {
-                match call.next_result(first.as_mut(), &mut hedges).await {
-                    Some(Ok(output)) => return Ok(output),
-                    Some(Err(failed)) => failure = Some(failed),
-                    None => {
-                        failure = None;
-                        break;
-                    }
-                }
+        let attempt = match call.choose(0, Choice { is_new: true, ..Choice::default() }, call.began) {
+            Ok(pick) => Attempt::new(&call, pick),
+            Err(reason) => {
+                call.state.get_or_init(|| call.new_state(0));
+                return call.go_on(exchange, Vec::new(), Some(reason.into())).boxed().await;
             }
-            if let Some(failure) = failure {
-                Box::pin(call.prepare_retry(failure, exchange.can_send_again())).await?;
-            }
-        }
+        };
+        // Nearly every call ends with its first attempt. Everything else is boxed, which keeps this future small.
+        let mut first = pin!(attempt.run(exchange));
+        let ended = poll_fn(|cx| match first.as_mut().poll(cx) {
+            Poll::Pending if call.wants_hedge.load(Relaxed) => Poll::Ready(None),
+            polled => polled.map(Some),
+        });
+        let rest = match ended.await {
+            Some(Ok(output)) => return Ok(output),
+            Some(Err(failure)) => call.go_on(exchange, Vec::new(), Some(failure)).boxed(),
+            None => call.go_on(exchange, vec![first.boxed()], None).boxed(),
+        };
+        rest.await
     }
 
     /// Makes one attempt at a server that the directory wants checked.
     pub(super) async fn probe<E: Exchange>(&self, pick: &Pick, exchange: &E) -> Result<E::Output, Cause> {
         let to = Destination::Server { datacenter: &pick.server.datacenter, address: pick.server.address };
         let call = Calling::new(self, to, Plan { is_probe: true, ..exchange.plan() });
-        Attempt::new(&call, pick.copy(), false).run(exchange).await.map_err(|failure| failure.cause)
+        Attempt::new(&call, pick.copy()).run(exchange).await.map_err(|failure| failure.cause)
     }
 }
 
 impl<'c> Calling<'c> {
     fn new(inner: &'c Inner, to: Destination<'c>, plan: Plan) -> Self {
-        let began = now();
-        let state = State {
-            attempts: Attempts::new(plan.rules(inner), began),
-            made: 0,
-            sent: 0,
-            in_flight: 0,
-            suspected: Vec::new(),
-            rejecting: Vec::new(),
-            wants_hedge: false,
-            is_new: true,
-            last_cause: None,
-        };
-        Self { inner, to, plan, began, state: Mutex::new(state) }
+        Self { inner, to, plan, began: now(), sent: 0.into(), wants_hedge: false.into(), state: OnceLock::new() }
     }
 
-    /// Chooses a server for the next attempt.
-    fn begin(&self) -> Result<Attempt<'_>, NoRoute> {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.get_or_init(|| self.new_state(1)).lock()
+    }
+
+    fn new_state(&self, in_flight: u8) -> Box<Mutex<State>> {
+        Box::new(Mutex::new(State {
+            attempts: Attempts::new(self.rules(), self.began),
+            made: in_flight.into(),
+            in_flight: in_flight.into(),
+            suspected: Vec::new(),
+            rejecting: Vec::new(),
+            last_cause: None,
+        }))
+    }
+
+    /// Continues a call whose first attempt has failed or, without a `failure`, is suspected.
+    async fn go_on<'a, E: Exchange>(
+        &'a self,
+        exchange: &'a E,
+        mut running: Running<'a, E::Output>,
+        mut failure: Option<Failure>,
+    ) -> Result<E::Output, SendError> {
+        loop {
+            if failure.as_ref().is_none_or(|failure| !self.goes_on_despite(failure)) {
+                if let Some(failure) = failure {
+                    self.prepare_retry(failure, exchange.can_send_again()).await?;
+                }
+                let attempt = self.begin_another();
+                running.push(Box::pin(async move { attempt?.run(exchange).await }));
+            }
+            failure = match self.next_result(&mut running).await {
+                Some(Ok(output)) => return Ok(output),
+                ended => ended.and_then(Result::err),
+            };
+        }
+    }
+
+    fn begin_another(&self) -> Result<Attempt<'_>, NoRoute> {
+        self.wants_hedge.store(false, Relaxed);
+        let mut state = self.state();
+        let pick = self.choose(
+            state.made,
+            Choice { exclude: &state.excluded(), ..Choice::avoiding(&state.attempts.tried) },
+            now(),
+        )?;
+        state.made += 1;
+        state.in_flight += 1;
+        Ok(Attempt::new(self, pick))
+    }
+
+    /// Chooses a server for the attempt that follows `made` others.
+    fn choose(&self, made: u32, choice: Choice<'_>, now: Instant) -> Result<Pick, NoRoute> {
         let mut span = Span::child("choose server");
-        let mut state = self.state.lock();
-        span.set("consul.attempt", i64::from(state.made) + 1);
-        let is_new = std::mem::take(&mut state.is_new);
-        let now = if is_new { self.began } else { now() };
+        span.set("consul.attempt", i64::from(made) + 1);
         let mut directory = self.inner.directory.lock();
         let picked = match self.to {
             Destination::Datacenter(name) => {
                 let Plan { any_server, is_sticky, key, method, .. } = self.plan;
-                let exclude = &state.excluded();
-                let choice =
-                    Choice { any_server, is_sticky, key, method, is_new, avoid: &state.attempts.tried, exclude };
-                directory.choose(name, choice, now)
+                directory.choose(name, Choice { any_server, is_sticky, key, method, ..choice }, now)
             }
             Destination::Server { datacenter, address } => directory.pick_at(datacenter, address, now),
         };
@@ -143,36 +177,25 @@ impl<'c> Calling<'c> {
         if span.is_recording() {
             span.set("consul.server.name", pick.server.name.to_string());
         }
-        state.made += 1;
-        state.in_flight += 1;
-        Ok(Attempt::new(self, pick, state.sent > 0))
+        Ok(pick)
     }
 
     /// Waits for the end of an attempt. `None`: another attempt is to start beside them.
-    fn next_result<F: Future>(
-        &self,
-        mut first: Pin<&mut Option<F>>,
-        hedges: &mut Vec<Pin<Box<F>>>,
-    ) -> impl Future<Output = Option<F::Output>> {
+    fn next_result<T>(&self, running: &mut Running<'_, T>) -> impl Future<Output = Option<Result<T, Failure>>> {
         poll_fn(move |cx| {
-            if let Some(Poll::Ready(result)) = first.as_mut().as_pin_mut().map(|attempt| attempt.poll(cx)) {
-                first.set(None);
-                return Poll::Ready(Some(result));
-            }
-            for at in 0..hedges.len() {
-                if let Poll::Ready(result) = hedges[at].as_mut().poll(cx) {
-                    drop(hedges.swap_remove(at));
+            for at in 0..running.len() {
+                if let Poll::Ready(result) = running[at].poll_unpin(cx) {
+                    drop(running.remove(at));
                     return Poll::Ready(Some(result));
                 }
             }
-            // Only the attempts that were just polled set this, so it needs no waker.
-            if std::mem::take(&mut self.state.lock().wants_hedge) { Poll::Ready(None) } else { Poll::Pending }
+            if self.wants_hedge.load(Relaxed) { Poll::Ready(None) } else { Poll::Pending }
         })
     }
 
     /// Records a failure, and returns true if other attempts are in flight that may still succeed.
     fn goes_on_despite(&self, Failure { cause, server }: &Failure) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.state();
         let is_final = self.inner.policy.judge(cause).advice == Advice::Report;
         if let Some((id, _)) = server {
             state.in_flight -= 1;
@@ -185,7 +208,6 @@ impl<'c> Calling<'c> {
         }
         if state.in_flight == 0 {
             state.rejecting.clear();
-            state.wants_hedge = false;
         }
         // A handler's error is a result like its reply. Errors of the RPC system itself begin with `rpc: `, in Go too.
         let is_of_dispatch = matches!(cause, Cause::Answered(text) if text.as_str().starts_with("rpc: "));
@@ -219,7 +241,7 @@ impl<'c> Calling<'c> {
             if self.time_left().is_zero() {
                 return Err(self.error(failure, true));
             }
-            let mut state = self.state.lock();
+            let mut state = self.state();
             if state.attempts.is_within_budget(|| self.inner.withdraw(datacenter, self.began)) {
                 tracing::debug!(cause = %failure.cause, attempts = state.made, "retrying a call");
                 state.last_cause = Some(failure.cause);
@@ -231,7 +253,7 @@ impl<'c> Calling<'c> {
 
     fn decide(&self, datacenter: &str, failure: &mut Failure) -> Next {
         let verdict = self.inner.policy.judge(&failure.cause);
-        let attempts = &mut self.state.lock().attempts;
+        let attempts = &mut self.state().attempts;
         let mut directory = self.inner.directory.lock();
         let remaining = match (&failure.server, directory.has_other(datacenter, &attempts.tried, now())) {
             (Some((id, _)), true) if directory.is_behind(datacenter, *id) => Remaining::ServerWithLeader,
@@ -267,9 +289,9 @@ impl<'c> Calling<'c> {
     }
 
     fn error(&self, Failure { cause, server }: Failure, has_expired: bool) -> SendError {
-        let mut state = self.state.lock();
+        let mut state = self.state();
         let is_timeout = matches!(cause, Cause::TimedOut(_));
-        let explains = is_timeout && state.sent == 0 && !self.inner.policy.is_consul;
+        let explains = is_timeout && self.sent.load(Relaxed) == 0 && !self.inner.policy.is_consul;
         let mut cause = state.last_cause.take().filter(|_| explains).unwrap_or(cause);
         if let (Cause::NoRoute(_), Some(name)) = (&cause, &self.inner.directory.lock().service_name) {
             cause = Cause::NoInstance(Arc::clone(name));
@@ -278,19 +300,19 @@ impl<'c> Calling<'c> {
             cause,
             server: server.map(|(_, server)| server),
             attempts: state.made,
-            attempts_sent: state.sent,
+            attempts_sent: self.sent.load(Relaxed),
             is_timeout: is_timeout || has_expired,
         }
     }
 
-    pub(super) fn rules(&self) -> Rules {
+    fn rules(&self) -> Rules {
         self.plan.rules(self.inner)
     }
 
     /// Returns the fitness of the best server that the call could move to from this one.
     pub(super) fn alternative_to(&self, server: ServerId) -> Fitness {
         let (Destination::Datacenter(name), true) = (self.to, self.rules().may_move()) else { return Fitness::Down };
-        let state = self.state.lock();
+        let state = self.state();
         let mut exclude = state.excluded();
         exclude.push(server);
         let choice = Choice { method: self.plan.method, exclude: &exclude, ..Choice::avoiding(&state.attempts.tried) };
@@ -302,22 +324,17 @@ impl<'c> Calling<'c> {
         if self.alternative_to(suspected.id) > Fitness::LeftOut {
             return;
         }
-        let mut state = self.state.lock();
-        if state.suspected.len() == state.in_flight && !state.wants_hedge {
-            let is_free = state.sent == 0 || self.plan.waits && state.sent == 1;
-            state.wants_hedge = is_free || self.inner.withdraw(&suspected.server.datacenter, self.began);
-            if state.wants_hedge {
-                self.inner.metrics.hedged();
-            }
+        let state = self.state();
+        let is_due = state.suspected.len() == state.in_flight && !self.wants_hedge.load(Relaxed);
+        if is_due && self.inner.withdraw(&suspected.server.datacenter, self.began) {
+            self.wants_hedge.store(true, Relaxed);
+            self.inner.metrics.hedged();
         }
     }
 }
 
 impl State {
     fn excluded(&self) -> Vec<ServerId> {
-        if self.in_flight == 0 {
-            return Vec::new();
-        }
         self.suspected.iter().chain(&self.rejecting).copied().collect()
     }
 }

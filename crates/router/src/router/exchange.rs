@@ -121,9 +121,9 @@ impl Plan {
 }
 
 /// A net/rpc call.
-pub(super) struct NetRpcCall<'a> {
-    pub(super) call: Outgoing<'a>,
-    pub(super) options: SendOptions<'a>,
+pub(crate) struct NetRpcCall<'a> {
+    pub(crate) call: Outgoing<'a>,
+    pub(crate) options: SendOptions<'a>,
 }
 
 impl NetRpcCall<'static> {

@@ -1,8 +1,5 @@
 //! Metrics by datacenter and server.
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use metrics::{Counter, Histogram};
 use parking_lot::Mutex;
@@ -19,7 +16,7 @@ type ServerName = (Arc<str>, Arc<str>);
 /// Handles of the metrics, by server.
 pub(super) struct Metrics {
     own_datacenter: Arc<str>,
-    by_server: Mutex<BTreeMap<ServerName, Arc<Series>>>,
+    by_server: Mutex<Vec<(ServerName, Arc<Series>)>>,
     others: OnceLock<Arc<Series>>,
     unavailable: Counter,
     moved: Counter,
@@ -29,7 +26,8 @@ pub(super) struct Metrics {
 }
 
 /// Series of one server.
-struct Series {
+#[derive(Debug)]
+pub(crate) struct Series {
     cross_dc: Option<Counter>,
     calls: Histogram,
     failures: Counter,
@@ -46,19 +44,6 @@ impl Metrics {
             suspected: metrics::counter!(metric::ROUTER_SUSPECTED.name),
             over_budget: metrics::counter!(metric::ROUTER_OVER_BUDGET.name),
             moved: metrics::counter!(metric::ROUTER_MOVED.name),
-        }
-    }
-
-    /// Counts an attempt.
-    pub(super) fn attempted(&self, server: &Peer, outcome: Outcome) {
-        let series = self.series(server);
-        if let Some(cross_dc) = &series.cross_dc {
-            cross_dc.increment(1);
-        }
-        match outcome {
-            Outcome::Answered(latency) => series.calls.record(latency.as_secs_f64() * 1000.0),
-            Outcome::Busy | Outcome::Failed | Outcome::Frozen => series.failures.increment(1),
-            Outcome::Abandoned => {}
         }
     }
 
@@ -84,10 +69,10 @@ impl Metrics {
         self.over_budget.increment(1);
     }
 
-    fn series(&self, server: &Peer) -> Arc<Series> {
+    pub(super) fn series(&self, server: &Peer) -> Arc<Series> {
         let mut by_server = self.by_server.lock();
         let key = (Arc::clone(&server.datacenter), Arc::clone(&server.name));
-        if let Some(series) = by_server.get(&key) {
+        if let Some((_, series)) = by_server.iter().find(|(name, _)| *name == key) {
             return Arc::clone(series);
         }
         if by_server.len() >= LABELLED_SERVERS_MAX {
@@ -95,12 +80,24 @@ impl Metrics {
         }
         let is_elsewhere = server.datacenter != self.own_datacenter;
         let series = Arc::new(Series::new(&server.datacenter, &server.name, is_elsewhere));
-        by_server.insert(key, Arc::clone(&series));
+        by_server.push((key, Arc::clone(&series)));
         series
     }
 }
 
 impl Series {
+    /// Counts an attempt.
+    pub(super) fn attempted(&self, outcome: Outcome) {
+        if let Some(cross_dc) = &self.cross_dc {
+            cross_dc.increment(1);
+        }
+        match outcome {
+            Outcome::Answered(latency) => self.calls.record(latency.as_secs_f64() * 1000.0),
+            Outcome::Busy | Outcome::Failed | Outcome::Frozen => self.failures.increment(1),
+            Outcome::Abandoned => {}
+        }
+    }
+
     fn new(datacenter: &str, server: &str, is_elsewhere: bool) -> Self {
         let (datacenter, server) = (datacenter.to_owned(), server.to_owned());
         Self {

@@ -135,3 +135,19 @@ async fn more_calls_than_the_budget_leave_a_dead_server_because_their_retries_su
         assert!(results.iter().all(Result::is_ok) && time < SECOND * 2, "{time:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_becomes_slow_is_avoided_before_its_first_slow_response() {
+    for system in SYSTEMS {
+        fastrand::seed(1);
+        let world = World::new(3).await;
+        let client = world.client().await;
+        let calls = join_all((0..300).map(async |number| {
+            sleep(MS * 5 * number).await;
+            timed(Job::read(10).send(&client, system)).await.1
+        }));
+        let slow_down = async || world.machines[0].link.send_modify(|link| link.round_trip = MS * 200);
+        let slow = meanwhile(calls, MS * 300, slow_down).await.into_iter().filter(|time| *time > MS * 50).count();
+        assert!((1..=4).contains(&slow), "{system:?}: {slow}");
+    }
+}

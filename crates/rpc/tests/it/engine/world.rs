@@ -110,6 +110,7 @@ pub(crate) struct State {
     pub(crate) server: Option<Server>,
     pub(crate) runs: Vec<Run>,
     pub(crate) dials: usize,
+    pub(crate) queries: usize,
     /// A layer refuses every call.
     pub(crate) refuses: bool,
     /// Every handler takes the connections down with it.
@@ -131,7 +132,10 @@ impl Machine {
                 let machine = Arc::clone(&runs);
                 async move { Ok(machine.run(job).await?) }
             }))
-            .service(Method::watch("Jobs.Value", move |_, _: u8| ready(Ok(watches.value.clone()))))
+            .service(Method::watch("Jobs.Value", move |_, _: u8| {
+                watches.state.lock().queries += 1;
+                ready(Ok(watches.value.clone()))
+            }))
             .service(EchoServer::from_arc(Arc::clone(self)))
             .grpc(DnsServiceServer::from_arc(Arc::clone(self)))
             .layer(FilterLayer::new(admit));

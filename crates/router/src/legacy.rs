@@ -1,4 +1,7 @@
 //! Superseded entry points, as adapters over the engine. The product does not use them.
+#[cfg(feature = "grpc")]
+pub(crate) mod any_server; // a dialler of any server of a datacenter
+
 use std::{
     io,
     pin::Pin,
@@ -12,10 +15,10 @@ use parking_lot::Mutex;
 use proconsul_trace::Span;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{
-    Attempt, Destination, Exchange, Inner, NetRpcCall, Outgoing, Persistence, Plan, RouteError, Router, SendOptions,
+use crate::{
+    Cause, Destination, Io, Opened, Outgoing, Peer, Persistence, RouteError, Router, SendOptions,
+    router::{Attempt, Exchange, Inner, NetRpcCall, Plan},
 };
-use crate::{Cause, Io, Opened, Peer};
 
 impl Router {
     /// As [`call`](Self::call), for a caller that has something better to do than to wait for a server.

@@ -1,11 +1,11 @@
-//! Superseded items. The product does not use them.
+//! The dialler that [`Router::grpc`] has superseded.
 #![allow(deprecated, reason = "adapters use each other")]
 use futures_util::future::BoxFuture;
 use proconsul_mux::{Route, driver::dial::DialError};
 
 use crate::{Destination, Dialler, Io, Router};
 
-/// Dials the server of a datacenter that suits best. For a [`GrpcChannel`](super::GrpcChannel) whose server is the name of the datacenter.
+/// Dials the server of a datacenter that suits best. For a [`GrpcChannel`](crate::grpc::GrpcChannel) whose server is the name of the datacenter.
 ///
 /// A connection fails when its server [is cut off](Router::until_cut_off).
 #[deprecated = "use `Router::grpc`, which balances calls one by one"]

@@ -1,0 +1,34 @@
+//! Keeps a future that rarely wakes from being polled with every poll of a busy task.
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    task::{Context, Poll, Wake, Waker},
+};
+
+struct WakeFlag {
+    is_set: AtomicBool,
+    task: Waker,
+}
+
+impl Wake for WakeFlag {
+    fn wake(self: Arc<Self>) {
+        self.is_set.store(true, SeqCst);
+        self.task.wake_by_ref();
+    }
+}
+
+/// Polls `future` only when that future has asked for it.
+pub(super) fn when_woken<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    let mut flag: Option<Arc<WakeFlag>> = None;
+    poll_fn(move |cx| {
+        if flag.as_ref().is_some_and(|flag| !flag.is_set.load(SeqCst) && flag.task.will_wake(cx.waker())) {
+            return Poll::Pending;
+        }
+        let flag = flag.insert(Arc::new(WakeFlag { is_set: AtomicBool::new(false), task: cx.waker().clone() }));
+        future.as_mut().poll(&mut Context::from_waker(&Arc::clone(flag).into()))
+    })
+}
