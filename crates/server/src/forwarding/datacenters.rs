@@ -35,6 +35,10 @@ impl Datacenters for KnownDatacenters {
         maps.into_iter().filter(|map| map.area == Area::Wan).map(map).collect()
     }
 
+    fn is_suspected(&self, datacenter: &GoStr) -> bool {
+        self.router.is_suspected(&datacenter.to_str_lossy())
+    }
+
     fn server_versions(&self) -> Vec<ServerVersion> {
         let members =
             std::iter::once(&self.lan).chain(&self.wan).flat_map(|pool| pool.members_with_tag("role", "consul"));

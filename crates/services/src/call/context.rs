@@ -99,6 +99,12 @@ pub trait Datacenters: Send + Sync {
     /// Their servers, with network coordinates.
     fn maps(&self) -> Vec<DatacenterMap>;
 
+    /// True if the responses of all servers of a datacenter are overdue, by their measured round trips.
+    #[doc(hidden)]
+    fn is_suspected(&self, _datacenter: &GoStr) -> bool {
+        false
+    }
+
     /// Their servers that have not left gossip, with the program that each runs.
     #[doc(hidden)]
     fn server_versions(&self) -> Vec<ServerVersion> {

@@ -1,6 +1,7 @@
 //! Datacenters and peers that are asked when a query finds no instance here.
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     methods::prepared_query::ExecuteRemote,
@@ -9,11 +10,15 @@ use proconsul_structs::{
         PreparedQueryExecuteResponse as Response, QueryFailoverOptions,
     },
 };
+use tokio::time::timeout;
 
 use crate::Services;
 
 /// Most targets that one execution asks. Each call carries the whole query.
 const FAILOVERS_MAX: usize = 256;
+
+/// Wait for a suspected datacenter after which the next target is asked too.
+const PATIENCE: Duration = Duration::from_millis(2500);
 
 /// Place in which a query is run again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,21 +33,51 @@ pub(super) async fn run(
     services: &Services,
     query: &PreparedQuery,
     request: &PreparedQueryExecuteRequest,
-    mut reply: Response,
+    reply: Response,
 ) -> Response {
     let here = &services.context.datacenter;
     let mut others = services.context.datacenters.as_ref().map(|all| all.by_distance()).unwrap_or_default();
     others.retain(|name| name != here);
-    for (failovers, target) in (1..).zip(targets(&query.service.failover, &others)) {
-        reply = match services.calls.send::<ExecuteRemote>(&remote_request(query, request, target, here)).await {
-            Ok(answer) => Response { failovers, ..answer },
-            Err(fault) => {
-                tracing::warn!(service = %query.service.service, ?target, %fault, "a query's failover target failed");
-                Response { failovers, nodes: None, ..reply }
+    let targets = &targets(&query.service.failover, &others);
+    let ask = |position: usize| async move {
+        let target = targets[position];
+        let result = services.calls.send::<ExecuteRemote>(&remote_request(query, request, target, here)).await;
+        if let Err(fault) = &result {
+            tracing::warn!(service = %query.service.service, ?target, %fault, "a query's failover target failed");
+        }
+        result.ok()
+    };
+    let is_suspected = |position: usize| match (targets[position], &services.context.datacenters) {
+        (Target::Datacenter(name), Some(all)) => all.is_suspected(name),
+        _ => false,
+    };
+    first_with_instances(targets.len(), ask, is_suspected, reply).await
+}
+
+/// Asks the targets by their positions. A suspected target does not hold up the next one. It may only be slow, so its call goes on.
+async fn first_with_instances<F: Future<Output = Option<Response>>>(
+    count: usize,
+    ask: impl Fn(usize) -> F,
+    is_suspected: impl Fn(usize) -> bool,
+    mut reply: Response,
+) -> Response {
+    let mut calls = FuturesUnordered::new();
+    for (failovers, position) in (1..).zip(0..count) {
+        calls.push(ask(position).map(move |answer| (failovers, answer)));
+        let has_next = position + 1 < count;
+        loop {
+            let (number, answer) = match timeout(PATIENCE, calls.next()).await {
+                Ok(Some(ended)) => ended,
+                Err(_) if !has_next || !is_suspected(position) => continue,
+                _ => break,
+            };
+            reply = Response { failovers, ..answer.unwrap_or(Response { nodes: None, ..reply }) };
+            if reply.nodes.as_ref().is_some_and(|nodes| !nodes.is_empty()) {
+                return Response { failovers: number, ..reply };
             }
-        };
-        if reply.nodes.as_ref().is_some_and(|nodes| !nodes.is_empty()) {
-            break;
+            if has_next && number == failovers {
+                break;
+            }
         }
     }
     reply
@@ -97,6 +132,22 @@ mod tests {
         };
         let others = ["near", "mid", "far"].map(GoStr::from);
         targets(&options, &others).into_iter().map(shown).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_suspected_target_is_overtaken_and_its_call_goes_on() {
+        for (is_suspected, second_has_instances, expected) in
+            [(true, true, (2, 2)), (false, true, (1, 9)), (true, false, (1, 9))]
+        {
+            let ask = |position: usize| async move {
+                tokio::time::sleep(Duration::from_secs([9, 0][position])).await;
+                let nodes = (position == 0 || second_has_instances).then(|| vec![Default::default()]);
+                Some(Response { nodes, ..Response::default() })
+            };
+            let began = tokio::time::Instant::now();
+            let reply = first_with_instances(2, ask, |_| is_suspected, Response::default()).await;
+            assert_eq!((reply.failovers, began.elapsed().as_secs()), expected);
+        }
     }
 
     #[test]
