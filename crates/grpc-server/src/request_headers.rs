@@ -1,7 +1,7 @@
 //! Headers of a request, checked in grpc-go's order and refused with its texts.
 use std::time::Duration;
 
-use http::{Method, StatusCode, header, request::Parts};
+use http::{HeaderName, Method, StatusCode, header, request::Parts};
 use proconsul_types::GoQuoted;
 use tonic::{Code, Status, body::Body};
 
@@ -28,13 +28,12 @@ impl InvalidHeaders {
 /// They make no gRPC call.
 pub(crate) fn read(parts: &Parts, rules: Rules) -> Result<Option<Duration>, Box<InvalidHeaders>> {
     let refuse = |http, code, text: String| Err(Box::new(InvalidHeaders { http, status: Status::new(code, text) }));
-    let content_type = parts.headers.get(header::CONTENT_TYPE).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    let content_type = content_type.unwrap_or_default();
-    if !(is_grpc(&content_type) || rules == Rules::Application && is_grpc_web(&content_type)) {
-        let text = format!("invalid gRPC request content-type {}", GoQuoted(&content_type));
+    let content_type = content_type(parts);
+    if !(is_grpc(content_type) || rules == Rules::Application && is_grpc_web(content_type)) {
+        let text = format!("invalid gRPC request content-type {}", GoQuoted(&String::from_utf8_lossy(content_type)));
         return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, text);
     }
-    let timeout = match parts.headers.get("grpc-timeout") {
+    let timeout = match parts.headers.get(const { HeaderName::from_static("grpc-timeout") }) {
         None => None,
         Some(value) => match timeout::decode(&String::from_utf8_lossy(value.as_bytes())) {
             Ok(timeout) => Some(timeout),
@@ -51,19 +50,23 @@ pub(crate) fn read(parts: &Parts, rules: Rules) -> Result<Option<Duration>, Box<
 
 /// Returns true if the content type is that of gRPC or gRPC-Web.
 pub(crate) fn is_for_grpc(parts: &Parts) -> bool {
-    let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    content_type.is_some_and(|content_type| is_grpc(content_type) || is_grpc_web(content_type))
+    let content_type = content_type(parts);
+    is_grpc(content_type) || is_grpc_web(content_type)
 }
 
-fn is_grpc_web(content_type: &str) -> bool {
-    content_type.starts_with("application/grpc-web")
+fn content_type(parts: &Parts) -> &[u8] {
+    parts.headers.get(header::CONTENT_TYPE).map_or(&[], |value| value.as_bytes())
+}
+
+fn is_grpc_web(content_type: &[u8]) -> bool {
+    content_type.starts_with(b"application/grpc-web")
 }
 
 /// Accepts `application/grpc`, alone or with a subtype. Every subtype means protobuf, as in grpc-go.
-fn is_grpc(content_type: &str) -> bool {
-    const BASE: &str = "application/grpc";
+fn is_grpc(content_type: &[u8]) -> bool {
+    const BASE: &[u8] = b"application/grpc";
     let Some(base) = content_type.get(..BASE.len()) else { return false };
-    base.eq_ignore_ascii_case(BASE) && matches!(content_type.as_bytes().get(BASE.len()), None | Some(b'+' | b';'))
+    base.eq_ignore_ascii_case(BASE) && matches!(content_type.get(BASE.len()), None | Some(b'+' | b';'))
 }
 
 /// Splits a path into service and method, as grpc-go does. `None`: either part is missing.

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use proconsul_trace::{Carrier, ErrorType, HOPS_KEY, Hops, STATE_KEY, TraceParent};
 use tonic::{Code, Status};
 use tower_service::Service;
@@ -18,7 +18,7 @@ const METHOD_BYTES_MAX: usize = 256;
 
 /// Returns the trace that a request continues. A call within this process continues the current one.
 pub(crate) fn caller(headers: &HeaderMap) -> Option<proconsul_trace::Context> {
-    let mut values = headers.get_all(TraceParent::KEY).into_iter();
+    let mut values = headers.get_all(const { HeaderName::from_static(TraceParent::KEY) }).into_iter();
     match (values.next(), values.next()) {
         (Some(only), None) => {
             let context =

@@ -46,6 +46,12 @@ impl Client {
 impl Channel {
     /// Declares that every call on this channel may run twice. A call whose connection is lost before its response begins then goes to
     /// another server, if its request is no larger than 16 MiB.
+    ///
+    /// ```
+    /// # fn example(client: proconsul_rpc::Client) {
+    /// let reads = client.channel().repeatable();
+    /// # }
+    /// ```
     #[must_use]
     pub fn repeatable(self) -> Self {
         Self { is_repeatable: true, ..self }

@@ -44,6 +44,7 @@ use crate::{
 
 /// Metadata key of a call's token, as in Consul.
 pub(crate) const TOKEN_KEY: &str = "x-consul-token";
+const TOKEN_NAME: http::HeaderName = http::HeaderName::from_static(TOKEN_KEY);
 
 pub(super) type Named = (&'static str, Arc<dyn Handler>);
 
@@ -131,7 +132,7 @@ fn context_of(request: &mut http::Request<Body>) -> Context {
         caller: request.extensions_mut().remove().unwrap_or(Caller(None)),
         is_repeatable: false,
         deadline: request.extensions().get::<Peer>().and_then(|peer| peer.deadline).map(Into::into),
-        token: request.headers().get(TOKEN_KEY).and_then(|token| token.to_str().ok()).map(Secret::new),
+        token: request.headers().get(TOKEN_NAME).and_then(|token| token.to_str().ok()).map(Secret::new),
         metadata: crate::context::metadata_of(request.headers()),
         values: Vec::new(),
     }
