@@ -27,10 +27,6 @@ use crate::{
 /// Interval between two snapshots.
 pub const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Former name of [`SNAPSHOT_INTERVAL`].
-#[deprecated(note = "renamed to `SNAPSHOT_INTERVAL`")]
-pub const EVERY: Duration = SNAPSHOT_INTERVAL;
-
 /// Largest number of subscribers. One more is refused.
 pub const SUBSCRIBERS_MAX: usize = 16;
 

@@ -4,9 +4,44 @@
 //! gRPC share them; each edge turns a refusal into its protocol's error. The order is part of the design and is built
 //! in one place, [`stack`]. [`CallerLimits`] has the buckets for a layer that knows who calls. Not here: tokens, which each method checks
 //! itself.
+//!
+//! Each layer also works alone. Here a handler's panic becomes the refusal of its call:
+//!
+//! ```
+//! use std::{future::Ready, task::{Context, Poll}, time::Instant};
+//!
+//! use proconsul_layers::CatchPanicLayer;
+//! use proconsul_types::{CallInfo, MethodRow, Rejected};
+//! use tower_layer::Layer;
+//! use tower_service::Service;
+//!
+//! struct Buggy;
+//!
+//! impl Service<CallInfo> for Buggy {
+//!     type Response = ();
+//!     type Error = Rejected;
+//!     type Future = Ready<Result<(), Rejected>>;
+//!
+//!     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Rejected>> {
+//!         Poll::Ready(Ok(()))
+//!     }
+//!
+//!     fn call(&mut self, _: CallInfo) -> Self::Future {
+//!         panic!("a bug")
+//!     }
+//! }
+//!
+//! # #[tokio::main(flavor = "current_thread")] async fn main() {
+//! static HELLO: MethodRow = MethodRow::bare("Greeter.Hello");
+//! let peer = ([192, 0, 2, 1], 40_000).into();
+//! let call = CallInfo { method: &HELLO, method_index: 0, peer, received: Instant::now(), deadline: None };
+//! assert!(matches!(CatchPanicLayer.layer(Buggy).call(call).await, Err(Rejected::Panicked)));
+//! # }
+//! ```
 mod caller_limits; // rate limits for each caller
 mod catch_panic; // panics of handlers, as refusals
 mod deadline; // deadlines of calls
+mod legacy; // superseded items
 mod limits; // layer that enforces the rate limits
 mod measure; // metrics of calls
 mod request_limits; // rate limits of a server
@@ -17,11 +52,11 @@ mod trace; // the span of each call
 pub use caller_limits::{CALLER_BUCKETS_MAX, CallerLimits, CallerRates, Charge};
 pub use catch_panic::{CatchPanic, CatchPanicFuture, CatchPanicLayer};
 pub use deadline::{Deadline, DeadlineFuture, DeadlineLayer};
+#[allow(deprecated, reason = "the name stays for programs that have it")]
+pub use legacy::SLOW_CALLS_TEND_EVERY;
 pub use limits::{Limits, LimitsFuture, LimitsLayer};
 pub use measure::{Measure, MeasureFuture, MeasureLayer, RpcType};
 pub use request_limits::{LimitMode, REQUEST_BURST_SECONDS, RequestLimits, RequestRates};
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use slow_calls::SLOW_CALLS_TEND_EVERY;
 pub use slow_calls::{SLOW_CALLS_CLEANUP_INTERVAL, SLOW_CALLS_MAX, SLOW_CALLS_WINDOW, SlowCall, SlowCalls};
 pub use stack::{Stack, StackLayer, stack};
 pub use trace::{Trace, TraceFuture, TraceLayer};

@@ -18,10 +18,6 @@ pub const SLOW_CALLS_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// expired.
 pub const SLOW_CALLS_CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Former name of [`SLOW_CALLS_CLEANUP_INTERVAL`].
-#[deprecated(note = "renamed to `SLOW_CALLS_CLEANUP_INTERVAL`")]
-pub const SLOW_CALLS_TEND_EVERY: Duration = SLOW_CALLS_CLEANUP_INTERVAL;
-
 /// One slow call. The peer chose nothing in it but its own address.
 #[derive(Clone, Copy, Debug)]
 pub struct SlowCall {
@@ -75,12 +71,6 @@ impl SlowCalls {
         let mut kept = self.kept.lock();
         forget(&mut kept, now);
         self.set_threshold(&kept);
-    }
-
-    /// Former name of [`remove_expired`](Self::remove_expired).
-    #[deprecated(note = "renamed to `remove_expired`")]
-    pub fn tend(&self, now: Instant) {
-        self.remove_expired(now);
     }
 
     /// The slowest calls at `now`, the slowest first.

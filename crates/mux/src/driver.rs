@@ -37,13 +37,13 @@ use std::{
     time::Duration,
 };
 
+#[allow(deprecated, reason = "the names stay for programs that have them")]
+pub use crate::legacy::{FAREWELL_BYTES_MAX, FAREWELL_MAX};
 pub use accept::{Listener, serve};
 pub use entry::{DETECTING, Entry, NOTE_BYTES_MAX, TlsFacts};
 pub use history::{CLOSES_PER_PEER_MAX, Closed, PEERS_REMEMBERED_MAX};
 #[cfg(feature = "tls")]
 pub use in_words::InWords;
-#[allow(deprecated, reason = "the names stay for programs that have them")]
-pub use lingering_close::{FAREWELL_BYTES_MAX, FAREWELL_MAX};
 pub use lingering_close::{LINGERING_CLOSE_BYTES_MAX, LINGERING_CLOSE_MAX, close_after_certificate_alert};
 pub use log::Quiet;
 pub use own::OwnProtocol;

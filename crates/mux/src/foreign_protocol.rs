@@ -3,14 +3,6 @@
 /// Number of bytes that are examined.
 pub const FOREIGN_PROTOCOL_BYTES: usize = 16;
 
-/// Former name of [`FOREIGN_PROTOCOL_BYTES`].
-#[deprecated(note = "renamed to `FOREIGN_PROTOCOL_BYTES`")]
-pub const STRAY_BYTES: usize = FOREIGN_PROTOCOL_BYTES;
-
-// A re-export, as an alias of a type would not let programs import its variants.
-#[doc(hidden)]
-pub use self::ForeignProtocol as Stray;
-
 /// Declares the protocols with their descriptions and advice.
 macro_rules! strays {
     ($($stray:ident = $label:literal, $what:literal, $advice:literal;)*) => {

@@ -21,10 +21,11 @@ mod verdict; // decides on a first byte or an ALPN name
 
 #[cfg(feature = "driver")]
 pub mod driver;
+mod legacy; // superseded items
 
 pub use foreign_protocol::{FOREIGN_PROTOCOL_BYTES, ForeignProtocol};
 #[allow(deprecated, reason = "the names stay for programs that have them")]
-pub use foreign_protocol::{STRAY_BYTES, Stray};
+pub use legacy::{STRAY_BYTES, Stray};
 pub use limit::{CONNECTIONS_PER_CLIENT_MAX, ClientCounts};
 pub use preamble::preamble;
 pub use reason::{Reason, Stage};

@@ -26,10 +26,10 @@ pub(crate) use method::fingerprint_of;
 pub use method::query;
 pub use method::{Found, Query};
 pub use parked::{Counts, PARKED_LARGE_BYTES_MAX, PARKED_MAX, ParkedQueries, WaitingElsewhere};
-/// Former name of [`ParkedQueries`].
-#[deprecated(note = "renamed to `ParkedQueries`")]
-pub type Lot = ParkedQueries;
 pub use times::{DEFAULT_QUERY_TIME, JITTER_FRACTION, MAX_QUERY_TIME, QueryTimes};
+
+#[allow(deprecated, reason = "the name stays for programs that use it")]
+pub use crate::legacy::Lot;
 
 #[cfg(test)]
 mod tests;

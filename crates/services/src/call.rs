@@ -4,7 +4,7 @@
 //! method's row, confirm leadership for a consistent read, resolve the token. The result is a reply or a [`Failure`], whose type says
 //! whether the call must be forwarded. [`ServerBackend`] is the typed entry, and [`Methods::attempt`] the entry for msgpack bytes.
 mod admission; // the steps in front of every handler
-mod backend; // the typed entry
+pub(crate) mod backend; // the typed entry
 pub(crate) mod context; // server state, and the traits that services depend on
 mod decode; // requests from msgpack
 pub(crate) mod echo; // errors that repeat the caller's input
@@ -16,7 +16,6 @@ mod methods; // handlers by method
 mod outcome; // typed results of a call and of a log entry
 pub(crate) mod own_calls; // calls that a server makes itself
 pub(crate) mod read_waiters; // tasks that wait for a change in the state store
-pub(crate) mod reads; // deprecated catalog reads
 mod record; // admission's part of the record of a call
 mod recorded_log; // log entries in the record of their call
 mod routing; // choice of the server

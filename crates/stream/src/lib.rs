@@ -5,7 +5,9 @@
 //! [`View`].
 //!
 //! Not here: topics and what their events mean, permissions, how messages travel.
+#![doc = include_str!("../README.md")]
 mod history; // latest batches of a subject, and their bounds
+mod legacy; // superseded items
 mod limits; // named bounds, with their defaults
 mod message; // what subscribers receive
 mod publisher; // all subjects
@@ -16,16 +18,11 @@ mod subscription; // one subscriber's end
 mod view; // state of a subject, folded by a subscriber
 mod wakes; // tasks to wake
 
+#[allow(deprecated, reason = "the name stays for programs that have it")]
+pub use legacy::Ender;
 pub use limits::{Limits, RESUMABLE_SNAPSHOTS_MAX};
 pub use message::{Batch, End, Message, Snapshot};
 pub use publisher::{Counts, Publisher};
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use subscription::Ender;
 pub use subscription::{CancelHandle, Subscription};
 pub use view::{BATCH_BYTES, Effect, Events, Fold, Reading, SNAPSHOT_BYTES_MAX, View, Violation};
 pub use wakes::Wakes;
-
-/// Runs the example of the README.
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

@@ -65,12 +65,6 @@ impl<B: Send + Sync + 'static> Subscription<B> {
         let subject: Weak<Subject<B>> = Arc::downgrade(&self.subject);
         CancelHandle { subject, key: self.key }
     }
-
-    /// Former name of [`cancel_handle`](Self::cancel_handle).
-    #[deprecated(note = "renamed to `cancel_handle`")]
-    pub fn ender(&self) -> CancelHandle {
-        self.cancel_handle()
-    }
 }
 
 impl<B> Drop for Subscription<B> {
@@ -92,10 +86,6 @@ pub struct CancelHandle {
     subject: Weak<dyn Endable>,
     key: SlotKey,
 }
-
-/// Former name of [`CancelHandle`].
-#[deprecated(note = "renamed to `CancelHandle`")]
-pub type Ender = CancelHandle;
 
 impl CancelHandle {
     /// Cancels the subscription for the reason `why`, and wakes its task. It does nothing if the subscription has ended.

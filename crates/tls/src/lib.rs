@@ -18,6 +18,7 @@ mod expiry; // expiry of the certificates in use
 mod explain; // explains why a file has no certificate or key
 mod files; // reads the PEM files of a policy
 mod incoming; // rustls configurations of listeners
+mod legacy; // superseded items
 mod limits; // validity dates and usages of certificates
 pub mod names; // names in servers' certificates
 mod outgoing; // rustls configurations of dials
@@ -37,7 +38,7 @@ mod verify; // certificate verifiers for rustls
 pub mod watch; // reloads when files change
 
 #[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use resumed::still_good;
+pub use legacy::still_good;
 pub use {
     automatic::Automatic,
     curves::{Curve, EcdhCurves, UnknownCurve},

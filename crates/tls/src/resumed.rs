@@ -23,12 +23,3 @@ pub fn check_resumed(session: &CommonState, now: SystemTime) -> Result<(), Error
     }
     Ok(())
 }
-
-/// Former name of [`check_resumed`].
-///
-/// # Errors
-/// As [`check_resumed`].
-#[deprecated(note = "renamed to `check_resumed`")]
-pub fn still_good(session: &CommonState, now: SystemTime) -> Result<(), Error> {
-    check_resumed(session, now)
-}

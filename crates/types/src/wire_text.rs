@@ -13,7 +13,7 @@ use crate::Advice;
 ///
 /// One made here is made by a row of [`WIRE_TEXTS`]; one that a peer sent is whatever it sent ([`WireText::from_peer`]).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct WireText(Cow<'static, str>);
+pub struct WireText(pub(crate) Cow<'static, str>);
 
 /// A row of the table: a text with its gaps.
 #[derive(Debug)]
@@ -405,14 +405,6 @@ impl WireText {
         };
         let lines: Vec<String> = faults.iter().map(|fault| format!("* {fault}")).collect();
         Self(Cow::Owned(format!("{count} occurred:\n\t{}\n\n", lines.join("\n\t"))))
-    }
-
-    /// A refusal of a service's name that no server gives: Consul takes any text.
-    #[deprecated = "Consul takes any text as a service's name"]
-    pub fn invalid_service_name(name: &str) -> Self {
-        Self(Cow::Owned(format!(
-            "Service name {name} contains invalid characters. Valid characters include all alpha-numerics and dashes."
-        )))
     }
 
     /// Follows Consul's error of a rate limit if the exceeded rate is the token's, and not the server's.

@@ -23,7 +23,6 @@ pub(super) fn params(
 ) -> Result<GetEnvoyBootstrapParamsResponse, Status> {
     let snapshot = context.store.snapshot();
     let node = node(&snapshot, request)?;
-    #[allow(deprecated, reason = "older data planes set it")]
     let id = if request.service_id.is_empty() { &request.proxy_id } else { &request.service_id };
     let (_, service) = snapshot.node_service(Peer::LOCAL, node.as_bytes(), id.as_bytes(), &mut WatchSet::default());
     let service = service.ok_or_else(|| Status::not_found("Service not found"))?;

@@ -16,14 +16,6 @@ pub const LINGERING_CLOSE_BYTES_MAX: usize = 64 * 1024;
 /// requests before it reads the alert.
 const AFTER_CERTIFICATE_ALERT: (Duration, usize) = (Duration::from_secs(5), 1 << 20);
 
-/// Former name of [`LINGERING_CLOSE_MAX`].
-#[deprecated(note = "renamed to `LINGERING_CLOSE_MAX`")]
-pub const FAREWELL_MAX: Duration = LINGERING_CLOSE_MAX;
-
-/// Former name of [`LINGERING_CLOSE_BYTES_MAX`].
-#[deprecated(note = "renamed to `LINGERING_CLOSE_BYTES_MAX`")]
-pub const FAREWELL_BYTES_MAX: usize = LINGERING_CLOSE_BYTES_MAX;
-
 /// Writes `answer`, shuts down writing, then reads and drops bytes until the client closes its side. TCP resets a connection that
 /// is closed with unread bytes, and the client could lose the answer. All within [`LINGERING_CLOSE_MAX`].
 pub async fn close<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, answer: &[u8]) {

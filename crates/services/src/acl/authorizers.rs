@@ -90,9 +90,3 @@ impl Authorizers for AllowAll {
         Ok(Rights::default())
     }
 }
-
-/// True if a fault says that the token must be fetched first, see [`Authorizers::fetch`]. The call has changed nothing then.
-#[deprecated(note = "use `Authorizers::resolve_locally`")]
-pub fn is_unresolved(fault: &Fault) -> bool {
-    fault.text == WireText::ACL_UNRESOLVED.as_str()
-}

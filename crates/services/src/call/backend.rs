@@ -215,12 +215,12 @@ fn attempt(methods: &Methods, info: CallInfo, request: &dyn AnyRequest) -> Attem
     })
 }
 
-pub(super) fn call_info(method: &'static MethodRow, method_index: u16, origin: Origin) -> CallInfo {
+pub(crate) fn call_info(method: &'static MethodRow, method_index: u16, origin: Origin) -> CallInfo {
     CallInfo { method, method_index, peer: origin.peer, received: Instant::now(), deadline: origin.deadline }
 }
 
 /// Returns the encoded reply. A blocking query is parked until it has one.
-pub(super) async fn reply_bytes(answer: Answer) -> Result<Bytes, Fault> {
+pub(crate) async fn reply_bytes(answer: Answer) -> Result<Bytes, Fault> {
     let parking = match answer {
         Answer::Now(Reply::Encoded(reply)) => return Ok(reply),
         Answer::Now(Reply::Value(value)) => return encoded(&*value),

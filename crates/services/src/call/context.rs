@@ -7,7 +7,7 @@ use proconsul_state::{Entry, Outcome, Snapshot, Store, WatchSet};
 use proconsul_structs::{RpcInfo, Token, coordinate::DatacenterMap};
 use proconsul_types::AnsweredBy;
 
-use super::{Attempt, Consistency, Failure, ForwardTarget};
+use super::{Attempt, Consistency, Failure};
 use crate::{
     AllowAll, Authorizers, CoordinateUpdates, GuardedLog, Rights, SESSION_TTL_MIN, SessionClock,
     blocking::ParkedQueries, events::Feed,
@@ -278,28 +278,5 @@ impl Context {
     fn check_target(&self, answered_by: AnsweredBy, request: &impl RpcInfo) -> Result<(), Fault> {
         let target = self.forward_target(answered_by, request.datacenter(), Consistency::of(request));
         target.map_or(Ok(()), |target| Err(Failure::Forward(target).into()))
-    }
-}
-
-/// Server that a refused call is for.
-#[deprecated(note = "use `ForwardTarget`")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Elsewhere {
-    /// A server of the datacenter that the request names.
-    Datacenter,
-    /// The leader of this datacenter.
-    Leader,
-}
-
-#[allow(deprecated, reason = "the methods of a deprecated type")]
-impl Elsewhere {
-    /// Reads the error text of [`Context::check_destination`]. `None`: it is another error.
-    #[deprecated(note = "use `Context::forward_target`, or match on `Failure::Forward`")]
-    pub fn of(fault: &Fault) -> Option<Self> {
-        match Failure::from_text(fault.clone()) {
-            Failure::Forward(ForwardTarget::Datacenter) => Some(Self::Datacenter),
-            Failure::Forward(ForwardTarget::Leader) => Some(Self::Leader),
-            Failure::Refused(_) => None,
-        }
     }
 }

@@ -3,10 +3,8 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use proconsul_backend::{Callable, EncodedCall, Origin};
-use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded};
-use proconsul_structs::Method;
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
 use proconsul_types::{CallInfo, WireText};
-use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Attempt, DatacenterCache, Failure, ForwardTarget, Forwarding, Methods, backend};
 
@@ -31,20 +29,6 @@ impl OwnCalls {
         self.0.entrance.get_or_init(|| Arc::downgrade(entrance));
     }
 
-    /// Calls a method as a client would, with the request's datacenter and token. A blocking query waits.
-    ///
-    /// # Errors
-    /// The method has failed, or no server that may handle it is reachable.
-    #[deprecated(note = "use `Backend::call` of `ServerBackend::of(services)`")]
-    pub async fn call<M>(&self, request: &M::Request) -> Result<M::Reply, Fault>
-    where
-        M: Method<Request: Serialize, Reply: DeserializeOwned>,
-    {
-        let answer = self.call_encoded(backend::call_info(M::ROW, M::INDEX, Origin::local()), encoded(request)?);
-        let reply = backend::reply_bytes(answer.outcome().await?).await?;
-        proconsul_msgpack::from_bytes(&reply).map_err(|error| Fault::answer(error.to_string()))
-    }
-
     /// Calls the typed entry. A failure is final: the call has been forwarded if it had to be.
     pub(crate) async fn send<M: Callable>(&self, request: &M::Request) -> Result<M::Reply, Fault> {
         Ok(self.try_send::<M>(request).await?)
@@ -62,7 +46,7 @@ impl OwnCalls {
         }
     }
 
-    pub(super) fn methods(&self) -> Option<Arc<Methods>> {
+    pub(crate) fn methods(&self) -> Option<Arc<Methods>> {
         self.0.methods.get()?.upgrade()
     }
 
@@ -89,7 +73,7 @@ impl OwnCalls {
     }
 
     /// Forwards a call that `methods` could not handle.
-    pub(super) fn forward(
+    pub(crate) fn forward(
         &self,
         target: ForwardTarget,
         methods: &Arc<Methods>,
@@ -116,22 +100,11 @@ impl OwnCalls {
         })
     }
 
-    pub(super) fn through_entrance(&self, info: CallInfo, body: &[u8]) -> Attempt<Answer> {
+    pub(crate) fn through_entrance(&self, info: CallInfo, body: &[u8]) -> Attempt<Answer> {
         let Some(entrance) = self.0.entrance.get().and_then(Weak::upgrade) else {
             return Attempt::failed(WireText::NO_SERVERS);
         };
         let answer = entrance(Call { info, body });
         Attempt::pending(async { answer.await.map_err(Failure::from_text) })
-    }
-
-    fn call_encoded(&self, info: CallInfo, body: Bytes) -> Attempt<Answer> {
-        let Some(methods) = self.methods() else { return self.through_entrance(info, &body) };
-        let calls = self.clone();
-        Attempt::pending(async move {
-            match methods.attempt(Call { info, body: &body }).outcome().await {
-                Err(Failure::Forward(target)) => calls.forward(target, &methods, info, &body).outcome().await,
-                handled => handled,
-            }
-        })
     }
 }

@@ -85,12 +85,6 @@ impl Services {
         tasks
     }
 
-    /// Former name of [`Services::leader_tasks`].
-    #[deprecated(note = "renamed to `leader_tasks`")]
-    pub fn duties(self: &Arc<Self>) -> Vec<Task> {
-        self.leader_tasks()
-    }
-
     /// Returns the auditor of writes on the server port and the gRPC ports; `None`: they are not audited.
     #[doc(hidden)]
     pub fn rpc_auditor(&self) -> Option<proconsul_audit::Auditor> {

@@ -2,7 +2,7 @@
 //!
 //! Source: `prepared_query_endpoint.go`; golden group `query`.
 mod apply; // creates, changes and deletes queries
-mod execute; // runs a query
+pub(crate) mod execute; // runs a query
 mod failover; // datacenters and peers that are asked next
 mod read; // shows definitions
 mod select; // instances that a query asks for
@@ -12,12 +12,12 @@ use std::sync::Arc;
 use proconsul_netrpc::Fault;
 use proconsul_structs::{
     methods::prepared_query::{Apply, Execute, ExecuteRemote, Explain, Get, List},
-    prepared_query::{PreparedQuery, PreparedQueryExecuteRequest, PreparedQueryExecuteResponse},
+    prepared_query::{PreparedQuery, PreparedQueryExecuteRequest},
 };
 use proconsul_types::metric;
 
 use crate::{
-    Context, Services,
+    Context,
     blocking::query,
     call::{Methods, future},
     methods::forms::FormCache,
@@ -50,21 +50,4 @@ pub(crate) fn register(methods: &mut Methods) {
 fn resolve(context: &Context, request: &PreparedQueryExecuteRequest) -> Result<Arc<PreparedQuery>, Fault> {
     let found = context.store.snapshot().resolve_query(&request.query_id_or_name, &request.agent.segment)?;
     found.ok_or_else(|| Fault::answer(QUERY_NOT_FOUND))
-}
-
-impl Services {
-    /// Answers as `PreparedQuery.Execute` does: here if this server may, else through a server that may.
-    ///
-    /// # Errors
-    /// The method's errors.
-    #[deprecated(note = "use `Backend::call` of `ServerBackend::of(services)`")]
-    pub async fn execute_query(
-        self: &Arc<Self>,
-        request: PreparedQueryExecuteRequest,
-    ) -> Result<PreparedQueryExecuteResponse, Fault> {
-        if request.query_options.require_consistent || self.context.check_destination(&request).is_err() {
-            return self.calls.send::<Execute>(&request).await;
-        }
-        Ok(execute::stored(Arc::clone(self), Arc::new(FormCache::new()), request).await?)
-    }
 }

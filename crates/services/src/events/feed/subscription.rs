@@ -59,12 +59,6 @@ impl Subscription {
         self.events.cancel_handle()
     }
 
-    /// Former name of [`cancel_handle`](Self::cancel_handle).
-    #[deprecated(note = "renamed to `cancel_handle`")]
-    pub fn ender(&self) -> CancelHandle {
-        self.events.cancel_handle()
-    }
-
     /// Permissions of the subscriber.
     pub fn rights(&self) -> &Rights {
         &self.rights

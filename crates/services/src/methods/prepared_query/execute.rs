@@ -26,7 +26,7 @@ use crate::{
 const FRONT: usize = 10;
 
 /// Runs a stored query here and, without a result, at its failover targets.
-pub(super) async fn stored(
+pub(crate) async fn stored(
     services: Arc<Services>,
     forms: Arc<FormCache<CheckServiceNode>>,
     request: PreparedQueryExecuteRequest,

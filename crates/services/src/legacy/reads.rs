@@ -1,5 +1,4 @@
 //! Catalog reads for other parts of this process, with the permissions of a caller and from one snapshot of the store.
-#![allow(deprecated, reason = "the methods of deprecated types")]
 use std::{net::Ipv4Addr, sync::Arc};
 
 use proconsul_msgpack::GoStr;
