@@ -51,3 +51,8 @@ pub use watching::{AnswerKind, IMMEDIATE_ANSWER_MAX, Watching};
 
 /// Markers of the methods and all that they carry.
 pub use proconsul_structs as structs;
+
+// Its examples use every feature.
+#[cfg(any(all(doc, not(doctest)), all(doctest, feature = "views")))]
+#[doc = include_str!("../guide.md")]
+pub mod guide {}

@@ -15,6 +15,7 @@ mod view; // one view and its readers
 pub use catalog::{Entries, EntriesByName, Names, ServiceNames};
 pub use error::ViewError;
 pub use health::{Instances, ServiceHealth};
+pub use proconsul_convert::{ConvertError, Reason as ConvertReason};
 pub use proconsul_stream::{Fold, Message, Reading, Violation};
 pub use source::{SUBSCRIBE_REDIAL, ServerPorts, Source, Subscribed};
 pub use store::{NoView, VIEWS_MAX, Views};

@@ -97,12 +97,16 @@ pub struct Loaded {
     /// Settings of the admin listeners.
     pub admin: Admin,
     /// The node's own services and checks.
+    #[doc(hidden)]
     pub agent: proconsul_agent::Settings,
     /// `watches`.
+    #[doc(hidden)]
     pub watches: Vec<Watch>,
     /// Listeners and settings of the HTTP API.
+    #[doc(hidden)]
     pub http: proconsul_http::Settings,
     /// Listeners and recursors of DNS. The settings of responses are in [`Loaded::server`].
+    #[doc(hidden)]
     pub dns: proconsul_dns::ListenerSettings,
     /// Level and outputs of the log.
     pub log: LogSettings,

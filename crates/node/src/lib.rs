@@ -19,3 +19,5 @@ pub use host::ReloadRequest;
 pub use node::{Event, Node, Observability};
 #[doc(hidden)]
 pub use node_id::settle_node_id;
+pub use proconsul_agent::LoadError as AgentLoadError;
+pub use proconsul_http::{Address as HttpAddress, Endpoint as HttpEndpoint, ListenError as HttpListenError};

@@ -87,6 +87,7 @@ impl Node {
     }
 
     /// The node's own services and checks.
+    #[doc(hidden)]
     pub fn agent(&self) -> &Agent {
         &self.agent
     }

@@ -1,3 +1,4 @@
+#![doc = include_str!("../guide/links.md")]
 #![doc = include_str!("../README.md")]
 #[cfg(feature = "tls")]
 mod certificates; // TLS from files, from memory, and for tests
@@ -8,6 +9,8 @@ pub mod connections; // open connections, and the reasons of their ends
 mod context; // what a handler knows about its call
 mod error; // errors of calls and builders
 mod error_texts; // errors on net/rpc's wire
+#[cfg(any(doc, doctest))]
+pub mod guide;
 mod inherited; // a handler's deadline and end, for its own calls
 mod layers; // tower layers on either side
 mod limit_callers; // a layer that gives each caller its own rates
@@ -98,19 +101,6 @@ pub use {
     server::GrpcRoutes,
     tonic_health::{ServingStatus, server::HealthReporter},
 };
-
-/// The code of the guide runs as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/develop/own-rpc-system.md")]
-struct Guide;
-
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/develop/streams.md")]
-struct StreamsGuide;
-
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/develop/versions.md")]
-struct VersionsGuide;
 
 /// For the code that [`service`] writes; not part of the interface.
 #[doc(hidden)]

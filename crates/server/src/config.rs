@@ -79,6 +79,7 @@ pub struct Config {
     pub admin: Vec<AdminAt>,
     /// Initial content of the store, from a snapshot file; `None`: only the server's own registration. A restored store holds the
     /// file's content and nothing else.
+    #[doc(hidden)]
     pub restore: Option<Snapshot>,
 }
 

@@ -1,6 +1,7 @@
 //! Assembles a server from the protocol, service and state crates. No other library depends on all these crates.
 //!
 //! Start at [`Server::start`]. Other crates hold the command line, configuration files, method handlers and type bytes.
+#![doc = include_str!("../README.md")]
 mod admin; // admin listeners and their data source
 mod advertise; // advertised addresses
 mod agent_network; // gossip and TLS, as auto-config reports them to agents
@@ -47,8 +48,16 @@ pub use gossip::{
 };
 pub use grpc_ports::GRPC_HANDSHAKE_TIMEOUT;
 pub use methods::Handlers;
+pub use proconsul_admin::{Address as AdminAddress, BindError, Recorded, Token as AdminToken, view::MethodView};
+pub use proconsul_dns::{Domains, Settings as DnsSettings, Soa};
 pub use proconsul_layers::{LimitMode, RequestRates};
-pub use proconsul_services::{Features, ServerBackend};
+pub use proconsul_services::{
+    Features,
+    acl::{AclSettings, AclTokens, DownPolicy},
+    auto_config::{AutoConfigSettings, InvalidSettings as InvalidAutoConfig},
+    blocking::QueryTimes,
+    connect::ConnectSettings,
+};
 pub use server::{Server, StopReason};
 pub use setup::Setup;
 pub use snapshots::{
@@ -61,6 +70,7 @@ pub use stream_resets::RESETS_KEPT;
 pub use {
     agent_tokens::NodeAcls,
     local::{LocalNode, LocalServer},
+    proconsul_services::ServerBackend,
 };
 
 /// Version of Consul that this server is compatible with and reports as its own. Clients choose their requests by it.

@@ -55,6 +55,7 @@ pub struct Inspected {
     /// Term, vote, and the extent of log and snapshot.
     pub summary: Summary,
     /// The state after the last entry, committed or not.
+    #[doc(hidden)]
     pub state: Arc<Snapshot>,
     /// Why the server would not be the voter that it was, with the remedy; `None`: its node ID is in the Raft configuration.
     pub identity_problem: Option<String>,

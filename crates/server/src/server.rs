@@ -170,11 +170,13 @@ impl Server {
     }
 
     /// ACLs and service mesh of this server.
+    #[doc(hidden)]
     pub fn services(&self) -> &Arc<Services> {
         &self.services
     }
 
     /// Typed entry to this server's methods. Its calls are forwarded and authorized as a client's are, and pass no rate limit.
+    #[doc(hidden)]
     pub fn backend(&self) -> &ServerBackend {
         &self.backend
     }
@@ -332,11 +334,13 @@ impl Server {
     }
 
     /// Parked blocking queries.
+    #[doc(hidden)]
     pub fn lot(&self) -> &Arc<ParkedQueries> {
         &self.parked_queries
     }
 
     /// The store.
+    #[doc(hidden)]
     pub fn store(&self) -> &Arc<Store> {
         &self.store
     }

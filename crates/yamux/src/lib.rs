@@ -5,6 +5,7 @@
 //! [`Session::receive`]; the states of a stream are the table in [`on_flag`].
 //!
 //! Not here: TLS, the byte that selects yamux on Consul's server port, net/rpc.
+#![cfg_attr(feature = "tokio", doc = include_str!("../README.md"))]
 mod backlog; // queue of bytes beyond a stream's send window
 mod config; // named bounds and timeouts, with their defaults
 mod deadlines; // queue of timers of one fixed length
@@ -28,8 +29,3 @@ pub use session::{Event, FrameStart, PingId, Session, StreamKey, Written};
 pub use stall::Stall;
 pub use stream::{Flag, StreamId, StreamState, Violation, on_flag};
 pub use window::{INITIAL_WINDOW_BYTES, RecvWindow, SendWindow, WindowExceeded};
-
-/// Runs the examples of the README.
-#[cfg(all(doctest, feature = "tokio"))]
-#[doc = include_str!("../README.md")]
-struct Readme;
