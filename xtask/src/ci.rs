@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::{
     dist, faults, interop, licences, metadata, platforms,
     run::{command, succeed},
-    signatures, tidy, ui,
+    signatures, supported, tidy, ui,
 };
 
 /// Help text of `cargo xtask ci`, before the list of steps.
@@ -43,6 +43,7 @@ const STEPS: &[Step] = &[
     run("fmt", "cargo fmt --all --check"),
     run("fmt-fuzz", "cargo fmt --manifest-path fuzz/Cargo.toml --check"),
     run("fmt-echo", "cargo fmt --manifest-path tests/echo/Cargo.toml --check"),
+    run("workflow", "actionlint .github/workflows/ci.yml"),
     ours("tidy", "cargo xtask tidy", || tidy::run(&[])),
     ours("api", "cargo xtask signatures", || signatures::run(&[])),
     // The code of the fault harness and its unit tests. The scenarios take minutes each, and some need root.
@@ -54,20 +55,18 @@ const STEPS: &[Step] = &[
     // Without default features the cores have no drivers, which alone may read a clock.
     Step {
         name: "cores",
-        what: "cargo clippy --locked --no-default-features -p proconsul-mux -p proconsul-yamux -p proconsul-netrpc -p proconsul-gossip -p proconsul-msgpack -p proconsul-tls -p proconsul-stream -p proconsul-router -p proconsul-state -p proconsul-structs -p proconsul-bexpr -p proconsul-hcl -p proconsul-acl -p proconsul-hil -p proconsul-types -- -D warnings -D clippy::disallowed_methods",
+        what: "cargo clippy --locked --no-default-features -p proconsul-mux -p proconsul-yamux -p proconsul-netrpc -p proconsul-gossip -p proconsul-msgpack -p proconsul-tls -p proconsul-stream -p proconsul-router -p proconsul-state -p proconsul-structs -p proconsul-bexpr -p proconsul-hcl -p proconsul-acl -p proconsul-hil -p proconsul-types -p xtask-pins -- -D warnings -D clippy::disallowed_methods",
         how: How::Command(&[("CLIPPY_CONF_DIR", "xtask/cores")]),
     },
-    // The workspace turns on TLS and gRPC, so only this step compiles the drivers without them.
-    run("plain", "cargo clippy --locked -p proconsul-rpc -- -D warnings"),
+    // The workspace turns on TLS and gRPC, so only this step lints the drivers without them.
+    run("plain", "cargo clippy --locked -p proconsul-rpc -p xtask-pins -- -D warnings"),
     run("echo", "cargo clippy --locked --manifest-path tests/echo/Cargo.toml -- -D warnings"),
     ours("echo-go", "gofmt and go vet in tests/echo/go", || faults::lint_go("tests/echo/go")),
-    Step {
-        name: "docs",
-        what: "cargo doc --workspace --no-deps --locked",
-        how: How::Command(&[("RUSTDOCFLAGS", "-D warnings")]),
-    },
+    ours("oldest", "cargo check with the oldest Rust, for the supported crates", supported::check_oldest),
+    ours("docs", "cargo doc for the supported crates, and their links", supported::check_docs),
+    ours("features", "cargo check for each feature of a supported crate alone", supported::check_features),
     ours("macos", "cargo check --target aarch64-apple-darwin, for the crates without C", platforms::check_macos),
-    run("tests", "cargo test --workspace --locked"),
+    run("tests", "cargo test --workspace --locked --no-fail-fast"),
     ours("dist", "shellcheck, and a Debian package of the debug binary", dist::check),
     ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])),
     // A fixed seed and number of inputs, so that the result depends neither on chance nor on the machine's speed.
@@ -80,7 +79,7 @@ const STEPS: &[Step] = &[
 ];
 
 /// Steps that only compute. They use the processor time that the others leave idle, such as while a test waits for an election.
-const LINTS: [&str; 7] = ["clippy", "cores", "plain", "echo", "echo-go", "docs", "macos"];
+const LINTS: [&str; 9] = ["clippy", "cores", "plain", "echo", "echo-go", "oldest", "docs", "features", "macos"];
 
 const fn run(name: &'static str, what: &'static str) -> Step {
     Step { name, what, how: How::Command(&[]) }

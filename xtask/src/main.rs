@@ -24,6 +24,7 @@ mod rustdoc; // the libraries' items as JSON
 mod shapes; // records the public types of a released version
 mod signatures; // released signatures compared with today's sources
 mod sim; // simulated clusters with faults
+mod supported; // the supported crates with the oldest Rust, with each feature alone, and in rustdoc
 mod tidy; // rules that no compiler checks
 mod ui; // the linters of the web UI
 
@@ -43,7 +44,7 @@ const COMMANDS: &[Command] = &[
     command("interop", "Go peers made of HashiCorp's modules against proconsul, and the reverse", interop::run),
     command("bench", "proconsul beside Consul or a minimal Go server, as tables", bench::run),
     command("cluster", "up: three servers on the loopback, to play with", cluster::run),
-    command("package", "package every crate; check the binary and the example from the archives", package::run),
+    command("package", "package every crate; check the libraries and run the greeter from the archives", package::run),
     command("dist", "an archive and a Debian package of the release binary", dist::run),
     command("hot-code", "the linker script that keeps few pages of the release binary resident", hot_code::run),
     command("tidy", "layers, code map, cores without tokio, lengths of files, ignored tests, paths", tidy::run),

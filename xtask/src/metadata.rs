@@ -16,6 +16,21 @@ pub(crate) struct Package {
     /// Names of its dependencies, without dev-dependencies.
     pub(crate) depends_on: Vec<String>,
     pub(crate) targets: Vec<Target>,
+    /// The key `api` of `[package.metadata]`: `supported` or `internal`.
+    pub(crate) api: String,
+    /// False if the manifest says `publish = false`.
+    pub(crate) is_publishable: bool,
+    pub(crate) keywords: Vec<String>,
+    pub(crate) categories: Vec<String>,
+    /// Names of its features, without `default`.
+    pub(crate) features: Vec<String>,
+}
+
+impl Package {
+    /// True if programs outside the workspace are meant to depend on it.
+    pub(crate) fn is_supported(&self) -> bool {
+        self.api == "supported"
+    }
 }
 
 /// A library, binary, example, test or bench of a package.
@@ -30,11 +45,18 @@ pub(crate) struct Target {
     pub(crate) test: bool,
     /// `cargo test` runs the examples in its documentation.
     pub(crate) doctest: bool,
+    /// `cargo doc` documents it.
+    pub(crate) doc: bool,
 }
 
 /// The packages of the workspace, as `cargo metadata` lists them.
 pub(crate) fn members() -> Result<Vec<Package>> {
     parse(&load(&["--no-deps"])?)
+}
+
+/// True if the text of a manifest marks its package as internal. Up to 0.1.3, no manifest did.
+pub(crate) fn says_internal(manifest: &str) -> bool {
+    manifest.lines().any(|line| line.starts_with("api = \"internal\""))
 }
 
 /// The folder that cargo builds in.
@@ -65,6 +87,8 @@ fn read_package(json: &Value) -> Result<Package> {
     let text = |field: &str| json[field].as_str().with_context(|| field.to_owned());
     let manifest = Path::new(text("manifest_path")?);
     let depends_on = json["dependencies"].as_array().context("dependencies")?.iter();
+    let texts = |field: &str| serde_json::from_value(json[field].clone()).unwrap_or_default();
+    let features = json["features"].as_object().into_iter().flat_map(|features| features.keys());
     Ok(Package {
         name: text("name")?.to_owned(),
         version: text("version")?.to_owned(),
@@ -74,6 +98,11 @@ fn read_package(json: &Value) -> Result<Package> {
             .filter_map(|dependency| dependency["name"].as_str().map(str::to_owned))
             .collect(),
         targets: json["targets"].as_array().context("targets")?.iter().map(read_target).collect::<Result<_>>()?,
+        api: json["metadata"]["api"].as_str().unwrap_or_default().to_owned(),
+        is_publishable: json["publish"].is_null(),
+        keywords: texts("keywords"),
+        categories: texts("categories"),
+        features: features.filter(|name| *name != "default").cloned().collect(),
     })
 }
 
@@ -84,6 +113,7 @@ fn read_target(json: &Value) -> Result<Target> {
         root: json["src_path"].as_str().context("src_path")?.into(),
         test: json["test"].as_bool().context("test")?,
         doctest: json["doctest"].as_bool().context("doctest")?,
+        doc: json["doc"].as_bool().context("doc")?,
     })
 }
 

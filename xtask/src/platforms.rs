@@ -1,14 +1,9 @@
 //! The step `macos` of CI: the crates that need no C compiler are type-checked for another platform.
-use std::env;
-
 use anyhow::{Context, Result};
 
-use crate::run::{command, succeed};
+use crate::{run::succeed, supported::OldestRust};
 
 const MACOS: &str = "aarch64-apple-darwin";
-
-/// Names a compiler that has the standard library for [`MACOS`], if the usual one lacks it.
-const COMPILER_VARIABLE: &str = "PROCONSUL_MACOS_RUSTC";
 
 /// Crates without C in their default features. The others would need a C compiler and the headers for macOS.
 const WITHOUT_C: &str = "acl admin backend bexpr budget convert decode dns envoy go-json grpc-server hcl hil http-client http2 layers members \
@@ -17,16 +12,18 @@ const WITHOUT_C: &str = "acl admin backend bexpr budget convert decode dns envoy
 /// Crates whose protocol core, which is what remains without default features, has no C.
 const CORES_WITHOUT_C: &str = "mux router";
 
-/// Runs `cargo check` for macOS.
+/// Runs `cargo check` for macOS, with the oldest supported Rust.
 ///
 /// # Errors
 /// A crate does not compile, or the standard library for macOS is not installed.
 pub(crate) fn check_macos() -> Result<()> {
+    let rust = OldestRust::find()?;
     for (crates, features) in [(WITHOUT_C, None), (CORES_WITHOUT_C, Some("--no-default-features"))] {
-        let mut cargo = command("cargo", &["check", "--locked", "--target", MACOS]);
+        let mut cargo = rust.cargo(&["check", "--locked", "--target", MACOS]);
         cargo.args(crates.split(' ').map(|name| format!("--package=proconsul-{name}"))).args(features);
-        cargo.envs(env::var_os(COMPILER_VARIABLE).map(|compiler| ("RUSTC", compiler)));
-        succeed(&mut cargo).with_context(|| format!("checking for macOS, which needs `rustup target add {MACOS}`"))?;
+        succeed(&mut cargo).with_context(|| {
+            format!("checking for macOS, which needs `rustup target add {MACOS}` for the oldest Rust")
+        })?;
     }
     Ok(())
 }

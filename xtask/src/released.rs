@@ -1,11 +1,13 @@
 //! `cargo xtask released`: compares each library's public API with that of a released version.
+use std::fs;
+
 use anyhow::{Result, bail, ensure};
 
 use crate::{
     interop::servers::workspace_root,
     metadata::{self, Package},
     run::{command, succeed},
-    rustdoc::{INTERNAL, unpack, write_json},
+    rustdoc::{NEVER_RELEASED, unpack, write_json},
 };
 
 /// Help text of `cargo xtask released`.
@@ -45,7 +47,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         }
     }
     let mut libraries = metadata::members()?;
-    libraries.retain(|package| !INTERNAL.contains(&package.name.as_str()));
+    libraries.retain(|package| !NEVER_RELEASED.contains(&package.name.as_str()));
     for name in &named {
         ensure!(libraries.iter().any(|package| package.name == *name), "{name}: the workspace has no such library");
     }
@@ -59,10 +61,10 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     libraries.retain(|package| named.is_empty() || named.contains(&package.name));
     let mut compared = Vec::new();
     for package in libraries {
-        if is_in(&baseline, &package)? {
+        if is_promised_by(&baseline, &package)? {
             compared.push(package);
         } else {
-            println!("{} is new since {baseline}", package.name);
+            println!("{} is missing or internal in {baseline}", package.name);
         }
     }
     // Left to itself, the tool builds the dependencies of each crate anew, twice.
@@ -73,6 +75,9 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     for package in &compared {
         println!("\n==== {}", package.name);
         let file = format!("{}.json", package.name.replace('-', "_"));
+        // A released item may be hidden later, and must go on working. The tool would report it as removed, and compare it no further.
+        let unhidden = fs::read_to_string(new.join(&file))?.replace("#[doc(hidden)]", "#[doc(inline)]");
+        fs::write(new.join(&file), unhidden)?;
         let mut check = command("cargo", &["semver-checks", "--release-type", "minor"]);
         check.arg("--baseline-rustdoc").arg(old.join(&file)).arg("--current-rustdoc").arg(new.join(&file));
         if succeed(&mut check).is_err() {
@@ -83,9 +88,10 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// True if the released version has the package's folder.
-fn is_in(baseline: &str, package: &Package) -> Result<bool> {
+/// True if the released version has the package, and does not call it internal.
+fn is_promised_by(baseline: &str, package: &Package) -> Result<bool> {
     let folder = package.dir.strip_prefix(workspace_root())?;
     let manifest = format!("{baseline}:{}/Cargo.toml", folder.display());
-    Ok(command("git", &["cat-file", "-e", &manifest]).output()?.status.success())
+    let shown = command("git", &["show", &manifest]).output()?;
+    Ok(shown.status.success() && !metadata::says_internal(&String::from_utf8_lossy(&shown.stdout)))
 }

@@ -8,8 +8,8 @@ use anyhow::Result;
 
 use crate::run::{command, succeed};
 
-/// Packages that no program depends on.
-pub(crate) const INTERNAL: &[&str] =
+/// Packages whose API no version has promised. The other internal crates keep what they offered in 0.1.3.
+pub(crate) const NEVER_RELEASED: &[&str] =
     &["proconsul", "proconsul-cli", "proconsul-floor", "proconsul-testkit", "proconsul-tests", "xtask"];
 
 /// Unpacks a commit into a folder of `work`, and returns that folder.
@@ -21,11 +21,14 @@ pub(crate) fn unpack(commit: &str, work: &Path) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// Writes a JSON file for each library of the workspace at `root`, except [`INTERNAL`], and returns the folder of the files.
+/// Writes a JSON file for each library of the workspace at `root`, except [`NEVER_RELEASED`], and returns the folder of the files.
 /// `flags` are further flags of rustdoc.
 pub(crate) fn write_json(root: &Path, flags: &str, target: &Path) -> Result<PathBuf> {
+    // With `--lib`, cargo also documents the internal libraries, whose manifests say `doc = false`.
     let mut doc = command("cargo", &["doc", "--quiet", "--workspace", "--lib", "--no-deps", "--all-features"]);
-    doc.args(INTERNAL.iter().flat_map(|name| ["--exclude", name])).current_dir(root).env("CARGO_TARGET_DIR", target);
+    doc.args(NEVER_RELEASED.iter().flat_map(|name| ["--exclude", name]))
+        .current_dir(root)
+        .env("CARGO_TARGET_DIR", target);
     // Rustdoc's JSON is unstable. This variable lets the stable compiler, whose auto traits count, write it.
     doc.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", format!("-Z unstable-options --output-format json {flags}"));
     succeed(&mut doc)?;

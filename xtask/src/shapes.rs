@@ -61,18 +61,26 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     let signatures = Record::read(&release).context("run `cargo xtask signatures --record COMMIT` first")?;
     let mut names = Vec::new();
     let mut lines = Vec::new();
+    let mut libraries = Vec::<Value>::new();
     for entry in fs::read_dir(&folder).with_context(|| format!("reading {}", folder.display()))? {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == "json") {
-            let json: Value = serde_json::from_slice(&fs::read(&file)?)?;
-            for (path, item) in public_items(&json) {
-                names.extend(unrecorded_names(&json, &path, item, &signatures));
+            libraries.push(serde_json::from_slice(&fs::read(&file)?)?);
+        }
+    }
+    let is_supported =
+        |json: &Value| signatures.has_library(item(json, &json["root"])["name"].as_str().unwrap_or_default());
+    let re_exported: HashSet<_> = libraries.iter().filter(|json| is_supported(json)).flat_map(re_exports).collect();
+    for json in &libraries {
+        for (path, item) in public_items(json) {
+            if is_supported(json) || re_exported.contains(definition(json, &item["id"])) {
+                names.extend(unrecorded_names(json, &path, item, &signatures));
                 if is_value(item) {
                     continue;
                 }
                 // Envoy's messages grow with Envoy's API.
                 let gained_fields = GAINED_FIELDS.contains(&(commit, &path)) || path.starts_with("proconsul_envoy::");
-                lines.push(describe(&json, &path, item, gained_fields).with_context(|| format!("reading {path}"))?);
+                lines.push(describe(json, &path, item, gained_fields).with_context(|| format!("reading {path}"))?);
             }
         }
     }
@@ -90,6 +98,17 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
 
 fn item<'j>(json: &'j Value, id: &Value) -> &'j Value {
     &json["index"][id.to_string()]
+}
+
+/// Returns the path at which an item is defined. Unlike its ID, the path is the same in the file of every library.
+fn definition<'j>(json: &'j Value, id: &Value) -> &'j Value {
+    &json["paths"][id.to_string()]["path"]
+}
+
+/// Returns the definitions of the items that a library names in a documented `pub use`.
+fn re_exports(json: &Value) -> impl Iterator<Item = &Value> {
+    let items = json["index"].as_object().into_iter().flat_map(|index| index.values());
+    items.map(|item| definition(json, &item["inner"]["use"]["id"])).filter(|path| !path.is_null())
 }
 
 fn elements(list: &Value) -> impl Iterator<Item = &Value> {

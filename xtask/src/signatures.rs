@@ -2,6 +2,7 @@
 //!
 //! A record lists each public path of a release, with [facts](Fact) about its item. The check looks up the same paths in today's
 //! sources, and names types by their released paths. So an item may move or be renamed, as long as its old path still leads to it.
+//! A new record leaves out internal crates and hidden items, but the check finds them, so hiding takes back no promise.
 mod facts; // what an item promises
 mod index; // modules, and the resolution of names
 mod print; // one spelling for each type
@@ -9,12 +10,12 @@ mod source; // reads and parses files
 #[cfg(test)]
 mod tests;
 
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use anyhow::{Context, Result, bail, ensure};
 
 use self::{
-    facts::{Api, Fact, describe},
+    facts::{Api, Fact, Purpose, describe},
     index::Index,
 };
 use crate::{interop::servers::workspace_root, rustdoc::unpack};
@@ -62,6 +63,12 @@ impl Record {
         parse(&fs::read_to_string(release.join(RECORD))?).map(Self)
     }
 
+    /// True if the record has any item of the library. It has none of an internal library.
+    pub(crate) fn has_library(&self, library: &str) -> bool {
+        let prefix = format!("{library}::");
+        self.0.range(prefix.clone()..).next().is_some_and(|(first, _)| first.starts_with(&prefix))
+    }
+
     pub(crate) fn has_path(&self, path: &str) -> bool {
         self.0.contains_key(path)
     }
@@ -74,6 +81,40 @@ impl Record {
             None => heads.iter().any(|head| fact.contains(head)),
         })
     }
+}
+
+/// A crate that a signature of a supported crate names.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Mention {
+    /// The public path of the item.
+    pub(crate) item: String,
+    pub(crate) signature: String,
+    /// The named crate, as paths spell it.
+    pub(crate) library: String,
+}
+
+/// Lists the internal and foreign crates that the documented API of the supported crates at `root` names. An internal crate's type that a
+/// supported crate re-exports is part of that API.
+pub(crate) fn unsupported_mentions(root: &Path) -> Result<BTreeSet<Mention>> {
+    let index = source::read_workspace(root)?;
+    let mut mentions = BTreeSet::new();
+    for (item, facts) in describe(&index, index.public_paths(), Purpose::Mentions) {
+        // Among types, the index takes the `a` of a function's `pub use a::a` for a foreign crate.
+        let own_module = format!("use {0}::{0}", index::split(&item).1);
+        for signature in facts.iter().map(Fact::to_string).filter(|signature| *signature != own_module) {
+            let paths = signature.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
+            for (library, _) in paths.filter_map(|path| path.split_once("::")) {
+                if library.starts_with(char::is_lowercase) && !index.supported.contains(library) {
+                    mentions.insert(Mention {
+                        item: item.clone(),
+                        signature: signature.clone(),
+                        library: library.to_owned(),
+                    });
+                }
+            }
+        }
+    }
+    Ok(mentions)
 }
 
 fn check(releases: &Path) -> Result<()> {
@@ -118,7 +159,7 @@ fn widen(mut released: Api, widenings: &str) -> Api {
 /// Returns a line for each public path, and below it an indented line for each fact.
 fn record(index: &Index) -> String {
     let mut text = String::new();
-    for (path, facts) in describe(index, index.public_paths()) {
+    for (path, facts) in describe(index, index.public_paths(), Purpose::Record) {
         text += &format!("{path}\n");
         text.extend(facts.iter().map(|fact| format!("  {fact}\n")));
     }
@@ -142,7 +183,7 @@ fn parse(record: &str) -> Result<Api> {
 
 /// Describes each released path whose facts no longer hold.
 fn breaks(released: &Api, today: &Index) -> Vec<String> {
-    let today = describe(today, released.keys().cloned().collect());
+    let today = describe(today, released.keys().cloned().collect(), Purpose::Compare);
     let mut breaks = Vec::new();
     for (path, old) in released {
         let Some(new) = today.get(path) else {

@@ -3,11 +3,15 @@
 mod budgets; // the packages that a crate costs a program
 mod code_map; // the code map in ARCHITECTURE.md, compared with the crates
 mod cores; // protocol crates without a runtime
+mod examples; // examples of builder methods, and Rust blocks in the manual
 mod families; // crates that stay out of each other's builds
 mod features; // features of dependencies, with and without tests
 mod files; // the files of the checkout
 mod layers; // dependencies between crates, by layer
+mod legacy; // the place of deprecated items
+mod manifests; // supported and internal crates, and what a registry needs
 mod paths; // absolute paths of one machine
+mod public_api; // the crates that a supported API may name
 mod source; // lengths of Rust files, and ignored tests
 mod test_targets; // binaries of integration tests, and tests that are never built
 
@@ -22,7 +26,9 @@ cargo xtask tidy
 Checks the layers and families of the crates, their rows in ARCHITECTURE.md and their budgets of packages,
 that cores need no tokio, that tests turn on no further
 features of dependencies, the lengths of source files, that no test is ignored or left out of the build, that a crate has one
-binary of integration tests, and that no file has a path of one machine. Clippy checks the other rules: see `cargo xtask ci --help`.";
+binary of integration tests, and that no file has a path of one machine.
+It also checks that each crate is supported or internal, which crates a supported API names, that deprecated items stand in `legacy`,
+and that builder methods have examples and the manual's Rust is compiled. Clippy checks the other rules: see `cargo xtask ci --help`.";
 
 /// Violations of a rule, one line each.
 type Complaints = Vec<String>;
@@ -40,6 +46,10 @@ const RULES: &[Rule] = &[
     Rule { name: "code map", check: code_map::check },
     Rule { name: "cores without tokio", check: cores::check },
     Rule { name: "features", check: features::check },
+    Rule { name: "manifests", check: manifests::check },
+    Rule { name: "public API", check: public_api::check },
+    Rule { name: "legacy modules", check: legacy::check },
+    Rule { name: "examples", check: examples::check },
     Rule { name: "source files", check: source::check },
     Rule { name: "test targets", check: test_targets::check },
     Rule { name: "paths", check: paths::check },

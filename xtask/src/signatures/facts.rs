@@ -17,6 +17,17 @@ use super::{
 /// Facts by public path.
 pub(super) type Api = BTreeMap<String, BTreeSet<Fact>>;
 
+/// The use of a description.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The record of a release, which leaves out hidden fields and methods.
+    Record,
+    /// The comparison with a record. It includes hidden members, as a member may have been hidden since its release.
+    Compare,
+    /// The search for other crates. Every type and trait is spelt with its crate.
+    Mentions,
+}
+
 /// One line of a record, such as `fn get<F0>(&self, F0) -> u8 | F0: Send`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Fact {
@@ -57,7 +68,7 @@ impl fmt::Display for Fact {
 }
 
 /// Describes the items at these paths. A type with several paths is described at the shortest, and the others refer to it.
-pub(super) fn describe(index: &Index, paths: BTreeSet<String>) -> Api {
+pub(super) fn describe(index: &Index, paths: BTreeSet<String>, purpose: Purpose) -> Api {
     let mut paths = Vec::from_iter(paths);
     paths.sort_by_key(|path| path.matches("::").count());
     let types = paths
@@ -68,7 +79,7 @@ pub(super) fn describe(index: &Index, paths: BTreeSet<String>) -> Api {
     for (path, definition) in types.iter().filter(|(_, definition)| index.is_in_workspace(definition)) {
         released.entry(definition.clone()).or_insert_with(|| (*path).clone());
     }
-    let scope = |module: &str| Scope::new(index, &released, module);
+    let scope = |module: &str| Scope::new(index, &released, module, purpose);
     let mut api = Api::new();
     let mut add = |path: &str, facts: Vec<Fact>| api.entry(path.to_owned()).or_default().extend(facts);
     for (path, definition) in &types {
@@ -105,7 +116,7 @@ fn follow_renames(index: &Index, definition: String) -> String {
         && let Some(next) = index.resolve(module, &bare(&target.path), Namespace::Type)
     {
         let released = HashMap::new();
-        let mut scope = Scope::new(index, &released, module);
+        let mut scope = Scope::new(index, &released, module, Purpose::Record);
         if scope.declare(&alias.generics, 'T') == without_lifetimes(&scope.arguments(&target.path)) {
             return follow_renames(index, next);
         }
@@ -174,14 +185,13 @@ fn of_type(mut scope: Scope<'_>, path: &str, item: Option<&Item>) -> Vec<Fact> {
     match item {
         Some(Item::Struct(it)) => {
             let mut facts = of_declaration(&mut scope, path, &it.generics, &it.attrs);
-            let public =
-                it.fields.iter().enumerate().filter(|(_, it)| Access::of(&it.vis, &it.attrs) == Access::Public);
+            let public = it.fields.iter().enumerate().filter(|(_, it)| scope.includes(Access::of(&it.vis, &it.attrs)));
             facts.extend(public.map(|it| Fact::plain(format!(".{}", field(&scope, it)))));
             facts
         }
         Some(Item::Enum(it)) => {
             let mut facts = of_declaration(&mut scope, path, &it.generics, &it.attrs);
-            for variant in &it.variants {
+            for variant in it.variants.iter().filter(|it| scope.includes(Access::of_exported(&it.attrs))) {
                 facts.extend(
                     variant
                         .fields
@@ -285,10 +295,10 @@ fn of_impl(mut scope: Scope<'_>, owner: &str, block: &ItemImpl) -> Vec<Fact> {
     };
     for member in &block.items {
         match member {
-            ImplItem::Fn(it) if Access::of(&it.vis, &it.attrs) == Access::Public => {
+            ImplItem::Fn(it) if scope.includes(Access::of(&it.vis, &it.attrs)) => {
                 facts.extend(of_function(scope.clone(), &prefix, &it.sig.ident.to_string(), &it.sig));
             }
-            ImplItem::Const(it) if Access::of(&it.vis, &it.attrs) == Access::Public => {
+            ImplItem::Const(it) if scope.includes(Access::of(&it.vis, &it.attrs)) => {
                 facts.push(Fact::bounded(format!("{prefix}const {}: {}", it.ident, scope.ty(&it.ty)), &scope));
             }
             ImplItem::Type(it) => facts.push(Fact::plain(format!("{prefix}type {} = {}", it.ident, scope.ty(&it.ty)))),

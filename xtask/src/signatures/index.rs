@@ -18,6 +18,8 @@ pub(super) struct Index {
     items: HashMap<(String, Namespace), Item>,
     /// Each `impl` block, with its module.
     pub(super) impls: Vec<(String, ItemImpl)>,
+    /// The libraries that are not internal.
+    pub(super) supported: BTreeSet<String>,
 }
 
 #[derive(Default)]
@@ -45,10 +47,14 @@ impl Access {
     pub(super) fn of(visibility: &Visibility, attributes: &[Attribute]) -> Self {
         match visibility {
             _ if has_attribute(attributes, "cfg", "test") => Self::Private,
-            Visibility::Public(_) if has_attribute(attributes, "doc", "hidden") => Self::Hidden,
-            Visibility::Public(_) => Self::Public,
+            Visibility::Public(_) => Self::of_exported(attributes),
             _ => Self::Private,
         }
+    }
+
+    /// The access to a `pub` item, or to a variant of a public enum.
+    pub(super) fn of_exported(attributes: &[Attribute]) -> Self {
+        if has_attribute(attributes, "doc", "hidden") { Self::Hidden } else { Self::Public }
     }
 }
 
@@ -118,10 +124,10 @@ impl Index {
         search(false).or_else(|| search(true))
     }
 
-    /// Returns every documented path of every item that is no module.
+    /// Returns every documented path of every item of a supported library, except modules.
     pub(super) fn public_paths(&self) -> BTreeSet<String> {
         let mut paths = BTreeSet::new();
-        for library in self.modules.keys().filter(|path| !path.contains("::")) {
+        for library in &self.supported {
             self.collect_paths(library, library, &[], &mut paths);
         }
         paths

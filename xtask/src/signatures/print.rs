@@ -7,7 +7,10 @@ use syn::{
     TypeParamBound, TypePath, WherePredicate,
 };
 
-use super::index::{Index, Namespace, split};
+use super::{
+    facts::Purpose,
+    index::{Access, Index, Namespace, split},
+};
 
 /// Types that need no import.
 const PRELUDE: [&str; 5] =
@@ -20,6 +23,7 @@ pub(super) struct Scope<'a> {
     /// Released path of each definition. Any other type of the workspace is spelt by its name alone.
     released: &'a HashMap<String, String>,
     module: String,
+    purpose: Purpose,
     /// Spelling of each generic parameter, and of `Self`.
     parameters: HashMap<String, String>,
     /// Bounds of the generic parameters, one by one.
@@ -47,8 +51,20 @@ fn text(tokens: &impl ToTokens) -> String {
 }
 
 impl<'a> Scope<'a> {
-    pub(super) fn new(index: &'a Index, released: &'a HashMap<String, String>, module: &str) -> Self {
-        Self { index, released, module: module.to_owned(), parameters: HashMap::new(), bounds: BTreeSet::new() }
+    pub(super) fn new(index: &'a Index, released: &'a HashMap<String, String>, module: &str, purpose: Purpose) -> Self {
+        Self {
+            index,
+            released,
+            module: module.to_owned(),
+            purpose,
+            parameters: HashMap::new(),
+            bounds: BTreeSet::new(),
+        }
+    }
+
+    /// True if a field, variant or method with this access is described.
+    pub(super) fn includes(&self, access: Access) -> bool {
+        access >= if self.purpose == Purpose::Compare { Access::Hidden } else { Access::Public }
     }
 
     pub(super) fn set_self(&mut self, spelling: String) {
@@ -130,7 +146,8 @@ impl<'a> Scope<'a> {
     /// Spells a trait. A trait of another workspace has only its name, so that `derive(Debug)` equals `impl fmt::Debug`.
     pub(super) fn trait_name(&self, path: &Path) -> String {
         let definition = self.definition(path);
-        self.released.get(&definition).map_or(split(&definition).1, String::as_str).to_owned() + &self.arguments(path)
+        let unreleased = if self.purpose == Purpose::Mentions { &definition } else { split(&definition).1 };
+        self.released.get(&definition).map_or(unreleased, String::as_str).to_owned() + &self.arguments(path)
     }
 
     fn definition(&self, path: &Path) -> String {
@@ -151,6 +168,7 @@ impl<'a> Scope<'a> {
         }
         let name = match self.released.get(&definition) {
             Some(released) => released,
+            None if self.purpose == Purpose::Mentions => &definition,
             None if self.index.is_in_workspace(&definition) || PRELUDE.contains(&&*definition) => split(&definition).1,
             None => &definition,
         };
@@ -159,7 +177,7 @@ impl<'a> Scope<'a> {
 
     /// Returns the scope of an alias in `module`, with the arguments of `path` for its parameters.
     fn inside_alias(&self, module: &str, generics: &Generics, path: &Path) -> Self {
-        let mut inside = Self::new(self.index, self.released, module);
+        let mut inside = Self::new(self.index, self.released, module, self.purpose);
         let given = match path.segments.last().map(|segment| &segment.arguments) {
             Some(PathArguments::AngleBracketed(it)) => Some(&it.args),
             _ => None,

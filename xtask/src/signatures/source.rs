@@ -6,7 +6,7 @@ use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 use syn::Item;
 
 use super::index::{Index, has_attribute};
-use crate::rustdoc::INTERNAL;
+use crate::{metadata::says_internal, rustdoc::NEVER_RELEASED};
 
 /// Reads every library of the workspace at `root` that a program may depend on.
 pub(super) fn read_workspace(root: &Path) -> Result<Index> {
@@ -19,8 +19,12 @@ pub(super) fn read_workspace(root: &Path) -> Result<Index> {
         let manifest = fs::read_to_string(folder.join("Cargo.toml"))?;
         let name = manifest.lines().find_map(|line| line.strip_prefix("name = "));
         let name = name.with_context(|| format!("the package in {} has no name", folder.display()))?.trim_matches('"');
-        if !INTERNAL.contains(&name) {
-            read_module(&mut index, &name.replace('-', "_"), &folder.join("src"), parse(&folder.join("src/lib.rs"))?)?;
+        if !NEVER_RELEASED.contains(&name) {
+            let library = name.replace('-', "_");
+            if !says_internal(&manifest) {
+                index.supported.insert(library.clone());
+            }
+            read_module(&mut index, &library, &folder.join("src"), parse(&folder.join("src/lib.rs"))?)?;
         }
     }
     Ok(index)

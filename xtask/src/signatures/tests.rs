@@ -1,12 +1,14 @@
 use super::*;
 
-/// Reads a workspace whose libraries `a` and `b` have the sources before and after `---`.
+/// Reads a workspace whose libraries `a` and `b` have the sources before and after `---`. A source with the comment `/* internal */`
+/// belongs to an internal crate.
 fn workspace(sources: &str) -> Index {
     let root = tempfile::tempdir().unwrap();
     for (name, source) in ["a", "b"].into_iter().zip(sources.split("---")) {
         let folder = root.path().join("crates").join(name);
         fs::create_dir_all(folder.join("src")).unwrap();
-        fs::write(folder.join("Cargo.toml"), format!("name = \"{name}\"")).unwrap();
+        let api = if source.contains("/* internal */") { "internal" } else { "supported" };
+        fs::write(folder.join("Cargo.toml"), format!("name = {name:?}\napi = {api:?}")).unwrap();
         fs::write(folder.join("src/lib.rs"), source).unwrap();
     }
     source::read_workspace(root.path()).unwrap()
@@ -117,4 +119,35 @@ fn a_change_that_breaks_a_program_fails_at_its_path() {
     }
     assert_eq!(compare("--- pub struct S;", ""), ["b::S is gone"]);
     assert_eq!(after("u8", "i8"), ["a::inner\n  - fn inner(u8)\n  + fn inner(i8)"]);
+}
+
+#[test]
+fn an_internal_crate_keeps_what_it_released_and_promises_nothing_new() {
+    let internal = format!("/* internal */ {RELEASED}");
+    assert_eq!(compare(RELEASED, &internal), [""; 0]);
+    assert_eq!(compare(RELEASED, &internal.replace("inner::inner,", "")), ["a::inner is gone"]);
+    assert_eq!(record(&workspace("pub use b::f; --- /* internal */ pub fn f() {} pub fn g() {}")), "a::f\n  fn f()\n");
+}
+
+#[test]
+fn a_member_that_was_hidden_after_its_release_is_still_compared() {
+    for (member, changed) in [("pub size: u16", "pub size: u8"), ("Lost(i16)", "Lost(i8)"), ("pub const fn", "pub fn")]
+    {
+        assert_eq!(after(member, &format!("#[doc(hidden)] {member}")), [""; 0]);
+        assert_eq!(after(member, &format!("#[doc(hidden)] {changed}")).len(), 1, "{changed}");
+    }
+}
+
+#[test]
+fn a_widening_replaces_the_listed_facts_of_its_own_item() {
+    let released = "pub struct S<T>(pub T); pub struct Other<T>(T);";
+    let widenings = "# A comment.\na::S\n- type<T0>\n+ type<T0, T1>\n+ default T1 = u8\na::Newer\n+ type\n";
+    let widened = widen(parse(&record(&workspace(released))).unwrap(), widenings);
+    let today = released.replace("S<T>", "S<T, E = u8>");
+    assert_eq!(compare(released, &today).len(), 1);
+    assert_eq!(breaks(&widened, &workspace(&today)), [""; 0]);
+    // The wider form must hold from now on, and so must the facts and the items that are not listed.
+    for (old, new) in [(", E = u8", ""), (" = u8", ""), ("pub T", "T"), ("Other<T>", "Other<T, E = u8>")] {
+        assert_eq!(breaks(&widened, &workspace(&today.replace(old, new))).len(), 1, "{old} => {new}");
+    }
 }

@@ -105,6 +105,7 @@ const FAMILIES: &[(&str, &[Crate])] = &[
             ("proconsul-floor", None),
             ("proconsul-tonic-tests", None),
             ("xtask", None),
+            ("xtask-pins", None),
         ],
     ),
 ];
