@@ -66,8 +66,7 @@ PROBES = {
     "stale-read": Probe("read"),
     "leaf": Probe("read", leaves=()),
     "write": Probe("write", _LEADER),
-    # An agent syncs its registrations one after the other, so they queue on a slow link.
-    "register": Probe("agent", ("leader", "disk", "link")),
+    "register": Probe("agent", ("leader", "disk")),
     "maintenance": Probe("agent", _LEADER),
     "watch": Probe("watch", leaves=_ANY_SERVER),
     "stale-watch": Probe("watch", leaves=_ANY_SERVER),

@@ -64,6 +64,8 @@ pub(super) struct Signals {
     requested: AtomicU64,
     /// Value that `requested` had when the last finished sync began.
     served: watch::Sender<u64>,
+    /// The same for the last sync that has finished its services. It may still be writing checks.
+    services_served: watch::Sender<u64>,
 }
 
 impl Signals {
@@ -81,9 +83,20 @@ impl Agent {
 
     /// Waits until a sync that includes all changes so far has succeeded or failed.
     pub(super) async fn await_sync(&self) {
+        self.await_ticket(&self.0.sync.served).await;
+    }
+
+    /// Waits for the sync of these services and their checks. Other checks would each cost the caller a round trip.
+    pub(super) async fn await_sync_of(&self, services: &[GoStr]) {
+        let tokens = self.sync_tokens();
+        let carries_checks = self.0.state.lock().local.carries_checks(services, &tokens);
+        self.await_ticket(if carries_checks { &self.0.sync.services_served } else { &self.0.sync.served }).await;
+    }
+
+    async fn await_ticket(&self, served: &watch::Sender<u64>) {
         let signals = &self.0.sync;
         let ticket = signals.requested.fetch_add(1, Ordering::SeqCst) + 1;
-        let mut served = signals.served.subscribe();
+        let mut served = served.subscribe();
         signals.wake();
         tokio::select! {
             _ = served.wait_for(|served| *served >= ticket) => {}
@@ -118,7 +131,8 @@ impl Agent {
             let ticket = signals.requested.load(Ordering::SeqCst);
             let is_full = pacing.take_due(now());
             paused.retain(|_, until| *until > now());
-            let result = Box::pin(self.sync(is_full, &mut paused)).await;
+            let result = Box::pin(self.sync(ticket, is_full, &mut paused)).await;
+            signals.services_served.send_replace(ticket);
             signals.served.send_replace(ticket);
             let trigger = match result {
                 Ok(()) if is_full => Trigger::Interval,
@@ -143,7 +157,7 @@ impl Agent {
     }
 
     /// Returns the last failure. A record that fails does not hold up the others, unless there is no leader.
-    async fn sync(&self, is_full: bool, paused: &mut PausedTokens) -> Result<(), CallError> {
+    async fn sync(&self, ticket: u64, is_full: bool, paused: &mut PausedTokens) -> Result<(), CallError> {
         let (host, tokens) = (self.host(), self.sync_tokens());
         let node = catalog_node(&**host, self.settings());
         let has_compared = {
@@ -169,6 +183,9 @@ impl Agent {
         // The node, the services and the checks follow each other, because the write of a check includes its service.
         let kinds: Vec<_> = pending.chunk_by(|one, next| discriminant(one) == discriminant(next)).collect();
         for records in kinds {
+            if let [Record::Check(_), ..] = records {
+                self.0.sync.services_served.send_replace(ticket);
+            }
             match self.sync_side_by_side(records, &tokens, paused).await {
                 Err(error) if error.kind() == ErrorKind::NoLeader => return Err(error),
                 written => result = written.and(result),

@@ -55,6 +55,7 @@ impl Agent {
             services.push((rights, new));
         }
         self.ensure_backlog_has_room()?;
+        let ids: Vec<_> = services.iter().map(|(_, new)| new.service.id.clone()).collect();
         let add = move |next: &mut Registrations| {
             services.iter().try_for_each(|(rights, new)| {
                 next.authorize_service(rights, new)?;
@@ -62,7 +63,7 @@ impl Agent {
             })
         };
         let receipt = self.commit_if_saved(add).await?;
-        self.await_save_and_sync(receipt).await
+        Self::await_save_and(receipt, self.await_sync_of(&ids)).await
     }
 
     /// Deregisters a service with its checks, and the sidecar proxy that was registered with it.
@@ -199,7 +200,11 @@ impl Agent {
     }
 
     async fn await_save_and_sync(&self, receipt: Receipt) -> Result {
-        let (saved, ()) = tokio::join!(receipt.wait(SAVE_WAIT_MAX), self.await_sync());
+        Self::await_save_and(receipt, self.await_sync()).await
+    }
+
+    async fn await_save_and(receipt: Receipt, sync: impl Future<Output = ()>) -> Result {
+        let (saved, ()) = tokio::join!(receipt.wait(SAVE_WAIT_MAX), sync);
         saved.map_err(|error| Failed(error.in_effect_text()))
     }
 }

@@ -22,6 +22,8 @@ enum Behaviour {
     Succeed,
     Fail(CallError),
     Hang,
+    /// Each call succeeds after a second.
+    Slow,
     /// Tokens that begin with `noisy` are refused after [`REFUSAL_DELAY`].
     Limit,
 }
@@ -64,12 +66,15 @@ impl EncodedBackend for Fake {
         }
         let behaviour = self.behaviour.lock().clone();
         Box::pin(async move {
+            if matches!(behaviour, Behaviour::Slow) {
+                sleep(Duration::from_secs(1)).await;
+            }
             match behaviour {
                 Behaviour::Limit if String::from_utf8_lossy(&call.body).contains("noisy") => {
                     sleep(REFUSAL_DELAY).await;
                     Err(CallError::Failed(WireText::token_limit(Rejected::RateLimitedAtLeader).as_str().into()))
                 }
-                Behaviour::Succeed | Behaviour::Limit => {
+                Behaviour::Succeed | Behaviour::Slow | Behaviour::Limit => {
                     let meta = QueryMeta { known_leader: true, ..QueryMeta::default() };
                     Ok(proconsul_msgpack::to_vec(&meta).unwrap().into())
                 }
@@ -178,4 +183,19 @@ async fn limited_tokens_delay_no_other_record_and_catch_up_when_their_limit_ends
     *fake.behaviour.lock() = Behaviour::Succeed;
     sleep(Duration::from_secs(2)).await;
     assert_eq!(agent.0.state.lock().local.pending(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_registration_waits_for_its_own_checks_but_not_for_others() {
+    let (_, agent) = Fake::start(Behaviour::Slow).await;
+    let seconds_for = async |definition: Value| {
+        let began = tokio::time::Instant::now();
+        Box::pin(agent.register_service(&parse(&definition), true)).await.unwrap();
+        began.elapsed().as_secs()
+    };
+    seconds_for(json!({"Name": "web"})).await;
+    sleep(Duration::from_secs(20)).await;
+    let maintenance = async { agent.set_node_maintenance(Some(&"a".into()), &Token::default()).await.unwrap() };
+    assert_eq!(tokio::join!(seconds_for(json!({"Name": "api", "Check": {"TTL": "1h"}})), maintenance).0, 1);
+    assert_eq!(seconds_for(json!({"Name": "api", "Port": 1})).await, 2, "the service, and the removal of its check");
 }

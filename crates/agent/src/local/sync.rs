@@ -80,6 +80,19 @@ impl LocalState {
         }
     }
 
+    /// Returns true if the writes of these services include all pending changes of their checks.
+    pub(crate) fn carries_checks(&self, services: &[GoStr], tokens: &SyncTokens) -> bool {
+        self.pending_checks.iter().all(|id| {
+            let Some(local) = self.checks.get(id) else {
+                return self.removed_checks.get(id).is_some_and(|service| !services.contains(service));
+            };
+            let service = Record::Service(local.check.service_id.clone());
+            !services.contains(&local.check.service_id)
+                || self.is_pending(&service)
+                    && self.token_of(&service, tokens) == self.token_of(&Record::Check(id.clone()), tokens)
+        })
+    }
+
     /// Returns the token with which a record would be written now.
     pub(crate) fn token_of<'a>(&'a self, record: &Record, tokens: &'a SyncTokens) -> &'a Token {
         let registered = match record {
