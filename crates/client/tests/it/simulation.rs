@@ -272,7 +272,7 @@ async fn a_read_leaves_a_server_that_is_frozen() {
     assert_eq!(cluster.dialled(), ["a:8300", "b:8300"]);
 }
 
-/// After random changes and faults the watch shows the last state, no state twice, and has asked a bounded number of questions.
+/// After random changes and faults the watch shows the last state, no state twice in a row, and has asked a bounded number of questions.
 #[tokio::test(start_paused = true)]
 async fn a_watch_ends_up_with_the_truth() {
     for seed in 0..200 {
@@ -305,12 +305,13 @@ async fn a_watch_ends_up_with_the_truth() {
             }
             content
         };
+        // Each state with the number of errors before it.
         let mut seen = Vec::new();
         let mut errors = 0;
         let watches = async {
             loop {
                 match watch.next().await {
-                    Ok(answer) => seen.push(answer.entries.expect("entries")[0].flags),
+                    Ok(answer) => seen.push((answer.entries.expect("entries")[0].flags, errors)),
                     Err(_) => errors += 1,
                 }
             }
@@ -321,7 +322,7 @@ async fn a_watch_ends_up_with_the_truth() {
             content
         };
         let truth = tokio::select! { truth = quiet => truth, () = watches => unreachable!("a watch does not end") };
-        assert_eq!(seen.last(), Some(&truth), "seed {seed}");
+        assert_eq!(seen.last(), Some(&(truth, errors)), "seed {seed}");
         assert!(seen.windows(2).all(|two| two[0] < two[1]), "seed {seed}: {seen:?}");
         let asked = cluster.asked().len();
         assert!(asked < 40 * 3 + 60, "seed {seed}: {asked} questions, {errors} errors");
@@ -336,5 +337,5 @@ async fn a_watch_yields_its_unchanged_value_after_an_error() {
     cluster.always(Some(Fault::Answers("Permission denied")));
     watch.next().await.unwrap_err();
     cluster.always(None);
-    assert_eq!(content(tokio::time::timeout(SEC * 5, watch.next()).await.unwrap()), (5, 1));
+    assert_eq!(content(timeout(SEC * 5, watch.next()).await.unwrap()), (5, 1));
 }

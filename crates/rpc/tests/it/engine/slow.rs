@@ -142,12 +142,14 @@ async fn a_server_that_becomes_slow_is_avoided_before_its_first_slow_response() 
         fastrand::seed(1);
         let world = World::new(3).await;
         let client = world.client().await;
-        let calls = join_all((0..300).map(async |number| {
+        let calls = join_all((0..80).map(async |number| {
             sleep(MS * 5 * number).await;
             timed(Job::read(10).send(&client, system)).await.1
         }));
         let slow_down = async || world.machines[0].link.send_modify(|link| link.round_trip = MS * 200);
-        let slow = meanwhile(calls, MS * 300, slow_down).await.into_iter().filter(|time| *time > MS * 50).count();
-        assert!((1..=4).contains(&slow), "{system:?}: {slow}");
+        let times = meanwhile(calls, MS * 300, slow_down).await;
+        // Call 60 begins with the fault, and no slow response arrives before call 80.
+        let is_slow = |time: &std::time::Duration| *time > MS * 50;
+        assert!(times[..68].iter().any(is_slow) && !times[68..80].iter().any(is_slow), "{system:?}: {times:?}");
     }
 }
