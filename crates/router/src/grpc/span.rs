@@ -15,8 +15,8 @@ pub(super) fn begin(request: &mut Parts, is_forwarded: bool) -> Span {
         span.set_error(Some("cancelled"));
     }
     let _entered = span.enter();
-    if (is_forwarded || !request.headers.contains_key(TraceParent::KEY))
-        && let Some(trace) = Context::current()
+    if let Some(trace) = Context::current()
+        && (is_forwarded || !request.headers.contains_key(TraceParent::KEY))
         && let Ok(parent) = HeaderValue::from_bytes(&trace.parent().to_bytes())
     {
         request.headers.insert(TraceParent::KEY, parent);

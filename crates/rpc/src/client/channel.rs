@@ -27,8 +27,9 @@ const ABORTED_KEY: &str = "proconsul-aborted";
 /// A channel for a client that tonic has generated: `GreeterClient::new(client.channel())`. The feature `grpc`.
 ///
 /// Its calls are balanced, held and retried one by one, like net/rpc calls. A call whose connection is lost fails with `UNAVAILABLE`, unless
-/// the channel is [repeatable](Self::repeatable). `CallError::from(status)` tells whether a failed call may have run. Calls have no time
-/// limit but their own, `Request::set_timeout`.
+/// the channel is [repeatable](Self::repeatable). `CallError::from(status)` tells whether a failed call may have run. A call's time limit
+/// is `Request::set_timeout`. Without it, [`ClientBuilder::timeout`](crate::ClientBuilder::timeout), if set, limits the wait for the headers
+/// of the response.
 #[derive(Clone, Debug)]
 pub struct Channel {
     client: Client,
@@ -140,7 +141,7 @@ impl Servers {
         if is_repeatable {
             request.extensions_mut().insert(Repeatable::default());
         }
-        Ok(self.grpc.clone().call(request).await?.map(Body::new))
+        Ok(self.grpc.call_routed(request).await?.map(Body::new))
     }
 
     /// Puts the options into a request. What the request has already stays, except a later deadline.
