@@ -1,5 +1,5 @@
 //! The server's side of one delta ADS stream, without sockets or clocks.
-use std::collections::BTreeSet;
+use std::{cell::LazyCell, collections::BTreeSet};
 
 use super::{
     DeltaRequest, DeltaResponse, Resource, ResourceType,
@@ -69,6 +69,7 @@ pub enum ProtocolError {
 ///   cluster is warming.
 /// - A cluster's endpoints and a listener's routes are sent again after their parent, because Envoy does not finish warming the
 ///   parent without them.
+/// - If a cluster leaves the configuration while it is warming, the endpoints and secrets that it waits for are reported as removed.
 /// - A rejected response is divided until each rejected resource is alone, so that all other resources arrive. A rejected resource is
 ///   sent again after the next change of the resources or of its type's subscriptions. Listeners and routes are also sent again
 ///   after the proxy has accepted clusters.
@@ -133,8 +134,11 @@ impl DeltaStream {
     /// Returns the next response to send; `None`: the proxy is up to date, or has to answer first.
     pub fn poll_response(&mut self) -> Option<DeltaResponse> {
         let nonce = self.last_nonce + 1;
-        let response =
-            self.next_in_order(nonce).or_else(|| self.next_inbound(nonce)).or_else(|| self.next_retry(nonce))?;
+        let response = self
+            .next_in_order(nonce)
+            .or_else(|| self.next_inbound(nonce))
+            .or_else(|| self.next_absent(nonce))
+            .or_else(|| self.next_retry(nonce))?;
         self.last_nonce = nonce;
         if let Some(children) = response.kind.child().and_then(|child| self.subscriptions[child as usize].as_mut()) {
             children.send_again(response.resources.iter().flat_map(|parent| parent.children()));
@@ -179,6 +183,23 @@ impl DeltaStream {
         let names: BTreeSet<_> = inbound.iter().flat_map(|listener| listener.children()).collect();
         let routes: Vec<_> = names.into_iter().filter_map(|name| resources.get(Route, name)).collect();
         self.subscriptions[Route as usize].as_mut()?.respond_among(&routes, nonce)
+    }
+
+    /// Returns the removal of endpoints or secrets that only an outdated cluster can be waiting for.
+    ///
+    /// While a cluster is warming, Envoy sends no request for clusters: neither its ACK, nor its subscription on a new stream. It asks
+    /// for the endpoints only after it has built the cluster, and the configuration may have dropped both by then. The cluster's removal
+    /// would wait for the ACK, the ACK for the endpoints, and all outbound listeners for both. Any response for the name ends the warming.
+    fn next_absent(&mut self, nonce: u64) -> Option<DeltaResponse> {
+        let may_be_warming = self.subscriptions[Cluster as usize].as_ref().is_none_or(Subscription::is_unanswered);
+        let resources = self.resources.as_ref().filter(|_| may_be_warming)?;
+        // The endpoints of a current cluster may still arrive, as from a slow datacenter.
+        let expected =
+            LazyCell::new(|| resources.of(Cluster).iter().flat_map(Resource::children).collect::<BTreeSet<_>>());
+        [Endpoints, Secret].into_iter().find_map(|kind| {
+            let is_gone = |name: &str| resources.get(kind, name).is_none() && !expected.contains(name);
+            self.subscriptions[kind as usize].as_mut()?.report_absent(&is_gone, nonce)
+        })
     }
 
     /// Returns a rejected change. It is likely to be rejected again, so all other changes go first.

@@ -68,6 +68,9 @@ impl ResourceType {
 pub struct Version([u8; 16]);
 
 impl Version {
+    /// Stands for a resource that the proxy was told does not exist.
+    pub(crate) const ABSENT: Self = Self([0; 16]);
+
     fn of(bytes: &[u8]) -> Self {
         Self(Sha256::digest(bytes).first_chunk().copied().unwrap_or_default())
     }

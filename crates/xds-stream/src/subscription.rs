@@ -247,6 +247,20 @@ impl Subscription {
         (!added.is_empty()).then(|| self.send(added, Vec::new(), nonce))
     }
 
+    /// Builds a response that reports the awaited resources for which `is_gone` holds as removed, each once. The proxy stays subscribed
+    /// to them, and gets them if they return.
+    pub(super) fn report_absent(&mut self, is_gone: &dyn Fn(&str) -> bool, nonce: u64) -> Option<DeltaResponse> {
+        if self.is_wildcard || self.is_unanswered() {
+            return None;
+        }
+        let mut removed = Vec::new();
+        for (name, version) in self.held.iter_mut().filter(|(name, version)| version.is_none() && is_gone(name)) {
+            *version = Some(Version::ABSENT);
+            removed.push(Arc::clone(name));
+        }
+        (!removed.is_empty()).then(|| DeltaResponse { removed, ..self.send(Vec::new(), Vec::new(), nonce) })
+    }
+
     /// Builds a response that removes the held resources whose names `must_go` accepts.
     pub(super) fn withdraw(&mut self, must_go: &dyn Fn(&str) -> bool, nonce: u64) -> Option<DeltaResponse> {
         let removed: Vec<_> = self.held.keys().filter(|name| must_go(name)).cloned().collect();

@@ -114,6 +114,21 @@ impl Conversation {
 }
 
 #[test]
+fn a_cluster_that_leaves_the_configuration_while_it_warms_holds_nothing_back() {
+    let mut talk = Conversation::synced();
+    assert_eq!(talk.change(&[(Cluster, "b", 0), (Cluster, "slow", 0), (Endpoints, "b", 0)]), "clusters b slow");
+    let rest = [(Cluster, "a", 0), (Endpoints, "a", 0), (Listener, "a", 0), (Route, "a", 1), (Cluster, "slow", 0)];
+    assert_eq!(talk.set(&rest), "");
+    assert_eq!(talk.subscribe(Endpoints, &["b", "slow"]), "endpoints -b");
+    assert_eq!(talk.subscribe(Secret, &["roots-of-b"]), "secrets -roots-of-b");
+    assert_eq!(talk.ack(Endpoints), "");
+    assert_eq!(talk.set(&rest[..4]), "endpoints -slow");
+    assert_eq!(talk.ack(Endpoints), "");
+    assert_eq!(talk.ack(Cluster), "routes a");
+    assert_eq!(talk.change(&[(Cluster, "b", 0), (Endpoints, "b", 0)]), "endpoints b");
+}
+
+#[test]
 fn a_guarded_cluster_exists_only_while_its_filter_chain_does() {
     let set = |talk: &mut Conversation, clusters: &[&str], revision| {
         let clusters = clusters.iter().map(|name| resource(Cluster, name, 0));

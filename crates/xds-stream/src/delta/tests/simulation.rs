@@ -8,7 +8,8 @@ use super::*;
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 const KINDS: [ResourceType; 4] = [Cluster, Endpoints, Listener, Route];
 
-/// The model. Like Envoy, it applies a part of a response that it rejects, and a changed parent needs its children again.
+/// The model. Like Envoy, it applies a part of a response that it rejects, and a changed parent needs its children again. It sends no
+/// request for clusters while a cluster is warming.
 #[derive(Default)]
 struct Proxy {
     held: [BTreeMap<String, Resource>; 5],
@@ -17,6 +18,8 @@ struct Proxy {
     awaited: BTreeSet<(ResourceType, String)>,
     requested: [bool; 5],
     outbox: VecDeque<DeltaDiscoveryRequest>,
+    /// Requests for clusters that wait for the end of the warming.
+    paused: Vec<DeltaDiscoveryRequest>,
 }
 
 impl Proxy {
@@ -25,11 +28,18 @@ impl Proxy {
             let versions = self.held[kind as usize].iter().map(|(name, it)| (name.clone(), it.version().to_string()));
             request.initial_resource_versions = versions.collect();
         }
-        self.outbox.push_back(request);
+        if kind == Cluster {
+            self.paused.push(request);
+        } else {
+            self.outbox.push_back(request);
+        }
+        if !self.awaited.iter().any(|(kind, _)| *kind == Endpoints) {
+            self.outbox.extend(self.paused.drain(..));
+        }
     }
 
     fn connect(&mut self) {
-        (self.requested, self.outbox) = Default::default();
+        (self.requested, self.outbox, self.paused) = Default::default();
         for kind in KINDS {
             let resource_names_subscribe: Vec<_> = self.subscribed[kind as usize].iter().cloned().collect();
             if kind.child().is_some() || !resource_names_subscribe.is_empty() {
@@ -50,8 +60,11 @@ impl Proxy {
             let is_new = self.held[kind as usize].insert(name.clone(), resource.clone()) != Some(resource);
             self.awaited.extend(kind.child().filter(|_| is_new).map(|child| (child, name)));
         }
+        // Envoy reports rejected endpoints to every cluster, which ends its warming.
+        self.awaited.retain(|(of, _)| !(rejects && kind == Endpoints && *of == Endpoints));
         for name in response.removed.iter().filter(|_| !rejects) {
             self.held[kind as usize].remove(&**name);
+            self.awaited.remove(&(kind, name.to_string()));
         }
         if let Some(child) = kind.child() {
             let wanted: BTreeSet<_> = self.held[kind as usize].keys().cloned().collect();
@@ -108,6 +121,7 @@ impl World {
             let waits_for = |kinds: [ResourceType; 2]| kinds.iter().any(|kind| self.unanswered[*kind as usize]);
             match response.kind {
                 Listener | Route => assert!(!waits_for([Cluster, Endpoints]), "{response:?} overtakes a cluster"),
+                Endpoints => assert!(response.removed.iter().all(|name| self.resources.get(Cluster, name).is_none())),
                 _ => assert!(response.removed.is_empty() || !waits_for([Listener, Route]), "{response:?} is early"),
             }
             assert!(

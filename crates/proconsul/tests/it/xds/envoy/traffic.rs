@@ -71,6 +71,21 @@ fn a_denial_arrives_despite_a_faulty_upstream() {
 }
 
 #[test]
+fn updates_go_on_after_a_cluster_was_dropped_while_it_warmed() {
+    if !is_installed() {
+        return;
+    }
+    let server = http_server();
+    let to_web = ReservedPort::new();
+    let caller = sidecar(&server, "caller", &[upstream("web", &to_web)]);
+    responds(to_web.address, 503);
+    server.write_entry(json!({"Kind": "service-resolver", "Name": "web", "Redirect": {"Datacenter": "absent"}}));
+    caller.shows("/config_dump?resource=dynamic_warming_clusters", "web.default.absent");
+    server.write_entry(json!({"Kind": "service-resolver", "Name": "web", "Redirect": {"Service": "api"}}));
+    caller.shows("/config_dump?resource=dynamic_route_configs", "api.default.dc1");
+}
+
+#[test]
 fn a_denial_arrives_although_envoy_rejects_the_inbound_listener() {
     if !is_installed() {
         return;
