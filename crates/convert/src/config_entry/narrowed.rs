@@ -1,6 +1,6 @@
 //! Config entries for subscribers, whose messages have no place for the fields of newer Consul.
 //!
-//! Consul's client agents configure their gateways from these messages. Without `Invert` a route would match the opposite requests, and
+//! A subscriber may configure a gateway from these messages. Without `Invert` a route would match the opposite requests, and
 //! without its TLS settings a listener would accept plaintext. So the part of the entry that has such a field is left out with it.
 
 use proconsul_msgpack::Rest;

@@ -1,5 +1,6 @@
 //! ConfigEntry: settings of the mesh by kind and name. The primary datacenter takes all writes.
 mod access; // permissions by kind
+mod consul_agents; // routes that a client agent of Consul would misread
 mod leader_task; // first entries, and copies in secondary datacenters
 mod older_servers; // entries that some server would misread
 mod read; // Get, List, ListAll, ResolveServiceConfig
@@ -23,7 +24,7 @@ pub(crate) fn register(methods: &mut Methods) {
     let context = &methods.context();
     methods.add::<Apply>(future(write::apply).routed(write::route_apply).timed(&metric::CONFIG_ENTRY_APPLY));
     methods.add::<Delete>(future(write::delete).routed(write::route).timed(&metric::CONFIG_ENTRY_DELETE));
-    methods.add::<Get>(query(context, read::One));
+    methods.add::<Get>(query(context, read::One).routed(consul_agents::mark));
     methods.add::<List>(query(context, read::OfKind));
     methods.add::<ListAll>(query(context, read::OfKinds));
     methods.add::<ResolveServiceConfig>(query(context, read::Resolved));

@@ -1,4 +1,6 @@
 //! Writes with fields that Consul 1.21 does not have: they are in the replies, or the write is refused by their name.
+mod consul_agents; // gateways on agents that ignore such fields
+
 use proconsul_msgpack::{Decoder, GoStr, from_slice, to_vec};
 use proconsul_services::{Features, acl::initialize};
 use proconsul_state::Entry;
@@ -36,8 +38,17 @@ async fn change_entry(server: &Server, method: &str, entry: &Value) -> Called {
 }
 
 async fn stored_entry(server: &Server, kind: &str, name: &str) -> Value {
-    let raw = call(server, "ConfigEntry.Get", json!({"Kind": kind, "Name": name})).await.replied();
-    let raw: GoStr = from_slice(&raw).unwrap();
+    entry_in(&call(server, "ConfigEntry.Get", json!({"Kind": kind, "Name": name})).await.replied())
+}
+
+/// Stores an entry without validation, as if another leader had accepted it.
+fn log_entry(server: &Server, entry: &Value) {
+    let logged = [vec![22], to_vec(&GoStr::from(entry_request("upsert", entry))).unwrap()].concat();
+    server.log(Entry::decode(&logged).unwrap());
+}
+
+fn entry_in(reply: &[u8]) -> Value {
+    let raw: GoStr = from_slice(reply).unwrap();
     let mut parts = Decoder::new(&raw);
     if parts.decode::<GoStr>().unwrap().is_empty() { Value::Null } else { parts.decode().unwrap() }
 }
@@ -198,8 +209,7 @@ async fn an_entry_of_a_newer_kind_is_served_and_deleted_but_not_written() {
     let entry = json!({"Kind": "rate-limit", "Name": "global", "Config": {"ReadRate": 1.5}});
     let text = change_entry(&server, "ConfigEntry.Apply", &entry).await.refused();
     assert!(text.contains("rate-limit") && text.contains("does not enforce"), "{text}");
-    let logged = [vec![22], to_vec(&GoStr::from(entry_request("upsert", &entry))).unwrap()].concat();
-    server.log(Entry::decode(&logged).unwrap());
+    log_entry(&server, &entry);
     assert_eq!(stored_entry(&server, "rate-limit", "global").await["Config"], entry["Config"]);
 
     reply(&server, "ACL.PolicySet", json!({"Policy": {"Name": "mesh", "Rules": "mesh = \"write\""}})).await;

@@ -247,9 +247,13 @@ impl Server {
 
     /// Next reply to any parked call.
     pub(crate) async fn answer(&self) -> Value {
+        proconsul_msgpack::from_slice(&self.encoded_answer().await).unwrap()
+    }
+
+    pub(crate) async fn encoded_answer(&self) -> Vec<u8> {
         let mut sent = self.sent.lock().await;
         let (_, answer) = tokio::time::timeout(ANSWER_TIME, sent.recv()).await.expect("nobody is answered").unwrap();
-        proconsul_msgpack::from_slice(&answer.unwrap()).unwrap()
+        answer.unwrap()
     }
 
     /// Keeps a call parked until [`close`](Self::close).

@@ -46,7 +46,7 @@ fn is_older(server: &ServerVersion, since: Series) -> bool {
 }
 
 /// Reads the first three numbers of a version. A missing number counts as zero.
-fn numbers(version: &str) -> [u64; 3] {
+pub(super) fn numbers(version: &str) -> [u64; 3] {
     let mut parts = version.split(|letter: char| !letter.is_ascii_digit()).filter_map(|part| part.parse().ok());
     std::array::from_fn(|_| parts.next().unwrap_or(0))
 }

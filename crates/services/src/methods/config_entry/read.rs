@@ -10,15 +10,15 @@ use proconsul_netrpc::{Encode, Fault};
 use proconsul_state::{Tables, WatchSet};
 use proconsul_structs::{
     config_entry::{
-        ConfigEntry, ConfigEntryKind as Kind, ConfigEntryListAllRequest, ConfigEntryQuery, ConfigEntryResponse,
-        IndexedConfigEntries, IndexedGenericConfigEntries, UpstreamConfig,
+        BoundApiGateway, ConfigEntry, ConfigEntryKind as Kind, ConfigEntryListAllRequest, ConfigEntryQuery,
+        ConfigEntryResponse, IndexedConfigEntries, IndexedGenericConfigEntries, UpstreamConfig,
     },
     methods::config_entry::{Get, List, ListAll, ResolveServiceConfig},
     query::QueryMeta,
     service_config::{ServiceConfig, ServiceConfigRequest, ServiceConfigResponse},
 };
 
-use super::{access, check_kind};
+use super::{access, check_kind, consul_agents};
 use crate::{
     Access, Rights, View,
     blocking::{Found, Query, fingerprint_of},
@@ -46,16 +46,28 @@ impl Query for One {
     fn evaluate(
         &self,
         View { at, rights, .. }: View<'_>,
-        ConfigEntryQuery { kind, name, .. }: &ConfigEntryQuery,
+        request @ ConfigEntryQuery { kind, name, .. }: &ConfigEntryQuery,
         watches: &mut WatchSet,
     ) -> Result<Found<ConfigEntryResponse>, Fault> {
         check_kind(kind).map_err(Fault::answer)?;
         access::to_read(rights, kind, name).map_or(Ok(()), |access| rights.demand(access))?;
-        let (index, entry) = at.record::<ConfigEntry>(&[&GoStr::from(kind), name], watches);
+        let (mut index, entry) = at.record::<ConfigEntry>(&[&GoStr::from(kind), name], watches);
         if let Some(stored) = entry.as_ref().map(|entry| entry.name()).filter(|stored| *stored != name) {
             access::to_read(rights, kind, stored).map_or(Ok(()), |access| rights.demand(access))?;
         }
-        let reply = ConfigEntryResponse { entry: entry.map(Arc::unwrap_or_clone), query_meta: filtered(index, false) };
+        let entry = match entry.map(Arc::unwrap_or_clone) {
+            Some(ConfigEntry::BoundApiGateway(stored)) if consul_agents::is_marked(request) => {
+                let mut bound = BoundApiGateway::clone(&stored);
+                // The agent may have the whole entry at this index, from a server before its upgrade. It acts only on a higher index.
+                index = index.max(consul_agents::withhold_routes(at, &mut bound, watches)) + 1;
+                if bound != *stored {
+                    consul_agents::warn(name);
+                }
+                Some(bound.into())
+            }
+            entry => entry,
+        };
+        let reply = ConfigEntryResponse { entry, query_meta: filtered(index, false) };
         Ok(Found { something: reply.entry.is_some(), also: None, reply })
     }
 }
