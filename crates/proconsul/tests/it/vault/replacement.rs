@@ -72,3 +72,16 @@ fn a_bad_csr_replaces_nothing_and_replacements_that_do_not_help_are_limited() {
     assert_eq!(server.root(), root);
     assert_eq!(vault.get("signing/keys?list=true")["keys"].as_array().unwrap().len(), 2);
 }
+
+#[test]
+fn replacements_of_a_deleted_intermediate_are_limited() {
+    let Some(vault) = Vault::start() else { return };
+    let server = Agent::with_vault(&vault, &with_ttls(&vault, "24h", "72h"));
+    server.root();
+    let delete = || {
+        let _already_deleted = vault.try_call("DELETE", "signing/issuer/default", &Value::Null);
+        let _wakes_the_leader = server.new_leaf();
+        server.0.log_lines().join("\n")
+    };
+    until("a pause", delete, |log| log.contains("missing from Vault: the next replacement is allowed in"));
+}

@@ -64,6 +64,8 @@ pub(super) struct Client {
     /// Key that waits for its certificate. It is used again, so that failed attempts do not fill the mount with keys.
     unsigned: Mutex<Option<(CaSubject, IntermediateRequest)>>,
     replacements: Mutex<ReplacementLimit>,
+    /// Key ID of the last usable intermediate that this client has seen or installed; empty before the first.
+    held_key_id: Mutex<String>,
 }
 
 /// An intermediate that the root has signed, and that Vault does not use yet.
@@ -102,6 +104,7 @@ impl Client {
                     is_prepared: AtomicBool::new(false),
                     unsigned: Mutex::new(None),
                     replacements: Mutex::default(),
+                    held_key_id: Mutex::default(),
                 })
             }
         };
@@ -171,9 +174,17 @@ impl Client {
     async fn usable(&self, root: &CaRoot) -> Result<Option<Certificate>, Fault> {
         let held = self.vault.intermediate().await.map_err(fault)?;
         let held = held.and_then(|pem| Certificate::parse(pem.as_bytes()).ok());
-        Ok(held.filter(|held| {
+        let held = held.filter(|held| {
             is_young(held.terms, now()) && (is_published(held, root) || secondary::check_issued(held, root).is_ok())
-        }))
+        });
+        Ok(held.inspect(|held| *self.held_key_id.lock() = held.key_id()))
+    }
+
+    /// True if the published intermediate was in this mount and is not due for renewal. Without a usable intermediate, this tells a
+    /// deletion from a renewal, a new root and a new mount.
+    fn has_lost_intermediate(&self, root: &CaRoot) -> bool {
+        signing_certificate(root)
+            .is_some_and(|stored| is_young(stored.terms, now()) && stored.key_id() == *self.held_key_id.lock())
     }
 
     /// Returns `root` with the intermediate that Vault signs with, which is a new one if necessary.
@@ -195,6 +206,12 @@ impl Client {
                     pem
                 }
             },
+            None if self.has_lost_intermediate(&root) => {
+                let replaced = Box::pin(self.replace(services, provider, &root)).await;
+                let pem = replaced.map_err(during("the intermediate is missing from Vault"))?;
+                tracing::warn!("replaced an intermediate certificate that was missing from Vault");
+                pem
+            }
             None => {
                 let renewed = async {
                     let signed = self.signed_intermediate(services, provider, &root).await?;
@@ -204,6 +221,7 @@ impl Client {
             }
         };
         let key_id = parse(pem.as_bytes())?.key_id();
+        self.held_key_id.lock().clone_from(&key_id);
         tracing::info!(key_id, "Vault signs with a new intermediate certificate");
         secondary::append_intermediate(&mut root, pem.into(), &key_id);
         Ok(root)

@@ -1,4 +1,4 @@
-//! Replaces an intermediate that Vault cannot sign with, such as a revoked one, or one that a leaf would outlive.
+//! Replaces an intermediate that Vault cannot sign with, such as a revoked or deleted one, or one that a leaf would outlive.
 //!
 //! A failed leaf proves nothing about the intermediate, because its CSR may be at fault, and a client must not be able to order new
 //! intermediates. So the leader decides by a trial signature for a CSR that it makes itself. A new intermediate is published only after
@@ -62,7 +62,7 @@ impl Client {
         Ok(signed.err().filter(|error| matches!(error.status(), Some(400 | 500))))
     }
 
-    /// Replaces the intermediate after a failed trial, and returns the PEM to publish.
+    /// Replaces the intermediate after its deletion or a failed trial, and returns the PEM to publish.
     pub(super) async fn replace(
         &self,
         services: &Services,
