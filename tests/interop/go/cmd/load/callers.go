@@ -42,6 +42,7 @@ func callers(args []string) int {
 	set.IntVar(&c.rounds, "rounds", 3, "rounds of each load; the tables show medians")
 	set.DurationVar(&c.duration, "duration", time.Second, "length of a round")
 	set.BoolVar(&c.quick, "quick", false, "one short round")
+	withFlood := set.Bool("flood", true, "also measure the other callers during a flood")
 	set.Parse(args)
 	if *binary == "" || c.rounds < 1 || c.duration <= 0 {
 		set.Usage()
@@ -52,7 +53,9 @@ func callers(args []string) int {
 	}
 	agentproc.StopOnSignal()
 	c.try("costs", func() { c.costs(*binary) })
-	c.try("flood", func() { c.flood(*binary) })
+	if *withFlood {
+		c.try("flood", func() { c.flood(*binary) })
+	}
 	if c.failed {
 		return 1
 	}
