@@ -11,7 +11,7 @@ use metrics::Counter;
 use proconsul_structs::Token;
 use proconsul_types::metric;
 
-use crate::{Auth, CallRecord, Request, Secrecy};
+use crate::{Auth, CallRecord, FreeFormSecrets, Request, Secrecy};
 
 /// Time for which a request waits for the record of its token, which a client agent may have to fetch from a server.
 pub const IDENTIFY_TIME_MAX: Duration = Duration::from_secs(1);
@@ -47,19 +47,24 @@ pub struct Auditor {
     log: AuditLog,
     identify: Arc<dyn Fn(Token) -> BoxFuture<'static, Auth> + Send + Sync>,
     pub(crate) secrecy: Arc<dyn Fn(&str) -> Secrecy + Send + Sync>,
+    pub(crate) free_form: Arc<FreeFormSecrets>,
 }
 
 impl Auditor {
     /// Creates an auditor that names tokens by `identify`.
     pub fn new(log: AuditLog, identify: impl Fn(Token) -> BoxFuture<'static, Auth> + Send + Sync + 'static) -> Self {
-        Self { log, identify: Arc::new(identify), secrecy: Arc::new(|_| Secrecy::Unknown) }
+        Self { log, identify: Arc::new(identify), secrecy: Arc::new(|_| Secrecy::Unknown), free_form: Arc::default() }
     }
 
     /// Also hides the secrets of other tokens than the caller's. `secrecy` must not wait.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_secrecy(self, secrecy: impl Fn(&str) -> Secrecy + Send + Sync + 'static) -> Self {
-        Self { secrecy: Arc::new(secrecy), ..self }
+    pub fn with_secrecy(
+        self,
+        free_form: Arc<FreeFormSecrets>,
+        secrecy: impl Fn(&str) -> Secrecy + Send + Sync + 'static,
+    ) -> Self {
+        Self { secrecy: Arc::new(secrecy), free_form, ..self }
     }
 
     /// Writes the first event of a request. Run the handler afterwards, because it may delete its own token.

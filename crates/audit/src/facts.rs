@@ -104,7 +104,9 @@ impl Facts {
         let mut auth = self.auth.clone().unwrap_or_else(Auth::unresolved);
         let nameless_token = self.token.as_ref().filter(|_| auth.accessor_id.is_empty());
         let mut show = |text: &str, ids| {
-            let shown = self.secrets.hide(text, ids, is_accepted, nameless_token, &*auditor.secrecy);
+            let text = auditor.free_form.hide(text.as_bytes());
+            let text = String::from_utf8_lossy(&text);
+            let shown = self.secrets.hide(&text, ids, is_accepted, nameless_token, &*auditor.secrecy);
             if is_accepted { shown } else { shortened(shown) }
         };
         auth.description = show(&auth.description, Ids::Plain);

@@ -8,6 +8,7 @@ mod auditor; // the two events of a request
 mod current; // the record of the call that a thread works for
 mod event; // the format of an event
 mod facts; // the contents of a record, and the event that they make
+mod free_form; // secrets that are no UUIDs
 mod methods; // what the requests and replies of net/rpc say about a change
 mod record; // the record of a call
 mod secrets; // finds and hides secrets in a caller's text
@@ -18,6 +19,7 @@ pub use event::{Auth, Request, TEXT_CHARS_MAX, bounded_text, dropped_events};
 #[doc(hidden)]
 pub use {
     current::in_current_call,
+    free_form::FreeFormSecrets,
     methods::{is_keyring_change, may_change, transaction_denial},
     record::CallRecord,
     secrets::{Ids, Secrecy, check_hiding, hide_ids},

@@ -85,7 +85,7 @@ impl Secrets {
                 _ => None,
             }
         });
-        // The secrets in an operator's configuration need not be UUIDs.
+        // A recovery token that was set at run time need not be a UUID, and is not among the free-form secrets.
         if ids != Ids::Plain || shown.contains('=') {
             let delimiters = ['/', ' ', '=', '&', '?'];
             let hide_word = |part: &str| {
@@ -144,12 +144,12 @@ pub(crate) fn id_or_hidden(id: &[u8]) -> &[u8] {
     if id.is_empty() || is_uuid(id) { id } else { HIDDEN.as_bytes() }
 }
 
-fn may_be_secret(word: &str) -> bool {
+pub(crate) fn may_be_secret(word: &str) -> bool {
     word.len() >= SECRET_BYTES_MIN && !word.eq_ignore_ascii_case(ANONYMOUS)
 }
 
 /// The replacement names the token, so that the operator knows which to rotate, and can still work out a key that has a secret in it.
-fn label(accessor: &str) -> String {
+pub(crate) fn label(accessor: &str) -> String {
     format!("<secret of {accessor}>")
 }
 
@@ -187,6 +187,12 @@ fn replace_uuids(text: String, mut replacement: impl FnMut(&str, &str) -> Option
 /// A secret within the text is shown, or a text without secrets is changed in the event of a successful call.
 pub fn check_hiding(text: &str) {
     const SECRET: &str = "0b1d6c52-7e0f-4a83-b2c9-3f5a8d9e6c17";
+    const FREE_FORM: &str = "ab/token=é";
+    let free_form = crate::FreeFormSecrets::default();
+    free_form.add(FREE_FORM.as_bytes(), "a");
+    let shown = free_form.hide([text, FREE_FORM, text].concat().as_bytes()).into_owned();
+    assert!(str::from_utf8(&shown).is_ok_and(|shown| !shown.contains(FREE_FORM)), "{shown:?}");
+
     let secrecy = |word: &str| if word == SECRET { Secrecy::SecretOf("a".into()) } else { Secrecy::NoSecret };
     for ids in [Ids::Plain, Ids::Checked, Ids::Unchecked] {
         for is_accepted in [false, true] {

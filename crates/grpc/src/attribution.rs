@@ -12,10 +12,9 @@ use http::{HeaderMap, Request, Response, header::USER_AGENT, request::Parts};
 use http_body::Frame;
 use proconsul_audit::{Auditor, CallRecord};
 use proconsul_grpc_server::{Peer, Refusal, code_name};
-use proconsul_netrpc::Fault;
 use proconsul_services::{
-    Context, Rights,
-    acl::{OpenUse, Ticket, TokenUse},
+    Context,
+    acl::{OpenUse, ResolvedCall, Ticket, TokenUse},
 };
 use proconsul_structs::Token;
 use proconsul_types::{Category, GrpcRow, WireText};
@@ -80,7 +79,9 @@ impl Attribution {
         if is_counted {
             let peer = peer(request.extensions());
             let token = token(request.headers());
-            match count(&self.context, &self.context.rights(Some(&token)).await, method, peer).await {
+            let rights = self.context.rights(Some(&token)).await;
+            let call = ResolvedCall { method: &method.row, peer, token: Some(&token), rights: rights.as_ref() };
+            match count(&self.context, call).await {
                 Ok(counted) => token_use = counted,
                 Err(refusal) => return refusal.into_http(),
             }
@@ -95,30 +96,27 @@ impl Attribution {
     }
 }
 
-/// Counts a call whose token was resolved with this result. An unknown token is left to the handler, whose error ends a client's retries.
+/// Counts a call for its token. An unknown token is left to the handler, whose error ends a client's retries.
 ///
 /// # Errors
 /// The token has exceeded its rate. The status code is the same as for `limits.request_limits`.
-pub(crate) async fn count(
-    context: &Context,
-    rights: &Result<Rights, Fault>,
-    method: &GrpcRow,
-    peer: SocketAddr,
-) -> Result<TokenUse, Status> {
-    match (context.authorizers.callers(), rights) {
-        (None, _) => Ok(TokenUse::default()),
-        (Some(callers), Ok(rights)) => {
-            let counted = callers.admit(rights, &method.row, peer).map(Ticket::keep);
-            if counted.is_err() {
-                callers.hold_refusal(peer).await;
+pub(crate) async fn count(context: &Context, call: ResolvedCall<'_>) -> Result<TokenUse, Status> {
+    match context.authorizers.account_for(&call).map(|ticket| ticket.map(Ticket::keep)) {
+        Ok(token_use) => Ok(token_use.unwrap_or_default()),
+        Err(_) if call.rights.is_err() => Ok(TokenUse::default()),
+        Err(rejected) => {
+            if let Some(callers) = context.authorizers.callers() {
+                callers.hold_refusal(call.peer).await;
             }
-            counted
-                .map_err(|rejected| Status::new(Refusal::status_of(rejected).code(), WireText::token_limit(rejected)))
+            Err(Status::new(Refusal::status_of(rejected).code(), WireText::token_limit(rejected)))
         }
-        (Some(callers), Err(fault)) => {
-            let _left_to_the_handler = callers.count_unknown(fault, &method.row, peer);
-            Ok(TokenUse::default())
-        }
+    }
+}
+
+/// Notes the response of the server that a call was forwarded to. The refusal of a token's limit is in its head.
+pub(crate) fn note_forwarded(context: &Context, method: &GrpcRow, response: &Response<Body>) {
+    if let Some(status) = Status::from_header_map(response.headers()) {
+        context.authorizers.note_forwarded_error(&method.row, status.message().as_bytes());
     }
 }
 

@@ -119,7 +119,11 @@ impl Routing {
                     None => handled.await,
                 }
             }
-            Ok(Some(leader)) => leader.call(request).await?,
+            Ok(Some(leader)) => {
+                let response = leader.call(request).await?;
+                attribution::note_forwarded(&attribution.context, method, &response);
+                response
+            }
             Err(status) => status.into_http(),
         };
         if let Some(record) = record {

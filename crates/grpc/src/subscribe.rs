@@ -21,7 +21,7 @@ use proconsul_proto::pbsubscribe::{
 };
 use proconsul_services::{
     Context,
-    acl::OpenUse,
+    acl::{OpenUse, ResolvedCall},
     call::Consistency,
     events::{Ended, Refused, Subscription},
 };
@@ -62,7 +62,10 @@ impl Handler for Subscribe {
                 Ok(request) => match service.others.as_ref().filter(|_| service.is_for_another(&request)) {
                     Some(others) => {
                         let datacenter = request.datacenter.clone();
-                        return others.call(&datacenter, Request::from_parts(head, one_message(request))).await;
+                        let response =
+                            others.call(&datacenter, Request::from_parts(head, one_message(request))).await?;
+                        attribution::note_forwarded(&service.context, SubscribeMethod::ROW, &response);
+                        return Ok(response);
                     }
                     None => service.subscribe(request, attribution::peer(&head.extensions)).await,
                 },
@@ -102,7 +105,9 @@ impl Subscribe {
         // Another server may have to be asked for the token first.
         let token = (!request.token.is_empty()).then(|| Token::new(request.token.as_str()));
         let rights = self.context.rights(token.as_ref()).await;
-        let token_use = attribution::count(&self.context, &rights, SubscribeMethod::ROW, peer).await?;
+        let call =
+            ResolvedCall { method: &SubscribeMethod::ROW.row, peer, token: token.as_ref(), rights: rights.as_ref() };
+        let token_use = attribution::count(&self.context, call).await?;
         let rights = rights.map_err(|fault| options::unknown(&fault))?;
         if matches!(request.subject, Some(Subject::WildcardSubject(true))) {
             // The snapshot of a whole topic grows with the state store, and building it cannot be interrupted.

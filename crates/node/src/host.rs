@@ -13,7 +13,7 @@ use proconsul_agent::host::{
     AclFacts, AgentTls, BoxFuture, Description, GossipEvent, GossipPool, GrpcReply, GrpcRequest, GrpcStatus, Host,
     HostError, LogLevel, Member, MemberDiagnosis, NodeIdentity, Rights, SnapshotStream, Stats, TokenKind,
 };
-use proconsul_audit::Auditor;
+use proconsul_audit::{Auditor, FreeFormSecrets};
 use proconsul_backend::CallError;
 use proconsul_config::Loaded;
 use proconsul_msgpack::GoStr;
@@ -73,6 +73,7 @@ pub(crate) struct NodeHost {
     telemetry: Option<Telemetry>,
     log: Option<Log>,
     auditor: Option<Auditor>,
+    free_form_secrets: Arc<FreeFormSecrets>,
     user_events: broadcast::Sender<GossipEvent>,
     reloads: mpsc::Sender<ReloadRequest>,
 }
@@ -88,7 +89,7 @@ impl NodeHost {
         config: &Loaded,
         settings: HostSettings,
         Observability { log, telemetry }: Observability,
-        auditor: Option<Auditor>,
+        (auditor, free_form_secrets): (Option<Auditor>, Arc<FreeFormSecrets>),
     ) -> (Arc<Self>, mpsc::Receiver<ReloadRequest>) {
         let user_events = broadcast::Sender::new(USER_EVENTS_MAX);
         let events = user_events.clone();
@@ -109,6 +110,7 @@ impl NodeHost {
             telemetry,
             log,
             auditor,
+            free_form_secrets,
             user_events,
             reloads,
         });
@@ -169,6 +171,10 @@ impl Host for NodeHost {
 
     fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
         self.local.acls().rights(token)
+    }
+
+    fn free_form_secrets(&self) -> Arc<FreeFormSecrets> {
+        Arc::clone(&self.free_form_secrets)
     }
 
     fn auditor(&self) -> Option<Auditor> {

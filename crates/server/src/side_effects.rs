@@ -1,5 +1,5 @@
-//! Records that an entry has changed without naming them, for the audit log: the services and sessions of a node, the keys that a session has
-//! locked, and the tokens and binding rules of an auth method. Only the state store knows them.
+//! Records that an entry has changed without naming them, for the audit log: the services, checks and sessions of a node, the keys that a
+//! session has locked, and the tokens and binding rules of an auth method. Only the state store knows them.
 use proconsul_audit::{CallRecord, Targets};
 use proconsul_state::{Change, Changes, Entry, RecordTable};
 use proconsul_structs::session::SessionOp;
@@ -51,6 +51,9 @@ impl SideEffects {
                 }
                 _ => {}
             }
+        }
+        for (node, id) in changes.removed_checks() {
+            affected.add("check", &[node.as_bytes(), id.as_bytes()].join(&b'/'));
         }
         record.note_affected(affected);
     }

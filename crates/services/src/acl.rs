@@ -28,7 +28,7 @@ pub mod usage; // the use of each token on this server
 pub(crate) mod visible; // ACL filters for the catalog
 
 #[doc(hidden)]
-pub use callers::{Callers, OpenUse, Ticket, TokenUse};
+pub use callers::{Callers, OpenUse, ResolvedCall, Ticket, TokenUse};
 pub use identity::{Identity, Source};
 pub(crate) use initialization::Initialized;
 pub use initialization::initialize;

@@ -19,6 +19,8 @@ const TEXT_CHARS_MAX: usize = 1024;
 /// Length from which a token is searched for in other text. A shorter one would match ordinary words.
 const SECRET_BYTES_MIN: usize = 8;
 
+const UUID_BYTES: usize = 36;
+
 pub(super) fn begun(request: &Request, method: &Method) {
     if request.has("token") && !request.state.has_warned_of_query_token.swap(true, Relaxed) {
         let (url, from) = (url(request), Peer(request.peer));
@@ -36,9 +38,11 @@ pub(super) fn invalid_query(request: &Request, error: &QueryError) {
 pub(super) fn failed(request: &Request, method: &Method, error: &Error) {
     // An error may repeat an ID of the URL or of the body.
     let path_ids = ids_in_logged_path(&request.path.to_str_lossy());
-    let param_ids = request.params.iter().map(|(_, value)| ids_in_word(value));
+    let param_ids = request.params.iter().map(|(_, value)| ids_in_name(value));
     let ids = [path_ids].into_iter().chain(param_ids).find(|ids| *ids != Ids::Plain).unwrap_or_default();
-    let text = loggable(request, hide_ids(&error.to_string(), ids));
+    let text = error.to_string();
+    let text = request.state.host.free_form_secrets().hide(text.as_bytes());
+    let text = loggable(request, hide_ids(&String::from_utf8_lossy(&text), ids));
     tracing::error!(%method, url = %url(request), from = %Peer(request.peer), error = %text, "Request error");
 }
 
@@ -48,27 +52,31 @@ pub(super) fn finished(request: &Request, method: &Method, elapsed: Duration) {
 
 /// The URL, encoded again from its parts, so that a token is hidden however the client spelt it. So is an ID, which may be a secret.
 fn url(request: &Request) -> String {
-    let path = percent_encode(&request.path, PATH_ESCAPES).to_string();
+    let secrets = request.state.host.free_form_secrets();
+    let show = |text: &[u8]| hide_ids(&percent_encode(&secrets.hide(text), QUERY_ESCAPES).to_string(), Ids::Unchecked);
+    let path = percent_encode(&secrets.hide(&request.path), PATH_ESCAPES).to_string();
     let mut url = hide_ids(&path, ids_in_logged_path(&path));
     for (position, (name, value)) in request.params.iter().enumerate() {
         url.push(if position == 0 { '?' } else { '&' });
-        url.extend(percent_encode(name, QUERY_ESCAPES));
+        url.push_str(&show(name));
         if !value.is_empty() {
             url.push('=');
-            url.push_str(&hide_ids(&percent_encode(value, QUERY_ESCAPES).to_string(), Ids::Unchecked));
+            url.push_str(&show(value));
         }
     }
     loggable(request, url)
 }
 
-/// This log does not look up secrets, so on every route it shortens a name that has the form of a secret.
+/// This log does not look up UUIDs, so it shortens them on every route, also within a name.
 fn ids_in_logged_path(path: &str) -> Ids {
-    let of_segments = path.split('/').map(|segment| ids_in_word(segment.as_bytes()));
-    [ids_in_path(path)].into_iter().chain(of_segments).find(|ids| *ids != Ids::Plain).unwrap_or_default()
+    match ids_in_path(path) {
+        Ids::Plain => ids_in_name(path.as_bytes()),
+        ids => ids,
+    }
 }
 
-fn ids_in_word(word: &[u8]) -> Ids {
-    if is_uuid(word.trim_ascii()) { Ids::Unchecked } else { Ids::Plain }
+fn ids_in_name(name: &[u8]) -> Ids {
+    if name.windows(UUID_BYTES).any(is_uuid) { Ids::Unchecked } else { Ids::Plain }
 }
 
 /// Shortens a text to one line, and hides the request's token wherever the client or an error has repeated it. It also hides a

@@ -85,8 +85,15 @@ impl Node {
                 Listening { local: &local, addresses: &addresses, http: http_ports.endpoints(), dns: &dns_addresses };
             let host_settings = HostSettings::new(&config, &listening);
             let auditor = audit.as_ref().map(|files| role.resolver().auditor(files.log()));
-            let (host, reload_requests) =
-                NodeHost::new(local, role.servers(), addresses, &config, host_settings, observability.clone(), auditor);
+            let (host, reload_requests) = NodeHost::new(
+                local,
+                role.servers(),
+                addresses,
+                &config,
+                host_settings,
+                observability.clone(),
+                (auditor, role.resolver().free_form_secrets()),
+            );
             let mut settings = config.agent.clone();
             settings.anti_entropy_since = match (since, &data_dir, role.server().and_then(Server::raft)) {
                 (None, Some(directory), Some(raft)) => anti_entropy_since::write(directory, raft.progress().last.index),

@@ -4,9 +4,12 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Tables, WatchSet};
 use proconsul_structs::Token;
-use proconsul_types::WireText;
+use proconsul_types::{MethodRow, Rejected, WireText};
 
-use crate::{Access, Authorizer, Failure, Rights, acl::Callers};
+use crate::{
+    Access, Authorizer, Failure, Rights,
+    acl::{Callers, ResolvedCall, Ticket},
+};
 
 /// Resolver of tokens to permissions.
 pub trait Authorizers: Send + Sync {
@@ -49,6 +52,25 @@ pub trait Authorizers: Send + Sync {
     fn watching(&self, token: Option<&Token>, _at: &Tables, _watches: &mut WatchSet) -> Result<Rights, Fault> {
         self.of(token)
     }
+
+    /// Like [`resolve_locally`](Self::resolve_locally), for a result that goes to [`account_for`](Self::account_for).
+    #[doc(hidden)]
+    fn resolve_for_admission(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
+        self.resolve_locally(token)
+    }
+
+    /// Gives the record of a call to the audit log, the usage and the limits. Returns the call's ticket if it is counted for a token.
+    ///
+    /// # Errors
+    /// The caller has exceeded a rate that is enforced.
+    #[doc(hidden)]
+    fn account_for(&self, _call: &ResolvedCall<'_>) -> Result<Option<Ticket<'_>>, Rejected> {
+        Ok(None)
+    }
+
+    /// Takes the text of a forwarded call's error. A call that its token's limit has refused goes back to `limits.request_limits`.
+    #[doc(hidden)]
+    fn note_forwarded_error(&self, _method: &MethodRow, _text: &[u8]) {}
 
     /// Returns the usage and the limits of tokens, if calls are counted or limited.
     #[doc(hidden)]

@@ -17,6 +17,7 @@ use proconsul_layers::{CallerLimits, CallerRates, Charge, LimitMode, RequestLimi
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::acl::ANONYMOUS_ACCESSOR;
+use proconsul_structs::Token;
 use proconsul_types::{MethodRow, Operation, Rejected, metric};
 
 use self::refusals::HeldRefusals;
@@ -90,6 +91,19 @@ pub struct Callers {
     leadership: Arc<dyn Leadership>,
     unknown_calls: Counter,
     warned: Mutex<Option<Instant>>,
+}
+
+/// Admission's record of a call, in both RPC systems. The audit log, the token's usage and its limits all get it through
+/// [`Authorizers::account_for`](crate::Authorizers::account_for). It only borrows, so a call that is not audited allocates nothing for it.
+pub struct ResolvedCall<'a> {
+    /// The row by which the call counts as a read or a write.
+    pub method: &'a MethodRow,
+    /// The address of the caller, or of the server that has forwarded the call.
+    pub peer: SocketAddr,
+    /// The token that was resolved.
+    pub token: Option<&'a Token>,
+    /// Its permissions, or its refusal.
+    pub rights: Result<&'a Rights, &'a Fault>,
 }
 
 /// A call that is counted, before its handler has returned.
@@ -187,7 +201,7 @@ impl Callers {
     ///
     /// # Errors
     /// The token has exceeded a rate that is enforced.
-    pub fn admit(&self, rights: &Rights, method: &MethodRow, peer: SocketAddr) -> Result<Ticket<'_>, Rejected> {
+    pub(super) fn admit(&self, rights: &Rights, method: &MethodRow, peer: SocketAddr) -> Result<Ticket<'_>, Rejected> {
         let accessor = accessor_of(rights);
         let is_read = method.changes_nothing();
         let account =
@@ -232,7 +246,7 @@ impl Callers {
     /// # Errors
     /// The caller's address has exceeded the rate of a single token with such calls.
     #[cold]
-    pub fn count_unknown(&self, fault: &Fault, method: &MethodRow, peer: SocketAddr) -> Result<(), Rejected> {
+    pub(super) fn count_unknown(&self, fault: &Fault, method: &MethodRow, peer: SocketAddr) -> Result<(), Rejected> {
         let is_resolution = RESOLUTION.contains(&method.name);
         // A server that asks its leader for a token counts the call itself. Its own calls have no port.
         if ErrorKind::of(&fault.text) != ErrorKind::UnknownToken || (is_resolution && peer.port() == 0) {

@@ -6,6 +6,7 @@ mod cache; // answers of the primary datacenter
 mod client_agent; // the resolver of a client agent
 mod compiled; // compiled policies, shared between tokens
 mod dry_run; // reports of what a default of `deny` would refuse
+mod free_form; // secrets that are no UUIDs
 mod kept; // permissions by token
 mod links; // roles and policies that a replicated token is ahead of
 mod secrets; // secrets as keys of maps
@@ -27,6 +28,7 @@ use std::{
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use metrics::{Counter, Histogram};
+use proconsul_audit::FreeFormSecrets;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{
@@ -38,7 +40,7 @@ use proconsul_structs::{
     acl::{AclPolicy, AclToken},
     system_metadata::SystemMetadataEntry,
 };
-use proconsul_types::{GoQuoted, WireText, metric};
+use proconsul_types::{GoQuoted, MethodRow, Rejected, WireText, metric};
 use tokio::sync::{Notify, OnceCell};
 
 use self::{
@@ -51,7 +53,7 @@ use self::{
     shared::InUse,
     token_rights::{Fallback, TokenRights},
 };
-use super::{AclSettings, AclTokens, Callers, DownPolicy, Identity, Source};
+use super::{AclSettings, AclTokens, Callers, DownPolicy, Identity, ResolvedCall, Source, Ticket};
 use crate::{Authorizers, Context, Failure, Leadership, OwnCalls, Rights};
 
 /// Key of the servers' own token in the system metadata, and its accessor id.
@@ -80,12 +82,15 @@ pub struct Resolver {
     kept: KeptRights,
     cache: Cache,
     links: LinkCache,
+    free_form: Arc<FreeFormSecrets>,
     /// A cached token has changed since waiting calls were last reviewed.
     cache_changed: AtomicBool,
     /// A call has left the renewal of its token to the background.
     renewal_wanted: Notify,
     flights: InUse<Secret, OnceCell<Result<(), Fault>>>,
     link_flights: InUse<Secret, OnceCell<()>>,
+    /// An auditor was made. Until then no call has an audit record to look for.
+    is_audited: AtomicBool,
     /// The log has told of a primary datacenter that is down.
     warned: AtomicBool,
     resolving: Histogram,
@@ -154,6 +159,7 @@ impl Resolver {
         });
         if settings.enabled {
             context.store.follow(&resolver);
+            resolver.list_stored_secrets();
         }
         resolver
     }
@@ -185,10 +191,12 @@ impl Resolver {
             kept: KeptRights::default(),
             cache: Cache::default(),
             links: LinkCache::default(),
+            free_form: free_form::configured(&settings.tokens),
             cache_changed: AtomicBool::new(false),
             renewal_wanted: Notify::new(),
             flights: InUse::default(),
             link_flights: InUse::default(),
+            is_audited: AtomicBool::new(false),
             warned: AtomicBool::new(false),
             resolving: metrics::histogram!(metric::ACL_RESOLVE_TOKEN.name),
             hits: metrics::counter!(metric::ACL_TOKEN_CACHE_HIT.name),
@@ -436,9 +444,13 @@ impl Authorizers for Resolver {
     }
 
     fn resolve_locally(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
+        Ok(self.resolve_for_admission(token)?.inspect(|rights| self.audit(token, rights)))
+    }
+
+    fn resolve_for_admission(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
         let secret = secret_of(token);
         match self.kept.find(secret).map_or_else(|| self.resolve_and_keep(secret, Moment::Begin), Ok) {
-            Ok(rights) => Ok(Some(self.recorded(token, rights))),
+            Ok(rights) => Ok(Some(rights)),
             Err(Unresolved::NeedsFetch) => Ok(None),
             Err(Unresolved::Refused(fault)) => Err(fault),
         }
@@ -452,7 +464,9 @@ impl Authorizers for Resolver {
         let secret = secret_of(token);
         Box::pin(async move {
             self.ask(secret).await?;
-            Ok(self.recorded(token, self.resolve_and_keep(secret, Moment::Asked).map_err(Fault::from)?))
+            let rights = self.resolve_and_keep(secret, Moment::Asked).map_err(Fault::from)?;
+            self.audit(token, &rights);
+            Ok(rights)
         })
     }
 
@@ -467,6 +481,23 @@ impl Authorizers for Resolver {
             );
         }
         Ok(rights)
+    }
+
+    fn account_for(&self, call: &ResolvedCall<'_>) -> Result<Option<Ticket<'_>>, Rejected> {
+        if let Ok(rights) = call.rights {
+            self.audit(call.token, rights);
+        }
+        match (self.callers(), call.rights) {
+            (None, _) => Ok(None),
+            (Some(callers), Ok(rights)) => callers.admit(rights, call.method, call.peer).map(Some),
+            (Some(callers), Err(fault)) => callers.count_unknown(fault, call.method, call.peer).map(|()| None),
+        }
+    }
+
+    fn note_forwarded_error(&self, method: &MethodRow, text: &[u8]) {
+        if WireText::is_token_limit(text) {
+            self.callers.iter().for_each(|callers| callers.give_back(method));
+        }
     }
 
     #[inline]
@@ -488,11 +519,23 @@ impl Follower for Resolver {
         use RecordTable::{AclPolicies, AclRoles, AclTokens};
         if applied.changes.iter().any(|change| matches!(change, Change::Record(AclTokens | AclRoles | AclPolicies, _)))
         {
-            self.replaced();
+            self.outdate_rights();
+            for change in &applied.changes {
+                if let Change::Record(AclTokens, key) = change {
+                    self.list_changed_secret(key);
+                }
+            }
         }
     }
 
     fn replaced(&self) {
+        self.outdate_rights();
+        self.list_stored_secrets();
+    }
+}
+
+impl Resolver {
+    fn outdate_rights(&self) {
         self.kept.outdate();
         if self.has_tokens {
             let at = self.store.snapshot();

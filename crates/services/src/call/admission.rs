@@ -11,7 +11,10 @@ use proconsul_trace::{ErrorType, Hops, Span};
 use proconsul_types::{AnsweredBy, Category, MethodRow, Outcome, Rejected, WireText};
 
 use super::{Admitted, Attempt, Consistency, Failure, Response, Route, backend::call_info, record};
-use crate::{Confirmation, Context, Rights, Services, acl::Ticket};
+use crate::{
+    Confirmation, Context, Rights, Services,
+    acl::{ResolvedCall, Ticket},
+};
 
 /// What the method, its routing hook and the request's options ask of these steps.
 #[derive(Clone, Copy)]
@@ -60,7 +63,7 @@ pub(super) fn admit<'a>(
     rewritten: Option<&Bytes>,
 ) -> Result<Admission<'a>, Failure> {
     let context = &*services.context;
-    let first_event = record::start(plan.row);
+    let first_event = if plan.row.changes_nothing() { None } else { record::start() };
     let hops = proconsul_trace::Context::current_hops().filter(|hops| is_undecided(context, hops, token));
     if let Some(rewritten) = rewritten.filter(|_| !context.is_own_datacenter(datacenter)) {
         // The caller could forward only the original request, so the new request is a separate call.
@@ -128,7 +131,8 @@ pub(super) fn settle(ticket: Option<Ticket<'_>>, attempt: Attempt<Response>) -> 
 #[inline(never)]
 fn count_result(ticket: Ticket<'_>, attempt: Attempt<Response>) -> Attempt<Response> {
     let token_use = ticket.keep();
-    if !token_use.is_counted() {
+    // An encoded reply that is ready has no denial within it, and does not wait.
+    if matches!(attempt, Attempt::Ready(Ok(Response::Wire(Answer::Now(_))))) || !token_use.is_counted() {
         return attempt;
     }
     attempt.map(move |result| match result {
@@ -169,11 +173,12 @@ impl Waiting {
                 if let Some(granted) = plan.resolve_and_count(context, token.as_ref())? {
                     return Ok(granted);
                 }
-                let rights =
-                    fetch().await.map_err(|failure| failure.map_refusal(|fault| plan.count_refusal(context, fault)))?;
+                let rights = fetch().await.map_err(|failure| {
+                    failure.map_refusal(|fault| plan.count_refusal(context, token.as_ref(), fault))
+                })?;
                 // Leadership may have moved during the fetch.
                 plan.check_destination(context, &datacenter)?;
-                let ticket = plan.count(context, &rights)?;
+                let ticket = plan.count(context, token.as_ref(), Ok(&rights))?;
                 Ok((rights, ticket))
             };
             let (rights, ticket) = match granted.await {
@@ -221,38 +226,43 @@ impl Plan {
             return Ok(Some((Rights::none(), self.count_unchecked(context, token)?)));
         }
         let mut span = Span::child("resolve token");
-        let resolved = context.authorizers.resolve_locally(token);
+        let resolved = context.authorizers.resolve_for_admission(token);
         if span.is_recording() {
             describe_token(&mut span, &resolved);
         }
         drop(span);
-        let Some(rights) = resolved.map_err(|fault| self.count_refusal(context, fault))? else { return Ok(None) };
-        let ticket = self.count(context, &rights)?;
-        Ok(Some((rights, ticket)))
+        match resolved {
+            Ok(Some(rights)) => self.count(context, token, Ok(&rights)).map(|ticket| Some((rights, ticket))),
+            Ok(None) => Ok(None),
+            Err(fault) => Err(self.count_refusal(context, token, fault)),
+        }
     }
 
+    /// Makes the record of the call, and accounts for it.
     #[inline]
-    fn count<'a>(&self, context: &'a Context, rights: &Rights) -> Result<Option<Ticket<'a>>, Fault> {
-        let ticket = context.authorizers.callers().map(|callers| callers.admit(rights, self.row, self.peer));
-        ticket.transpose().map_err(over_limit)
+    fn count<'a>(
+        &self,
+        context: &'a Context,
+        token: Option<&Token>,
+        rights: Result<&Rights, &Fault>,
+    ) -> Result<Option<Ticket<'a>>, Fault> {
+        let call = ResolvedCall { method: self.row, peer: self.peer, token, rights };
+        context.authorizers.account_for(&call).map_err(over_limit)
     }
 
     /// Counts a call whose handler resolves the token itself, or not at all. An unknown token is the handler's to refuse.
     fn count_unchecked<'a>(&self, context: &'a Context, token: Option<&Token>) -> Result<Option<Ticket<'a>>, Fault> {
-        let is_counted = token.is_some() && self.row.category != Category::Status;
-        let Some(callers) = context.authorizers.callers().filter(|_| is_counted) else { return Ok(None) };
-        match context.authorizers.resolve_locally(token) {
-            Ok(Some(rights)) => self.count(context, &rights),
-            Ok(None) => Ok(None),
-            Err(fault) => callers.count_unknown(&fault, self.row, self.peer).map(|()| None).map_err(over_limit),
+        if token.is_none() || self.row.category == Category::Status || context.authorizers.callers().is_none() {
+            return Ok(None);
         }
+        let resolved = context.authorizers.resolve_for_admission(token).transpose();
+        resolved.map_or(Ok(None), |rights| self.count(context, token, rights.as_ref()))
     }
 
     /// Counts a call whose token was refused, and returns its error.
     #[cold]
-    fn count_refusal(&self, context: &Context, fault: Fault) -> Fault {
-        let counted = context.authorizers.callers().map(|callers| callers.count_unknown(&fault, self.row, self.peer));
-        counted.and_then(Result::err).map_or(fault, over_limit)
+    fn count_refusal(&self, context: &Context, token: Option<&Token>, fault: Fault) -> Fault {
+        self.count(context, token, Err(&fault)).err().unwrap_or(fault)
     }
 }
 

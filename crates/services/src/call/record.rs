@@ -28,11 +28,11 @@ pub(super) fn note_request<M: Servable>(request: &M::Request) -> &'static Method
     if M::INDEX == KeyringOperation::INDEX && is_keyring_change(request) { &KEYRING_CHANGE } else { M::ROW }
 }
 
-/// Writes the first audit event of a write. Returns the rest of that work if the token's name must come from another server.
+/// Writes the first audit event of a write. Returns the rest of that work if the token's name must come from another server. That
+/// lookup is a read within the same record, so a read must not call this.
 #[inline]
-pub(super) fn start(row: &MethodRow) -> Option<BoxFuture<'static, ()>> {
-    // The lookup of the token is a read within the same record.
-    let record = (!row.changes_nothing()).then(CallRecord::current)?.filter(CallRecord::is_new)?;
+pub(super) fn start() -> Option<BoxFuture<'static, ()>> {
+    let record = CallRecord::current().filter(CallRecord::is_new)?;
     let mut starting = async move { record.start().await }.boxed();
     (&mut starting).now_or_never().is_none().then_some(starting)
 }

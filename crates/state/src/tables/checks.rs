@@ -348,6 +348,7 @@ impl Transaction<'_> {
     pub(super) fn delete_check(&mut self, peer: Peer<'_>, node: &[u8], id: &[u8]) {
         let Some(old) = self.tables.checks.get(peer, node, id).cloned() else { return };
         self.tables.checks.replace(Some(&old), None);
+        self.changes.note_removed_check(old.node_name(), old.id());
         self.touch_checks(peer);
         if old.service_id().is_empty() {
             self.touch_services(peer);

@@ -244,6 +244,12 @@ impl Tables {
         let all = self.records.in_order::<R>().cloned().collect();
         (R::INDEX.map_or(0, |name| self.indexes.named(name)), all)
     }
+
+    /// Returns the record that the key in a [`Change::Record`](crate::Change::Record) refers to.
+    #[doc(hidden)]
+    pub fn record_by_key<R: Record>(&self, key: &[u8]) -> Option<&Arc<R>> {
+        R::of(&self.records).get(key)
+    }
 }
 
 impl Transaction<'_> {

@@ -60,6 +60,8 @@ pub enum Change {
 pub struct Changes {
     facts: Vec<Change>,
     tree: bool,
+    /// The node and the ID of each removed check. No watch needs them, but the audit log does.
+    removed_checks: Vec<(GoStr, GoStr)>,
 }
 
 impl Changes {
@@ -87,6 +89,17 @@ impl Changes {
     /// previous index. So their waiters must be woken whatever the index is.
     pub fn took_tree(&self) -> bool {
         self.tree
+    }
+
+    /// Records that a check was removed.
+    pub(crate) fn note_removed_check(&mut self, node: &[u8], id: &[u8]) {
+        self.removed_checks.push((node.into(), id.into()));
+    }
+
+    /// Returns the node and the ID of each check that this apply has removed. [`absorb`](Self::absorb) adds none.
+    #[doc(hidden)]
+    pub fn removed_checks(&self) -> &[(GoStr, GoStr)] {
+        &self.removed_checks
     }
 
     /// Removes duplicates. Comparing each change as it comes would be quadratic for a node with thousands of services.

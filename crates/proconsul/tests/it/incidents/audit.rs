@@ -165,7 +165,8 @@ fn a_change_of_the_gossip_key_and_changes_by_the_admin_listener_have_events() {
 
 #[test]
 fn a_secret_in_place_of_an_id_reaches_no_log() {
-    let more = "log_level = \"debug\"";
+    const RECOVERY: &str = "open,sesame";
+    let more = &format!("log_level = \"debug\"\nacl {{ tokens {{ agent_recovery = {RECOVERY:?} }} }}");
     let server = server(more);
     let agent = server.client(&(audit_block() + more));
     let linked = json!({"Policies": [{"ID": SECRET}]}).to_string();
@@ -184,19 +185,23 @@ fn a_secret_in_place_of_an_id_reaches_no_log() {
         // In the place of a name, the audit log hides a secret that its node knows.
         node.send("GET", "agent/services", &[&token_header()], "");
         node.managed("GET", &format!("catalog/node/{SECRET}?dc={SECRET}"), "");
+        for secret in [SECRET, RECOVERY] {
+            node.managed("PUT", &format!("kv/app/{secret}"), "");
+            node.managed("GET", &format!("catalog/node/old{secret}.1?dc=x{secret}&{secret}"), "");
+        }
         node.events();
         node.managed("GET", "kv/the-end", "");
         let mut lines: Vec<_> = node.audit_log().lines().map(str::to_owned).collect();
         lines.extend(std::iter::repeat_with(|| node.process.logged("")).take_while(|line| !line.contains("the-end")));
-        lines.retain(|line| line.contains(SECRET));
+        lines.retain(|line| line.contains(SECRET) || line.contains("sesame"));
         assert!(lines.is_empty(), "{}: {lines:#?}", node.name);
     }
 }
 
 #[test]
-fn the_keys_that_go_with_a_node_are_named_also_after_the_file_was_removed() {
+fn the_keys_and_checks_that_go_with_a_node_are_named_also_after_the_file_was_removed() {
     let server = server("");
-    server.managed("PUT", "catalog/register", r#"{"Node": "db", "Address": "127.0.0.1"}"#);
+    server.managed("PUT", "catalog/register", r#"{"Node": "db", "Address": "127.0.0.1", "Check": {"Name": "disk"}}"#);
     let session = server.managed("PUT", "session/create", r#"{"Node": "db", "NodeChecks": [], "Behavior": "delete"}"#);
     let session: Value = session.text().parse().unwrap();
     let session = session["ID"].as_str().unwrap();
@@ -205,7 +210,9 @@ fn the_keys_that_go_with_a_node_are_named_also_after_the_file_was_removed() {
 
     fs::remove_dir_all(server.path("log")).unwrap();
     server.managed("PUT", "catalog/deregister", r#"{"Node": "db"}"#);
-    let expected = format!(r#""targets":["deregister db"],"affected":["key app/lock","node db","session {session}"]"#);
+    let expected = format!(
+        r#""targets":["deregister db"],"affected":["key app/lock","node db","session {session}","check db/disk"]"#
+    );
     let read = || fs::read_to_string(server.path("log/audit.json")).unwrap_or_default();
     until("the event in a new file", read, |log| log.contains(&expected));
 }

@@ -95,7 +95,8 @@ impl Host {
     }
 
     /// Makes a unary gRPC call with each of these tokens in its metadata.
-    pub(super) fn grpc(&self, path: &str, tokens: &[&str], message: &[u8]) {
+    /// Returns the message of an error in the head of the response.
+    pub(super) fn grpc(&self, path: &str, tokens: &[&str], message: &[u8]) -> String {
         let (port, first) = if path.contains(".internal.") { ("rpc", &[GRPC][..]) } else { ("grpc", &[][..]) };
         let connection = raw::dial(self.listening(port).parse().unwrap(), first);
         connection.set_nonblocking(true).unwrap();
@@ -107,8 +108,10 @@ impl Host {
             let (mut sender, driver) = hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await.unwrap();
             tokio::spawn(driver);
             let response = sender.send_request(head.body(Full::new(Bytes::from(framed))).unwrap()).await.unwrap();
+            let error = response.headers().get("grpc-message").map(|text| text.to_str().unwrap().to_owned());
             response.into_body().collect().await.unwrap();
-        });
+            error.unwrap_or_default()
+        })
     }
 }
 

@@ -113,6 +113,10 @@ fn a_refused_call_uses_up_no_rate_that_all_tokens_share() {
                 scope.spawn(|| (0..6).for_each(|_| assert_limited(address, "PUT")));
             }
         });
+        for _ in 0..18 {
+            let error = server.grpc("/hashicorp.consul.internal.peering.PeeringService/PeeringDelete", &[SECRET], &[]);
+            assert!(error.contains("limits.token_limits"), "{}: {error}", server.name);
+        }
         server.put_as(MANAGEMENT, "kv/a", &json!({}));
     }
 }

@@ -7,10 +7,10 @@ use proconsul_layers::RequestLimits;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_structs::Token;
-use proconsul_types::{MethodRow, WireText};
+use proconsul_types::MethodRow;
 
 use super::{Resolver, secret_of};
-use crate::{Failure, acl::OpenUse};
+use crate::{Authorizers, Failure, acl::OpenUse};
 
 /// Tokens of one list that may prove not to exist when another server is asked. Each has cost a call.
 const UNKNOWN_TOKENS_MAX: usize = 64;
@@ -32,8 +32,8 @@ impl Resolver {
 
     /// Gives a forwarded call back to `limits.request_limits`, if the other server has refused it by its token's limit.
     pub fn note_forwarding_failure(&self, method: &MethodRow, failure: &Failure) {
-        if matches!(failure, Failure::Refused(fault) if WireText::is_token_limit(&fault.text)) {
-            self.callers.iter().for_each(|callers| callers.give_back(method));
+        if let Failure::Refused(fault) = failure {
+            self.note_forwarded_error(method, &fault.text);
         }
     }
 

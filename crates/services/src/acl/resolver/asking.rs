@@ -130,6 +130,9 @@ impl Resolver {
                 }
                 Err(fault) => self.while_down(secret, &fault),
             };
+            if let PrimaryLookup::Token(fetched) = &told {
+                self.list_secret(&fetched.token);
+            }
             let ttl = self.ttl(&told);
             self.cache_changed.fetch_or(self.cache.put(secret, told, ttl), Relaxed);
             Ok(())

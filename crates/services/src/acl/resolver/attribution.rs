@@ -1,5 +1,8 @@
 //! The names of tokens in the audit log, and the reload of their limits.
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use proconsul_audit::{AuditLog, Auditor, Auth, CallRecord, Secrecy};
 use proconsul_backend::ErrorKind;
@@ -18,22 +21,24 @@ impl Resolver {
     /// Returns an auditor that names the tokens of its requests by this resolver.
     #[doc(hidden)]
     pub fn auditor(self: &Arc<Self>, log: AuditLog) -> Auditor {
+        self.is_audited.store(true, Relaxed);
         let resolver = Arc::clone(self);
         let auditor = Auditor::new(log, move |token| {
             let resolver = Arc::clone(&resolver);
             Box::pin(async move { resolver.describe(&token).await })
         });
         let resolver = Arc::clone(self);
-        auditor.with_secrecy(move |word| resolver.secrecy(word))
+        auditor.with_secrecy(self.free_form_secrets(), move |word| resolver.secrecy(word))
     }
 
-    /// Notes in the record of the current call that a token has these permissions, and returns them.
+    /// Notes in the audit record of the current call that a token has these permissions.
     #[inline]
-    pub(super) fn recorded(&self, token: Option<&Token>, rights: Rights) -> Rights {
-        if let Some(record) = CallRecord::current() {
-            self.note_resolved(&record, token, &rights);
+    pub(super) fn audit(&self, token: Option<&Token>, rights: &Rights) {
+        if self.is_audited.load(Relaxed)
+            && let Some(record) = CallRecord::current()
+        {
+            self.note_resolved(&record, token, rights);
         }
-        rights
     }
 
     #[inline(never)]

@@ -372,3 +372,21 @@ async fn waiting_calls_compile_a_changed_policy_once() {
     let sources = resolver.identity(Some(&token)).await.unwrap().sources(&context.datacenter);
     assert_eq!(Arc::strong_count(&resolver.compiler.rules(sources).unwrap()), 2, "the resolver holds the rules too");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_or_fetched_secret_that_is_no_uuid_is_listed_and_a_guess_is_not() {
+    for role in [Role::Leader, Role::Secondary] {
+        let is_stored = role == Role::Leader;
+        let world = World::new(role, |_| ());
+        let token = AclToken { accessor_id: ID.into(), secret_id: Token::new("open sesame"), ..AclToken::default() };
+        let request = AclTokenBatchSetRequest { tokens: Some(vec![token.into()]), ..Default::default() };
+        apply(
+            if is_stored { &world.context.store } else { &world.other.store },
+            &Entry::AclTokenSet(Box::new(request)),
+        );
+        world.read_by("open sesame").await;
+        world.read_by("open barley").await;
+        let shown = world.resolver.free_form_secrets().hide(b"open barley, open sesame");
+        assert_eq!(String::from_utf8_lossy(&shown), format!("open barley, <secret of {ID}>"));
+    }
+}
