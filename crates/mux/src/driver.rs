@@ -62,6 +62,7 @@ pub use {
     application::Application,
     auto_flush::AutoFlush,
     lingering_close::close as close_lingering,
+    tls_stream::connect_tls,
     transport::Transport,
 };
 

@@ -15,14 +15,10 @@ use tokio::{
     time::{Instant as Deadline, timeout_at},
 };
 #[cfg(feature = "tls")]
-use tokio_rustls::{
-    TlsConnector,
-    client::TlsStream,
-    rustls::{CommonState, Error as TlsError, pki_types::CertificateDer},
-};
+use tokio_rustls::rustls::{CommonState, Error as TlsError, pki_types::CertificateDer};
 
 #[cfg(feature = "tls")]
-use super::{auto_flush::AutoFlush, tls};
+use super::{tls, tls_stream::ClientTlsStream};
 use crate::{Route, preamble};
 #[cfg(feature = "tls")]
 use crate::{Then, TlsPolicy, row_of};
@@ -51,7 +47,7 @@ pub struct Dialled {
 enum Io {
     Plain(TcpStream),
     #[cfg(feature = "tls")]
-    Tls(Box<AutoFlush<TlsStream<TcpStream>>>),
+    Tls(Box<ClientTlsStream<TcpStream>>),
 }
 
 /// A failed dial: server, step and cause.
@@ -260,8 +256,8 @@ async fn connect(
 impl Handshake {
     async fn perform(self, tcp: TcpStream, step: &mut Step) -> Result<Io, Cause> {
         *step = Step::Handshake;
-        let mut io = Box::new(AutoFlush::new(TlsConnector::from(self.dial.config).connect(self.dial.name, tcp).await?));
-        if self.is_named && io.get_ref().get_ref().1.alpn_protocol().is_none() {
+        let mut io = ClientTlsStream::connect(self.dial, tcp).await?;
+        if self.is_named && io.state().alpn_protocol().is_none() {
             return Err(Cause::NoAlpn);
         }
         if let Some(byte) = self.inner {
@@ -350,7 +346,7 @@ impl Dialled {
     fn session(&self) -> Option<&CommonState> {
         match &self.io {
             Io::Plain(_) => None,
-            Io::Tls(io) => Some(io.get_ref().get_ref().1),
+            Io::Tls(io) => Some(io.state()),
         }
     }
 }
@@ -373,6 +369,22 @@ impl AsyncWrite for Dialled {
             #[cfg(feature = "tls")]
             Io::Tls(io) => Pin::new(io).poll_write(cx, buf),
         }
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match &mut self.io {
+            Io::Plain(io) => Pin::new(io).poll_write_vectored(cx, parts),
+            #[cfg(feature = "tls")]
+            Io::Tls(io) => Pin::new(io).poll_write_vectored(cx, parts),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        matches!(self.io, Io::Plain(_))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

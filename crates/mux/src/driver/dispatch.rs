@@ -184,7 +184,8 @@ impl<H: Serve> Dispatcher<H> {
                 }
             }),
             Destination::Route(route) if self.handler.serves(route) => {
-                if route == Route::RpcMulti {
+                // An application's usual client writes a request as one segment, so deferring would only cost a system call.
+                if route == Route::RpcMulti && self.handler.application().is_none() {
                     io.socket_mut().defer_acks();
                 }
                 Ok(Accepted { route, io, peer: entry.peer(), entry: Arc::clone(entry) })

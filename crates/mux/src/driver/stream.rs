@@ -131,6 +131,24 @@ impl AsyncWrite for Stream {
         Poll::Ready(Ok(written))
     }
 
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(match &mut self.io {
+            Io::Plain(io) => Pin::new(io).poll_write_vectored(cx, parts),
+            #[cfg(feature = "tls")]
+            Io::Tls(io) => Pin::new(io).poll_write_vectored(cx, parts),
+        })?;
+        self.entry.count_written(written);
+        Poll::Ready(Ok(written))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        matches!(&self.io, Io::Plain(io) if io.is_write_vectored())
+    }
+
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_flush(cx),

@@ -1,28 +1,33 @@
-//! Server side of a TLS connection. Records are decrypted and encrypted in a buffer of the thread, so an idle connection holds none.
+//! A TLS connection. Records are decrypted and encrypted in a buffer of the thread, so an idle connection holds none.
 mod session; // the TLS session, without a socket
 #[cfg(test)]
 mod tests;
 
 use std::{
     cell::Cell,
-    fmt, io,
+    fmt,
+    future::poll_fn,
+    io,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
 use bytes::{Buf, Bytes, BytesMut};
+use proconsul_tls::Dial;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_rustls::rustls::{CommonState, ServerConfig};
+use tokio_rustls::rustls::{
+    CommonState, ServerConfig, client::UnbufferedClientConnection, server::UnbufferedServerConnection,
+};
 
-use self::session::{INCOMPLETE_BYTES_MAX, Session};
+use self::session::{INCOMPLETE_BYTES_MAX, Session, Side};
 
 /// Smallest read from the socket: a full record with its overhead. Plaintext for which the reader has no room is kept until it reads
 /// again, so a read is no larger than this or the reader's buffer.
 const READ_BYTES_MIN: usize = 17 * 1024;
 
-/// Largest read from the socket, and most plaintext that one write encrypts.
-const TRANSFER_BYTES_MAX: usize = 64 * 1024;
+/// Largest read from the socket, and most plaintext that one write encrypts: a payload of 64 KiB with its headers.
+const TRANSFER_BYTES_MAX: usize = 65 * 1024;
 
 thread_local! {
     static RECORDS: Cell<Option<Box<[u8]>>> = const { Cell::new(None) };
@@ -38,17 +43,46 @@ fn with_records<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
 
 /// A TLS connection that is used like a socket: written bytes need no flush, because records that the socket has not taken are
 /// sent during later reads and writes.
-pub(super) struct TlsStream<IO> {
+pub(super) struct TlsStream<IO, S = UnbufferedServerConnection> {
     io: IO,
-    session: Session,
+    session: Session<S>,
 }
 
 impl<IO> TlsStream<IO> {
     /// Creates a connection whose handshake has not begun.
     pub(super) fn new(config: Arc<ServerConfig>, io: IO) -> io::Result<Self> {
-        Ok(Self { io, session: Session::new(config)? })
+        Ok(Self { io, session: Session::new(UnbufferedServerConnection::new(config).map_err(io::Error::other)?) })
     }
+}
 
+pub(super) type ClientTlsStream<IO> = TlsStream<IO, UnbufferedClientConnection>;
+
+impl<IO: AsyncRead + AsyncWrite + Unpin> ClientTlsStream<IO> {
+    /// Makes a client's handshake. Unlike tokio-rustls, which reads 4 KiB at a time, the stream takes one system call for a large message.
+    pub(super) async fn connect(dial: Dial, io: IO) -> io::Result<Box<Self>> {
+        let session = Session::new(UnbufferedClientConnection::new(dial.config, dial.name).map_err(io::Error::other)?);
+        let mut stream = Box::new(Self { io, session });
+        // Queues the ClientHello.
+        stream.receive_first(&mut [])?;
+        poll_fn(|cx| {
+            // After a failure, the alert is sent if the socket takes it now.
+            stream.poll_handshake(cx).map(|result| result.inspect_err(|_| drop(stream.poll_send(cx))))
+        })
+        .await?;
+        Ok(stream)
+    }
+}
+
+/// Starts TLS as a client. Written bytes need no flush.
+#[doc(hidden)]
+pub async fn connect_tls<IO: AsyncRead + AsyncWrite + Unpin>(
+    dial: Dial,
+    io: IO,
+) -> io::Result<impl AsyncRead + AsyncWrite + Unpin> {
+    ClientTlsStream::connect(dial, io).await
+}
+
+impl<IO, S: Side> TlsStream<IO, S> {
     /// Returns what the handshake has agreed on.
     pub(super) fn state(&self) -> &CommonState {
         self.session.state()
@@ -76,7 +110,7 @@ impl<IO> TlsStream<IO> {
     }
 }
 
-impl<IO: AsyncRead + AsyncWrite + Unpin> TlsStream<IO> {
+impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> TlsStream<IO, S> {
     /// Continues the handshake; ready when it is complete and its last records are sent.
     pub(super) fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
@@ -142,7 +176,7 @@ fn consume(buffer: &mut BytesMut, count: usize) {
     }
 }
 
-impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<IO> {
+impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> AsyncRead for TlsStream<IO, S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
         let before = into.filled().len();
@@ -169,7 +203,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<IO> {
     }
 }
 
-impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsStream<IO> {
+impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> AsyncWrite for TlsStream<IO, S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, plaintext: &[u8]) -> Poll<io::Result<usize>> {
         let this = &mut *self;
         ready!(this.poll_send(cx))?;
@@ -196,7 +230,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsStream<IO> {
     }
 }
 
-impl<IO: fmt::Debug> fmt::Debug for TlsStream<IO> {
+impl<IO: fmt::Debug, S> fmt::Debug for TlsStream<IO, S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TlsStream").field("io", &self.io).finish_non_exhaustive()
     }

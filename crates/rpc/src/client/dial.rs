@@ -16,10 +16,10 @@ use tokio::{io::AsyncWriteExt, time::timeout};
 use {
     proconsul_mux::{
         H2,
-        driver::{AutoFlush, InWords, dial::tls_byte},
+        driver::{InWords, connect_tls, dial::tls_byte},
         row_of,
     },
-    tokio_rustls::{TlsConnector, rustls},
+    tokio_rustls::rustls,
 };
 
 use self::consul_port::{ConsulFallback, FailedProbes};
@@ -79,7 +79,7 @@ impl Dialler {
             let alpn: Vec<_> = [H2].into_iter().chain(consuls_name).filter(|_| is_grpc).collect();
             let dial = tls.dial(target.host(), target.scheme == Scheme::Https, &alpn)?;
             io.write_all(tls_byte().filter(|_| !is_grpc).as_slice()).await?;
-            io = Box::new(InWords(AutoFlush::new(TlsConnector::from(dial.config).connect(dial.name, io).await?)));
+            io = Box::new(InWords(connect_tls(dial, io).await?));
         }
         if !is_grpc {
             *step = Step::Preamble;
@@ -96,7 +96,7 @@ impl Dialler {
         Ok(tcp)
     }
 
-    /// Dials as a node does, with the socket that reads the pieces of large replies together.
+    /// Dials as a node does.
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS needs the target"))]
     async fn netrpc_over_tcp(
         &self,

@@ -1,10 +1,11 @@
-//! A server's TLS session on rustls's unbuffered interface. It keeps only bytes that somebody has not taken yet.
-use std::{io, sync::Arc};
+//! A TLS session on rustls's unbuffered interface. It keeps only bytes that somebody has not taken yet.
+use std::io;
 
 use bytes::BytesMut;
 use tokio::io::ReadBuf;
 use tokio_rustls::rustls::{
-    CommonState, Error, ServerConfig,
+    CommonState, Error,
+    client::{ClientConnectionData, UnbufferedClientConnection},
     server::{ServerConnectionData, UnbufferedServerConnection},
     unbuffered::{ConnectionState, EncodeError, EncodeTlsData, EncryptError, UnbufferedStatus, WriteTraffic},
 };
@@ -12,8 +13,40 @@ use tokio_rustls::rustls::{
 /// Limit on the records of an incomplete handshake message, with their overhead. rustls's buffered interface has the same.
 pub(super) const INCOMPLETE_BYTES_MAX: usize = 0xffff;
 
-pub(super) struct Session {
-    tls: UnbufferedServerConnection,
+/// A client's or a server's connection. rustls has no trait for the two.
+pub(in crate::driver) trait Side: Unpin {
+    type Data;
+
+    fn state(&self) -> &CommonState;
+    fn process<'c, 'r>(&'c mut self, records: &'r mut [u8]) -> UnbufferedStatus<'c, 'r, Self::Data>;
+}
+
+impl Side for UnbufferedClientConnection {
+    type Data = ClientConnectionData;
+
+    fn state(&self) -> &CommonState {
+        self
+    }
+
+    fn process<'c, 'r>(&'c mut self, records: &'r mut [u8]) -> UnbufferedStatus<'c, 'r, Self::Data> {
+        self.process_tls_records(records)
+    }
+}
+
+impl Side for UnbufferedServerConnection {
+    type Data = ServerConnectionData;
+
+    fn state(&self) -> &CommonState {
+        self
+    }
+
+    fn process<'c, 'r>(&'c mut self, records: &'r mut [u8]) -> UnbufferedStatus<'c, 'r, Self::Data> {
+        self.process_tls_records(records)
+    }
+}
+
+pub(super) struct Session<S> {
+    tls: S,
     /// Received bytes that rustls has not released: the beginning of a record, or the records of an incomplete handshake message.
     /// rustls remembers positions in them, so every call to it passes them first. They contain no complete record that it has not seen.
     incomplete: Box<[u8]>,
@@ -27,21 +60,21 @@ pub(super) struct Session {
     is_closed: bool,
 }
 
-impl Session {
-    pub(super) fn new(config: Arc<ServerConfig>) -> io::Result<Self> {
-        Ok(Self {
-            tls: UnbufferedServerConnection::new(config).map_err(io::Error::other)?,
+impl<S: Side> Session<S> {
+    pub(super) fn new(tls: S) -> Self {
+        Self {
+            tls,
             incomplete: Box::default(),
             unread: BytesMut::new(),
             unsent: BytesMut::new(),
             failure: None,
             is_closed_by_peer: false,
             is_closed: false,
-        })
+        }
     }
 
     pub(super) fn state(&self) -> &CommonState {
-        &self.tls
+        self.tls.state()
     }
 
     /// Returns the bytes with which the records of the next [`receive`](Self::receive) must begin.
@@ -77,7 +110,7 @@ impl Session {
     /// Returns the bytes that rustls needs again.
     fn process<'r>(&mut self, mut records: &'r mut [u8], into: &mut ReadBuf<'_>) -> Result<&'r [u8], Error> {
         loop {
-            let UnbufferedStatus { mut discard, state } = self.tls.process_tls_records(records);
+            let UnbufferedStatus { mut discard, state } = self.tls.process(records);
             let mut needs_input = false;
             match state? {
                 ConnectionState::ReadTraffic(mut traffic) => {
@@ -111,8 +144,8 @@ impl Session {
         self.failure = Some(Box::new(error));
         self.unread = BytesMut::new();
         // While it has records to send, rustls returns those and does not look at its input.
-        while self.tls.wants_write()
-            && let Ok(ConnectionState::EncodeTlsData(record)) = self.tls.process_tls_records(&mut []).state
+        while self.state().wants_write()
+            && let Ok(ConnectionState::EncodeTlsData(record)) = self.tls.process(&mut []).state
             && append(record, &mut self.unsent).is_ok()
         {}
     }
@@ -132,12 +165,12 @@ impl Session {
 
     fn write(
         &mut self,
-        write: impl FnOnce(&mut WriteTraffic<'_, ServerConnectionData>) -> Result<usize, EncryptError>,
+        write: impl FnOnce(&mut WriteTraffic<'_, S::Data>) -> Result<usize, EncryptError>,
     ) -> io::Result<usize> {
         self.check()?;
         if !self.is_closed
             && let UnbufferedStatus { discard: 0, state: Ok(ConnectionState::WriteTraffic(mut traffic)) } =
-                self.tls.process_tls_records(&mut self.incomplete)
+                self.tls.process(&mut self.incomplete)
         {
             return write(&mut traffic).map_err(io::Error::other);
         }
@@ -146,7 +179,7 @@ impl Session {
 }
 
 /// Appends a record of the handshake, or an alert, to `unsent`.
-fn append(mut record: EncodeTlsData<'_, ServerConnectionData>, unsent: &mut BytesMut) -> Result<(), Error> {
+fn append<Data>(mut record: EncodeTlsData<'_, Data>, unsent: &mut BytesMut) -> Result<(), Error> {
     let start = unsent.len();
     // rustls tells the length of a record only as this error.
     if let Err(EncodeError::InsufficientSize(needed)) = record.encode(&mut []) {
