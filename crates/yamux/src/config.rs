@@ -14,7 +14,8 @@ pub const BACKLOG_BYTES_MAX: usize = 64 << 20;
 pub const PINGS_PENDING_MAX: usize = 64;
 /// Time without input after which the peer is pinged.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
-/// Longest time without write progress, and longest time that a keepalive ping may stay unanswered.
+/// Longest time without write progress, and longest time that a keepalive ping may stay unanswered. A session adds three times
+/// the round trip of its last ping, up to twice this time.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest time that a stream started by this side may stay unacknowledged; after it, the session ends.
 pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(75);

@@ -9,15 +9,16 @@ mod stream;
 
 use crate::config::{Code, Config, Side};
 use crate::error::SessionError;
+use crate::session::earliest;
 use crate::stall::Stall;
 pub use control::{Control, Incoming, PingError};
-use shared::{Inner, Shared};
+use shared::{Inner, Shared, Status};
 use std::cell::Cell;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Instant;
 pub use stream::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -35,10 +36,14 @@ const READ_BYTES: usize = 256 * 1024;
 const READS_PER_POLL: usize = 16;
 /// Size above which an empty write buffer is shrunk.
 const OUTPUT_KEPT_BYTES: usize = 4 * 1024;
+/// Average size of the data for each reader up to which the readers' next writes are gathered.
+const GATHERED_BYTES_MAX: usize = 16 * 1024;
 
 thread_local! {
     /// The read buffer belongs to the thread, so an idle connection owns none.
     static READ_BUFFER: Cell<Option<Box<[u8]>>> = const { Cell::new(None) };
+    /// Room for the tasks that one read wakes.
+    static READERS: Cell<Vec<Waker>> = const { Cell::new(Vec::new()) };
 }
 
 /// Reason why a connection ended other than by a close of either side.
@@ -112,9 +117,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Future for Driver<IO> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
-        this.shared.lock().register_driver(cx.waker());
+        let status = this.shared.lock().begin_poll(cx.waker());
         if this.ending.is_none()
-            && let Err(end) = this.run(cx)
+            && let Err(end) = this.run(cx, status)
         {
             this.begin_end(end);
         }
@@ -130,30 +135,32 @@ type End = Option<ConnectionError>;
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
     /// Reads, writes and handles timeouts until the connection blocks. `Err` ends the session.
-    fn run(&mut self, cx: &mut Context<'_>) -> Result<(), End> {
+    fn run(&mut self, cx: &mut Context<'_>, mut status: Status) -> Result<(), End> {
         let mut total = 0;
         for _ in 0..READS_PER_POLL {
             let mut space = READ_BUFFER.take().unwrap_or_else(|| vec![0; READ_BYTES].into());
-            let read = self.poll_input(cx, &mut space);
+            let read = self.poll_input(cx, &mut space, &mut status);
             READ_BUFFER.set(Some(space));
             let read = read?;
-            self.poll_output(cx).map_err(|error| Some(error.into()))?;
-            if self.shared.lock().is_closing() {
+            if status.waiting > 0 {
+                status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
+            }
+            if status.is_closing {
                 return Err(None);
             }
-            let Poll::Ready(count) = read else { return self.poll_timers(cx) };
+            let Poll::Ready(count) = read else { return self.poll_timers(cx, status) };
             total += count;
             if total >= READ_BYTES {
                 break;
             }
         }
         cx.waker().wake_by_ref();
-        self.poll_timers(cx)
+        self.poll_timers(cx, status)
     }
 
     /// Reads once, and returns the number of bytes. Ready if there may be more to read. Pending while the output is full.
-    fn poll_input(&mut self, cx: &mut Context<'_>, space: &mut [u8]) -> Result<Poll<usize>, End> {
-        let room = OUTPUT_BYTES_MAX.saturating_sub(self.shared.lock().output_waiting());
+    fn poll_input(&mut self, cx: &mut Context<'_>, space: &mut [u8], status: &mut Status) -> Result<Poll<usize>, End> {
+        let room = OUTPUT_BYTES_MAX.saturating_sub(status.waiting);
         if room == 0 {
             // Reading resumes when [`Self::poll_output`] makes room.
             return Ok(Poll::Pending);
@@ -165,10 +172,28 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             Poll::Ready(Err(error)) => Err(Some(error.into())),
             Poll::Ready(Ok(())) if buffer.filled().is_empty() => Err(self.at_end_of_input()),
             Poll::Ready(Ok(())) => {
-                let received = self.shared.lock().receive(buffer.filled(), now());
-                received.map(|()| Poll::Ready(buffer.filled().len())).map_err(|error| Some(error.into()))
+                *status = self.receive(buffer.filled(), cx).map_err(|error| Some(error.into()))?;
+                Ok(Poll::Ready(buffer.filled().len()))
             }
         }
+    }
+
+    /// Passes input to the streams, and wakes their readers.
+    ///
+    /// A reader usually writes next, which wakes this task. tokio runs the task that was woken last first, so each of those writes
+    /// would get a system call of its own. After waking several readers, this task therefore queues itself behind them, and then
+    /// finds all their writes at once.
+    fn receive(&mut self, input: &[u8], cx: &Context<'_>) -> Result<Status, SessionError> {
+        let mut readers = READERS.take();
+        let mut inner = self.shared.lock();
+        let received = inner.receive(input, now(), &mut readers).map(|()| inner.status());
+        drop(inner);
+        if readers.len() > 1 && input.len() <= readers.len() * GATHERED_BYTES_MAX {
+            cx.waker().wake_by_ref();
+        }
+        readers.drain(..).for_each(Waker::wake);
+        READERS.set(readers);
+        received
     }
 
     fn at_end_of_input(&self) -> End {
@@ -176,20 +201,16 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         (!is_clean).then(|| io::Error::from(io::ErrorKind::UnexpectedEof).into())
     }
 
-    /// Writes until the connection takes no more bytes or nothing is left.
-    fn poll_output(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        let was_waiting = self.shared.lock().output_waiting();
-        let mut total = 0;
-        while self.has_output() {
-            match Pin::new(&mut self.io).poll_write(cx, &self.writing[self.written..]) {
-                Poll::Ready(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
-                Poll::Ready(Ok(count)) => {
-                    self.written += count;
-                    total += count;
-                }
-                Poll::Ready(Err(error)) => return Err(error),
-                Poll::Pending => break,
-            }
+    /// Writes the output that waits now, as far as the connection takes it.
+    fn poll_output(&mut self, cx: &mut Context<'_>) -> io::Result<Status> {
+        let was_blocked = !self.writing.is_empty();
+        let mut total = if was_blocked { self.write_taken(cx)? } else { 0 };
+        if self.writing.is_empty() {
+            let mut inner = self.shared.lock();
+            inner.session.swap_output(&mut self.writing);
+            inner.writing = self.writing.len();
+            drop(inner);
+            total += self.write_taken(cx)?;
         }
         if total > 0
             && let Poll::Ready(Err(error)) = Pin::new(&mut self.io).poll_flush(cx)
@@ -198,42 +219,43 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         }
         let mut inner = self.shared.lock();
         inner.writing = self.writing.len() - self.written;
-        let waiting = inner.output_waiting();
-        self.stall.after_write(total, waiting, now());
-        if waiting < OUTPUT_WRITERS_MAX {
+        if was_blocked || inner.writing > 0 {
+            let now = now();
+            self.stall.after_write(total, inner.writing, now);
+            if was_blocked && total > 0 {
+                inner.session.output_progressed(now);
+            }
+        }
+        let status = inner.status();
+        if status.waiting < OUTPUT_WRITERS_MAX {
             inner.wake_writers();
         }
-        if was_waiting >= OUTPUT_BYTES_MAX && waiting < OUTPUT_BYTES_MAX {
+        if status.waiting + total >= OUTPUT_BYTES_MAX && status.waiting < OUTPUT_BYTES_MAX {
             cx.waker().wake_by_ref(); // reading was paused
         }
-        Ok(())
+        Ok(status)
     }
 
-    /// Takes the session's next output once the last is written. Returns false if there is none.
-    fn has_output(&mut self) -> bool {
-        if self.written < self.writing.len() {
-            return true;
+    /// Writes from `writing`, and returns the number of bytes. `writing` is empty afterwards, unless the connection is full.
+    fn write_taken(&mut self, cx: &mut Context<'_>) -> io::Result<usize> {
+        let before = self.written;
+        while self.written < self.writing.len() {
+            match Pin::new(&mut self.io).poll_write(cx, &self.writing[self.written..])? {
+                Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Poll::Ready(count) => self.written += count,
+                Poll::Pending => return Ok(self.written - before),
+            }
         }
         self.writing.clear();
-        self.written = 0;
-        let mut inner = self.shared.lock();
-        if inner.session.output_len() == 0 {
-            self.writing.shrink_to(OUTPUT_KEPT_BYTES);
-            return false;
-        }
-        inner.session.swap_output(&mut self.writing);
-        inner.writing = self.writing.len();
-        true
+        self.writing.shrink_to(OUTPUT_KEPT_BYTES);
+        Ok(std::mem::take(&mut self.written) - before)
     }
 
-    fn poll_timers(&mut self, cx: &mut Context<'_>) -> Result<(), End> {
+    fn poll_timers(&mut self, cx: &mut Context<'_>, mut status: Status) -> Result<(), End> {
         loop {
-            let (next, write_timeout) = {
-                let inner = self.shared.lock();
-                (inner.session.poll_timeout(), inner.session.config().write_timeout)
-            };
-            let stalled = self.stall.deadline(write_timeout);
-            let Some(deadline) = next.into_iter().chain(stalled).min() else {
+            let stalled =
+                if self.writing.is_empty() { None } else { self.stall.deadline(self.shared.lock().session.patience()) };
+            let Some(deadline) = earliest(status.timeout, stalled) else {
                 self.sleep = None;
                 return Ok(());
             };
@@ -245,7 +267,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
                 return Err(Some(SessionError::WriteTimeout.into()));
             }
             self.shared.lock().handle_timeout(now).map_err(|error| Some(error.into()))?;
-            self.poll_output(cx).map_err(|error| Some(error.into()))?;
+            status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
         }
     }
 

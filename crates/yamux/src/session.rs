@@ -1,9 +1,10 @@
 //! The protocol: one [`Session`] per connection.
 //!
 //! Parts: opening and accepting streams ([`open`]), received frames to events ([`receive`]), writes to frames ([`send`]),
-//! keepalive and timeouts ([`timers`]).
+//! the pace of long transfers ([`pacing`]), keepalive and timeouts ([`timers`]).
 
 mod open;
+mod pacing;
 mod receive;
 mod send;
 mod timers;
@@ -69,6 +70,11 @@ pub struct Session<T> {
     /// Latest `now` at which input came.
     last_input: Instant,
     keepalive: Option<Keepalive>,
+    /// The last keepalive ping and its time, until its pong.
+    keepalive_ping: Option<(PingId, Instant)>,
+    /// Time that the last answered ping took.
+    round_trip: Duration,
+    pacing: Option<Box<pacing::Pacing>>,
     over: Option<SessionError>,
     /// Bytes in all streams' backlogs.
     backlog_bytes: usize,
@@ -101,6 +107,9 @@ impl<T> Session<T> {
             closes: Deadlines::default(),
             clock: now,
             last_input: now,
+            keepalive_ping: None,
+            round_trip: Duration::ZERO,
+            pacing: None,
             over: None,
             backlog_bytes: 0,
             body: Body::default(),
@@ -361,7 +370,8 @@ fn waits_for_fin<T>(streams: &Slab<Stream<T>>, key: StreamKey) -> bool {
     live(streams, key).is_some_and(|stream| stream.state == StreamState::LocalClosed)
 }
 
-fn earliest(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
+#[inline]
+pub(crate) fn earliest(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),
         (one, other) => one.or(other),

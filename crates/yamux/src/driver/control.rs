@@ -47,7 +47,7 @@ impl Control {
     pub async fn ping(&self) -> Result<Duration, PingError> {
         let (answer, limit) = {
             let mut inner = self.shared.lock();
-            (inner.ping(now()).ok_or(PingError::Over)?, inner.session.config().write_timeout)
+            (inner.ping(now()).ok_or(PingError::Over)?, inner.session.patience())
         };
         match tokio::time::timeout(limit, answer).await {
             Ok(Ok(rtt)) => Ok(rtt),

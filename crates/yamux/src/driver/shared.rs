@@ -30,6 +30,8 @@ impl Shared {
             accept_queue: VecDeque::new(),
             accepting: Accepting::default(),
             driver: None,
+            is_driver_woken: false,
+            paced_waiters: Vec::new(),
             openers: Vec::new(),
             output_waiters: Vec::new(),
             pongs: Vec::new(),
@@ -39,6 +41,7 @@ impl Shared {
         })))
     }
 
+    #[inline]
     pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
         // A panic under the lock leaves nothing half done that others depend on.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -57,6 +60,15 @@ enum Phase {
     Ended,
 }
 
+/// What the driver last saw. A handle that changes any of it wakes the driver, so the driver needs no lock to look again.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Status {
+    /// Bytes that wait to be written to the connection.
+    pub(super) waiting: usize,
+    pub(super) is_closing: bool,
+    pub(super) timeout: Option<Instant>,
+}
+
 #[derive(Debug, Default)]
 struct Accepting {
     is_off: bool,
@@ -73,13 +85,23 @@ struct Cell {
     is_finished: bool,
     /// The stream was reset by either side, or its session ended.
     is_reset: bool,
+    /// For a paced stream, the bytes that it may write even if other streams have taken all room.
+    paced_share: Option<u32>,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
 
 impl Cell {
     fn new(key: StreamKey) -> Self {
-        Self { key, input: BytesMut::new(), is_finished: false, is_reset: false, reader: None, writer: None }
+        Self {
+            key,
+            input: BytesMut::new(),
+            is_finished: false,
+            is_reset: false,
+            paced_share: None,
+            reader: None,
+            writer: None,
+        }
     }
 
     fn finish_input(&mut self) {
@@ -102,6 +124,10 @@ pub(super) struct Inner {
     accept_queue: VecDeque<CellId>,
     accepting: Accepting,
     driver: Option<Waker>,
+    /// The driver has been woken since its last poll began.
+    is_driver_woken: bool,
+    /// Paced streams whose writers wait for a pong.
+    paced_waiters: Vec<CellId>,
     /// Tasks that wait to open a stream.
     openers: Vec<Waker>,
     /// Streams whose writers wait for output to be written.

@@ -66,6 +66,12 @@ impl Stream {
         polled
     }
 
+    /// Writes only as fast as the link delivers from now on, so that other streams do not wait behind this one.
+    #[doc(hidden)]
+    pub fn pace(&mut self) {
+        self.shared.lock().pace(self.cell);
+    }
+
     /// Ends the stream in both directions at once.
     pub fn reset(&mut self) {
         self.shared.lock().reset(self.cell);

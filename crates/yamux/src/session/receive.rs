@@ -164,6 +164,7 @@ impl<T> Session<T> {
         }
     }
 
+    #[inline]
     fn next_pending(&mut self) -> Option<Event<'static>> {
         let event = self.pending.next(self.body.remaining == 0)?;
         match event {
@@ -186,6 +187,7 @@ impl<T> Session<T> {
         Some(event)
     }
 
+    #[inline]
     fn next_piece<'i>(&mut self, input: &mut &'i [u8]) -> Option<Event<'i>> {
         let wanted = usize::try_from(self.body.remaining).unwrap_or(usize::MAX);
         let (bytes, rest) = input.split_at(wanted.min(input.len()));
@@ -196,12 +198,14 @@ impl<T> Session<T> {
     }
 
     /// Ends a data frame after the embedder has handled its last part.
+    #[inline]
     fn end_body(&mut self) {
         if let Some(stream) = self.body.stream.take() {
             self.grant_if_due(stream);
         }
     }
 
+    #[inline]
     fn grant_if_due(&mut self, stream: StreamKey) {
         let full = self.config.window();
         let Some(entry) = self.stream_mut(stream).filter(|entry| entry.state.can_receive()) else { return };
@@ -211,6 +215,7 @@ impl<T> Session<T> {
         }
     }
 
+    #[inline]
     fn next_header(&mut self, input: &mut &[u8]) -> Result<Option<Header>, SessionError> {
         let decoded = match input.split_first_chunk::<HEADER_BYTES>() {
             Some((header, rest)) if self.partial_len == 0 => {
@@ -233,6 +238,7 @@ impl<T> Session<T> {
         decoded.map(Some).map_err(|error| self.end(error.into()))
     }
 
+    #[inline]
     fn on_header(
         &mut self,
         header: Header,
@@ -259,9 +265,14 @@ impl<T> Session<T> {
             return None;
         }
         let id = PingId(header.length);
+        self.confirm_paced(id);
+        if let Some((_, sent)) = self.keepalive_ping.take_if(|(asked, _)| *asked == id) {
+            self.round_trip = rtt(sent, now);
+        }
         let place = self.pings.iter().position(|(asked, _)| *asked == id)?;
         let (_, sent) = self.pings.remove(place)?;
-        Some(Event::Pong { id, rtt: rtt(sent, now) })
+        self.round_trip = rtt(sent, now);
+        Some(Event::Pong { id, rtt: self.round_trip })
     }
 
     fn on_stream_frame(&mut self, header: Header, make: &mut impl FnMut() -> T) -> Result<(), SessionError> {

@@ -51,6 +51,7 @@ impl<T> Session<T> {
 
     /// Begins a data frame in the output: append the payload to [`output_mut`](Self::output_mut), then call
     /// [`end_data`](Self::end_data). Nothing else may happen to the session in between.
+    #[inline]
     pub fn begin_data(&mut self, stream: StreamKey) -> FrameStart {
         let at = self.output.len();
         self.output.extend_from_slice(&[0; HEADER_BYTES]);
@@ -191,6 +192,7 @@ impl<T> Session<T> {
 }
 
 #[expect(clippy::expect_used, reason = "cannot fail, as its text says")]
+#[inline]
 fn data_header(stream: StreamId, length: usize) -> Header {
     let length = u32::try_from(length).expect("a send window is a u32, so what it allows is");
     Header { kind: Kind::Data, flags: Flags::NONE, stream: stream.0, length }

@@ -1,6 +1,6 @@
 //! Timeouts: keepalive, open timeout and close timeout.
 
-use super::{PingId, Session, earliest, waits_for_ack, waits_for_fin};
+use super::{Session, earliest, waits_for_ack, waits_for_fin};
 use crate::error::SessionError;
 use crate::frame::{Flags, Kind};
 use std::time::{Duration, Instant};
@@ -42,7 +42,7 @@ impl<T> Session<T> {
     /// Pass all received bytes to the session first. Otherwise the keepalive misses them and may end the session.
     ///
     /// # Errors
-    /// The session is over: no input came for the write timeout after a keepalive ping ([`SessionError::KeepaliveTimeout`]), or
+    /// The session is over: no input came for the write timeout and three round trips after a keepalive ping ([`SessionError::KeepaliveTimeout`]), or
     /// the peer did not acknowledge a stream ([`SessionError::OpenTimeout`]).
     pub fn handle_timeout(&mut self, now: Instant) -> Result<(), SessionError> {
         self.clock = now;
@@ -71,6 +71,21 @@ impl<T> Session<T> {
         self.clock = now;
     }
 
+    /// Returns the time to wait for a pong or for a write: the write timeout plus three round trips, up to three write timeouts in all.
+    pub(crate) fn patience(&self) -> Duration {
+        let limit = self.config.write_timeout;
+        limit.saturating_add((self.round_trip * 3).min(limit.saturating_mul(2)))
+    }
+
+    /// Reports that a full connection has taken more bytes. The peer reads, and a keepalive ping may still wait behind the rest.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn output_progressed(&mut self, now: Instant) {
+        let patience = self.patience();
+        if let Some(Keepalive { at, asked: Some(_), .. }) = &mut self.keepalive {
+            *at = now + patience;
+        }
+    }
+
     /// Postpones the keepalive after a ping of the peer. A Go peer pings one interval after its last pong, so a ping of this side
     /// would always come a moment earlier, and an idle session would pay for two.
     pub(super) fn expect_next_ping(&mut self, now: Instant) {
@@ -94,10 +109,10 @@ impl<T> Session<T> {
             Some(asked) if self.last_input < asked => return Err(self.end(SessionError::KeepaliveTimeout)),
             _ if now < next_ping => Keepalive::idle_until(next_ping),
             _ => {
-                let PingId(_) = self.send_ping();
+                self.keepalive_ping = Some((self.send_ping(), now));
                 // The grace counts towards the wait for the pong, so that a dead peer is detected no later.
                 let used = if keepalive.has_grace { self.ping_grace().min(now - next_ping) } else { Duration::ZERO };
-                Keepalive { at: now + (self.config.write_timeout - used), asked: Some(now), has_grace: false }
+                Keepalive { at: now + (self.patience() - used), asked: Some(now), has_grace: false }
             }
         };
         self.keepalive = Some(next);

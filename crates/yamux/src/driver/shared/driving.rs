@@ -1,17 +1,23 @@
 //! Operations of the driver on the shared state: input, timeouts, end.
 
-use super::{Cell, CellId, Inner, Phase, wake};
+use super::{Cell, CellId, Inner, Phase, Status, wake};
 use crate::error::SessionError;
 use crate::session::{Event, StreamKey};
 use std::task::Waker;
 use std::time::Instant;
 
 impl Inner {
-    pub(in crate::driver) fn register_driver(&mut self, waker: &Waker) {
+    pub(in crate::driver) fn begin_poll(&mut self, waker: &Waker) -> Status {
+        self.is_driver_woken = false;
         match &mut self.driver {
             Some(known) => known.clone_from(waker),
             none => *none = Some(waker.clone()),
         }
+        self.status()
+    }
+
+    pub(in crate::driver) fn status(&self) -> Status {
+        Status { waiting: self.output_waiting(), is_closing: self.is_closing(), timeout: self.session.poll_timeout() }
     }
 
     /// Returns the number of bytes that wait to be written to the connection.
@@ -23,10 +29,17 @@ impl Inner {
         self.phase == Phase::Closing
     }
 
-    pub(in crate::driver) fn receive(&mut self, mut input: &[u8], now: Instant) -> Result<(), SessionError> {
+    /// Handles input. `readers` gets the tasks that have new data, which the caller wakes after it has released the lock.
+    pub(in crate::driver) fn receive(
+        &mut self,
+        mut input: &[u8],
+        now: Instant,
+        readers: &mut Vec<Waker>,
+    ) -> Result<(), SessionError> {
         while let Some(event) = self.session.receive(&mut input, now)? {
-            self.on_event(event);
+            self.on_event(event, readers);
         }
+        self.wake_paced();
         Ok(())
     }
 
@@ -44,7 +57,7 @@ impl Inner {
         Ok(())
     }
 
-    fn on_event(&mut self, event: Event<'_>) {
+    fn on_event(&mut self, event: Event<'_>, readers: &mut Vec<Waker>) {
         match event {
             Event::Opened(key) => self.on_opened(key),
             Event::Acked(_) | Event::GoAway(_) => self.wake_openers(),
@@ -52,7 +65,9 @@ impl Inner {
                 // Without a handle, the data is dropped and not granted anew: the window runs out, or the peer finishes first.
                 if let Some(cell) = self.cell_of(stream) {
                     cell.input.extend_from_slice(bytes);
-                    wake(&mut cell.reader);
+                    if let Some(reader) = cell.reader.take() {
+                        readers.push(reader);
+                    }
                 }
             }
             Event::Writable(stream) => {
@@ -119,6 +134,20 @@ impl Inner {
         self.wake_openers();
     }
 
+    /// Divides new room among the paced writers. Without shares, the first of them would take all of it each time.
+    fn wake_paced(&mut self) {
+        if self.paced_waiters.is_empty() || self.session.paced_room() == 0 {
+            return;
+        }
+        let share = self.session.paced_room().div_ceil(self.paced_waiters.len());
+        for id in self.paced_waiters.drain(..) {
+            if let Some(cell) = self.cells.get_mut(id) {
+                cell.paced_share = Some(share as u32); // at most a chunk
+                wake(&mut cell.writer);
+            }
+        }
+    }
+
     /// Ends the session: from now on, streams can only read buffered data.
     pub(in crate::driver) fn end(&mut self) {
         if matches!(self.phase, Phase::Over | Phase::Ended) {
@@ -146,7 +175,9 @@ impl Inner {
     }
 
     pub(super) fn wake_driver(&mut self) {
-        if let Some(driver) = &self.driver {
+        if let Some(driver) = &self.driver
+            && !std::mem::replace(&mut self.is_driver_woken, true)
+        {
             driver.wake_by_ref();
         }
     }

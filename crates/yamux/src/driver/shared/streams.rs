@@ -1,7 +1,7 @@
 //! Operations of a stream's handle on the shared state: read, write, close.
 
 use super::{Cell, CellId, Inner, over, was_reset};
-use crate::driver::OUTPUT_WRITERS_MAX;
+use crate::driver::{OUTPUT_WRITERS_MAX, now};
 use crate::frame::HEADER_BYTES;
 use crate::session::StreamKey;
 use bytes::{Buf, BytesMut};
@@ -83,19 +83,34 @@ impl Inner {
         }
         let room = OUTPUT_WRITERS_MAX.saturating_sub(self.output_waiting());
         let window = self.session.send_window(key) as usize;
-        let count = length.min(room).min(window);
+        let paced = self.cells[id].paced_share.map(|share| self.session.paced_room().max(share as usize));
+        let count = length.min(room).min(window).min(paced.unwrap_or(usize::MAX));
         if count > 0 {
             self.write_frame(key, parts, count);
+            if let Some(share) = &mut self.cells[id].paced_share {
+                *share = share.saturating_sub((HEADER_BYTES + count) as u32);
+                self.session.advance(now());
+                self.session.sent_paced(count);
+            }
             self.wake_driver();
             return Poll::Ready(Ok(count));
         }
         if let Some(cell) = self.cells.get_mut(id) {
             cell.writer = Some(cx.waker().clone());
         }
+        if paced == Some(0) && !self.paced_waiters.contains(&id) {
+            self.paced_waiters.push(id);
+        }
         if room == 0 && !self.output_waiters.contains(&id) {
             self.output_waiters.push(id);
         }
         Poll::Pending
+    }
+
+    pub(in crate::driver) fn pace(&mut self, id: CellId) {
+        if let Some(cell) = self.cells.get_mut(id) {
+            cell.paced_share = Some(0);
+        }
     }
 
     /// Puts the first `count` bytes of `parts` into one frame. The stream's window has room for them.
@@ -157,6 +172,7 @@ impl Inner {
     pub(in crate::driver) fn drop_handle(&mut self, id: CellId, now: Instant) {
         let Some(cell) = self.cells.try_remove(id) else { return };
         self.output_waiters.retain(|waiting| *waiting != id);
+        self.paced_waiters.retain(|waiting| *waiting != id);
         if let Some(place) = self.session.get_mut(cell.key) {
             *place = None;
         }

@@ -42,6 +42,20 @@ fn a_peer_that_answers_is_pinged_every_interval() {
 }
 
 #[test]
+fn the_wait_for_a_pong_follows_the_round_trip_up_to_a_limit() {
+    let mut server = Peer::server();
+    for (round, (patience, round_trip)) in (0..).zip([(10, 2), (16, 12), (30, 29), (30, 0), (10, 0)]) {
+        while server.session.output_len() == 0 {
+            next_timeout(&mut server).expect("alive");
+        }
+        assert_eq!(server.output(), ping(SYN, round));
+        assert_eq!(server.session.poll_timeout(), Some(server.now + SECOND * patience));
+        server.pass(SECOND * round_trip);
+        server.feed(&[ping(ACK, round)]);
+    }
+}
+
+#[test]
 fn a_peer_that_sends_is_not_pinged() {
     let mut server = Peer::server();
     for _ in 0..10 {
