@@ -44,6 +44,7 @@ where
         self.inner.poll_ready(cx)
     }
 
+    #[inline]
     fn call(&mut self, request: R) -> Self::Future {
         let method = request.info().method;
         // A handler that panicked is not used again in this call. State that it shares with others stays valid (locks that do
@@ -77,6 +78,7 @@ where
 {
     type Output = Result<T, E>;
 
+    #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         let State::Running(future) = &mut this.state else {

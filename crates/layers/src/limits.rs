@@ -93,6 +93,7 @@ where
         self.inner.poll_ready(cx)
     }
 
+    #[inline]
     fn call(&mut self, request: R) -> Self::Future {
         let info = request.info();
         if let Some(exceeded) = self.shared.limits.count(info.method.operation) {
@@ -122,6 +123,7 @@ where
 {
     type Output = Result<T, E>;
 
+    #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         match &mut self.state {
             State::Running(future) => Pin::new(future).poll(cx),

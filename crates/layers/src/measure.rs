@@ -125,6 +125,7 @@ where
         self.inner.poll_ready(cx)
     }
 
+    #[inline]
     fn call(&mut self, request: R) -> Self::Future {
         let info = request.info();
         let peer = info.peer;
@@ -179,6 +180,7 @@ where
 {
     type Output = Result<T, E>;
 
+    #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Poll::Ready(result) = Pin::new(&mut self.inner).poll(cx) else { return Poll::Pending };
         let Some(sample) = self.sample.take() else { return Poll::Ready(result) };

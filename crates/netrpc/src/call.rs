@@ -34,6 +34,7 @@ pub struct Call<'b> {
 impl Call<'_> {
     /// Returns the `Token` of the request's header, an extension that Go's codec neither writes nor reads. Ask for it within the
     /// service's `call`: its future no longer has it.
+    #[inline]
     pub fn token(&self) -> Option<GoStr> {
         TOKEN.with_borrow(Clone::clone)
     }
@@ -46,12 +47,14 @@ impl Call<'_> {
 
     /// Returns the method as the header describes it. Ask for it within the service's `call`.
     #[doc(hidden)]
+    #[inline]
     pub fn form(&self) -> Form {
         FORM.get().unwrap_or_default()
     }
 
     /// Takes the `Metadata` of the header. Ask for it within the service's `call`.
     #[doc(hidden)]
+    #[inline]
     pub fn take_metadata(&self) -> Vec<(String, String)> {
         METADATA.take().unwrap_or_default()
     }

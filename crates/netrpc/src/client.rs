@@ -206,10 +206,6 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         }
         let reply = self.value(seq, REPLY_BYTES_MAX).await?;
         self.broken = false;
-        if self.input.is_empty() {
-            // An empty rest would still hold the reply's allocation.
-            self.input = BytesMut::new();
-        }
         Ok(Responded { error: header.error, body: reply })
     }
 
@@ -235,6 +231,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         let mut scanned = 0;
         loop {
             match scanner.feed(&self.input[scanned..])? {
+                // Splitting would allocate a reference count.
+                Scan::Complete { used } if scanned + used == self.input.len() => {
+                    return Ok(std::mem::take(&mut self.input).freeze());
+                }
                 Scan::Complete { used } => return Ok(self.input.split_to(scanned + used).freeze()),
                 Scan::More => scanned = self.input.len(),
             }

@@ -53,7 +53,7 @@ struct NamedFields {
 
 /// Returns the value of a key as a `T`. A value of any other type is ignored, as Go ignores the whole key.
 fn typed<T: serde::de::DeserializeOwned>(value: &Value) -> Option<T> {
-    if *value == Value::default() {
+    if matches!(value, Value::Nil) {
         return None;
     }
     proconsul_msgpack::from_slice(&proconsul_msgpack::to_vec(value).ok()?).ok()
@@ -140,8 +140,8 @@ pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>,
                 token: Some(token).filter(|token| !token.as_bytes().is_empty()),
                 traceparent: traceparent.as_str().and_then(|text| text.as_bytes().try_into().ok()),
                 tracestate: tracestate.as_str().and_then(|text| str::from_utf8(text.as_bytes()).ok()).map(Box::from),
-                wants_hops: hops == Value::Bool(true),
-                metadata: typed::<BTreeMap<_, _>>(&metadata).into_iter().flatten().collect(),
+                wants_hops: matches!(hops, Value::Bool(true)),
+                metadata: typed::<BTreeMap<_, _>>(&metadata).map_or_else(Vec::new, Vec::from_iter),
                 form: Form {
                     arguments: typed(&arguments).map(|(all, required)| Arity { all, required }),
                     streams: typed(&streams).unwrap_or(0),
@@ -167,6 +167,7 @@ const HOPS_KEY: &[u8] = b"\xa4Hops";
 
 /// Reads the form that every Go client writes without a decoder, also with `Timeout` and the usual additions. `None`
 /// means another form, or an incomplete header.
+#[inline]
 fn read_usual(data: &[u8]) -> Option<Read<'_>> {
     let (&keys @ 0x82..=0x87, rest) = data.split_first()? else { return None };
     let (seq, rest) = read_uint(rest.strip_prefix(SEQ_KEY)?)?;
@@ -210,6 +211,7 @@ fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
 /// Reads the header that every server writes before a reply, without a decoder. Returns its number and its length; `None` means an
 /// error, another form, or an incomplete header.
 #[cfg(feature = "tokio")]
+#[inline]
 pub(crate) fn read_usual_response(data: &[u8]) -> Option<(RequestSeq, usize)> {
     let (seq, rest) = read_uint(data.strip_prefix(b"\x83\xa5Error\xa0")?.strip_prefix(SEQ_KEY)?)?;
     let (_, rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;
@@ -217,6 +219,7 @@ pub(crate) fn read_usual_response(data: &[u8]) -> Option<(RequestSeq, usize)> {
 }
 
 /// Returns an unsigned integer, and the bytes after it.
+#[inline]
 fn read_uint(data: &[u8]) -> Option<(u64, &[u8])> {
     Some(match data.split_first()? {
         (&small @ 0..=0x7f, rest) => (small.into(), rest),
@@ -229,6 +232,7 @@ fn read_uint(data: &[u8]) -> Option<(u64, &[u8])> {
 }
 
 /// Returns a string of less than 64 KiB, and the bytes after it.
+#[inline]
 fn read_raw(data: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = match data.split_first()? {
         (&fix @ 0xa0..=0xbf, rest) => (usize::from(fix & 0x1f), rest),
@@ -385,6 +389,7 @@ pub fn write_error(out: &mut Vec<u8>, error: &[u8], seq: RequestSeq, method: &[u
     out.push(0x80);
 }
 
+#[inline]
 fn write_uint(out: &mut Vec<u8>, value: u64) {
     match value {
         0..=0x7f => out.push(value as u8),
@@ -404,6 +409,7 @@ fn write_uint(out: &mut Vec<u8>, value: u64) {
     }
 }
 
+#[inline]
 fn write_raw(out: &mut Vec<u8>, bytes: &[u8]) {
     match bytes.len() {
         length @ 0..=31 => out.push(0xa0 | length as u8),

@@ -104,6 +104,7 @@ enum Look {
 
 impl Partial {
     /// Looks for the end of the body in `bytes`, which start with the body and may go past it.
+    #[inline]
     fn look(&mut self, bytes: &[u8], methods: &MethodTable) -> Look {
         let own_max = methods.own_body_bytes_max;
         if let Body::Scanned { scanner, scanned } = &mut self.body {
@@ -190,6 +191,7 @@ impl Intake {
     }
 
     /// Returns the step for a body at the start of `rest`.
+    #[inline]
     fn body<'d>(
         &mut self,
         asked: Asked,
@@ -237,6 +239,7 @@ impl Intake {
     }
 
     /// Ends the pending call after its answer, so that the next one may be read.
+    #[inline]
     pub fn answered(&mut self) {
         if matches!(self.phase, Phase::Busy) {
             self.phase = Phase::Header;

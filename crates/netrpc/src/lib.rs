@@ -12,6 +12,8 @@ mod extras; // keys of a header for services other than Consul's
 mod fault; // an error that is sent to the caller
 mod header; // request and response headers
 mod intake; // splits the bytes of one stream into calls
+#[cfg(feature = "tokio")]
+mod legacy; // superseded items
 mod methods; // method names that a listener offers
 mod registry; // handlers by method
 mod shared_body; // keeps a large request without a copy

@@ -27,14 +27,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+#[allow(deprecated, reason = "the name stays for programs that have it")]
+pub use crate::legacy::FAREWELL_MAX;
 pub use connection::Connection;
 pub use describe::{ASKING_MAX, CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, StreamDescription};
 #[doc(hidden)]
 pub use duplex::Duplex;
 pub use go_away::GO_AWAY_ANSWER_MAX;
 pub use large_answers::LARGE_BYTES_PER_TURN;
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use lingering_close::FAREWELL_MAX;
 pub use lingering_close::LINGERING_CLOSE_MAX;
 pub use output::{OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING};
 use proconsul_types::MethodRow;

@@ -168,7 +168,7 @@ where
 
     /// Returns the next result that is ready, with its destination and the arrival of the call's first byte.
     pub(super) fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<(To<K>, u32, F::Output)> {
-        loop {
+        while !self.futures.is_empty() {
             match Pin::new(&mut self.futures).poll_next(cx) {
                 Poll::Ready(Some(Ok((number, result)))) => {
                     if let Some(slot) = self.remove(number) {
@@ -176,9 +176,10 @@ where
                     }
                 }
                 Poll::Ready(Some(Err(_aborted))) => {}
-                Poll::Ready(None) | Poll::Pending => return Poll::Pending,
+                Poll::Ready(None) | Poll::Pending => break,
             }
         }
+        Poll::Pending
     }
 }
 

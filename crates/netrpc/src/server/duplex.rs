@@ -2,7 +2,8 @@
 //!
 //! The call stays parked, so a graceful stop waits for it, and the loss of its client cancels it. Its task and the connection's task
 //! share two small buffers. The connection takes output only as far as the stream's window allows, and opens the peer's window only for
-//! input that the call has read. So a stream that is not read holds none of the session's backlog, and delays no other call.
+//! input that the call has read. So a stream that is not read holds none of the session's backlog.
+//! The output is also paced, so that other calls do not wait behind it on a narrow link.
 use std::{
     collections::HashMap,
     fmt, io,
@@ -19,7 +20,7 @@ use super::connection::Delivery;
 use crate::ReplyTo;
 
 /// Bytes that a call may write ahead of its stream's window.
-const OUTPUT_BYTES_MAX: usize = 64 * 1024;
+const OUTPUT_BYTES_MAX: usize = 48 * 1024;
 
 /// The call's end of its stream. Reads and writes never fail: when the peer goes, the connection drops the [parked](crate::Parked) call.
 #[derive(Clone)]

@@ -28,6 +28,7 @@ impl LargeAnswers {
     }
 
     /// Returns true if `method` has given a large answer before.
+    #[inline]
     pub(super) fn is_large(&self, method: u16) -> bool {
         self.methods.as_ref().is_some_and(|methods| methods.contains(&method))
     }
@@ -38,6 +39,7 @@ impl LargeAnswers {
     }
 
     /// Records that a call of `method` was answered with `bytes` bytes.
+    #[inline]
     pub(super) fn answered(&mut self, method: u16, bytes: usize) {
         if bytes > LARGE_ANSWER_BYTES {
             self.in_turn += bytes;

@@ -12,10 +12,6 @@ use super::{End, timer::Timer};
 /// Time that a peer has to close its side after the server has closed the server's side.
 pub const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
 
-/// Former name of [`LINGERING_CLOSE_MAX`].
-#[deprecated(note = "renamed to `LINGERING_CLOSE_MAX`")]
-pub const FAREWELL_MAX: Duration = LINGERING_CLOSE_MAX;
-
 /// Number of reads in one turn, after which the task yields to other connections.
 const READS_PER_TURN: usize = 16;
 

@@ -69,6 +69,8 @@ pub struct SessionServer<IO, S, F> {
     /// Streams with buffered requests that wait until the socket accepts the output, or for the next turn. First in,
     /// first out.
     blocked_on_peer: VecDeque<StreamKey>,
+    /// Streams that calls have taken over, whose output waits for room on the link. They take turns, one chunk each.
+    paced: VecDeque<StreamKey>,
     /// Costly reads are kept from starting, because too many responses are unread.
     holds_reads: bool,
     /// Streams whose next response may be large, in order of arrival. They wait for the backlogs to shrink, or for the
@@ -100,6 +102,8 @@ struct StreamEntry {
     in_slow: bool,
     /// The stream has an entry in [`SessionServer::blocked_on_peer`].
     blocked_on_peer: bool,
+    /// The stream has an entry in [`SessionServer::paced`].
+    paced: bool,
     /// The stream has an entry in [`SessionServer::large_pending`].
     large_pending: bool,
     /// Last arrival of bytes that were not used at once, in milliseconds since the connection began.
@@ -123,6 +127,7 @@ impl<S> Server<S> {
             timer: Timer::default(),
             held: 0,
             blocked_on_peer: VecDeque::new(),
+            paced: VecDeque::new(),
             holds_reads: false,
             large_pending: VecDeque::new(),
             served_newest: false,
@@ -219,6 +224,7 @@ where
         self.turn.large_answers.begin_turn();
         self.take_answers(now, cx);
         for read in 0.. {
+            self.pump_paced();
             self.flush(now, cx)?;
             self.serve_blocked(now, cx);
             if self.closing || self.unsent.len() >= OUTPUT_BYTES_STOP_READING {
@@ -248,6 +254,7 @@ where
         }
         self.serve_large_pending(now, cx);
         self.make_room_for_held_reads(now);
+        self.pump_paced();
         self.flush(now, cx)?;
         if (self.closing || self.is_drained()) && self.unsent.len() == 0 {
             // Pending calls are dropped: their responses could not be sent any more.
@@ -264,7 +271,11 @@ where
         Poll::Ready(if self.closing { Err(End::Malformed) } else { Ok(()) })
     }
 
+    #[inline]
     fn flush(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<(), End> {
+        if self.unsent.len() + self.session.output_len() == 0 {
+            return Ok(());
+        }
         Ok(self.unsent.write(&mut self.io, self.session.output_mut(), now, cx)?)
     }
 
@@ -450,6 +461,7 @@ where
     }
 
     /// Cleans up a stream that yamux reset for lack of room, then enforces the limit on unread responses.
+    #[inline]
     fn after_answer(&mut self, key: StreamKey, now: Instant) {
         if self.session.state(key) == Some(StreamState::Reset) {
             // The session's backlog had no room for the response.
@@ -470,6 +482,9 @@ where
         }
         if self.blocked_on_peer.len() > most {
             self.blocked_on_peer.retain(|key| session.get(*key).is_some_and(|entry| entry.blocked_on_peer));
+        }
+        if self.paced.len() > most {
+            self.paced.retain(|key| session.get(*key).is_some());
         }
         if self.large_pending.len() > most {
             self.large_pending.retain(|key| session.get(*key).is_some_and(|entry| entry.large_pending));
@@ -530,15 +545,14 @@ where
 
     /// Handles due deadlines, and arms the timer for the next one.
     fn wait(&mut self, now: Instant, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
-        let limits = Arc::clone(&self.turn.server.limits);
-        let slow = self.refuse_slow(limits.request_read_timeout, now);
+        let slow = self.refuse_slow(self.turn.server.limits.request_read_timeout, now);
         if self.session.poll_timeout().is_some_and(|due| due <= now) {
             self.session.handle_timeout(now)?;
         }
         if self.session.output_len() > 0 {
             self.flush(now, cx)?;
         }
-        let unsent = self.unsent.deadline(limits.write_timeout);
+        let unsent = self.unsent.deadline(self.turn.server.limits.write_timeout);
         let next = [slow, unsent, self.session.poll_timeout(), self.waiting_until(now), self.go_away.deadline()];
         if self.timer.poll(next.into_iter().flatten().min(), cx) {
             cx.waker().wake_by_ref();

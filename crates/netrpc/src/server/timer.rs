@@ -37,7 +37,7 @@ impl Timer {
                 sleep
             }
             // A slightly earlier deadline is left armed: it is cheaper to wake once for nothing than to arm at every turn.
-            (Some(sleep), Some(armed)) if armed <= next + SLACK && armed > super::now() => sleep,
+            (Some(sleep), Some(armed)) if armed <= next + SLACK && !sleep.is_elapsed() => sleep,
             (Some(sleep), _) => {
                 sleep.as_mut().reset(next.into());
                 sleep

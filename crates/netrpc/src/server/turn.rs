@@ -176,18 +176,18 @@ where
                     };
                     let to = To { stream, seq, method: row };
                     let waiting = sink.waiting();
-                    let token = intake.token().map(|token| Scoped::set(&TOKEN, token.clone()));
-                    let forwarder = intake.caller().map(|_| Scoped::set(&FORWARDER, self.connection.peer()));
-                    let extras = intake.additions().map(|Additions { form, metadata, .. }| {
-                        (
-                            Scoped::set(&FORM, *form),
-                            (!metadata.is_empty()).then(|| Scoped::set(&METADATA, metadata.clone())),
-                        )
-                    });
-                    let trace =
-                        intake.additions().and_then(|additions| self.enter_trace(additions, sink.id(stream), seq));
-                    let answered = self.call(sink, to, Call { info, body }, cx);
-                    drop((token, forwarder, extras, trace));
+                    let call = Call { info, body };
+                    let answered = match intake.additions() {
+                        None => self.call(sink, to, call, cx),
+                        Some(additions @ Additions { token, caller, form, metadata, .. }) => {
+                            let _token = token.clone().map(|token| Scoped::set(&TOKEN, token));
+                            let _forwarder = caller.map(|_| Scoped::set(&FORWARDER, self.connection.peer()));
+                            let _form = Scoped::set(&FORM, *form);
+                            let _metadata = (!metadata.is_empty()).then(|| Scoped::set(&METADATA, metadata.clone()));
+                            let _trace = self.enter_trace(additions, sink.id(stream), seq);
+                            self.call(sink, to, call, cx)
+                        }
+                    };
                     self.large_answers.answered(method, sink.waiting().saturating_sub(waiting));
                     match answered {
                         Answered::Open => intake.answered(),

@@ -19,9 +19,22 @@ where
         self.turn.calls.has_pipes() && self.pump_pipe(key, input).is_some()
     }
 
+    /// Sends the output that has waited for room on the link.
+    pub(super) fn pump_paced(&mut self) {
+        while self.session.paced_room() > 0
+            && let Some(key) = self.paced.pop_front()
+        {
+            if let Some(entry) = self.session.get_mut(key) {
+                entry.paced = false;
+                self.pump(key, &[]);
+            }
+        }
+    }
+
     fn pump_pipe(&mut self, key: StreamKey, input: &[u8]) -> Option<()> {
         let is_behind = self.is_behind();
-        let room = if is_behind { 0 } else { self.session.send_window(key) as usize };
+        let window = self.session.send_window(key) as usize;
+        let room = if is_behind { 0 } else { window.min(self.session.paced_room()) };
         let entry = self.session.get_mut(key)?;
         let number = entry.stream.pending()?;
         let pipe = self.turn.calls.pipe(number)?;
@@ -49,10 +62,14 @@ where
         if pumped.has_more && is_behind && !std::mem::replace(&mut entry.blocked_on_peer, true) {
             self.forget_closed_streams();
             self.blocked_on_peer.push_back(key);
+        } else if pumped.has_more && !is_behind && room < window && !std::mem::replace(&mut entry.paced, true) {
+            self.forget_closed_streams();
+            self.paced.push_back(key);
         }
         self.session.consumed(key, credit);
         if !pumped.output.is_empty() {
             self.session.write(key, &pumped.output);
+            self.session.sent_paced(pumped.output.len());
         }
         if let Some(ok) = pumped.outcome {
             self.turn.end_duplex(number, ok);
