@@ -20,7 +20,8 @@ const UPDATE: &str = "UPDATE_SCHEMA";
 /// line for each of them.
 ///
 /// The types come from their `Deserialize`, and need no other derive. A type that serde reads without saying what it expects is `any`,
-/// and changes inside it are not found: untagged and internally tagged enums, structs with `flatten`, and `serde_json::Value`.
+/// and fails the comparison until it is [allowed](Self::allow_unchecked): enums with `tag` or `untagged`, structs with `flatten`, and
+/// `serde_json::Value`.
 ///
 /// ```
 /// use proconsul_rpc::{Result, Schema};
@@ -41,6 +42,7 @@ pub struct Schema {
     /// The methods, and then the structs and enums.
     #[doc(hidden)]
     pub definitions: Vec<Definition>,
+    unchecked: Vec<String>,
 }
 
 /// A client that [`service`](crate::service) has written.
@@ -58,10 +60,25 @@ impl Schema {
     }
 
     pub(crate) fn of_methods(signatures: &[Signature]) -> Self {
-        Self { definitions: tracer::describe(signatures) }
+        Self { definitions: tracer::describe(signatures), unchecked: Vec::new() }
     }
 
-    /// Names each change since `earlier` that would break a client or a server that still has `earlier`.
+    /// Accepts that changes at one place are not found, because its type is or contains `any`. The failed comparison names the place.
+    ///
+    /// ```
+    /// let schema: proconsul_rpc::Schema = "method Shop.Note\n  argument event any\n  reply unit".parse()?;
+    /// assert_eq!(schema.breaking_changes(&schema).len(), 1);
+    /// assert!(schema.clone().allow_unchecked("Shop.Note.event").breaking_changes(&schema).is_empty());
+    /// # proconsul_rpc::Result::<()>::Ok(())
+    /// ```
+    #[must_use]
+    pub fn allow_unchecked(mut self, place: impl Into<String>) -> Self {
+        self.unchecked.push(place.into());
+        self
+    }
+
+    /// Names each change since `earlier` that would break a client or a server that still has `earlier`. It also names each place
+    /// where such a change would not be found.
     pub fn breaking_changes(&self, earlier: &Self) -> Vec<String> {
         compare::breaking_changes(earlier, self)
     }
@@ -114,6 +131,6 @@ impl FromStr for Schema {
     type Err = SchemaError;
 
     fn from_str(text: &str) -> Result<Self, SchemaError> {
-        text::parse(text).map(|definitions| Self { definitions })
+        text::parse(text).map(|definitions| Self { definitions, unchecked: Vec::new() })
     }
 }

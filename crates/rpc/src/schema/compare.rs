@@ -20,6 +20,7 @@ pub(super) fn breaking_changes(old: &Schema, new: &Schema) -> Vec<String> {
     while let Some((old, new, is_error)) = comparison.due.pop() {
         comparison.definitions(old, new, is_error);
     }
+    comparison.opaque_types();
     comparison.changes
 }
 
@@ -38,6 +39,23 @@ impl<'s> Comparison<'s> {
         let change = format!("{place}: {change}");
         if !self.changes.contains(&change) {
             self.changes.push(change);
+        }
+    }
+
+    /// Reports the places whose types hide their content. Equal texts prove nothing there.
+    fn opaque_types(&mut self) {
+        for definition in &self.new.definitions {
+            for member in definition.members.iter().filter(|member| is_opaque(&member.ty)) {
+                let name = if member.role.has_name() { member.name.clone() } else { member.role.to_string() };
+                let place = format!("{}.{name}", definition.name);
+                if !self.new.unchecked.contains(&place) {
+                    let advice = format!(
+                        "changes cannot be found, because serde does not describe this type (as with `tag`, `untagged` and `flatten`); \
+                         use a plain enum or struct, or test the type yourself and add `.allow_unchecked({place:?})`"
+                    );
+                    self.report(&place, &advice);
+                }
+            }
         }
     }
 
@@ -139,6 +157,10 @@ impl<'s> Comparison<'s> {
             }
         }
     }
+}
+
+fn is_opaque(ty: &Type) -> bool {
+    ty.name == "any" || ty.parts.iter().any(is_opaque)
 }
 
 /// Says what goes wrong with a field or a variant that the version `other` does not have.

@@ -135,8 +135,45 @@ fn each_breaking_change_is_named_and_no_safe_one() {
     ] {
         assert!(FOREST.contains(before));
         let changed: Schema = FOREST.replace(before, after).parse().unwrap();
+        let changed = ["Tree.flat", "Tree.nested"]
+            .iter()
+            .fold(changed, |schema, place| schema.allow_unchecked(place.replace(before, after)));
         assert_eq!(changed.breaking_changes(&FOREST.parse().unwrap()).join("; "), expected);
     }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Internal {
+    Made { id: u8 },
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type", content = "content")]
+enum Adjacent {
+    Made { id: u8 },
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged {
+    Made { id: u8 },
+}
+
+#[proconsul_rpc::service]
+trait Hidden {
+    async fn note(&self, internal: Internal, adjacent: Adjacent, untagged: Vec<Untagged>) -> Result<Option<Flat>>;
+}
+
+#[test]
+fn a_type_that_hides_its_content_passes_only_where_it_is_allowed() {
+    let mut schema = Schema::of::<HiddenClient>();
+    for place in ["Hidden.Note.internal", "Hidden.Note.untagged", "Hidden.Note.reply", "Adjacent.content"] {
+        let changes = schema.breaking_changes(&schema);
+        assert!(changes[0].ends_with(&format!("`.allow_unchecked({place:?})`")), "{changes:?}");
+        schema = schema.allow_unchecked(place);
+    }
+    assert_eq!(schema.breaking_changes(&schema), [""; 0]);
 }
 
 #[test]
