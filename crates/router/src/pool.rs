@@ -246,10 +246,9 @@ impl Inner {
     }
 
     /// Takes a place for a call, and the session with the server if there is one.
-    fn enter(&self, to: &Arc<Peer>) -> Result<(OwnedSemaphorePermit, Option<Arc<Pooled>>), Cause> {
+    fn enter(&self, to: &Arc<Peer>) -> Result<(Arc<()>, Option<Arc<Pooled>>), Cause> {
         let mut table = self.table.lock();
-        let calls = Arc::clone(&table.share(&to.datacenter, &self.options)?.calls);
-        let place = calls.try_acquire_owned().map_err(|_| Cause::TooManyCalls(self.options.calls_max))?;
+        let place = table.call(&to.datacenter, &self.options)?;
         Ok((place, table.session(to)))
     }
 

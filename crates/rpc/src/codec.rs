@@ -46,6 +46,7 @@ impl Codec {
     }
 
     /// Appends a value, or returns `None` and leaves `out` as it was if the value turns out to be long.
+    #[inline]
     pub(crate) fn encode_briefly(self, out: &mut Vec<u8>, value: &impl Serialize) -> Option<Result<(), EncodeError>> {
         match self {
             Self::Consul => proconsul_msgpack::encode_briefly(out, value),
@@ -56,6 +57,7 @@ impl Codec {
     }
 
     /// Decodes what a server has sent.
+    #[inline]
     pub fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T> {
         match self {
             Self::Consul => Ok(proconsul_msgpack::from_slice(bytes)?),

@@ -46,12 +46,14 @@ impl Scope {
         poll_fn(move |cx| self.enter(|| future.poll_unpin(cx)))
     }
 
+    #[inline]
     fn swap(&mut self) {
         CURRENT.with_borrow_mut(|current| std::mem::swap(current, &mut self.0));
     }
 }
 
 /// Returns the deadline of the call whose handler is running.
+#[inline]
 pub(crate) fn deadline() -> Option<Instant> {
     CURRENT.with_borrow(|current| current.as_ref()?.deadline)
 }

@@ -2,6 +2,7 @@
 pub(crate) mod arguments; // callers with fewer or more optional arguments
 mod coding; // keeps long decoding and encoding off a connection's task
 mod handler; // typed handlers as functions of bytes
+mod replies; // encodes a stream of replies
 mod signature; // what a server and a client both know about a method
 
 use std::{fmt, future::Future, sync::Arc};
@@ -16,7 +17,8 @@ use serde::{
 
 pub(crate) use self::{
     coding::Coding,
-    handler::{Failure, Handling, Invocation, Items, Produced},
+    handler::{Failure, Handling, Invocation, Produced},
+    replies::{Encoded, Items},
 };
 pub use self::{
     handler::{ErrorBody, replying, streaming, typed_error, watching},

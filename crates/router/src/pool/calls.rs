@@ -25,13 +25,16 @@ impl Calls {
     /// Counts a call, and takes an idle stream for it if there is one.
     pub(super) fn begin(&self) -> InProgress<'_> {
         let in_flight = self.liveness.begin();
-        let mut idle = self.idle.lock();
-        let mut stream = idle.pop();
+        let mut stream = self.idle.lock().pop();
         // A stream that is not silent was closed by the server meanwhile.
         while stream.as_mut().is_some_and(|stream| !stream.get_mut().is_silent()) {
-            stream = idle.pop();
+            stream = self.idle.lock().pop();
         }
         InProgress { calls: self, in_flight, stream }
+    }
+
+    pub(super) fn close_idle(&self) {
+        self.idle.lock().clear();
     }
 }
 
@@ -42,8 +45,10 @@ impl InProgress<'_> {
             stream.get_mut().ended();
         }
         let mut idle = self.calls.idle.lock();
-        if idle.len() < max {
-            idle.extend(self.stream.take());
+        if idle.len() < max
+            && let Some(stream) = self.stream.take()
+        {
+            idle.push(stream);
         }
         drop(idle);
         self.finish();

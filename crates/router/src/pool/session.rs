@@ -4,7 +4,6 @@ use std::{
     fmt,
     future::pending,
     io,
-    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -89,7 +88,7 @@ impl RpcSession {
     }
 
     fn after_handshake(io: impl Io + 'static, options: &RpcSessionOptions, handshake: Duration) -> Self {
-        let (control, _, driver) = Connection::new(io, Side::Client, Arc::clone(&options.yamux));
+        let (control, _, mut driver) = Connection::new(io, Side::Client, Arc::clone(&options.yamux));
         let (ended, end) = watch::channel(None);
         let (held, abandoned) = oneshot::channel::<()>();
         let calls = Calls::default();
@@ -97,12 +96,11 @@ impl RpcSession {
         let liveness = Arc::clone(&calls.liveness);
         let timing = options.ping_timeout.map(|ping_timeout| Timing { ping_timeout, ..Timing::DEFAULT });
         tokio::spawn(async move {
-            let mut driver = pin!(driver);
             // The driver comes first: what has arrived is read before the server is judged.
             let end = tokio::select! {
                 biased;
                 end = &mut driver => end,
-                _ = abandoned => tokio::join!(driver, closes.close()).0,
+                _ = abandoned => tokio::join!(&mut driver, closes.close()).0,
                 never = watch_silence(&liveness, &closes, timing, handshake) => match never {},
             };
             // Every receiver may have been dropped.
@@ -122,6 +120,8 @@ impl RpcSession {
     /// Puts a token into the header of every request. Consul's methods do not read it: they have their token in the argument.
     #[must_use]
     pub fn with_token(self, token: Option<Arc<Secret>>) -> Self {
+        // Idle streams have the earlier token.
+        self.calls.close_idle();
         Self { token, ..self }
     }
 
@@ -198,11 +198,14 @@ impl RpcSession {
     async fn send(&self, call: Call<'_>, extras: Option<&RequestExtras>) -> Result<Bytes, Cause> {
         let mut progress = self.calls.begin();
         self.liveness().sending(call.body.len());
-        let idle = match progress.stream.take() {
+        let client = match &mut progress.stream {
             Some(idle) => idle,
-            None => Client::new(CallStream::new(self.open().await?)).reading_with(CallStream::poll_read_all),
+            none => none.insert(
+                Client::new(CallStream::new(self.open().await?))
+                    .reading_with(CallStream::poll_read_all)
+                    .with_token(self.token.clone()),
+            ),
         };
-        let client = progress.stream.insert(idle.with_token(self.token.clone()));
         match client
             .exchange(call.method, call.body, call.timeout, call.caller, extras.map(|extras| &extras.header))
             .await

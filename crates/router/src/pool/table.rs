@@ -48,9 +48,9 @@ pub(super) struct Dial {
 }
 
 /// Calls and connections that a datacenter may have at a time.
-#[derive(Clone)]
-pub(super) struct Share {
-    pub(super) calls: Arc<Semaphore>,
+struct Share {
+    /// Each call holds a clone. Clones are made under the table's lock, so their number cannot pass the limit.
+    calls: Arc<()>,
     connections: Arc<Semaphore>,
 }
 
@@ -66,15 +66,25 @@ pub(super) struct Slot {
 
 #[derive(Default)]
 pub(super) struct Table {
-    slots: BTreeMap<Arc<Peer>, Slot>,
+    /// Boxed, because a node of the tree has room for eleven, and most clients have fewer servers.
+    slots: BTreeMap<Arc<Peer>, Box<Slot>>,
     shares: BTreeMap<Arc<str>, Share>,
     is_closed: bool,
 }
 
 impl Share {
     fn new(options: &PoolOptions) -> Self {
-        let bound = |max: usize| Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)));
-        Self { calls: bound(options.calls_max), connections: bound(options.connections_max) }
+        Self {
+            calls: Arc::default(),
+            connections: Arc::new(Semaphore::new(options.connections_max.min(Semaphore::MAX_PERMITS))),
+        }
+    }
+
+    fn enter(&self, calls_max: usize) -> Result<Arc<()>, Cause> {
+        if Arc::strong_count(&self.calls) > calls_max {
+            return Err(Cause::TooManyCalls(calls_max));
+        }
+        Ok(Arc::clone(&self.calls))
     }
 
     fn is_unused(&self) -> bool {
@@ -107,14 +117,19 @@ impl Slot {
 
 impl Table {
     /// Returns the share of a datacenter, for a call or a connection.
-    pub(super) fn share(&mut self, datacenter: &Arc<str>, options: &PoolOptions) -> Result<&Share, Cause> {
+    fn share(&mut self, datacenter: &Arc<str>, options: &PoolOptions) -> Result<&Share, Cause> {
         if self.is_closed {
             return Err(Cause::Closed);
         }
-        if !self.shares.contains_key(datacenter) {
-            self.shares.insert(Arc::clone(datacenter), Share::new(options));
+        Ok(self.shares.entry(Arc::clone(datacenter)).or_insert_with(|| Share::new(options)))
+    }
+
+    /// Takes a place for a call, until it is dropped.
+    pub(super) fn call(&mut self, datacenter: &Arc<str>, options: &PoolOptions) -> Result<Arc<()>, Cause> {
+        match self.shares.get(datacenter) {
+            Some(share) if !self.is_closed => share.enter(options.calls_max),
+            _ => self.share(datacenter, options)?.enter(options.calls_max),
         }
-        self.shares.get(datacenter).ok_or(Cause::Closed)
     }
 
     /// Returns the session with a server, if there is one.
@@ -149,7 +164,7 @@ impl Table {
 
     /// Notes that a server is dialled. Returns whether it has to prove that it answers.
     pub(super) fn begin(&mut self, to: &Arc<Peer>, dial: Dial) -> bool {
-        let unused = || Slot { session: None, dial: None, must_answer: false, used_at: Instant::now() };
+        let unused = || Box::new(Slot { session: None, dial: None, must_answer: false, used_at: Instant::now() });
         let slot = self.slots.entry(Arc::clone(to)).or_insert_with(unused);
         drop(slot.retire());
         slot.dial = Some(dial);

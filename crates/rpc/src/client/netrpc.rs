@@ -1,8 +1,10 @@
 //! A net/rpc call, from its encoded argument to the router.
+use std::time::Duration;
+
 use bytes::Bytes;
 use proconsul_msgpack::EncodeError;
 use proconsul_netrpc::{Arity, Extras, Form};
-use proconsul_router::{Destination, RequestExtras, SendOptions, TimeLimits};
+use proconsul_router::{Destination, RequestExtras, SendError, SendOptions, TimeLimits};
 use serde::de::DeserializeOwned;
 
 use super::{CallOptions, Client, Outgoing, Servers, call_error, streams::Opened};
@@ -46,6 +48,7 @@ impl Head {
     }
 
     /// Returns the head of a generated client's call. It has the number of arguments, unless `body` shows that there is one.
+    #[inline]
     pub(super) fn of(signature: &Signature, body: &[u8]) -> Self {
         let is_evident =
             signature.parameters.len() == 1 && signature.returns != Returns::Watched && !arguments::is_ambiguous(body);
@@ -59,15 +62,47 @@ impl Head {
             .map_err(|error| Failure::unknown(format!("the reply of {} cannot be decoded: {error}", self.method)))
     }
 
+    /// Returns true if the call is no query of a watch, and is never [shortened](Self::shortened).
+    #[inline]
+    fn is_plain(&self) -> bool {
+        self.query.is_none() && !self.form.arguments.is_some_and(can_be_shortened)
+    }
+
+    /// Returns the call as the router takes it. A blocking query stays with one server.
+    #[inline]
+    fn for_router<'a>(
+        &self,
+        body: &'a [u8],
+        timeout: Option<Duration>,
+        key: Option<u64>,
+        extras: &'a RequestExtras,
+    ) -> (proconsul_router::Outgoing<'a>, SendOptions<'a>) {
+        let Self { method, is_repeatable: repeatable, query, .. } = *self;
+        let waits = query.is_some();
+        let mut sending = SendOptions::default();
+        sending.key = key;
+        sending.is_sticky = waits;
+        sending.extras = Some(extras);
+        (proconsul_router::Outgoing { method, body, repeatable, waits, timeout, caller: None }, sending)
+    }
+
+    fn failure(&self, extras: &RequestExtras, error: SendError) -> Failure {
+        Failure { value: extras.body_of(&error.cause), error: call_error(self.method, error) }
+    }
+
     /// Returns the call without its last argument, if that is optional and not the only one.
     fn shortened(mut self, body: &[u8]) -> Option<(Self, Vec<u8>)> {
-        let Arity { all, .. } = self.form.arguments.as_mut().filter(|arity| arity.all > arity.required.max(1))?;
+        let Arity { all, .. } = self.form.arguments.as_mut().filter(|arity| can_be_shortened(**arity))?;
         let [before, argument, after] =
             if self.query.is_some() { arguments::split_query(body)? } else { [&[], body, &[]] };
         let argument = arguments::join(&arguments::split(argument, *all)?, *all - 1);
         *all -= 1;
         Some((self, [before, &argument, after].concat()))
     }
+}
+
+fn can_be_shortened(arity: Arity) -> bool {
+    arity.all > arity.required.max(1)
 }
 
 /// Makes the call of a generated client.
@@ -87,11 +122,30 @@ impl Client {
         head: Head,
         body: Result<Vec<u8>, EncodeError>,
     ) -> Result<R, E> {
-        let reply = self.send(head, body).await.and_then(|returned| match returned {
-            Returned::Reply(reply) => head.decode(&reply),
-            Returned::Stream(_) => Err(Failure::unknown(FOREIGN_RESPONSE)),
-        });
+        let servers = &*self.0.servers;
+        let reply = match body {
+            // Most calls have nothing for `send` to do, and its future is much larger than the router's.
+            Ok(ref body) if self.has_defaults() && head.is_plain() && body.len() <= servers.message_bytes_max => {
+                let header = Extras { token: servers.token.read().clone(), metadata: Vec::new(), form: head.form };
+                let extras = RequestExtras { header, ..RequestExtras::default() };
+                let (call, sending) = head.for_router(body, servers.timeout, None, &extras);
+                match servers.router.send(Destination::Datacenter(&servers.datacenter), call, sending).await {
+                    Ok(reply) => head.decode(&reply),
+                    Err(error) => Err(head.failure(&extras, error)),
+                }
+            }
+            _ => Box::pin(self.send(head, body)).await.and_then(|returned| match returned {
+                Returned::Reply(reply) => head.decode(&reply),
+                Returned::Stream(_) => Err(Failure::unknown(FOREIGN_RESPONSE)),
+            }),
+        };
         reply.map_err(|failure| E::from_failure(head.codec, failure))
+    }
+
+    /// Returns true if a call that begins now has no layers, no options and no inherited deadline.
+    #[inline]
+    fn has_defaults(&self) -> bool {
+        self.0.layers.is_none() && self.1.is_none() && crate::inherited::deadline().is_none()
     }
 
     pub(super) async fn send(&self, head: Head, body: Result<Vec<u8>, EncodeError>) -> Result<Returned, Failure> {
@@ -140,19 +194,7 @@ impl Servers {
             .map_err(CallError::NotRun)?;
         let header = Extras { token: self.token(options), metadata: options.metadata.clone(), form: head.form };
         let extras = RequestExtras { header, ..RequestExtras::default() };
-        let call = proconsul_router::Outgoing {
-            method: head.method,
-            body,
-            repeatable: head.is_repeatable,
-            waits,
-            timeout,
-            caller: None,
-        };
-        let mut sending = SendOptions::default();
-        sending.key = options.key;
-        sending.is_sticky = waits;
-        sending.extras = Some(&extras);
-
+        let (call, sending) = head.for_router(body, timeout, options.key, &extras);
         let to = Destination::Datacenter(&self.datacenter);
         let result = if head.form.streams == 0 {
             self.router.send(to, call, sending).await.map(Returned::Reply)
@@ -160,6 +202,6 @@ impl Servers {
             let begin = |stream, _| Opened::begin(stream, head.method, body, &extras, options.ends_at());
             Box::pin(self.router.open_stream(to, call, sending, begin)).await.map(Returned::Stream)
         };
-        result.map_err(|error| Failure { value: extras.body_of(&error.cause), error: call_error(head.method, error) })
+        result.map_err(|error| head.failure(&extras, error))
     }
 }

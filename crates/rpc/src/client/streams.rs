@@ -2,8 +2,8 @@
 use std::{
     io::{self, IoSlice},
     panic::AssertUnwindSafe,
-    pin::Pin,
-    task::{Context, Poll},
+    pin::{Pin, pin},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -14,8 +14,8 @@ use proconsul_router::{Cause, ErrorChain, RequestExtras, RpcStream};
 use proconsul_trace::Span;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf, ReadHalf, WriteHalf},
-    task::JoinSet,
-    time::{Instant, timeout_at},
+    task::{JoinSet, coop},
+    time::{Instant, Sleep, sleep_until},
 };
 
 use super::{
@@ -79,12 +79,9 @@ pub async fn open<A: Message, R: Message, E: FromFailure>(
     upload: Upload,
 ) -> Result<Streaming<R, E>, E> {
     let codec = signature.codec;
-    let replies =
+    let mut replies =
         Replies::open(client, signature, argument, upload).await.map_err(|failure| E::from_failure(codec, failure))?;
-    Ok(Streaming::new(stream::try_unfold(replies, move |mut replies| async move {
-        let reply = replies.next().await.map_err(|failure| E::from_failure(codec, failure))?;
-        Ok(reply.map(|reply| (reply, replies)))
-    })))
+    Ok(Streaming::new(stream::poll_fn(move |cx| replies.poll_next(cx))))
 }
 
 /// Makes the call of a generated client with a stream of requests and one reply.
@@ -104,7 +101,9 @@ pub async fn upload<A: Message, R: Message, E: FromFailure>(
 struct Replies {
     head: Head,
     frames: Frames<ReadHalf<Cancelling>>,
-    deadline: Option<Instant>,
+    deadline: Option<Pin<Box<Sleep>>>,
+    /// The body of the typed error whose text is the next frame.
+    error_value: Option<Bytes>,
     /// Sends the requests, also while no reply is read. It is cancelled when it is dropped.
     _uploading: JoinSet<()>,
     _client: Client,
@@ -119,11 +118,12 @@ impl Replies {
     ) -> Result<Self, Failure> {
         let body = signature.codec.encode(&argument);
         let head = Head::of(signature, body.as_deref().unwrap_or_default());
-        let Opened { io, read_ahead, deadline, .. } = match client.send(head, body).await? {
+        let Opened { mut io, read_ahead, deadline, .. } = match client.send(head, body).await? {
             Returned::Stream(opened) if opened.reply == OPENED => *opened,
             _ => return Err(Failure::unknown(format!("the server's version of {} has no stream", head.method))),
         };
         let max = client.0.servers.message_bytes_max;
+        io.0.pace();
         let (reader, writer) = tokio::io::split(io);
         let mut uploading = JoinSet::new();
         if let Some(requests) = upload.0 {
@@ -132,37 +132,46 @@ impl Replies {
         Ok(Self {
             head,
             frames: Frames::new(reader, read_ahead, max),
-            deadline,
+            deadline: deadline.map(|deadline| Box::pin(sleep_until(deadline))),
+            error_value: None,
             _uploading: uploading,
             _client: client.clone(),
         })
     }
 
-    async fn next<R: Message>(&mut self) -> Result<Option<R>, Failure> {
-        tokio::task::consume_budget().await;
-        let item = match self.deadline {
-            None => self.next_item().await,
-            Some(deadline) => match timeout_at(deadline, self.next_item()).await {
-                // At the deadline, the server cuts a stream that has no room for the cause.
-                Ok(item) if item.is_ok() || Instant::now() < deadline => item,
-                _ => Err(Failure::unknown(DeadlinePassed)),
-            },
+    #[inline]
+    fn poll_next<R: Message, E: FromFailure>(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<R, E>>> {
+        let budget = ready!(coop::poll_proceed(cx));
+        let reply = match self.frames.buffered_item(|item| self.head.decode(item)) {
+            Some(reply) => Some(reply),
+            None => ready!(self.poll_item(cx)).transpose().map(|item| self.head.decode(&item?)),
         };
-        item?.map(|item| self.head.decode(&item)).transpose()
+        budget.made_progress();
+        Poll::Ready(reply.map(|reply| reply.map_err(|failure| E::from_failure(self.head.codec, failure))))
     }
 
+    fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
+        let item = pin!(self.next_item()).poll(cx);
+        let is_late = self.deadline.as_mut().is_some_and(|timer| match &item {
+            Poll::Pending => timer.as_mut().poll(cx).is_ready(),
+            // At the deadline, the server cuts a stream that has no room for the cause.
+            Poll::Ready(item) => item.is_err() && timer.deadline() <= Instant::now(),
+        });
+        if is_late { Poll::Ready(Err(Failure::unknown(DeadlinePassed))) } else { item }
+    }
+
+    /// Dropping the future loses nothing.
     async fn next_item(&mut self) -> Result<Option<Bytes>, Failure> {
-        let mut value = None;
         loop {
             match self.frames.next().await.map_err(Failure::unknown)? {
                 Frame::Item(item) => return Ok(Some(item)),
                 Frame::End => return Ok(None),
-                Frame::ErrorValue(body) => value = Some(body),
+                Frame::ErrorValue(body) => self.error_value = Some(body),
                 Frame::Error(text) => {
                     // The handler has begun, so no text is a refusal.
                     let error =
                         error_texts::read(self.head.method, &String::from_utf8_lossy(&text)).after_another_attempt();
-                    return Err(Failure { error, value });
+                    return Err(Failure { error, value: self.error_value.take() });
                 }
             }
         }

@@ -132,6 +132,16 @@ impl Coding {
         Arc::new(Self { signature, arity: signature.arity(), decoding: Pace::new(), encoding: Pace::new() })
     }
 
+    /// Appends a reply. Returns `None` for a reply that needs [`encode`](Self::encode), because it is large or its method is slow.
+    #[inline]
+    pub(crate) fn encode_quickly(&self, out: &mut Vec<u8>, reply: &impl Serialize) -> Option<Result<(), EncodeError>> {
+        if self.encoding.is_quick(0) {
+            self.encoding.timed(|| self.signature.codec.encode_briefly(out, reply))
+        } else {
+            None
+        }
+    }
+
     /// Encodes a reply into a buffer of its own. A reply that turns out to be large is begun again on a blocking thread.
     pub(crate) async fn encode<R: Message>(&self, reply: R) -> Result<Bytes, Fault> {
         let codec = self.signature.codec;

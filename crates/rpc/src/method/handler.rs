@@ -2,11 +2,7 @@
 use std::{fmt::Display, future::Future, pin::pin, sync::Arc};
 
 use bytes::Bytes;
-use futures_util::{
-    StreamExt,
-    future::BoxFuture,
-    stream::{self, BoxStream},
-};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_netrpc::{Encode, Fault};
 use serde::de::DeserializeOwned;
@@ -24,9 +20,6 @@ use crate::{
 pub(crate) type Start = dyn Fn(Invocation, &[u8]) -> Result<Handling, Fault> + Send + Sync;
 
 pub(crate) type Handling = BoxFuture<'static, Result<Produced, Failure>>;
-
-/// The encoded items of a stream of replies.
-pub(crate) type Items = BoxStream<'static, Result<Bytes, Failure>>;
 
 /// What a handler is started with, beside its argument.
 pub(crate) struct Invocation {
@@ -56,7 +49,7 @@ impl From<Fault> for Failure {
 }
 
 impl Failure {
-    fn of_handler(signature: &Signature, error: &BoxError) -> Self {
+    pub(super) fn of_handler(signature: &Signature, error: &BoxError) -> Self {
         let value = error.downcast_ref::<Declared>().and_then(|declared| declared.value.clone());
         Self { fault: error_texts::of_handler(signature.name, error), value }
     }
@@ -138,20 +131,14 @@ pub fn streaming<A: Message, R: Message, F>(
 where
     F: Future<Output = Result<Streaming<R>>> + Send + 'static,
 {
-    method::<A, A>(signature, move |coding, Invocation { context, requests, .. }, argument| {
+    method::<A, A>(signature, move |coding, Invocation { context, requests, message_bytes_max, .. }, argument| {
         let mut scope = Scope::new(context.deadline);
         let handling = handler(context, argument, requests);
         Box::pin(async move {
             let replies =
                 scope.around(pin!(handling)).await.map_err(|error| Failure::of_handler(&coding.signature, &error))?;
-            let items = stream::unfold((replies, scope, coding), |(mut replies, mut scope, coding)| async move {
-                let item = match scope.around(replies.next()).await? {
-                    Ok(reply) => coding.encode(reply).await.map_err(Failure::from),
-                    Err(error) => Err(Failure::of_handler(&coding.signature, &error)),
-                };
-                Some((item, (replies, scope, coding)))
-            });
-            Ok(Produced::Reply(Reply::Items(Mutex::new(items.boxed()))))
+            let items = super::replies::encode(replies, scope, coding, message_bytes_max);
+            Ok(Produced::Reply(Reply::Items(Mutex::new(items))))
         })
     })
 }

@@ -5,20 +5,16 @@ mod streams; // calls with streams
 use std::{
     collections::BTreeMap,
     future::ready,
+    pin::Pin,
     sync::{Arc, LazyLock},
     task::{self, Poll},
 };
 
 use bytes::Bytes;
-use futures_util::{
-    FutureExt,
-    future::{Either, Map},
-};
+use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use proconsul_layers::{RpcType, Stack, StackLayer, Trace, TraceLayer};
-use proconsul_netrpc::{
-    Answer, Arity, Call, Fault, Form, HandlerFuture, Park, Parked, Registry, ReplyTo, server::Server,
-};
+use proconsul_netrpc::{Answer, Arity, Call, Fault, Form, Park, Parked, Registry, ReplyTo, server::Server};
 use proconsul_trace::Span;
 use proconsul_types::{Listener, MethodRow, Operation, Secret, Stop};
 use tokio::sync::watch;
@@ -144,8 +140,23 @@ pub(super) struct Dispatch {
     allowance: Option<Arc<Allowance>>,
 }
 
-/// A call that goes straight to its handler, or any other.
-type Dispatched = Either<Map<Handling, fn(Result<Produced, Failure>) -> Result<Answer, Fault>>, HandlerFuture>;
+/// A call that goes straight to its handler, or any other. Each built-in layer moves it, so it is small.
+pub(super) enum Dispatched {
+    Direct(Handling),
+    Other(BoxFuture<'static, Result<Answer, Fault>>),
+}
+
+impl Future for Dispatched {
+    type Output = Result<Answer, Fault>;
+
+    #[inline]
+    fn poll(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Self::Output> {
+        match &mut *self {
+            Self::Direct(handling) => handling.poll_unpin(cx).map(answer),
+            Self::Other(responding) => responding.poll_unpin(cx),
+        }
+    }
+}
 
 impl tower_service::Service<Call<'_>> for Dispatch {
     type Response = Answer;
@@ -158,14 +169,14 @@ impl tower_service::Service<Call<'_>> for Dispatch {
     }
 
     fn call(&mut self, call: Call<'_>) -> Dispatched {
-        self.start(call).unwrap_or_else(|fault| HandlerFuture::ready(Err(fault)).right_future())
+        self.start(call).unwrap_or_else(|fault| Dispatched::Other(ready(Err(fault)).boxed()))
     }
 }
 
 impl Dispatch {
     fn start(&mut self, call: Call<'_>) -> Result<Dispatched, Fault> {
         let Some(method) = self.methods.handlers.get(usize::from(call.info.method_index)) else {
-            return Ok(HandlerFuture::ready(self.methods.ping()).right_future());
+            return Ok(Dispatched::Other(ready(self.methods.ping()).boxed()));
         };
         let coding = &method.coding;
         let Form { arguments, streams } = call.form();
@@ -191,7 +202,7 @@ impl Dispatch {
         if is_direct {
             let invocation = Invocation { context, requests, message_bytes_max, is_direct };
             let handling = coding.decoding.timed(|| (method.start)(invocation, call.body))?;
-            return Ok(handling.map(answer as fn(_) -> _).left_future());
+            return Ok(Dispatched::Direct(handling));
         }
 
         let mut request =
@@ -199,15 +210,13 @@ impl Dispatch {
         let methods = Arc::clone(&self.methods);
         if streams == 0 {
             let responding = methods.respond(request, arguments, context);
-            return Ok(
-                HandlerFuture::pending(responding.map(|reply| answer(reply.map(Produced::Reply)))).right_future()
-            );
+            return Ok(Dispatched::Other(Box::pin(responding.map(|reply| answer(reply.map(Produced::Reply))))));
         }
         let allowance = self.allowance.get_or_insert_with(|| Allowance::new(methods.settings));
         let stream = StreamCall::admit(Arc::clone(allowance), Arc::clone(coding), call.info.method, context.deadline)?;
         request.requests = stream.requests();
         let opening = stream.open(context.revoked().boxed(), methods.respond(request, arguments, context).boxed());
-        Ok(HandlerFuture::pending(opening.map(|opened| opened.or_else(|failure| answer(Err(failure))))).right_future())
+        Ok(Dispatched::Other(Box::pin(opening.map(|opened| opened.or_else(|failure| answer(Err(failure)))))))
     }
 }
 
@@ -277,6 +286,7 @@ fn other_streams(method: &Method, expected: u8) -> Fault {
 }
 
 /// Returns the response of a call without streams.
+#[inline]
 fn answer(result: Result<Produced, Failure>) -> Result<Answer, Fault> {
     use proconsul_netrpc::Reply::{Encoded, Value};
     match result {

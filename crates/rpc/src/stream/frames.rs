@@ -70,6 +70,23 @@ impl Frame {
     }
 }
 
+/// Appends the head of an item's frame. Append the item next, and then pass the frame to [`end_item`].
+#[inline]
+pub(crate) fn begin_item(out: &mut Vec<u8>) {
+    out.extend_from_slice(&[0; HEAD_BYTES]);
+}
+
+/// Completes the frame of an item, if the item has at most `max` bytes.
+#[inline]
+pub(crate) fn end_item(frame: &mut [u8], max: usize) -> Result<(), FrameError> {
+    let bytes = frame.len() - HEAD_BYTES;
+    match u32::try_from(bytes) {
+        Ok(length) if bytes <= max => frame[1..HEAD_BYTES].copy_from_slice(&length.to_be_bytes()),
+        _ => return Err(FrameError::TooLarge { bytes, max }),
+    }
+    Ok(())
+}
+
 /// Reads frames. It allocates for the bytes that have arrived, and never for a declared length.
 #[derive(Debug)]
 pub struct Frames<R> {
@@ -82,6 +99,16 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     /// Reads `buffer`, and then `io`.
     pub fn new(io: R, buffer: BytesMut, item_bytes_max: usize) -> Self {
         Self { io, buffer, item_bytes_max }
+    }
+
+    /// Passes the next item to `read`, if it is small and has arrived already. Every other frame needs [`next`](Self::next).
+    #[inline]
+    pub(crate) fn buffered_item<T>(&mut self, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        let (&[0, length @ ..], rest) = self.buffer.split_first_chunk::<HEAD_BYTES>()? else { return None };
+        let bytes = u32::from_be_bytes(length) as usize;
+        let item = read(rest.get(..bytes).filter(|_| bytes <= self.item_bytes_max.min(READ_BYTES))?);
+        self.buffer.advance(HEAD_BYTES + bytes);
+        Some(item)
     }
 
     /// Waits for the head of the next frame, checks it, and returns the length of the payload.

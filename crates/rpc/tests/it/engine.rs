@@ -2,7 +2,7 @@
 mod balance; // policies, lists and health
 mod consul; // the policies of Consul's callers
 mod http2; // the gRPC transport
-mod link; // a network that delays, throttles, freezes and cuts
+pub(crate) mod link; // a network that delays, throttles, freezes and cuts
 mod outcomes; // what errors say about a call
 mod simulation; // seeded runs, and their invariants
 mod slow; // slow and frozen servers

@@ -17,7 +17,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tower::{filter::FilterLayer, timeout::TimeoutLayer};
 
-use crate::fixture::*;
+use crate::{
+    engine::link::{Link, relay},
+    fixture::*,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -66,6 +69,12 @@ trait Pipes {
             sleep(pause).await;
         }
         Ok(sum)
+    }
+    async fn divide(&self, divisors: Vec<u8>) -> Result<Streaming<u8>> {
+        Ok(Streaming::of(divisors.into_iter().map(|divisor| 60 / divisor)))
+    }
+    async fn ignore(&self, _items: Streaming<Bytes>) -> Result<Streaming<Bytes>> {
+        Ok(Streaming::new(stream::pending()))
     }
     async fn flood(self: Arc<Self>, bytes: usize) -> Result<Streaming<Bytes>>;
     /// Gives the requests to the test, and waits.
@@ -273,4 +282,62 @@ async fn an_item_is_delivered_before_its_producer_goes_on() {
         panic!("on purpose")
     });
     assert_eq!(items.message().await.unwrap(), Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn items_that_are_ready_together_arrive_before_the_panic_behind_them() {
+    let pipes = PipesClient::mock(Plumber::default()).await.unwrap();
+    let items: Vec<_> = pipes.divide(vec![1, 2, 0, 3]).await.unwrap().collect().await;
+    assert!(matches!(&items[..], [Ok(60), Ok(30), Err(error)] if error.to_string().contains("panic")), "{items:?}");
+}
+
+async fn start_behind(link: Link) -> (Arc<Plumber>, tokio::sync::watch::Sender<Link>, PipesClient) {
+    let (plumber, server, _) = start(Server::builder()).await;
+    let (link, settings) = tokio::sync::watch::channel(link);
+    let connect =
+        move |_, route| std::future::ready(server.connect_in_memory(route).map(|io| relay(settings.clone(), io)));
+    let client = Client::builder().servers(["127.0.0.1:1"]).connect_with(connect).build().await.unwrap();
+    (plumber, link, PipesClient::new(&client))
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_streams_leave_room_for_other_calls_and_streams_on_a_narrow_link() {
+    for (is_upload, streams, item_bytes) in [(false, 1, 100), (false, 8, 500_000), (true, 1, 100), (true, 8, 500_000)] {
+        let (plumber, _link, pipes) =
+            start_behind(Link { round_trip: SECOND / 20, bytes_per_second: Some(16_000), ..Link::default() }).await;
+        let mut unread = Vec::new();
+        for _ in 0..streams {
+            let opened = match is_upload {
+                true => pipes.ignore(Arc::clone(&plumber).flood(item_bytes).await.unwrap()).await,
+                false => pipes.flood(item_bytes).await,
+            };
+            unread.push(opened.unwrap());
+        }
+        for _ in 0..20 {
+            let began = Instant::now();
+            assert!(pipes.fail(Trouble::Newer).await.unwrap_err().declared().is_some());
+            assert!(began.elapsed() < SECOND, "{:?}", began.elapsed());
+            assert_eq!(pipes.sum(Duration::ZERO, Streaming::of([1, 2])).await.unwrap(), 3);
+            assert!(began.elapsed() < SECOND * 3, "{:?}", began.elapsed());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_fills_its_link_also_after_the_link_has_changed() {
+    let (_, link, pipes) = start_behind(Link::default()).await;
+    let mut items = pipes.flood(10_000).await.unwrap();
+    for (millis, rate) in [(10, 16_000), (100, 200_000), (600, 100_000), (10, 50_000)] {
+        link.send_replace(Link {
+            round_trip: Duration::from_millis(millis),
+            bytes_per_second: Some(rate),
+            ..Link::default()
+        });
+        let began = Instant::now();
+        // The link carries these in 30 s.
+        for _ in 0..rate * 30 / 10_000 {
+            items.message().await.unwrap().unwrap();
+        }
+        assert!(began.elapsed() < SECOND * 42, "{:?} at {rate} bytes a second", began.elapsed());
+    }
 }

@@ -19,6 +19,7 @@ use proconsul_netrpc::{
 use proconsul_trace::Span;
 use proconsul_types::{MethodRow, Rejected};
 use tokio::{
+    io::AsyncWriteExt,
     sync::{Notify, OwnedSemaphorePermit, Semaphore, watch},
     task::AbortHandle,
     time::{Instant, sleep_until},
@@ -28,7 +29,7 @@ use super::Settings;
 use crate::{
     Denied, Message, Result, Streaming, error_texts,
     layers::{FOREIGN_RESPONSE, Reply},
-    method::{Coding, Failure},
+    method::{Coding, Encoded, Failure},
     stream::frames::{Frame, Frames, OPENED},
 };
 
@@ -237,15 +238,24 @@ impl Writer {
     async fn write_replies(&mut self, running: Running, link: &Link, max: usize) -> Result<(), Failure> {
         let items = stream::once(running).map(|reply| match reply? {
             Reply::Items(items) => Ok(items.into_inner()),
-            Reply::NetRpc(reply) => Ok(stream::iter([Ok(reply)]).boxed()),
+            Reply::NetRpc(reply) => Ok(stream::iter([Ok(Encoded::Item(reply))]).boxed()),
             _ => Err(Failure::from(error_texts::aborted(FOREIGN_RESPONSE))),
         });
         let mut items = std::pin::pin!(items.try_flatten().take_until(link.failed.notified()));
         while let Some(item) = items.try_next().await? {
-            self.write(Frame::item(item, max).map_err(error_texts::aborted)?).await;
+            match item {
+                Encoded::Item(item) => self.write(Frame::item(item, max).map_err(error_texts::aborted)?).await,
+                Encoded::Batch(frames) => self.write_batch(&frames).await,
+            }
             tokio::task::consume_budget().await;
         }
         Ok(())
+    }
+
+    async fn write_batch(&mut self, frames: &[u8]) {
+        self.is_within_frame = true;
+        let _never_fails = self.duplex.write_all(frames).await;
+        self.is_within_frame = false;
     }
 
     async fn write(&mut self, frame: Frame) {
