@@ -70,10 +70,8 @@ pub struct Session<T> {
     /// Latest `now` at which input came.
     last_input: Instant,
     keepalive: Option<Keepalive>,
-    /// The last keepalive ping and its time, until its pong.
-    keepalive_ping: Option<(PingId, Instant)>,
     /// Time that the last answered ping took.
-    round_trip: Duration,
+    round_trip_ms: u32,
     pacing: Option<Box<pacing::Pacing>>,
     over: Option<SessionError>,
     /// Bytes in all streams' backlogs.
@@ -107,8 +105,7 @@ impl<T> Session<T> {
             closes: Deadlines::default(),
             clock: now,
             last_input: now,
-            keepalive_ping: None,
-            round_trip: Duration::ZERO,
+            round_trip_ms: 0,
             pacing: None,
             over: None,
             backlog_bytes: 0,

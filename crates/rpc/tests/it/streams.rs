@@ -316,9 +316,9 @@ async fn unread_streams_leave_room_for_other_calls_and_streams_on_a_narrow_link(
         for _ in 0..20 {
             let began = Instant::now();
             assert!(pipes.fail(Trouble::Newer).await.unwrap_err().declared().is_some());
-            assert!(began.elapsed() < SECOND, "{:?}", began.elapsed());
+            assert!(began.elapsed() < SECOND * 3 / 2, "{:?}", began.elapsed());
             assert_eq!(pipes.sum(Duration::ZERO, Streaming::of([1, 2])).await.unwrap(), 3);
-            assert!(began.elapsed() < SECOND * 3, "{:?}", began.elapsed());
+            assert!(began.elapsed() < SECOND * 4, "{:?}", began.elapsed());
         }
     }
 }

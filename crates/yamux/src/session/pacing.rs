@@ -64,7 +64,7 @@ impl Pacing {
 
     fn adapt(&mut self, probe: Probe, round_trip: Duration) {
         // When the route becomes longer, the limit falls to its minimum, and the base is then measured anew.
-        let was_empty = probe.in_flight <= LIMIT_BYTES_MIN + HEADER_BYTES;
+        let was_empty = self.limit == LIMIT_BYTES_MIN && probe.in_flight <= 2 * LIMIT_BYTES_MIN;
         self.base = if was_empty { round_trip } else { self.base.min(round_trip) };
         let accepted = self.base.max(DELAY_ACCEPTED);
         let delay = round_trip - self.base;
@@ -76,8 +76,8 @@ impl Pacing {
         if delay > accepted {
             self.limit = capacity.clamp(LIMIT_BYTES_MIN, self.limit);
         } else if probe.is_burst {
-            // Chunks may be confirmed faster than they are written, so one prompt chunk is reason enough to grow.
-            let headroom = if delay < accepted / 4 { probe.bytes } else { 0 };
+            // On a fast link, chunks are confirmed faster than they are written, so one prompt chunk must raise the limit.
+            let headroom = if round_trip < DELAY_ACCEPTED / 4 { probe.bytes } else { 0 };
             self.limit = (capacity + headroom).clamp(self.limit, LIMIT_BYTES_MAX);
         }
     }

@@ -1,6 +1,6 @@
 //! Turns received frames into events.
 
-use super::{PingId, Session, StreamKey, live, rtt};
+use super::{PingId, Session, StreamKey, live};
 use crate::config::Code;
 use crate::error::SessionError;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
@@ -266,13 +266,10 @@ impl<T> Session<T> {
         }
         let id = PingId(header.length);
         self.confirm_paced(id);
-        if let Some((_, sent)) = self.keepalive_ping.take_if(|(asked, _)| *asked == id) {
-            self.round_trip = rtt(sent, now);
-        }
+        self.on_keepalive_pong(id, now);
         let place = self.pings.iter().position(|(asked, _)| *asked == id)?;
         let (_, sent) = self.pings.remove(place)?;
-        self.round_trip = rtt(sent, now);
-        Some(Event::Pong { id, rtt: self.round_trip })
+        Some(Event::Pong { id, rtt: self.measure_round_trip(sent, now) })
     }
 
     fn on_stream_frame(&mut self, header: Header, make: &mut impl FnMut() -> T) -> Result<(), SessionError> {

@@ -1,6 +1,6 @@
 //! Timeouts: keepalive, open timeout and close timeout.
 
-use super::{Session, earliest, waits_for_ack, waits_for_fin};
+use super::{PingId, Session, earliest, rtt, waits_for_ack, waits_for_fin};
 use crate::error::SessionError;
 use crate::frame::{Flags, Kind};
 use std::time::{Duration, Instant};
@@ -15,13 +15,15 @@ pub(super) struct Keepalive {
     at: Instant,
     /// Time when the unanswered ping was sent.
     asked: Option<Instant>,
+    /// ID of that ping.
+    id: PingId,
     /// `at` includes the grace for the peer's next ping.
     has_grace: bool,
 }
 
 impl Keepalive {
     pub(super) fn idle_until(at: Instant) -> Self {
-        Self { at, asked: None, has_grace: false }
+        Self { at, asked: None, id: PingId(0), has_grace: false }
     }
 }
 
@@ -71,10 +73,24 @@ impl<T> Session<T> {
         self.clock = now;
     }
 
+    pub(super) fn measure_round_trip(&mut self, sent: Instant, now: Instant) -> Duration {
+        let round_trip = rtt(sent, now);
+        self.round_trip_ms = round_trip.as_millis().try_into().unwrap_or(u32::MAX);
+        round_trip
+    }
+
+    pub(super) fn on_keepalive_pong(&mut self, pong: PingId, now: Instant) {
+        if let Some(Keepalive { asked: Some(sent), id, .. }) = self.keepalive
+            && id == pong
+        {
+            self.measure_round_trip(sent, now);
+        }
+    }
+
     /// Returns the time to wait for a pong or for a write: the write timeout plus three round trips, up to three write timeouts in all.
     pub(crate) fn patience(&self) -> Duration {
         let limit = self.config.write_timeout;
-        limit.saturating_add((self.round_trip * 3).min(limit.saturating_mul(2)))
+        limit.saturating_add((Duration::from_millis(self.round_trip_ms.into()) * 3).min(limit.saturating_mul(2)))
     }
 
     /// Reports that a full connection has taken more bytes. The peer reads, and a keepalive ping may still wait behind the rest.
@@ -90,7 +106,8 @@ impl<T> Session<T> {
     /// would always come a moment earlier, and an idle session would pay for two.
     pub(super) fn expect_next_ping(&mut self, now: Instant) {
         if let Some(interval) = self.config.keepalive_interval {
-            self.keepalive = Some(Keepalive { at: now + interval + self.ping_grace(), asked: None, has_grace: true });
+            self.keepalive =
+                Some(Keepalive { has_grace: true, ..Keepalive::idle_until(now + interval + self.ping_grace()) });
         }
     }
 
@@ -109,10 +126,10 @@ impl<T> Session<T> {
             Some(asked) if self.last_input < asked => return Err(self.end(SessionError::KeepaliveTimeout)),
             _ if now < next_ping => Keepalive::idle_until(next_ping),
             _ => {
-                self.keepalive_ping = Some((self.send_ping(), now));
+                let id = self.send_ping();
                 // The grace counts towards the wait for the pong, so that a dead peer is detected no later.
                 let used = if keepalive.has_grace { self.ping_grace().min(now - next_ping) } else { Duration::ZERO };
-                Keepalive { at: now + (self.patience() - used), asked: Some(now), has_grace: false }
+                Keepalive { at: now + (self.patience() - used), asked: Some(now), id, has_grace: false }
             }
         };
         self.keepalive = Some(next);

@@ -180,3 +180,24 @@ fn streams_that_come_and_go_leave_no_timers_behind() {
     client.session.shrink();
     assert_eq!(client.session.poll_timeout().map(|at| at > client.now), Some(true));
 }
+
+#[test]
+fn paced_data_waits_for_pongs_and_only_bursts_raise_its_limit() {
+    for (pause, last_room) in [(Duration::ZERO, 1 << 20..=1 << 20), (SECOND, 1024..=2048)] {
+        let mut peer = Peer::server();
+        for _ in 0..100 {
+            while peer.session.paced_room() > 0 && peer.session.output_len() == 0 {
+                peer.pass(pause);
+                peer.session.advance(peer.now);
+                peer.session.sent_paced(peer.session.paced_room() / 2);
+            }
+            let (probe, _) = frames_of(&peer.output()).remove(0);
+            assert_eq!(peer.feed(&[ping(ACK, probe.length)]), []);
+        }
+        assert!(last_room.contains(&peer.session.paced_room()), "{}", peer.session.paced_room());
+        for _ in 0..64 {
+            peer.session.sent_paced(peer.session.paced_room());
+        }
+        assert_eq!(peer.session.paced_room(), 0);
+    }
+}
