@@ -129,6 +129,8 @@ impl Shape {
 }
 
 fn main() -> Result<()> {
+    // A peer turns on the feature `log` of tracing. Without a dispatcher, every system would pay for it in each span.
+    tracing::dispatcher::set_global_default(tracing::Dispatch::none())?;
     let options = Options::parse();
     match options.role {
         None => match options.count {
