@@ -5,7 +5,7 @@
 mod links; // relative links in rustdoc's pages
 
 use std::{
-    env,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -77,9 +77,14 @@ pub(crate) fn check_oldest() -> Result<()> {
 /// Documents the [`selection`] with warnings as errors, and follows the links that rustdoc does not check.
 pub(crate) fn check_docs() -> Result<()> {
     let rust = OldestRust::find()?;
+    let pages = rust.target_directory.join("doc");
+    // Rustdoc links to another crate only if its folder exists, and with `--no-deps` cargo documents the crates in any order.
+    for package in metadata::members()?.iter().filter(|package| package.is_supported()) {
+        fs::create_dir_all(pages.join(package.name.replace('-', "_")))?;
+    }
     let mut doc = rust.cargo(&["doc", "--locked", "--no-deps", "--keep-going"]);
     succeed(doc.args(selection()?).env("RUSTDOCFLAGS", "-D warnings"))?;
-    let broken = links::broken(&rust.target_directory.join("doc")).context("reading rustdoc's pages")?;
+    let broken = links::broken(&pages).context("reading rustdoc's pages")?;
     ensure!(broken.is_empty(), "broken links; CONTRIBUTING.md says how a guide links:\n{}", broken.join("\n"));
     Ok(())
 }
