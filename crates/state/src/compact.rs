@@ -13,12 +13,15 @@ pub(crate) use sorted::{RowChange, Rows};
 use std::cmp::Ordering;
 
 use crate::fold::fold;
+use crate::radix::shared_prefix;
 
 /// Compares two names as their folded forms compare. It folds them only if they first differ in a letter beyond ASCII.
 ///
 /// The cost depends on the shorter name, so that one huge name in a table does not slow down the writes of its neighbours.
 pub(crate) fn compare_folded(left: &[u8], right: &[u8]) -> Ordering {
-    let shared = left.iter().zip(right).take_while(|(left, right)| left.eq_ignore_ascii_case(right)).count();
+    let exact = shared_prefix(left, right);
+    let rest = left[exact..].iter().zip(&right[exact..]);
+    let shared = exact + rest.take_while(|(left, right)| left.eq_ignore_ascii_case(right)).count();
     let next = [left, right].map(|name| name.get(shared).map(u8::to_ascii_lowercase));
     if next.iter().flatten().all(u8::is_ascii) {
         return next[0].cmp(&next[1]);

@@ -15,9 +15,14 @@ mod tests;
 pub use cursor::{Cursor, Values};
 pub use differences::Differences;
 use differences::TreePosition;
-use label::{Label, shared_prefix};
+use label::Label;
+pub(crate) use label::shared_prefix;
+use smallvec::SmallVec;
 use std::mem;
 use std::sync::Arc;
+
+/// A key that is built for one lookup or change. Usual keys need no allocation.
+pub(crate) type Key = SmallVec<[u8; 64]>;
 
 /// Map from byte strings to values, iterated in byte order. Clones share their nodes.
 #[derive(Clone)]
@@ -46,10 +51,15 @@ impl<V> Drop for Node<V> {
         if self.children.is_empty() {
             return;
         }
-        let mut doomed = mem::take(&mut self.children).into_vec();
-        while let Some((_, child)) = doomed.pop() {
-            if let Some(mut last) = Arc::into_inner(child) {
-                doomed.extend(mem::take(&mut last.children));
+        // An outdated version of a tree usually owns a single path, so one list at a time waits here.
+        let mut doomed = SmallVec::from_buf([mem::take(&mut self.children)]);
+        while let Some(children) = doomed.pop() {
+            for (_, child) in children {
+                if let Some(mut last) = Arc::into_inner(child)
+                    && !last.children.is_empty()
+                {
+                    doomed.push(mem::take(&mut last.children));
+                }
             }
         }
     }
@@ -223,18 +233,21 @@ impl<V> Radix<V> {
 impl<V: Clone> Radix<V> {
     /// Sets a key's value and returns the previous value.
     pub fn insert(&mut self, key: &[u8], value: V) -> Option<V> {
-        let old = self.slot_mut(key).replace(value);
+        let old = Self::slot_mut(&mut self.root, key).replace(value);
         self.len += usize::from(old.is_none());
         old
     }
 
     /// Changes a key's value in place, after inserting `default()` if it has none.
     pub fn upsert<R>(&mut self, key: &[u8], default: impl FnOnce() -> V, change: impl FnOnce(&mut V) -> R) -> R {
-        let slot = self.slot_mut(key);
-        let fresh = slot.is_none();
-        let done = change(slot.get_or_insert_with(default));
-        self.len += usize::from(fresh);
-        done
+        change(self.get_or_insert_with(key, default))
+    }
+
+    pub(crate) fn get_or_insert_with(&mut self, key: &[u8], default: impl FnOnce() -> V) -> &mut V {
+        Self::slot_mut(&mut self.root, key).get_or_insert_with(|| {
+            self.len += 1;
+            default()
+        })
     }
 
     /// Removes a key and returns its value. Nothing is copied when the key has none.
@@ -280,8 +293,8 @@ impl<V: Clone> Radix<V> {
     }
 
     /// Slot for the value of a key. Copies shared nodes on the path, and adds missing ones. The caller must fill the slot.
-    fn slot_mut(&mut self, key: &[u8]) -> &mut Option<V> {
-        let mut node = Arc::make_mut(&mut self.root);
+    fn slot_mut<'a>(root: &'a mut Arc<Node<V>>, key: &[u8]) -> &'a mut Option<V> {
+        let mut node = Arc::make_mut(root);
         let mut rest = key;
         loop {
             let Some(first) = rest.first().copied() else { return &mut node.value };

@@ -82,6 +82,10 @@ fn an_instance_is_small_also_after_reads_and_its_removal_frees_all_that_it_share
     println!("{each} bytes for each instance");
     assert!(each <= INSTANCE_BYTES_MAX, "{each} bytes for each instance");
 
+    let lookups = Region::new(ALLOCATOR);
+    assert!((0..NODES).all(|_| tables.instance_count(Peer::LOCAL, b"node-7") == INSTANCES_PER_NODE));
+    assert!(lookups.change().allocations < NODES, "a lookup allocates");
+
     for node in 0..NODES {
         let request = DeregisterRequest { node: node_name(node), ..DeregisterRequest::default() };
         apply(&mut tables, Entry::Deregister(Box::new(request)));

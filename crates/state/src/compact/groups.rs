@@ -7,12 +7,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::sorted::{Probe, RowChange, Rows, Sorted, differences};
-use crate::radix::Radix;
+use crate::radix::{Key, Radix};
 
 /// Definition of an index.
 pub(crate) struct Index<T> {
     /// Returns the key of a row's group; `None` if the index leaves the row out.
-    pub(crate) group: fn(&T) -> Option<Vec<u8>>,
+    pub(crate) group: fn(&T) -> Option<Key>,
     /// Order within a group. No two rows of a group are equal by it.
     pub(crate) order: fn(&T, &T) -> Ordering,
 }
@@ -90,12 +90,12 @@ impl<T, Memo: Clone + Default> Groups<T, Memo> {
     }
 
     fn set(&mut self, key: &[u8], probe: Probe<'_, T>, row: Option<&Arc<T>>) {
-        let mut rows = self.0.get(key).map(|group| group.rows.clone()).unwrap_or_default();
-        rows.set(probe, row);
-        if rows.is_empty() {
+        let group = self.0.get_or_insert_with(key, || Group { rows: Sorted::default(), memo: Memo::default() });
+        group.rows.set(probe, row);
+        if group.rows.is_empty() {
             self.0.remove(key);
         } else {
-            self.0.insert(key, Group { rows, memo: Memo::default() });
+            group.memo = Memo::default();
         }
     }
 }

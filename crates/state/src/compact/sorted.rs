@@ -11,6 +11,8 @@ use std::ops::Range;
 use std::slice;
 use std::sync::Arc;
 
+use smallvec::SmallVec;
+
 /// Most rows of a leaf, and most children of a branch.
 const WIDTH_MAX: usize = 32;
 /// Least width of a node other than the root.
@@ -200,7 +202,7 @@ struct Walk<'a, T> {
     /// Rest of the current leaf.
     rows: &'a [Arc<T>],
     /// Subtrees behind it, the next one last.
-    ahead: Vec<&'a Sorted<T>>,
+    ahead: SmallVec<[&'a Sorted<T>; 8]>,
 }
 
 impl<'a, T> Walk<'a, T> {
@@ -211,7 +213,10 @@ impl<'a, T> Walk<'a, T> {
 
     /// Replaces the subtree that comes next by its content.
     fn enter(&mut self) {
-        match self.ahead.pop_if(|_| self.rows.is_empty()) {
+        if !self.rows.is_empty() {
+            return;
+        }
+        match self.ahead.pop() {
             Some(Leaf(rows)) => self.rows = rows,
             Some(Branch(children)) => self.ahead.extend(children.iter().rev()),
             None => {}
@@ -236,16 +241,19 @@ pub(super) fn differences<'a, T>(
             (None, None) => {
                 let next = match (old.rows.first(), new.rows.first()) {
                     (None, None) => return,
-                    (Some(one), Some(other)) if Arc::ptr_eq(one, other) => Ordering::Equal,
+                    (Some(one), Some(other)) if Arc::ptr_eq(one, other) => {
+                        let shared =
+                            old.rows.iter().zip(new.rows).take_while(|(one, other)| Arc::ptr_eq(one, other)).count();
+                        (old.rows, new.rows) = (&old.rows[shared..], &new.rows[shared..]);
+                        continue;
+                    }
                     (Some(one), Some(other)) => order(one, other),
                     (Some(_), None) => Ordering::Less,
                     (None, Some(_)) => Ordering::Greater,
                 };
                 let before = if next.is_le() { old.rows.split_off_first() } else { None };
                 let after = if next.is_ge() { new.rows.split_off_first() } else { None };
-                if before.map(Arc::as_ptr) != after.map(Arc::as_ptr) {
-                    found.push((before, after));
-                }
+                found.push((before, after));
             }
             _ => {
                 old.enter();

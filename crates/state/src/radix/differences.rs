@@ -86,7 +86,15 @@ impl<'a, V> Differences<'a, V> {
         let shared = shared_prefix(old.label(), new.label());
         match (shared == old.label().len(), shared == new.label().len()) {
             (true, true) => {
-                self.push(old.children(), new.children());
+                // Usually no child has come or gone, and the two lists need no merging.
+                let pairs = || old.node.children.iter().zip(&new.node.children);
+                if old.node.children.len() == new.node.children.len() && pairs().all(|(old, new)| old.0 == new.0) {
+                    let start = |node: &'a Node<V>| Some(TreePosition { node, passed: 0 });
+                    let changed = pairs().rev().filter(|(old, new)| !Arc::ptr_eq(&old.1, &new.1));
+                    self.ahead.extend(changed.map(|(old, new)| (start(&old.1), start(&new.1))));
+                } else {
+                    self.push(old.children(), new.children());
+                }
                 (old.node.value.as_ref(), new.node.value.as_ref())
             }
             (true, false) => {

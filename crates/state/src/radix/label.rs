@@ -22,6 +22,7 @@ impl Label {
         Label::Inline { length: from.len() as u8, bytes }
     }
 
+    #[inline]
     pub(super) fn bytes(&self) -> &[u8] {
         match self {
             Label::Inline { length, bytes } => &bytes[..usize::from(*length)],
@@ -31,6 +32,14 @@ impl Label {
 }
 
 /// Length of the common prefix of two strings.
-pub(super) fn shared_prefix(left: &[u8], right: &[u8]) -> usize {
-    left.iter().zip(right).take_while(|(left, right)| left == right).count()
+#[inline]
+pub(crate) fn shared_prefix(left: &[u8], right: &[u8]) -> usize {
+    let mut shared = 0;
+    for (left, right) in left.as_chunks().0.iter().zip(right.as_chunks().0) {
+        match u64::from_le_bytes(*left) ^ u64::from_le_bytes(*right) {
+            0 => shared += size_of::<u64>(),
+            different_bits => return shared + (different_bits.trailing_zeros() / u8::BITS) as usize,
+        }
+    }
+    shared + left[shared..].iter().zip(&right[shared..]).take_while(|(left, right)| left == right).count()
 }

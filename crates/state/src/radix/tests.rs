@@ -227,3 +227,14 @@ fn a_sole_owner_changes_nodes_in_place() {
     assert_ne!(Arc::as_ptr(&tree.root), root);
     assert_eq!((shared.len(), tree.len()), (3, 4));
 }
+
+#[test]
+fn a_shared_prefix_ends_at_the_first_difference_or_at_the_end_of_either_string() {
+    let plain = [b'a'; 27];
+    for (length, different) in (0..=plain.len()).flat_map(|length| (0..plain.len()).map(move |at| (length, at))) {
+        let mut other = plain;
+        other[different] ^= 1 << (length % 8);
+        assert_eq!(shared_prefix(&plain[..length], &other), length.min(different));
+        assert_eq!(shared_prefix(&other, &plain[..length]), length.min(different));
+    }
+}

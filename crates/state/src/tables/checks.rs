@@ -11,6 +11,7 @@ use super::{StoredInstance, Tables, same};
 use crate::compact::{Groups, Index, Rows, compare_folded};
 use crate::fold;
 use crate::peer::{Peer, PeeredName};
+use crate::radix::Key;
 use crate::watch::{Change, Watch, WatchSet};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
@@ -36,7 +37,7 @@ const BY_STATE: Index<StoredCheck> = Index {
     order: StoredCheck::by_node_and_id,
 };
 
-fn node_key(check: &StoredCheck) -> Option<Vec<u8>> {
+fn node_key(check: &StoredCheck) -> Option<Key> {
     Some(of_peer(check.peer(), [check.node_name()]))
 }
 

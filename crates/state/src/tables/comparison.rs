@@ -15,7 +15,7 @@ use proconsul_structs::session::Session;
 use super::keys::{compose, of_peer};
 use super::{KindName, Record, StoredCheck, Tables, checks};
 use crate::peer::Peer;
-use crate::radix::Radix;
+use crate::radix::{Key, Radix};
 
 /// Record that differs between two states. At least one of the two is there.
 #[derive(Clone, Debug, PartialEq)]
@@ -117,7 +117,7 @@ impl<'a> Comparison<'a> {
 }
 
 /// Key that all records of a peer begin with, or all that belong to the node with this name.
-fn below(peer: Peer<'_>, node: Option<&[u8]>) -> Vec<u8> {
+fn below(peer: Peer<'_>, node: Option<&[u8]>) -> Key {
     node.map_or_else(|| of_peer(peer, []), |node| of_peer(peer, [node]))
 }
 

@@ -70,11 +70,11 @@ impl Gateways {
 }
 
 fn by_gateway(row: &GatewayService) -> Vec<u8> {
-    with_port(compose(&[&row.gateway.name, &row.service.name]), row.port)
+    with_port(compose(&[&row.gateway.name, &row.service.name]).to_vec(), row.port)
 }
 
 fn by_service(row: &GatewayService) -> Vec<u8> {
-    with_port(compose(&[&row.service.name, &row.gateway.name]), row.port)
+    with_port(compose(&[&row.service.name, &row.gateway.name]).to_vec(), row.port)
 }
 
 /// Appends a port to a key, so that keys sort by its number.

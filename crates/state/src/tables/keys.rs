@@ -2,12 +2,12 @@
 
 use crate::fold::fold;
 use crate::peer::Peer;
+use crate::radix::Key;
 
 /// Like [`compose`], with the peer's name in front.
-pub(crate) fn of_peer<const N: usize>(peer: Peer<'_>, names: [&[u8]; N]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(
-        peer.name().len() + END.len() + names.iter().map(|name| name.len() + END.len()).sum::<usize>(),
-    );
+#[inline]
+pub(crate) fn of_peer<const N: usize>(peer: Peer<'_>, names: [&[u8]; N]) -> Key {
+    let mut key = Key::new();
     append(&mut key, peer.name());
     names.iter().for_each(|name| append(&mut key, name));
     key
@@ -15,25 +15,42 @@ pub(crate) fn of_peer<const N: usize>(peer: Peer<'_>, names: [&[u8]; N]) -> Vec<
 
 /// Joins folded names, each with an end that no name contains. So no two lists of names share a key, and the key of fewer names
 /// is a prefix of the keys of more.
-pub(crate) fn compose(names: &[&[u8]]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(names.iter().map(|name| name.len() + END.len()).sum());
+pub(crate) fn compose(names: &[&[u8]]) -> Key {
+    let mut key = Key::new();
     names.iter().for_each(|name| append(&mut key, name));
     key
 }
 
-fn append(key: &mut Vec<u8>, name: &[u8]) {
-    let folded = fold(name);
-    if folded.contains(&0) {
-        for byte in folded.iter() {
-            key.push(*byte);
-            if *byte == 0 {
-                key.push(ESCAPED);
-            }
-        }
-    } else {
-        key.extend_from_slice(&folded);
+#[inline]
+fn append(key: &mut Key, name: &[u8]) {
+    if !name.is_empty() {
+        append_folded(key, name);
     }
-    key.extend_from_slice(&END);
+    END.into_iter().for_each(|byte| key.push(byte));
+}
+
+fn append_folded(key: &mut Key, name: &[u8]) {
+    if is_plain(name) {
+        return key.extend_from_slice(name);
+    }
+    for (position, piece) in fold(name).split(|byte| *byte == 0).enumerate() {
+        if position > 0 {
+            key.extend_from_slice(&[0, ESCAPED]);
+        }
+        key.extend_from_slice(piece);
+    }
+}
+
+/// True only if a name needs neither folding nor escaping. Digits, lower case letters, `-`, `.`, `:` and `/` all have the bit 0x20, which
+/// upper case letters and zero lack, so eight bytes are checked at once.
+fn is_plain(name: &[u8]) -> bool {
+    const CHECKED: u64 = u64::from_ne_bytes([0x80 | 0x20; 8]);
+    const EXPECTED: u64 = u64::from_ne_bytes([0x20; 8]);
+    let is_plain_word = |word: &[u8; 8]| u64::from_ne_bytes(*word) & CHECKED == EXPECTED;
+    match name.last_chunk() {
+        Some(last) => is_plain_word(last) && name.as_chunks().0.iter().all(is_plain_word),
+        None => name.iter().all(|byte| byte & CHECKED as u8 == EXPECTED as u8),
+    }
 }
 
 /// Splits a key into its names, which are folded.
@@ -60,6 +77,17 @@ mod tests {
     use super::*;
     use proptest::collection::vec;
     use proptest::prelude::*;
+
+    #[test]
+    fn any_byte_at_any_place_of_a_name_is_folded_and_escaped() {
+        for length in [1, 7, 8, 9, 19] {
+            for (place, byte) in (0..length).flat_map(|place| (0..=u8::MAX).map(move |byte| (place, byte))) {
+                let mut name = vec![b'a'; length];
+                name[place] = byte;
+                assert_eq!(decompose(&compose(&[&name])), [fold(&name).into_owned()]);
+            }
+        }
+    }
 
     proptest! {
         #[test]

@@ -7,7 +7,7 @@ use super::transaction::Transaction;
 use super::{Tables, same};
 use crate::fold;
 use crate::peer::Peer;
-use crate::radix::Radix;
+use crate::radix::{Key, Radix};
 use crate::watch::{Change, Watch, WatchSet};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
@@ -96,7 +96,7 @@ impl NodeTable {
 }
 
 /// Index key of an id, or of a prefix of one: unlike composed keys, it has no end.
-fn id_key(peer: Peer<'_>, digits: &[u8]) -> Vec<u8> {
+fn id_key(peer: Peer<'_>, digits: &[u8]) -> Key {
     let mut key = of_peer(peer, []);
     key.extend_from_slice(digits);
     key

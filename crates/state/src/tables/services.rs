@@ -170,14 +170,11 @@ impl Transaction<'_> {
 
     /// Removes an instance with its checks. Does nothing if there is none.
     pub(super) fn delete_service(&mut self, peer: Peer<'_>, node: &[u8], id: &[u8]) {
-        if self.tables.services.get(peer, node, id).is_none() {
-            return;
-        }
+        let Some(old) = self.tables.services.get(peer, node, id).cloned() else { return };
         for check in self.tables.checks.ids_of(peer, node, id) {
             self.delete_check(peer, node, &check);
         }
         self.touch_checks(peer);
-        let Some(old) = self.tables.services.get(peer, node, id).cloned() else { return };
         self.tables.services.replace(Some(&old), None);
         self.instance_changed(&old);
         self.names_removed(&old, None);

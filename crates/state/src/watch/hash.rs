@@ -24,7 +24,20 @@ impl PrefixHash {
 
     /// Hash of the string with one more byte.
     pub(super) fn step(self, hash: u64, byte: u8) -> u64 {
-        let product = u128::from(hash) * u128::from(self.point) + u128::from(byte) + 1;
+        self.add_term(hash, byte.into())
+    }
+
+    /// Continues a hash over a name whose prefixes are not needed, four bytes at a time. The length comes first, so that different names
+    /// have different terms.
+    pub(super) fn add_name(self, hash: u64, name: &[u8]) -> u64 {
+        let (words, rest) = name.as_chunks();
+        let hash = self.add_term(hash, name.len() as u32);
+        let hash = words.iter().fold(hash, |hash, word| self.add_term(hash, u32::from_le_bytes(*word)));
+        rest.iter().fold(hash, |hash, byte| self.step(hash, *byte))
+    }
+
+    fn add_term(self, hash: u64, term: u32) -> u64 {
+        let product = u128::from(hash) * u128::from(self.point) + u128::from(term) + 1;
         let folded = (product as u64 & PRIME) + (product >> 61) as u64;
         if folded >= PRIME { folded - PRIME } else { folded }
     }

@@ -293,14 +293,10 @@ impl<Id: Copy + Eq + Hash> WatchIndex<Id> {
         slot(kind as u64, self.hash.of(text))
     }
 
-    /// Hash of a name, continued over the peer's name if there is one. A zero byte separates them. If a name has one too, two
-    /// watches share a slot at worst.
+    /// Hash of a name, continued over the peer's name if there is one.
     fn peered(&self, name: &PeeredName) -> u64 {
-        let own = self.hash.of(name.name.as_bytes());
-        if name.peer.is_empty() {
-            return own;
-        }
-        name.peer.iter().fold(self.hash.step(own, 0), |hash, byte| self.hash.step(hash, *byte))
+        let own = self.hash.add_name(PrefixHash::EMPTY, &name.name);
+        if name.peer.is_empty() { own } else { self.hash.add_name(own, &name.peer) }
     }
 
     fn forget_length(&mut self, length: usize) {

@@ -3,10 +3,12 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use foldhash::fast::RandomState;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::folded;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::service::ServiceKind;
+use smallvec::SmallVec;
 
 use super::{Comparison, Difference};
 use crate::compact::RowChange;
@@ -16,25 +18,34 @@ use crate::tables::keys::of_peer;
 use crate::tables::services::{BY_DESTINATION, BY_SERVICE, StoredInstance};
 use crate::tables::{StoredHealth, Tables};
 
-/// Folded nodes and ids of one peer's instances, in the order in which responses list them.
-type Keys = BTreeSet<[GoStr; 2]>;
+/// Instances of one peer that may have changed, from either state. They are in no order, and may repeat.
+type Touched<'a> = Vec<&'a StoredInstance>;
 
 /// Instances with a changed check, either a service check or a check of their node, by each name under which they are found.
 #[derive(Default)]
 pub(super) struct Checked {
-    by_service: HashMap<PeeredName, Keys>,
-    by_destination: HashMap<PeeredName, Keys>,
+    by_service: InstancesByName,
+    by_destination: InstancesByName,
+}
+
+#[derive(Default)]
+struct InstancesByName(HashMap<PeeredName, SmallVec<[Arc<StoredInstance>; 2]>, RandomState>);
+
+impl InstancesByName {
+    fn add(&mut self, name: &GoStr, instance: &Arc<StoredInstance>) {
+        self.0.entry(PeeredName::new(instance.peer(), name)).or_default().push(Arc::clone(instance));
+    }
+
+    fn get(&self, peer: Peer<'_>, name: &[u8]) -> impl Iterator<Item = &StoredInstance> {
+        self.0.get(&PeeredName::new(peer, name)).into_iter().flatten().map(Arc::as_ref)
+    }
 }
 
 impl Checked {
-    fn add(&mut self, instance: &StoredInstance) {
-        let peer = instance.peer();
-        let file = |under: &mut HashMap<PeeredName, Keys>, name: &GoStr| {
-            under.entry(PeeredName::new(peer, name)).or_default().insert(key(instance));
-        };
-        file(&mut self.by_service, instance.name());
+    fn add(&mut self, instance: &Arc<StoredInstance>) {
+        self.by_service.add(instance.name(), instance);
         if let Some(destination) = instance.destination() {
-            file(&mut self.by_destination, destination);
+            self.by_destination.add(destination, instance);
         }
     }
 }
@@ -66,8 +77,8 @@ impl Comparison<'_> {
         let prefix = of_peer(peer, [name]);
         let moved =
             self.after.services.by_destination.since(&self.before.services.by_destination, &prefix, &BY_DESTINATION);
-        let mut touched = keys(moved);
-        touched.extend(self.checked().by_destination.get(&PeeredName::new(peer, name)).into_iter().flatten().cloned());
+        let mut touched = rows(moved);
+        touched.extend(self.checked().by_destination.get(peer, name));
         if peer.is_local() {
             self.touch_gateways(name, &mut touched);
         }
@@ -80,27 +91,25 @@ impl Comparison<'_> {
     }
 
     /// Adds the instances of terminating gateways in front of a service: the changed ones, or all if the gateway came or went.
-    fn touch_gateways(&self, service: &[u8], touched: &mut Keys) {
+    fn touch_gateways<'s>(&'s self, service: &[u8], touched: &mut Touched<'s>) {
         let (before, after) = (self.before.terminating_gateways(service), self.after.terminating_gateways(service));
         for gateway in before.union(&after) {
             if before.contains(gateway) && after.contains(gateway) {
                 touched.extend(self.touched_instances(Peer::LOCAL, gateway));
             } else {
-                let named = |tables: &'_ Tables| {
-                    tables.services.named(Peer::LOCAL, gateway).map(|it| key(it)).collect::<Keys>()
-                };
-                touched.extend(named(self.before));
-                touched.extend(named(self.after));
+                for tables in [self.before, self.after] {
+                    touched.extend(tables.services.named(Peer::LOCAL, gateway).map(Arc::as_ref));
+                }
             }
         }
     }
 
     /// Instances of a service that changed, came or went, or have a changed check.
-    fn touched_instances(&self, peer: Peer<'_>, service: &[u8]) -> Keys {
+    fn touched_instances(&self, peer: Peer<'_>, service: &[u8]) -> Touched<'_> {
         let prefix = of_peer(peer, [service]);
         let mut touched =
-            keys(self.after.services.by_service.since(&self.before.services.by_service, &prefix, &BY_SERVICE));
-        touched.extend(self.checked().by_service.get(&PeeredName::new(peer, service)).into_iter().flatten().cloned());
+            rows(self.after.services.by_service.since(&self.before.services.by_service, &prefix, &BY_SERVICE));
+        touched.extend(self.checked().by_service.get(peer, service));
         touched
     }
 
@@ -111,10 +120,16 @@ impl Comparison<'_> {
             let mut found = Checked::default();
             let services = &self.after.services;
             let checks = self.changed_checks(&[]);
+            // Checks come node by node. However many checks of a node have changed, its instances are added once.
+            let mut last_node = None;
             for check in checks.flat_map(|change| change.before.into_iter().chain(change.after)) {
                 let peer = check.peer();
                 if check.service_id().is_empty() {
-                    services.on(peer, check.node_name()).for_each(|instance| found.add(instance));
+                    let node = Some(PeeredName::new(peer, check.node_name()));
+                    if node != last_node {
+                        services.on(peer, check.node_name()).for_each(|instance| found.add(instance));
+                        last_node = node;
+                    }
                 } else if let Some(instance) = services.get(peer, check.node_name(), check.service_id()) {
                     found.add(instance);
                 }
@@ -123,17 +138,20 @@ impl Comparison<'_> {
         })
     }
 
-    /// Compares the instances with these keys, of which each state lists those that belong to it.
+    /// Compares the instances with these nodes and ids, of which each state lists those that belong to it.
     fn differences(
         &self,
         peer: Peer<'_>,
-        touched: Keys,
+        mut touched: Touched<'_>,
         belongs: impl Fn(&Tables, &StoredInstance) -> bool,
     ) -> Vec<Difference<StoredHealth>> {
+        touched.sort_unstable_by(|one, other| one.by_node_and_id(other));
+        touched.dedup_by(|one, other| one.by_node_and_id(other).is_eq());
         let mut found = Vec::new();
-        for [node, id] in &touched {
-            let [old, new] = [self.before, self.after]
-                .map(|tables| tables.services.get(peer, node, id).filter(|instance| belongs(tables, instance)));
+        for row in touched {
+            let [old, new] = [self.before, self.after].map(|tables| {
+                tables.services.get(peer, row.node_name(), row.id()).filter(|instance| belongs(tables, instance))
+            });
             // Rows are replaced when they change, never edited.
             let is_same = old.map(Arc::as_ptr) == new.map(Arc::as_ptr)
                 && old.is_none_or(|it| {
@@ -166,11 +184,6 @@ fn built(changes: Vec<Difference<StoredHealth>>) -> Vec<Difference<CheckServiceN
     changes.into_iter().map(|change| Difference { before: build(change.before), after: build(change.after) }).collect()
 }
 
-fn key(instance: &StoredInstance) -> [GoStr; 2] {
-    [instance.node_name(), instance.id()].map(folded)
-}
-
-/// Keys of the instances that differ.
-fn keys(pairs: Vec<RowChange<'_, StoredInstance>>) -> Keys {
-    pairs.into_iter().filter_map(|(before, after)| after.or(before)).map(|instance| key(instance)).collect()
+fn rows(pairs: Vec<RowChange<'_, StoredInstance>>) -> Touched<'_> {
+    pairs.into_iter().filter_map(|(before, after)| after.or(before)).map(Arc::as_ref).collect()
 }

@@ -40,7 +40,7 @@ pub(super) fn folded(names: &[&[u8]]) -> Result<Vec<u8>, BadKey> {
     if names.is_empty() || names.iter().any(|name| name.is_empty()) {
         return Err(BadKey::Empty);
     }
-    Ok(compose(names))
+    Ok(compose(names).to_vec())
 }
 
 /// Key of one name, as it is.

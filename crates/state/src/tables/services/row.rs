@@ -267,7 +267,7 @@ impl StoredInstance {
     }
 
     /// Orders by folded node and id.
-    pub(super) fn by_node_and_id(&self, other: &Self) -> Ordering {
+    pub(in crate::tables) fn by_node_and_id(&self, other: &Self) -> Ordering {
         compare_folded(self.node_name(), other.node_name()).then_with(|| self.by_id(other))
     }
 }

@@ -74,7 +74,7 @@ impl Tables {
     fn derived_claims(&self, gateway: Option<&[u8]>) -> BTreeMap<Vec<u8>, Origin> {
         let rows = self.gateways.of_one_or_all(gateway).filter(|it| it.gateway_kind == ServiceKind::TerminatingGateway);
         let origin = |from_wildcard| if from_wildcard { Origin::Wildcard } else { Origin::Named };
-        rows.map(|row| (compose(&[&row.service.name, &row.gateway.name]), origin(row.from_wildcard))).collect()
+        rows.map(|row| (compose(&[&row.service.name, &row.gateway.name]).to_vec(), origin(row.from_wildcard))).collect()
     }
 
     fn has_instance_outside_mesh(&self, service: &[u8]) -> bool {

@@ -55,7 +55,7 @@ impl TokenLink<'_> {
             Self::AuthMethod(name) => (b"m", name),
             Self::Service(name) => (b"s", name),
         };
-        compose(&[kind, name])
+        compose(&[kind, name]).to_vec()
     }
 }
 
@@ -134,7 +134,10 @@ impl Indexed for AclRole {
 
 impl Indexed for AclBindingRule {
     fn each_place(&self, lookups: &mut Lookups, mut visit: impl FnMut(&mut Radix<Arc<Self>>, &[u8])) {
-        visit(&mut lookups.rules_by_method, &[compose(&[&self.auth_method]), self.key().unwrap_or_default()].concat());
+        visit(
+            &mut lookups.rules_by_method,
+            &[compose(&[&self.auth_method]).to_vec(), self.key().unwrap_or_default()].concat(),
+        );
     }
 }
 

@@ -65,7 +65,7 @@ impl Transaction<'_> {
 }
 
 fn key_of(source: &[u8]) -> GoStr {
-    compose(&[source]).into()
+    compose(&[source]).as_slice().into()
 }
 
 fn intentions_of(entry: &ConfigEntry) -> Option<&ServiceIntentions> {
