@@ -4,6 +4,7 @@ mod common; // pbcommon
 mod config_entry; // pbconfigentry
 mod connect; // pbconnect
 mod events; // pbevents
+mod instance; // pbservice: instances, encoded without their message
 mod newer; // pbservice: named ports, which the generated types lack
 mod proxy; // pbservice: proxies
 mod raw; // messages in raw values
@@ -17,5 +18,7 @@ mod opaque; // free-form settings
 #[doc(hidden)]
 pub use config_entry::narrowed::narrowed;
 pub use error::{ConvertError, Reason};
+#[doc(hidden)]
+pub use instance::{encode_instance, encode_nested};
 pub use mirror::Mirror;
 pub use newer::{add_ports, read_ports};

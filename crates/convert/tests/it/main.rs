@@ -1,6 +1,7 @@
 //! Converts every recorded structure that has a message, there and back.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
+mod instances; // instances that are encoded without their message
 mod rules; // rules that the recordings do not cover
 
 use std::{collections::BTreeSet, fmt::Debug, fs, path::PathBuf};

@@ -1,5 +1,5 @@
 //! Events as protobuf messages: messages of `subscribe`, and of `pbevents` for private topics.
-use proconsul_convert::{ConvertError, Mirror, add_ports, narrowed};
+use proconsul_convert::{ConvertError, Mirror, add_ports, encode_instance, encode_nested, narrowed};
 use proconsul_proto::{
     pbevents, pbservice,
     pbsubscribe::{
@@ -7,7 +7,7 @@ use proconsul_proto::{
         event,
     },
 };
-use proconsul_structs::{kvs::DirEntry, session::Session};
+use proconsul_structs::{health::CheckServiceNode, kvs::DirEntry, session::Session};
 use prost::Message;
 
 use super::{Op, Payload, Unencodable};
@@ -15,14 +15,13 @@ use super::{Op, Payload, Unencodable};
 /// Numbers of the fields that lead from an event to its instance: `ServiceHealth`, `CheckServiceNode`.
 const TO_INSTANCE: [u32; 2] = [10, 2];
 
+/// Room for the event of an instance with a few checks.
+const USUAL_HEALTH_BYTES: usize = 1024;
+
 /// Encodes one event.
 pub(super) fn encode(index: u64, payload: &Payload) -> Result<Vec<u8>, Unencodable> {
     Ok(match payload {
-        Payload::Health(op, one) => {
-            let update = ServiceHealthUpdate { op: catalog_op(*op).into(), check_service_node: one.to_proto()? };
-            let encoded = consul(index, event::Payload::ServiceHealth(update));
-            one.service.iter().fold(encoded, |encoded, service| add_ports(encoded, &TO_INSTANCE, service))
-        }
+        Payload::Health(op, instance) => health(index, *op, instance)?,
         Payload::ConfigEntry(op, entry) => consul(
             index,
             event::Payload::ConfigEntry(ConfigEntryUpdate {
@@ -70,6 +69,18 @@ pub(super) fn encode(index: u64, payload: &Payload) -> Result<Vec<u8>, Unencodab
         }
         Payload::Session(op, session) => own(index, pbevents::event::Payload::Session(self::session(*op, session)?)),
     })
+}
+
+fn health(index: u64, op: Op, instance: &CheckServiceNode) -> Result<Vec<u8>, ConvertError> {
+    let [update_field, instance_field] = TO_INSTANCE;
+    let mut encoded = Vec::with_capacity(USUAL_HEALTH_BYTES);
+    // In both messages, the field that is left out here is the last one.
+    Event { index, payload: None }.encode_raw(&mut encoded);
+    encode_nested(update_field, &mut encoded, |out| {
+        ServiceHealthUpdate { op: catalog_op(op).into(), check_service_node: None }.encode_raw(out);
+        encode_nested(instance_field, out, |out| encode_instance(instance, out))
+    })?;
+    Ok(instance.service.iter().fold(encoded, |encoded, service| add_ports(encoded, &TO_INSTANCE, service)))
 }
 
 fn consul(index: u64, payload: event::Payload) -> Vec<u8> {
