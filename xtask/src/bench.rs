@@ -45,6 +45,7 @@ cargo xtask bench --report --consul PATH [--only PART,PART] [--quick] [--rounds 
                    `raft/PART,PART` of writes, reads, recovery, snapshot, failover
                    `acl`: calls with ACLs off and on, and 100,000 tokens, left out too
                    `datacenter`: three durable servers with TLS and ACLs under simulated agents, left out too
+                   `counts`: their instructions, allocations and system calls by crate, under valgrind, left out too
   --units N        so many connections, parked queries, keys or agents, where a load is about so many
   --limit TIME     the datacenter skips phases to keep each size to about this time, such as 8m
   --no-micro       leave the crates' micro-benches out
@@ -80,6 +81,9 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if options.report || options.only.as_deref() == Some(report::DATACENTER) {
         let parts = report::select(options.only.as_deref())?;
         return report::run(&go, &parts, &options.proconsul()?, &options);
+    }
+    if options.only.as_deref() == Some(report::COUNTS) {
+        return report::count(&go, &options);
     }
     if options.only.as_deref() == Some(structs::NAME) {
         println!("{}", structs::run(options.quick)?);

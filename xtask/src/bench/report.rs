@@ -11,10 +11,14 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::{Options, table};
 use crate::interop::go::Go;
-use crate::interop::servers::{build_floor, workspace_root};
+use crate::interop::servers::{Profile, build_floor, build_proconsul, workspace_root};
+use crate::run::succeed;
 
 /// Value of `--only` that selects the datacenter, and the name of its program.
 pub(super) const DATACENTER: &str = "datacenter";
+
+/// Value of `--only` that counts in the datacenter instead of timing it.
+pub(super) const COUNTS: &str = "counts";
 
 /// Name of the part in which the agents are processes too. Like the datacenter, it is measured once.
 const REAL_AGENTS: &str = "real-agents";
@@ -97,6 +101,18 @@ pub(super) fn run(go: &Go, parts: &[&Part], ours: &Path, options: &Options) -> R
     }
     ensure!(failures.is_empty(), "not everything could be measured:\n{}", failures.join("\n"));
     Ok(())
+}
+
+/// Prints the instructions, allocations and system calls of the datacenter's workloads, and keeps their profiles in `target/callgrind`.
+///
+/// # Errors
+/// valgrind is missing, or a build or the run fails.
+pub(super) fn count(go: &Go, options: &Options) -> Result<()> {
+    let binary = options.server.clone().map_or_else(|| build_proconsul(Profile::Profiling), Ok)?;
+    let mut command = Command::new(go.build_program(&module(), DATACENTER)?);
+    command.arg("-proconsul").arg(std::path::absolute(binary)?);
+    command.arg("-count").arg(workspace_root().join("target/callgrind"));
+    succeed(command.args(options.units.map(|agents| format!("-agents={agents}"))))
 }
 
 fn module() -> PathBuf {

@@ -33,6 +33,8 @@ const CONSUL_START_LIMIT: Duration = Duration::from_secs(30);
 pub(crate) enum Profile {
     Debug,
     Release,
+    /// The release build with its symbols.
+    Profiling,
 }
 
 /// Way to stop a server.
@@ -85,7 +87,7 @@ pub(crate) fn golden_folder() -> PathBuf {
 /// Builds our server and returns the path of its binary, as cargo reports it.
 pub(crate) fn build_proconsul(profile: Profile) -> Result<PathBuf> {
     // `--workspace` selects the same features as `cargo test --workspace`, which has built the debug binary.
-    let scope = if profile == Profile::Release { "--package=proconsul" } else { "--workspace" };
+    let scope = if profile == Profile::Debug { "--workspace" } else { "--package=proconsul" };
     build(&[scope, "--features=proconsul/otlp", "--bin", "proconsul"], "proconsul", profile)
 }
 
@@ -110,9 +112,11 @@ pub(super) fn build(what: &[&str], target: &str, profile: Profile) -> Result<Pat
         .arg("--message-format=json-render-diagnostics")
         .current_dir(workspace_root())
         .stdout(Stdio::piped());
-    if profile == Profile::Release {
-        command.arg("--release");
-    }
+    command.args(match profile {
+        Profile::Debug => None,
+        Profile::Release => Some("--release"),
+        Profile::Profiling => Some("--profile=profiling"),
+    });
     let out = command.spawn()?.wait_with_output().context("running cargo")?;
     ensure!(out.status.success(), "{target} does not build");
     String::from_utf8_lossy(&out.stdout)

@@ -6,6 +6,13 @@
 // that run are useless. The binary must have its symbols, as a build with `--profile profiling` has.
 package counts
 
+// Allocators are the functions that proconsul's allocations go through.
+var Allocators = []string{
+	"mi_wmalloc_small", "mi_malloc", "mi_malloc_aligned",
+	"mi_wzalloc_small", "mi_zalloc", "mi_zalloc_aligned",
+	"mi_realloc", "mi_realloc_aligned",
+}
+
 // Counts are sums over all threads.
 type Counts struct {
 	SystemCalls, Switches, Allocations float64

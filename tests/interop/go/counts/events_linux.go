@@ -15,13 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// allocators are the functions that proconsul's allocations go through.
-var allocators = []string{
-	"mi_wmalloc_small", "mi_malloc", "mi_malloc_aligned",
-	"mi_wzalloc_small", "mi_zalloc", "mi_zalloc_aligned",
-	"mi_realloc", "mi_realloc_aligned",
-}
-
 // Begin starts to count for these processes, and returns the function that ends the count.
 func Begin(pids ...int) (end func() Counts) {
 	var calls, switches, allocations counter
@@ -90,7 +83,7 @@ func allocatorAddresses(file *elf.File) (addresses []uint64) {
 	}
 	symbols, _ := file.Symbols()
 	for _, symbol := range symbols {
-		if slices.Contains(allocators, symbol.Name) {
+		if slices.Contains(Allocators, symbol.Name) {
 			addresses = append(addresses, symbol.Value)
 		}
 	}

@@ -3,6 +3,7 @@
 //
 //	go run ./cmd/datacenter -proconsul PATH [-consul PATH] [-agents 1000,10000] [-quick] [-phases a,b] [-limit 8m]
 //		[-chart FILE.svg] [-json FILE]
+//	go run ./cmd/datacenter -proconsul PATH -count FOLDER [-agents 200]
 //
 // Tables go to standard output. Progress, with the servers' process IDs and the start of each phase, goes to standard error. All
 // processes run on loopback. The figures come from /proc and from `ss`, so it needs Linux.
@@ -70,11 +71,12 @@ type comparison struct {
 
 func main() {
 	ours, theirs := flag.String("proconsul", "", "proconsul binary"), flag.String("consul", "", "Consul binary (optional)")
-	sizes := flag.String("agents", "", "numbers of agents, separated by commas (default 1000,10000, or 200 with -quick)")
+	sizes := flag.String("agents", "", "numbers of agents, separated by commas (default 1000,10000, or 200 with -quick or -count)")
 	quick := flag.Bool("quick", false, "a smoke test with short phases")
 	only := flag.String("phases", strings.Join(phaseNames(), ","), "the phases to run; their order is fixed")
 	chartFile, jsonFile := flag.String("chart", "", "write a chart to this SVG file"), flag.String("json", "", "write all figures to this file")
 	limit := flag.Duration("limit", 0, "skip phases, except rest, deploy and leader, to keep each size to about this time for both programs")
+	profiles := flag.String("count", "", "count under callgrind instead of timing, and keep the profiles in this folder")
 	isWorker := flag.Bool("worker", false, "internal: simulate agents for the parent process")
 	flag.Parse()
 	log.SetFlags(log.Ltime | log.Lmicroseconds)
@@ -91,11 +93,20 @@ func main() {
 			log.Fatalf("-phases: %q is not one of %v", name, phaseNames())
 		}
 	}
-	counts, err := parseSizes(*sizes, *quick)
+	counts, err := parseSizes(*sizes, *quick || *profiles != "")
 	if err != nil {
 		log.Fatal(err)
 	}
 	go stopOnSignal()
+	if *profiles != "" {
+		if *theirs != "" || len(counts) > 1 {
+			log.Fatal("-count takes one number of agents, and no -consul")
+		}
+		if err := count(*ours, counts[0], *profiles); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 
 	var all []comparison
 	failed := false

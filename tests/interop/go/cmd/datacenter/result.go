@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -51,6 +52,8 @@ type outcome struct {
 	// has not reached all its watchers counts with the time until the end of the phase.
 	P50, P99 float64
 	Timed    int
+	// Slowest has the writes that took longest, the slowest first. They show what P99 consists of.
+	Slowest []timedWrite
 	// LagP99 is how many milliseconds late the workers' timers ran. Up to so much of a latency may be the load's.
 	LagP99 float64
 	// Seconds from the start of the phase until a write is acknowledged, until half of the agents are served, and until all are.
@@ -59,6 +62,19 @@ type outcome struct {
 	SnapshotBytes                     int64
 	// Unfinished is what was outstanding when the phase reached its limit.
 	Unfinished Progress
+}
+
+// slowestKept is the length of outcome.Slowest.
+const slowestKept = 6
+
+// timedWrite is a write, with its time in the phase and the time to its last watcher.
+type timedWrite struct {
+	AtMs, LatencyMs float64
+	Watchers        int
+}
+
+func (w timedWrite) String() string {
+	return fmt.Sprintf("(%.1f ms to %d watchers, at %.0f ms)", w.LatencyMs, w.Watchers, w.AtMs)
 }
 
 func milliseconds(d time.Duration) float64 { return d.Seconds() * 1000 }
@@ -85,7 +101,9 @@ func (o *outcome) addTimes(plan Plan, reports []Report, start, end time.Time) {
 	}
 	for i, w := range plan.Writes {
 		sent, last := start.Add(w.At), time.Time{}
+		watchers := 0
 		for _, r := range reports {
+			watchers += r.Watchers[i]
 			if at, found := r.Sent[i]; found {
 				sent = at
 			}
@@ -99,8 +117,11 @@ func (o *outcome) addTimes(plan Plan, reports []Report, start, end time.Time) {
 			o.HalfServed, o.AllServed = percentile(served, 0.5), max(percentile(served, 1), last.Sub(start).Seconds())
 		} else if !last.IsZero() {
 			latencies = append(latencies, milliseconds(last.Sub(sent)))
+			o.Slowest = append(o.Slowest, timedWrite{milliseconds(w.At), milliseconds(last.Sub(sent)), watchers})
 		}
 	}
+	slices.SortFunc(o.Slowest, func(a, b timedWrite) int { return cmp.Compare(b.LatencyMs, a.LatencyMs) })
+	o.Slowest = o.Slowest[:min(len(o.Slowest), slowestKept)]
 	o.P50, o.P99, o.Timed, o.LagP99 = percentile(latencies, 0.5), percentile(latencies, 0.99), len(latencies), percentile(lags, 0.99)
 }
 

@@ -42,6 +42,10 @@ type run struct {
 	lastWrite map[string]chan struct{}
 }
 
+func newRun(ctx context.Context, program string, agents int, p pace) *run {
+	return &run{result: &result{Program: program, Agents: agents}, ctx: ctx, pace: p, lastWrite: map[string]chan struct{}{}}
+}
+
 // selection is the phases to run, and when to be done. The deadline is zero if there is none.
 type selection struct {
 	phases   []string
@@ -64,7 +68,7 @@ func (r *run) hasTimeFor(phase string, deadline time.Time) bool {
 // measure runs the selected phases. If the run has to be aborted, the result has the reason and the phases so far.
 func measure(program, binary string, agents int, p pace, selected selection) *result {
 	ctx, abort := context.WithCancelCause(context.Background())
-	r := &run{result: &result{Program: program, Agents: agents}, ctx: ctx, pace: p, lastWrite: map[string]chan struct{}{}}
+	r := newRun(ctx, program, agents, p)
 	begun := time.Now()
 	defer func() {
 		abort(nil)
@@ -83,7 +87,8 @@ func (r *run) logf(format string, args ...any) {
 	log.Printf("%s, %d agents: %s", r.Program, r.Agents, fmt.Sprintf(format, args...))
 }
 
-func (r *run) all(binary string, selected selection, abort func(error)) (err error) {
+// start returns when the servers have their data and serve all agents.
+func (r *run) start(binary string, abort func(error)) (err error) {
 	if r.cluster, err = startCluster(r.ctx, binary); err != nil {
 		return err
 	}
@@ -93,7 +98,11 @@ func (r *run) all(binary string, selected selection, abort func(error)) (err err
 		abort(err)
 		cleanUp()
 	})
-	if err := r.setUp(); err != nil {
+	return r.setUp()
+}
+
+func (r *run) all(binary string, selected selection, abort func(error)) error {
+	if err := r.start(binary, abort); err != nil {
 		return err
 	}
 	planner := newPlanner(r.Agents, r.pace)
@@ -318,6 +327,7 @@ func (r *run) phase(name string, plan Plan) (*outcome, error) {
 	o.Terms, o.RaftEntries = max(lastTerm-term, 0), max(lastIndex-index, 0)
 	r.logf("phase %s ends after %.1f s: servers' CPU %.2f s, load's %.2f s, p99 %.1f ms %s",
 		name, o.Seconds, o.CPU, o.LoadCPU, o.P99, strings.Join(o.problems(), "; "))
+	r.logf("its slowest writes: %v; p99 of the load's own lag: %.1f ms", o.Slowest, o.LagP99)
 	return o, nil
 }
 

@@ -22,8 +22,8 @@ func (v view) digest() (sum uint64) {
 // delivery follows one write to the watchers of one worker.
 type delivery struct {
 	write
-	missing int
-	last    time.Time
+	watchers, missing int
+	last              time.Time
 }
 
 // watch is a subscription or a blocking query. The worker's mutex guards it.

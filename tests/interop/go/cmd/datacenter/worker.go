@@ -206,6 +206,7 @@ func (w *worker) Prepare(plan Plan, _ *bool) error {
 				watch.awaited = append(watch.awaited, byService[watch.service]...)
 			}
 			for _, d := range watch.awaited {
+				d.watchers++
 				d.missing++
 			}
 		}
@@ -266,11 +267,11 @@ func (w *worker) Progress(_ bool, p *Progress) error {
 	return nil
 }
 
-// Report is a worker's part of a phase's result. Sent, Last and Missing are by position in the plan.
+// Report is a worker's part of a phase's result. Sent, Last, Watchers and Missing are by position in the plan.
 type Report struct {
-	Counts     counters
-	Sent, Last map[int]time.Time
-	Missing    map[int]int
+	Counts            counters
+	Sent, Last        map[int]time.Time
+	Watchers, Missing map[int]int
 	// Served has, for each agent that is served, since when.
 	Served []time.Time
 	// Lags are in milliseconds.
@@ -281,10 +282,11 @@ type Report struct {
 func (w *worker) Report(_ bool, r *Report) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	*r = Report{Counts: w.counts, Sent: maps.Clone(w.sent), Last: map[int]time.Time{}, Missing: map[int]int{}, Lags: w.lags}
+	*r = Report{Counts: w.counts, Sent: maps.Clone(w.sent), Last: map[int]time.Time{}, Watchers: map[int]int{}, Missing: map[int]int{}, Lags: w.lags}
 	w.counts, w.lags = counters{}, nil
 	w.network.drain(&r.Counts)
 	for i, d := range w.deliveries {
+		r.Watchers[i] = d.watchers
 		if d.missing > 0 {
 			r.Missing[i] = d.missing
 		}
