@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 
 use crate::{
-    interop::servers::workspace_root,
+    interop::servers::{Profile, build_proconsul, workspace_root},
     run::{command, succeed},
 };
 
@@ -46,6 +46,18 @@ pub(crate) fn check() -> Result<()> {
 
     lint_go(GO_CLIENT)?;
     succeed(Command::new("go").args(["test", "./..."]).current_dir(&client))
+}
+
+/// Runs the scenarios `kill` and `partition` on the debug binary, with 20 seconds of faults each.
+///
+/// # Errors
+/// The machine lacks what they need, such as root, or a run has lost or misordered a write.
+pub(crate) fn run_short_scenarios() -> Result<()> {
+    let binary = build_proconsul(Profile::Debug)?;
+    for scenario in ["kill", "partition"] {
+        succeed(python()?.args(["-m", "faults", scenario, "--seconds", "20", "--binary"]).arg(&binary))?;
+    }
+    Ok(())
 }
 
 /// Runs gofmt and `go vet` on the Go module in a folder of the workspace.
