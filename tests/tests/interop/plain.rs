@@ -14,8 +14,6 @@ use crate::go::GoServer;
 
 /// Maximum time of one step.
 const PROMPTLY: Duration = Duration::from_secs(5);
-/// Time after which a query counts as parked.
-const PARKED: Duration = Duration::from_millis(200);
 
 /// A Go server that speaks no TLS.
 struct Plain(GoServer);
@@ -85,7 +83,10 @@ async fn park(session: &Control, key: &str) -> tokio::task::JoinHandle<Result<In
     let (_, index) = read(&mut client, key).await;
     let request = get(key, index, Duration::from_secs(60));
     let parked = tokio::spawn(async move { client.call("KVS.Get", &request).await });
-    sleep(PARKED).await;
+    let mut observer = open(session).await;
+    let no_arguments = std::collections::BTreeMap::<String, bool>::new();
+    let counted = async { while observer.call::<i64>("KVS.Parked", &no_arguments).await.expect("a count") == 0 {} };
+    timeout(PROMPTLY, counted).await.expect("the query parks");
     assert!(!parked.is_finished(), "nothing has changed yet");
     parked
 }

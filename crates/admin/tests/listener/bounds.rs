@@ -124,8 +124,12 @@ async fn reports_about_proxies_count_towards_their_bound_after_their_clients_hav
         behavior.report.have_started(count).await;
         leaving.abort();
     }
+    let mut requested = behavior.report.requested.subscribe();
     let waiting = request();
-    sleep(SLACK).await; // without the bound, its report starts meanwhile
+    requested.changed().await.expect("a sender");
+    // Blocking tasks start in their order. Without the bound, the report would start before this one.
+    tokio::task::spawn_blocking(|| ()).await.expect("no panic");
+    assert_eq!(running.status("GET /healthz", "").await, 200);
     let started = *behavior.report.started.borrow();
     behavior.report.released.send_replace(true);
     assert_eq!(started, PROXY_REPORTS_MAX);

@@ -35,6 +35,8 @@ pub(crate) struct Behavior {
 /// A report about a proxy that takes until the test releases it.
 #[derive(Debug, Default)]
 pub(crate) struct HeldReport {
+    /// The number of reports that requests have asked for.
+    pub(crate) requested: watch::Sender<usize>,
     /// The number of reports that have started.
     pub(crate) started: watch::Sender<usize>,
     /// Whether the reports may end.
@@ -116,6 +118,7 @@ impl Source for FakeSource {
         }
     }
     fn proxies(&self) -> Option<Arc<dyn Proxies>> {
+        self.behavior.report.requested.send_modify(|requested| *requested += 1);
         Some(self.behavior.report.clone())
     }
     fn metrics_text(&self) -> String {

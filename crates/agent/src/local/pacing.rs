@@ -58,6 +58,7 @@ impl Pacing {
             Trigger::Request | Trigger::FirstRequest => (Duration::ZERO, REQUEST_STAGGER),
         };
         let due = now + fixed + stagger.mul_f64(f64::from(scale_factor(nodes)) * self.random.f64());
+        tracing::debug!(?trigger, "scheduled a full sync");
         self.next_full_sync = Some(self.next_full_sync.map_or(due, |scheduled| scheduled.min(due)));
     }
 }

@@ -22,9 +22,7 @@ const START_LIMIT: Duration = Duration::from_secs(90);
 /// Starts that may fail because another program took a port between its choice and its use. Consul cannot pick ports itself.
 const START_ATTEMPTS: usize = 3;
 
-/// Time within which a client agent has made the full sync that follows an election: the gossip of the event, and a random delay of up
-/// to 3 s. In the middle of a scenario, that sync would copy virtual IPs from the catalog into the agent's services.
-const FULL_SYNC_AFTER_ELECTION: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Node name of the server behind a client agent.
 pub(crate) const SERVER_BEHIND: &str = "the-server";
@@ -55,6 +53,16 @@ pub(crate) fn fill(text: &str, variables: &BTreeMap<String, String>) -> String {
     variables.iter().fold(text.to_owned(), |text, (name, value)| text.replace(&format!("{{{{{name}}}}}"), value))
 }
 
+/// Waits until a server has announced itself as the leader, which it does before it reconciles the members. An agent that joins later
+/// ignores the announcement, and so schedules no full sync for it. [`Agent::start`] reports a server that ends or never gets there.
+fn await_announcement(server: &mut Child, log: &Path) {
+    let began = Instant::now();
+    let has_announced = || fs::read_to_string(log).is_ok_and(|log| log.contains("state is in the catalog now"));
+    while !has_announced() && server.try_wait().unwrap().is_none() && began.elapsed() < START_LIMIT {
+        sleep(POLL_INTERVAL);
+    }
+}
+
 impl Agent {
     /// Returns a server that leads, has a CA, and is in its catalog. The error is its log.
     pub(crate) fn start(binary: &Path, scenario: &Scenario, role: Role) -> Result<Self, String> {
@@ -62,17 +70,14 @@ impl Agent {
         for _ in 0..START_ATTEMPTS {
             let (mut agent, began) = (Self::spawn(binary, scenario, role), Instant::now());
             while agent.children.iter_mut().all(|child| child.try_wait().unwrap().is_none()) {
-                match agent.missing(scenario) {
-                    None => {
-                        if role == Role::Client {
-                            sleep(FULL_SYNC_AFTER_ELECTION);
-                        }
-                        return Ok(agent);
-                    }
+                let unsettled = || (role == Role::Client && agent.has_sync_pending()).then_some("the log");
+                // A request that arrives during a sync is logged just after it, so the log is read twice.
+                match unsettled().or_else(|| agent.missing(scenario)).or_else(unsettled) {
+                    None => return Ok(agent),
                     Some(path) if began.elapsed() > START_LIMIT => {
                         return Err(format!("{path} does not show a ready server:\n{}", agent.log()));
                     }
-                    Some(_) => sleep(Duration::from_millis(50)),
+                    Some(_) => sleep(POLL_INTERVAL),
                 }
             }
             log = agent.log();
@@ -123,13 +128,15 @@ impl Agent {
                 config.as_object_mut().unwrap().retain(|key, _| !KEYS_OF_THE_NODE.contains(&key.as_str()));
             }
             behind.push(json!({
-                "node_name": SERVER_BEHIND, "node_id": "", "data_dir": directory.path().join("behind"),
+                "node_name": SERVER_BEHIND, "node_id": "", "log_level": "info", "data_dir": directory.path().join("behind"),
                 "ports": {"serf_lan": server_gossip.port(), "http": -1, "grpc": -1, "grpc_tls": server_grpc.port(), "admin": -1},
             }));
-            children.push(start("behind", &behind));
-            configs.push(
-                json!({"server": false, "bootstrap": false, "retry_join": [server_gossip], "retry_interval": "50ms"}),
-            );
+            let mut server = start("behind", &behind);
+            await_announcement(&mut server, &directory.path().join("log"));
+            children.push(server);
+            configs.push(json!({
+                "server": false, "bootstrap": false, "retry_join": [server_gossip], "retry_interval": "50ms", "log_level": "debug",
+            }));
         }
         children.push(start("", &configs));
         let reserved = own.into_iter().map(|(_, port)| port).chain(of_server).collect();
@@ -155,6 +162,13 @@ impl Agent {
             !(response.text().contains(sign) || is_off || (is_hidden && response.text().starts_with('[')))
         };
         signs.into_iter().find(lacks).map(|(path, _)| path)
+    }
+
+    /// Whether a full sync is due before the periodic one. In the middle of a scenario, it would copy virtual IPs from the catalog into
+    /// the agent's services.
+    fn has_sync_pending(&self) -> bool {
+        let log = self.log();
+        log.lines().rfind(|line| line.contains("scheduled a full sync")).is_none_or(|line| line.contains("Request"))
     }
 
     fn log(&self) -> String {

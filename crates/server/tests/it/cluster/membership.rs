@@ -28,9 +28,20 @@ pub(crate) async fn until_peers(asked: &Server, expected: &str) {
     .await;
 }
 
-async fn until_health(asked: &Server, what: &str, met: fn(AutopilotHealthReply) -> bool) {
+async fn until_health(asked: &Server, what: &str, met: impl Fn(AutopilotHealthReply) -> bool) {
     let request = DcSpecificRequest::default();
-    until(what, async || single(asked, &Via::Plain).await.call("Operator.ServerHealth", &request).await.is_ok_and(met))
+    until(what, async || {
+        single(asked, &Via::Plain).await.call("Operator.ServerHealth", &request).await.is_ok_and(&met)
+    })
+    .await;
+}
+
+/// Waits until the autopilot of a single server has seen a write that is made now.
+async fn until_next_observation(server: &Server) {
+    let key = "observed";
+    set(server, key, &format!("{:?}", std::time::Instant::now())).await;
+    let written = call(server, "KVS.Get", json!({"Key": key})).await.unwrap()["Index"].as_u64().unwrap();
+    until_health(server, "an observation", |health| health.servers.iter().flatten().any(|it| it.last_index >= written))
         .await;
 }
 
@@ -143,7 +154,9 @@ async fn two_clusters_that_meet_in_gossip_do_not_take_each_others_servers() {
     let (agent, _events) = pool("agent", [("role".into(), "node".into()), ("dc".into(), "dc1".into())].into()).await;
     let nodes = async || call(cluster.server(0), "Catalog.ListNodes", json!({})).await.unwrap().to_string();
     until("the meeting", async || agent.join(&addresses, false).await.is_ok() && nodes().await.contains("other")).await;
-    // Two looks of autopilot.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    // Autopilot acts on one observation while it waits for the next.
+    for _ in 0..2 {
+        tokio::join!(until_next_observation(cluster.server(0)), until_next_observation(other.server(0)));
+    }
     assert_eq!([&cluster, &other].map(|it| it.raft(0).view().configuration.servers.len()), [1, 1]);
 }

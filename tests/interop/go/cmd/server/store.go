@@ -5,6 +5,7 @@ import (
 	"sort"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"proconsul.test/interop/peer"
@@ -28,6 +29,8 @@ type KVS struct {
 	watches map[string]chan struct{}
 	// The same for any change at all: lists wait for it.
 	anyWatch chan struct{}
+	// The number of queries that wait for a change.
+	parked atomic.Int64
 }
 
 // NewKVS makes an empty store.
@@ -73,6 +76,12 @@ func (k *KVS) List(args *peer.KeyRequest, reply *peer.IndexedDirEntries) error {
 	})
 }
 
+// Parked tells a test how many queries wait for a change.
+func (k *KVS) Parked(args peer.Empty, reply *int64) error {
+	*reply = k.parked.Load()
+	return nil
+}
+
 // block runs a read, under the lock, until its index passes the asked one or the time is over.
 func (k *KVS) block(opts *peer.QueryOptions, meta *peer.QueryMeta, read func() (uint64, *chan struct{})) error {
 	wait := opts.MaxQueryTime
@@ -94,6 +103,8 @@ func (k *KVS) block(opts *peer.QueryOptions, meta *peer.QueryMeta, read func() (
 			t := time.NewTimer(wait)
 			defer t.Stop()
 			timer = t.C
+			k.parked.Add(1)
+			defer k.parked.Add(-1)
 		}
 		select {
 		case <-changed:
