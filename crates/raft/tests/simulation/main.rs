@@ -27,6 +27,8 @@ use crate::{
 };
 
 /// Number of runs in `cargo test`.
+const QUICK_SEEDS: u64 = 60;
+/// Number of runs in CI's step `seeds`. Each rare event and each deliberate bug must show in them.
 const SEEDS: u64 = 1000;
 /// Real time after which a run counts as a loop that never lets the virtual clock move.
 const RUN_TIME_MAX: Duration = Duration::from_secs(120);
@@ -36,7 +38,7 @@ const FAILURES_MAX: usize = 20;
 #[test]
 fn clusters_survive_faults() {
     let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect(name));
-    let (from, runs) = (number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS));
+    let (from, runs) = (number("SIM_FROM", 0), number("SIM_SEEDS", QUICK_SEEDS));
     if let Ok(filter) = env::var("SIM_LOG") {
         tracing_subscriber::fmt().with_env_filter(filter).without_time().with_ansi(false).init();
     }
