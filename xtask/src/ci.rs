@@ -46,7 +46,7 @@ const STEPS: &[Step] = &[
     run("workflow", "actionlint .github/workflows/ci.yml"),
     ours("tidy", "cargo xtask tidy", || tidy::run(&[])),
     ours("api", "cargo xtask signatures", || signatures::run(&[])),
-    // The code of the fault harness and its unit tests. The scenarios take minutes each, and some need root.
+    // The code of the fault harness and its unit tests.
     ours("faults", "cargo xtask faults --check", faults::check),
     ours("ui", "tsc --checkJs and eslint in crates/http/ui", ui::check),
     // Without the advisories: their database is on a git host, which a build machine may not reach.
@@ -67,6 +67,13 @@ const STEPS: &[Step] = &[
     ours("features", "cargo check for each feature of a supported crate alone", supported::check_features),
     ours("macos", "cargo check --target aarch64-apple-darwin, for the crates without C", platforms::check_macos),
     run("tests", "cargo test --workspace --locked --no-fail-fast"),
+    // `cargo test` simulates only a quick set of seeds.
+    Step {
+        name: "seeds",
+        what: "cargo test --workspace --locked --quiet --test it --test simulation -- _survive_faults calls_keep_their_invariants",
+        how: How::Command(&[("SIM_SEEDS", "1000")]),
+    },
+    ours("scenarios", "cargo xtask faults kill and partition, on the debug binary", faults::run_short_scenarios),
     ours("dist", "shellcheck, and a Debian package of the debug binary", dist::check),
     ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])),
     // A fixed seed and number of inputs, so that the result depends neither on chance nor on the machine's speed.

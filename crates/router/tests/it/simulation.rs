@@ -3,8 +3,8 @@ use std::{env, thread};
 
 use crate::simulated::{Mutant, Violation, log_of, run};
 
-/// Runs of `cargo test`.
-const SEEDS: u64 = 1000;
+/// Runs of `cargo test`. CI's step `seeds` makes more.
+const SEEDS: u64 = 100;
 
 fn number(name: &str) -> Option<u64> {
     let value = env::var(name).ok()?;

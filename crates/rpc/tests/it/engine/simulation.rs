@@ -9,7 +9,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::world::*;
 
-/// Runs of `cargo test`.
+/// Runs of `cargo test`. CI's step `seeds` makes more.
+const QUICK_SEEDS: u64 = 60;
+/// Runs within which each deliberate bug must show.
 const SEEDS: u64 = 400;
 /// Time in which calls begin and faults happen.
 const FAULTS_MILLIS: u32 = 3000;
@@ -335,7 +337,7 @@ fn require(holds: bool, invariant: Invariant, seen: &dyn std::fmt::Debug) -> Res
 fn calls_keep_their_invariants() {
     let number = |name| env::var(name).ok().map(|value| value.parse::<u64>().expect("a number"));
     let from = number("SIM_FROM").unwrap_or(0);
-    let seeds = from..from + number("SIM_SEEDS").unwrap_or(SEEDS);
+    let seeds = from..from + number("SIM_SEEDS").unwrap_or(QUICK_SEEDS);
     let report =
         |seed| run(seed, None).err().map(|(invariant, seen)| format!("seed {seed} breaks {invariant:?}: {seen}\n\n"));
     let violations: String = seeds.filter_map(report).take(5).collect();
