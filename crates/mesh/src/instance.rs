@@ -1,5 +1,5 @@
 //! A registered server, and the task that keeps its registration and its check current.
-use std::{fmt, io, net::SocketAddr, time::Duration};
+use std::{fmt, io, mem::discriminant, net::SocketAddr, time::Duration};
 
 use futures_util::StreamExt;
 use hyper::Method;
@@ -25,6 +25,9 @@ const UPDATES_PER_TTL: u32 = 5;
 
 /// Longest time between two updates of the check, after which a lost registration is noticed.
 const UPDATE_INTERVAL_MAX: Duration = Duration::from_secs(10);
+
+/// Time limit of an update. With the default TTL, a second attempt still comes in time.
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Time for which a stop waits for the agent.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -161,10 +164,16 @@ impl Registrar {
     async fn run(mut self, mut leave: oneshot::Receiver<()>) {
         let interval = (self.definition.check_ttl / UPDATES_PER_TTL).min(UPDATE_INTERVAL_MAX);
         let mut retries = Retries::default();
+        let mut last_failure = None;
         loop {
             // The subscription precedes the update, so that no change falls between them.
             let changes = health_changes(&self.health).await;
             let updated = self.update().await.map(|()| retries.succeeded());
+            let failure = updated.as_ref().err().map(discriminant);
+            if failure != last_failure {
+                last_failure = failure;
+                self.session.agent.restart_watches();
+            }
             let pause = updated.map_or_else(|error| retries.failed(&error).min(interval), |()| interval);
             tokio::select! {
                 biased;
@@ -189,7 +198,7 @@ impl Registrar {
     }
 
     async fn update(&mut self) -> Result<(), Error> {
-        let request = Request::new("agent/check/update/", &check_id(&self.definition.id));
+        let request = Request::new("agent/check/update/", &check_id(&self.definition.id)).within(UPDATE_TIMEOUT);
         let status = check_status(&self.health).await;
         let output =
             if status == PASSING { "The server is serving." } else { "The server reports that it is not serving." };

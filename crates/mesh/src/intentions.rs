@@ -178,7 +178,7 @@ fn policy_in(reply: &Reply) -> Result<Policy, Error> {
 }
 
 /// Asks the agent for its decision on a caller without an intention, which follows from `default_intention_policy` and the ACLs.
-async fn allows_by_default(agent: &Agent, service: &str) -> Result<bool, Error> {
+pub(crate) async fn allows_by_default(agent: &Agent, service: &str) -> Result<bool, Error> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Decision {
@@ -187,7 +187,7 @@ async fn allows_by_default(agent: &Agent, service: &str) -> Result<bool, Error> 
     }
     let request = Request::new("agent/connect/authorize", "")
         .sending(Method::POST, &json!({"Target": service, "ClientCertURI": UNCOVERED_CALLER}))
-        .by_owner("authorize the callers of", service);
+        .by_owner("act as", service);
     let Decision { authorized, reason } = Session::new(agent).send(&request).await?.json()?;
     // Consul Enterprise has intentions for all namespaces, which hide the default.
     Ok(authorized && !reason.starts_with("Matched"))

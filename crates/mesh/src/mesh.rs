@@ -3,7 +3,7 @@ use std::{fmt, sync::Arc};
 
 use proconsul_rpc::ServerBuilder;
 
-use crate::{Agent, Error, Lookup, Registration, agent::check_name, identity::Identity};
+use crate::{Agent, Error, Lookup, Registration, agent::check_name, identity::Identity, intentions::allows_by_default};
 
 /// A service in the mesh. Its servers and clients use mTLS with the service's certificate, and its servers enforce intentions.
 ///
@@ -34,7 +34,12 @@ impl Mesh {
 
     pub(crate) async fn through(agent: Agent, service: String) -> Result<Self, Error> {
         check_name("the name of a service", &service)?;
-        Ok(Self { identity: Identity::follow(&agent, service).await?, agent })
+        let identity = Identity::follow(&agent, service).await?;
+        // Consul's agent returns a cached leaf to any token, which would then fail only at the renewal. This request checks the token.
+        if let Err(error @ Error::Permission { .. }) = allows_by_default(&agent, &identity.service).await {
+            return Err(error);
+        }
+        Ok(Self { agent, identity })
     }
 
     /// Returns the name of this service.

@@ -43,7 +43,8 @@ pub(crate) struct Request {
     /// The path after `/v1/`, with the query.
     target: String,
     body: Bytes,
-    wait: Duration,
+    /// `None`: [`REQUEST_TIMEOUT`].
+    time_limit: Option<Duration>,
     /// What the request does, for errors.
     action: String,
     /// The ACL rules that it needs.
@@ -67,7 +68,12 @@ impl Request {
     }
 
     pub(super) fn blocking(self, index: u64, wait: Duration) -> Self {
-        Self { wait, ..self.parameter("index", &index.to_string()).parameter("wait", &format!("{}s", wait.as_secs())) }
+        let query = self.parameter("index", &index.to_string()).parameter("wait", &format!("{}s", wait.as_secs()));
+        query.within(wait + REQUEST_TIMEOUT)
+    }
+
+    pub(crate) fn within(self, limit: Duration) -> Self {
+        Self { time_limit: Some(limit), ..self }
     }
 
     /// Describes a request that only `service` itself may make.
@@ -116,7 +122,7 @@ impl Reply {
 
 /// Requests, one after the other, on a connection that is kept between them. All requests of this crate may be repeated.
 pub(crate) struct Session {
-    agent: Agent,
+    pub(crate) agent: Agent,
     idle: Option<Connection<Full<Bytes>>>,
 }
 
@@ -126,7 +132,7 @@ impl Session {
     }
 
     pub(crate) async fn send(&mut self, request: &Request) -> Result<Reply, Error> {
-        let limit = request.wait + REQUEST_TIMEOUT;
+        let limit = request.time_limit.unwrap_or(REQUEST_TIMEOUT);
         let response = timeout(limit, Box::pin(self.exchange(request))).await;
         let response = response.unwrap_or_else(|_| Err(format!("no response in {limit:?}").into()));
         let settings = &self.agent.0;

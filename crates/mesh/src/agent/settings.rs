@@ -9,7 +9,7 @@ use proconsul_http_client::{
     agent::{ADDRESS_DEFAULT, Endpoint, SettingNames, TlsSettings},
 };
 use proconsul_tls::{Dial, io_in_words};
-use tokio::net::TcpStream;
+use tokio::{net::TcpStream, sync::Notify};
 use tokio_rustls::TlsConnector;
 
 use crate::{DEFAULT_TENANT, Error};
@@ -20,6 +20,8 @@ pub(super) struct Settings {
     pub(super) endpoint: Endpoint,
     /// The headers of every request, with the token.
     pub(super) headers: HeaderMap,
+    /// Interrupts the blocking queries that are waiting at this agent.
+    pub(super) restarts: Notify,
     tls: Option<Dial>,
 }
 
@@ -49,7 +51,7 @@ impl Settings {
         };
         let tls = endpoint.is_tls.then(|| tls.dial(endpoint.host_and_port().0, SettingNames::VARIABLES));
         let tls = tls.transpose().map_err(|error| Error::Setting(format!("{error:#}")))?;
-        Ok(Self { headers: headers(&endpoint, variable)?, address, endpoint, tls })
+        Ok(Self { headers: headers(&endpoint, variable)?, address, endpoint, restarts: Notify::new(), tls })
     }
 
     pub(super) async fn connect(&self) -> io::Result<Box<dyn Stream>> {

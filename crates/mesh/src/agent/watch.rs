@@ -46,6 +46,14 @@ impl Retries {
     }
 }
 
+impl Agent {
+    /// Lets every waiting watch read its value again on a new connection. By itself, a blocking query notices neither a silent connection
+    /// nor, in Consul, a deleted token before its wait is over.
+    pub(crate) fn restart_watches(&self) {
+        self.0.restarts.notify_waiters();
+    }
+}
+
 /// Blocking queries for one resource.
 pub(crate) struct Watch {
     session: Session,
@@ -99,7 +107,11 @@ impl Watch {
         }
         sleep_until(self.not_before).await;
         self.not_before = Instant::now() + QUERY_INTERVAL_MIN;
-        let reply = self.session.send(&request).await?;
+        let agent = self.session.agent.clone();
+        let reply = tokio::select! {
+            reply = self.session.send(&request) => reply?,
+            () = agent.0.restarts.notified(), if self.index > 0 => self.session.send(&self.request).await?,
+        };
         self.index = reply.index.max(1);
         Ok(reply)
     }

@@ -7,11 +7,14 @@ use std::{
 
 use futures_util::{Stream, StreamExt, stream};
 use serde::Deserialize;
-use tokio::{net::lookup_host, time::timeout};
+use tokio::{
+    net::lookup_host,
+    time::{Instant, timeout},
+};
 
 use crate::{
     Agent, Error,
-    agent::{Reply, Request, Watch},
+    agent::{Reply, Request, Session, Watch},
 };
 
 /// Time limit for looking up the host name of an instance.
@@ -19,6 +22,12 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Most host names that are looked up at the same time.
 const LOOKUPS_MAX: usize = 16;
+
+/// Time for which empty lists are ignored after the agent of the last instances has left.
+const AGENT_RESTART_GRACE: Duration = Duration::from_secs(60);
+
+/// The statuses `leaving` and `left` of a gossip member.
+const LEFT_STATUSES: [u8; 2] = [2, 3];
 
 const HIDDEN: &str = "the token may not read some instances, or their nodes";
 
@@ -34,6 +43,8 @@ struct Entry {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Node {
+    #[serde(rename = "Node")]
+    name: String,
     address: String,
 }
 
@@ -66,6 +77,13 @@ impl Entry {
     }
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Member {
+    name: String,
+    status: u8,
+}
+
 struct Listing {
     entries: Vec<Entry>,
     is_filtered: bool,
@@ -79,9 +97,12 @@ impl Listing {
 
 /// The passing instances of one service.
 pub(super) struct Instances {
+    agent: Agent,
     watch: Watch,
     service: String,
     is_in_mesh: bool,
+    /// The nodes of the listed instances.
+    nodes: BTreeSet<String>,
     /// The addresses of each listed host.
     hosts: BTreeMap<String, Vec<IpAddr>>,
     /// The reasons for which the last list has left instances out.
@@ -101,16 +122,39 @@ impl Instances {
         if listing.entries.is_empty() && listing.is_filtered {
             return Err(request.denied("ACLs hide the instances, or their nodes".into()));
         }
-        let mut instances = Self { watch, service, is_in_mesh, hosts: BTreeMap::new(), omissions: BTreeSet::new() };
+        let mut instances = Self {
+            agent: agent.clone(),
+            watch,
+            service,
+            is_in_mesh,
+            nodes: BTreeSet::new(),
+            hosts: BTreeMap::new(),
+            omissions: BTreeSet::new(),
+        };
         let first = instances.resolve(listing).await;
         Ok(stream::iter([first]).chain(stream::unfold(instances, |mut instances| async move {
-            let listing = instances.watch.next(Listing::read).await;
+            let listing = instances.next_listing().await;
             Some((instances.resolve(listing).await, instances))
         })))
     }
 
+    /// Waits for the next list. An agent that restarts gracefully takes its instances out of the catalog, although they go on serving.
+    /// If no others are listed, the client keeps them for a while.
+    async fn next_listing(&mut self) -> Listing {
+        let mut listing = self.watch.next(Listing::read).await;
+        if listing.entries.is_empty() && !self.nodes.is_empty() && has_left(&self.agent, &self.nodes).await {
+            tracing::info!(service = self.service, "the agent of the last instances has left, so they stay in use");
+            let left = Instant::now();
+            while listing.entries.is_empty() && left.elapsed() < AGENT_RESTART_GRACE {
+                listing = self.watch.next(Listing::read).await;
+            }
+        }
+        listing
+    }
+
     async fn resolve(&mut self, Listing { entries, is_filtered }: Listing) -> Weighted {
         self.look_up(entries.iter().map(|entry| entry.host().to_owned()).collect()).await;
+        self.nodes = entries.iter().map(|entry| entry.node.name.clone()).collect();
         let mut omissions = BTreeSet::from_iter(is_filtered.then_some(HIDDEN));
         let mut list = Vec::new();
         for entry in &entries {
@@ -151,5 +195,14 @@ impl Instances {
         let addresses = self.hosts.get(entry.host()).ok_or("their host names cannot be found")?;
         let weight = weights.as_ref().and_then(|weights| u32::try_from(weights.passing).ok()).unwrap_or(1);
         Ok(addresses.iter().map(|ip| (SocketAddr::new(*ip, port), weight)).collect())
+    }
+}
+
+/// Returns true if the agent of one of `nodes` has left the cluster, or the local agent has just gone.
+async fn has_left(agent: &Agent, nodes: &BTreeSet<String>) -> bool {
+    let reply = Session::new(agent).send(&Request::new("agent/members", "")).await;
+    match reply.and_then(|reply| reply.json::<Vec<Member>>()) {
+        Ok(members) => members.iter().any(|it| nodes.contains(&it.name) && LEFT_STATUSES.contains(&it.status)),
+        Err(error) => matches!(error, Error::NoAgent { .. }),
     }
 }

@@ -82,6 +82,8 @@ async fn a_missing_permission_a_bad_query_and_an_impostor_are_errors() {
     let shop = datacenter.agent(&datacenter.token("shop").await);
     let remedy = r#"`service "billing" { policy = "write" }`"#;
     fails_with(shop.join("billing").await, remedy);
+    let _has_cached_the_leaf = datacenter.join("stock").await;
+    fails_with(shop.join("stock").await, "set CONSUL_HTTP_TOKEN");
     fails_with(shop.register("billing", server("a")).bind(ANY_PORT).await, remedy);
     fails_with(shop.register("shop", server("a")).weight(0).bind(ANY_PORT).await, "Passing must be greater than 0");
     fails_with(shop.client("billing").filter("Nonsense ==").await, "boolean expression");

@@ -10,6 +10,7 @@ use std::{
 
 use proconsul_http_client::Stream;
 use proconsul_mesh::{Agent, Mesh};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::{NamedTempFile, TempDir};
 use tokio::{
@@ -161,6 +162,13 @@ impl Node {
         .await;
     }
 
+    /// Lets the agent leave the cluster, and waits for its exit.
+    pub(crate) async fn leave(&mut self) {
+        let child = &mut self.process.as_mut().unwrap().child;
+        kill_process(Pid::from_child(child), Signal::TERM).unwrap();
+        until("the agent exits", async || child.try_wait().unwrap().is_some()).await;
+    }
+
     /// Kills the agent, and removes its registrations from its disk.
     pub(crate) fn crash(&mut self) {
         self.process = None;
@@ -201,14 +209,20 @@ impl Datacenter {
     }
 
     pub(crate) async fn with(settings: Value) -> Self {
+        Self::of(settings, is_scenario()).await
+    }
+
+    pub(crate) async fn of(settings: Value, has_client_agent: bool) -> Self {
         let mut server = Node::new("server", [&json!({"server": true, "bootstrap": true}), &settings]);
         server.start().await;
-        if !is_scenario() {
-            return Self { local: server, server: None };
+        let alone = Self { local: server, server: None };
+        if !has_client_agent {
+            return alone;
         }
-        let mut local = Node::new("client", [&json!({"retry_join": [server.ports[3].address]}), &settings]);
+        let gossip = format!("127.0.0.1:{}", alone.get("agent/members").await[0]["Port"]);
+        let mut local = Node::new("client", [&json!({"retry_join": [gossip]}), &settings]);
         local.start().await;
-        Self { local, server: Some(server) }
+        Self { local, server: Some(alone.local) }
     }
 
     pub(crate) async fn api(&self, verb: &str, path: &str, body: Value) -> Value {

@@ -1,13 +1,21 @@
 //! No call fails while instances are replaced, the agent restarts, or the root rotates.
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
-use proconsul_mesh::{Instance, Mesh};
+use proconsul_mesh::{Agent, Instance, Mesh};
 use proconsul_rpc::Client;
 use serde_json::json;
-use tokio::{sync::watch, task::JoinSet};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    sync::watch,
+    task::JoinSet,
+};
 
 use crate::{
-    datacenter::{Datacenter, PATIENCE, soon, until},
+    datacenter::{Datacenter, PATIENCE, ROOT, soon, until},
     service::{ANY_PORT, OpenStreams, ProbeClient, RawCaller, grpc_caller, server},
 };
 
@@ -133,4 +141,47 @@ async fn a_root_rotates_and_no_connection_closes() {
     assert_eq!(grpc_caller(&shop.client("billing").await.unwrap()).await.unwrap(), "shop");
     streams.echo(2).await;
     load.reaches("a").await;
+}
+
+#[tokio::test]
+async fn the_last_instances_stay_in_use_when_their_agent_leaves() {
+    let mut datacenter = Datacenter::of(json!({}), true).await;
+    datacenter.shop_to("billing", "allow").await;
+    let _instance = serve(&datacenter.join("billing").await, "a").await;
+    let client = datacenter.join("shop").await.client("billing").await.unwrap();
+    until("the instance is listed", async || client.servers().len() == 1).await;
+    datacenter.local.leave().await;
+    assert_eq!(grpc_caller(&client).await.unwrap(), "shop");
+}
+
+#[tokio::test]
+async fn a_denial_arrives_although_the_connections_to_the_agent_have_fallen_silent() {
+    let (datacenter, _, shop) = billing_and_shop().await;
+    let [(_, http), ..] = datacenter.local.variables(ROOT);
+    let relay = TcpListener::bind(ANY_PORT).await.unwrap();
+    let address = relay.local_addr().unwrap().to_string();
+    let silence = watch::Sender::new(());
+    let silences = silence.clone();
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = relay.accept().await {
+            let mut far = TcpStream::connect(&http).await.unwrap();
+            let mut silenced = silences.subscribe();
+            tokio::spawn(async move {
+                tokio::select! {
+                    _ = silenced.changed() => std::future::pending().await,
+                    _ = copy_bidirectional(&mut near, &mut far) => {}
+                }
+            });
+        }
+    });
+    let agent = Agent::from_vars([("CONSUL_HTTP_ADDR", &*address), ("CONSUL_HTTP_TOKEN", ROOT)]).unwrap();
+    let _instance = crate::service::serve(&agent.join("billing").await.unwrap(), "a").await;
+    let mut streams = OpenStreams::open(&shop.client("billing").await.unwrap()).await;
+
+    silence.send_replace(());
+    datacenter.shop_to("billing", "deny").await;
+    let written = Instant::now();
+    assert_eq!(soon(streams.grpc.message()).await.unwrap_err().code(), tonic::Code::PermissionDenied);
+    // It takes about 6 s. The blocking query's own time limit is 90 s.
+    assert!(written.elapsed() < Duration::from_secs(75));
 }

@@ -193,6 +193,5 @@ async fn what_cannot_be_identified_or_evaluated_is_denied_although_the_default_a
 
     // A server that can no longer learn of denials must not go on allowing.
     datacenter.api("DELETE", &format!("acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null).await;
-    datacenter.intentions("billing", json!([{"Name": "*", "Action": "allow"}])).await;
     becomes(&client, false).await;
 }
