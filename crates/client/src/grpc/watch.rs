@@ -4,6 +4,7 @@
 use std::{
     fmt,
     net::{IpAddr, SocketAddr},
+    panic::AssertUnwindSafe,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -116,7 +117,8 @@ pub struct WatchedChannel {
     current: Receiver<Option<Current>>,
     token: Option<HeaderValue>,
     options: Arc<GrpcOptions>,
-    budget: Arc<Mutex<RetryBudget>>,
+    /// The channel was released as unwind safe. The budget is only counters, which a panic leaves valid.
+    budget: Arc<AssertUnwindSafe<Mutex<RetryBudget>>>,
     _task: Arc<Task>,
 }
 

@@ -33,6 +33,9 @@ pub(crate) struct Series {
     failures: Counter,
 }
 
+// A `Directory` holds series, and was released as unwind safe. They are only written, so a panic leaves nothing broken to read.
+impl std::panic::RefUnwindSafe for Series {}
+
 impl Metrics {
     pub(super) fn new(own_datacenter: &Arc<str>) -> Self {
         Self {
