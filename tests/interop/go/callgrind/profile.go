@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,6 +19,12 @@ type Cost struct{ Instructions, Allocations, SystemCalls float64 }
 
 func (c Cost) plus(more Cost, factor float64) Cost {
 	return Cost{c.Instructions + factor*more.Instructions, c.Allocations + factor*more.Allocations, c.SystemCalls + factor*more.SystemCalls}
+}
+
+// mattersIn is true if a count exceeds rowShare of its total. After a subtraction, both can be negative.
+func (c Cost) mattersIn(total Cost) bool {
+	matters := func(part, whole float64) bool { return math.Abs(part) > rowShare*math.Abs(whole) }
+	return matters(c.Instructions, total.Instructions) || matters(c.Allocations, total.Allocations) || matters(c.SystemCalls, total.SystemCalls)
 }
 
 // Profile has the cost of each crate. Inlined code counts for the function that contains it.
@@ -127,8 +134,7 @@ func (p Profile) Table(title string, operations float64) string {
 	table := "| " + title + " | instructions | allocations | system calls |\n|---|--:|--:|--:|\n" + row("**total**", total)
 	costlierFirst := func(a, b string) int { return cmp.Compare(p[b].Instructions, p[a].Instructions) }
 	for _, crate := range slices.SortedFunc(maps.Keys(p), costlierFirst) {
-		excess := p[crate].plus(total, -rowShare)
-		if crate != others && max(excess.Instructions, excess.Allocations, excess.SystemCalls) > 0 {
+		if crate != others && p[crate].mattersIn(total) {
 			table += row(crate, p[crate])
 		} else {
 			remainder = remainder.plus(p[crate], 1)

@@ -30,7 +30,7 @@ const (
 const serverConfig = `
 server = true
 bootstrap_expect = 3
-performance { raft_multiplier = 1 }
+performance { raft_multiplier = %[5]d }
 limits { rpc_handshake_timeout = "60s" }
 acl {
   enabled = true
@@ -58,7 +58,7 @@ type cluster struct {
 	leader, killed atomic.Int32
 }
 
-func startCluster(ctx context.Context, binary string) (*cluster, error) {
+func startCluster(ctx context.Context, binary string, raftMultiplier int) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "datacenter")
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func startCluster(ctx context.Context, binary string) (*cluster, error) {
 	if err := peer.MakeCerts(c.certs); err != nil {
 		return nil, err
 	}
-	config := fmt.Sprintf(serverConfig, managementToken, c.certs.File("ca"), c.certs.File("server"), c.certs.File("server-key"))
+	config := fmt.Sprintf(serverConfig, managementToken, c.certs.File("ca"), c.certs.File("server"), c.certs.File("server-key"), raftMultiplier)
 	var addresses []string
 	for i := range serverCount {
 		flags := []string{"-node", fmt.Sprint("server-", i), "-hcl", config}
@@ -87,7 +87,7 @@ func startCluster(ctx context.Context, binary string) (*cluster, error) {
 	// Only servers connect from 127.0.0.1, which is how their traffic among each other is recognized.
 	c.pool = newPool(ctx, n, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}, 0)
 	peer.Through = &peer.Secure{Config: n.tls}
-	starting, cancel := context.WithTimeout(ctx, time.Minute)
+	starting, cancel := context.WithTimeout(ctx, time.Duration(raftMultiplier)*time.Minute)
 	defer cancel()
 	if _, err := c.insist(starting, putKey(globalKey, 0)); err != nil {
 		return nil, fmt.Errorf("the servers do not accept a write: %w", err)

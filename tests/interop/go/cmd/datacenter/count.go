@@ -13,9 +13,15 @@ import (
 // countedReads is the number of HTTP reads that are counted.
 const countedReads = 1000
 
-// countingPace is slow enough that each write has its own round of Raft, although callgrind slows the servers some 50 times. The
+// countingRaftMultiplier gives Raft its longest timeouts. With those of a timed run, servers under callgrind lose their leader.
+const countingRaftMultiplier = 10
+
+// backlogMs is the median time from a write to its last watcher above which the servers count as overloaded.
+const backlogMs = 500
+
+// countingPace is slow, so that each write has its own round of Raft, although callgrind slows the servers some 50 times. The
 // rest is long enough for every agent to resolve its token once.
-var countingPace = pace{Rest: tokenTTL, Window: 4 * time.Second, Replacements: 8, Grace: time.Minute}
+var countingPace = pace{Rest: tokenTTL, Window: 4 * time.Second, Replacements: 2, Grace: time.Minute}
 
 // countedRun is a run whose servers are under callgrind.
 type countedRun struct {
@@ -36,7 +42,7 @@ func count(binary string, agents int, dir string) error {
 	defer cleanUp()
 	defer abort(nil)
 	r := countedRun{newRun(ctx, "proconsul", agents, countingPace), session, newPlanner(agents, countingPace), callgrind.Profile{}}
-	if err := r.start(session.Launcher, abort); err != nil {
+	if err := r.start(session.Launcher, countingRaftMultiplier, abort); err != nil {
 		return err
 	}
 	if err := session.Instrument(r.cluster.pids()); err != nil {
@@ -85,7 +91,11 @@ func (r countedRun) play(name string) func() error {
 			return err
 		}
 		r.Phases = append(r.Phases, o)
-		for _, problem := range o.problems() {
+		problems := o.problems()
+		if o.P50 > backlogMs {
+			problems = append(problems, "the servers fell behind, so they batched writes and did less than the work at rest that is subtracted")
+		}
+		for _, problem := range problems {
 			fmt.Printf("**The next table is disturbed:** %s.\n\n", problem)
 		}
 		return nil

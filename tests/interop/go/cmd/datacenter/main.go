@@ -3,7 +3,7 @@
 //
 //	go run ./cmd/datacenter -proconsul PATH [-consul PATH] [-agents 1000,10000] [-quick] [-phases a,b] [-limit 8m]
 //		[-chart FILE.svg] [-json FILE]
-//	go run ./cmd/datacenter -proconsul PATH -count FOLDER [-agents 200]
+//	go run ./cmd/datacenter -proconsul PATH -count FOLDER [-agents 50]
 //
 // Tables go to standard output. Progress, with the servers' process IDs and the start of each phase, goes to standard error. All
 // processes run on loopback. The figures come from /proc and from `ss`, so it needs Linux.
@@ -71,7 +71,7 @@ type comparison struct {
 
 func main() {
 	ours, theirs := flag.String("proconsul", "", "proconsul binary"), flag.String("consul", "", "Consul binary (optional)")
-	sizes := flag.String("agents", "", "numbers of agents, separated by commas (default 1000,10000, or 200 with -quick or -count)")
+	sizes := flag.String("agents", "", "numbers of agents, separated by commas (default 1000,10000, 200 with -quick, 50 with -count)")
 	quick := flag.Bool("quick", false, "a smoke test with short phases")
 	only := flag.String("phases", strings.Join(phaseNames(), ","), "the phases to run; their order is fixed")
 	chartFile, jsonFile := flag.String("chart", "", "write a chart to this SVG file"), flag.String("json", "", "write all figures to this file")
@@ -93,7 +93,10 @@ func main() {
 			log.Fatalf("-phases: %q is not one of %v", name, phaseNames())
 		}
 	}
-	counts, err := parseSizes(*sizes, *quick || *profiles != "")
+	if *profiles != "" && *sizes == "" {
+		*sizes = strconv.Itoa(agentsMin)
+	}
+	counts, err := parseSizes(*sizes, *quick)
 	if err != nil {
 		log.Fatal(err)
 	}

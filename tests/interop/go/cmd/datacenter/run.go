@@ -88,8 +88,8 @@ func (r *run) logf(format string, args ...any) {
 }
 
 // start returns when the servers have their data and serve all agents.
-func (r *run) start(binary string, abort func(error)) (err error) {
-	if r.cluster, err = startCluster(r.ctx, binary); err != nil {
+func (r *run) start(binary string, raftMultiplier int, abort func(error)) (err error) {
+	if r.cluster, err = startCluster(r.ctx, binary, raftMultiplier); err != nil {
 		return err
 	}
 	r.logf("server pids %v, leader %d", r.cluster.pids(), r.cluster.pids()[r.cluster.leader.Load()])
@@ -102,7 +102,7 @@ func (r *run) start(binary string, abort func(error)) (err error) {
 }
 
 func (r *run) all(binary string, selected selection, abort func(error)) error {
-	if err := r.start(binary, abort); err != nil {
+	if err := r.start(binary, 1, abort); err != nil {
 		return err
 	}
 	planner := newPlanner(r.Agents, r.pace)
