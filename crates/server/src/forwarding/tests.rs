@@ -19,6 +19,7 @@ use proconsul_structs::{
     methods,
     query::QueryOptions,
 };
+use tokio::time::Instant;
 
 use super::*;
 use crate::sole_log::SoleLog;
