@@ -53,8 +53,9 @@ pub struct ClientBuilder {
     dialler: Dialler,
     layers: Layers<Outgoing>,
     token: Option<Arc<Secret>>,
-    /// `None`: the user has set neither a limit nor its absence.
-    timeout: Option<Option<Duration>>,
+    timeout: Option<Duration>,
+    #[cfg(feature = "grpc")]
+    grpc_timeout: Option<Duration>,
     message_bytes_max: usize,
     options: RouterOptions,
     balance: Option<Balance>,
@@ -76,7 +77,9 @@ impl Default for ClientBuilder {
             dialler: Dialler::default(),
             layers: Layers::default(),
             token: None,
-            timeout: None,
+            timeout: Some(CALL_TIMEOUT),
+            #[cfg(feature = "grpc")]
+            grpc_timeout: None,
             message_bytes_max: crate::MESSAGE_BYTES_MAX,
             options: RouterOptions::default(),
             balance: None,
@@ -234,16 +237,27 @@ impl ClientBuilder {
         Self { token: Some(Arc::new(Secret::new(token))), ..self }
     }
 
-    /// Sets the time limit of a call with all its attempts; `None` is no limit. A call's own deadline replaces it.
+    /// Sets the time limit of a net/rpc call with all its attempts; `None` is no limit. A call's own deadline replaces it.
     ///
-    /// On net/rpc the default is [`CALL_TIMEOUT`], and the server learns the limit as the call's deadline. On gRPC there is no default, and the
-    /// limit ends with the response's headers, as tonic's does, so that it cuts no stream of responses.
+    /// The default is [`CALL_TIMEOUT`], and the server learns the limit as the call's deadline. gRPC calls have `grpc_timeout`.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().timeout(std::time::Duration::from_secs(5));
     /// ```
     pub fn timeout(self, timeout: impl Into<Option<Duration>>) -> Self {
-        Self { timeout: Some(timeout.into()), ..self }
+        Self { timeout: timeout.into(), ..self }
+    }
+
+    /// Sets the time limit of a gRPC call without a deadline, with all its attempts. By default there is none.
+    ///
+    /// The limit ends with the response's headers, as tonic's does. So it includes an upload, and cuts no stream of responses.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().grpc_timeout(std::time::Duration::from_secs(5));
+    /// ```
+    #[cfg(feature = "grpc")]
+    pub fn grpc_timeout(self, timeout: impl Into<Option<Duration>>) -> Self {
+        Self { grpc_timeout: timeout.into(), ..self }
     }
 
     /// Limits the encoded size of a net/rpc request, and of each item of a stream, as
@@ -341,10 +355,10 @@ impl ClientBuilder {
 
         let servers = Arc::new(Servers {
             #[cfg(feature = "grpc")]
-            grpc: router.grpc_with_timeout(&datacenter, http2, self.timeout.flatten()),
+            grpc: router.grpc_with_timeout(&datacenter, http2, self.grpc_timeout),
             router: router.clone(),
             datacenter,
-            timeout: self.timeout.unwrap_or(Some(CALL_TIMEOUT)),
+            timeout: self.timeout,
             token: self.token.into(),
             message_bytes_max: self.message_bytes_max,
         });

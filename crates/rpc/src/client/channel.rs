@@ -28,7 +28,7 @@ const ABORTED_KEY: &str = "proconsul-aborted";
 ///
 /// Its calls are balanced, held and retried one by one, like net/rpc calls. A call whose connection is lost fails with `UNAVAILABLE`, unless
 /// the channel is [repeatable](Self::repeatable). `CallError::from(status)` tells whether a failed call may have run. A call's time limit
-/// is `Request::set_timeout`. Without it, [`ClientBuilder::timeout`](crate::ClientBuilder::timeout), if set, limits the wait for the headers
+/// is `Request::set_timeout`. Without it, [`grpc_timeout`](crate::ClientBuilder::grpc_timeout), if set, limits the wait for the headers
 /// of the response.
 #[derive(Clone, Debug)]
 pub struct Channel {

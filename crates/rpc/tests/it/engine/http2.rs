@@ -136,6 +136,6 @@ async fn a_traceparent_of_the_program_is_kept() {
 #[tokio::test(start_paused = true)]
 async fn the_timeout_of_a_client_cuts_no_stream_of_responses() {
     let (server, _) = serve(|| stream::pending().boxed()).await;
-    let client = Client::builder().in_memory(&server).timeout(SECOND).build().await.unwrap();
+    let client = Client::builder().in_memory(&server).grpc_timeout(SECOND).build().await.unwrap();
     assert!(timeout(SECOND * 5, open(&client, |_| ()).await.into_inner().message()).await.is_err());
 }

@@ -59,7 +59,7 @@ async fn a_call_has_run_although_a_later_call_of_a_client_layer_has_not() {
 #[tokio::test(start_paused = true)]
 async fn a_timeout_says_whether_the_call_was_sent_and_why_not() {
     let world = World::new(1).await;
-    let client = world.builder().timeout(SECOND).build().await.unwrap();
+    let client = world.builder().timeout(SECOND).grpc_timeout(SECOND).build().await.unwrap();
     let check = async |may_have_run, text| {
         let netrpc = Job::write(5000).send(&client, System::NetRpc).await.unwrap_err();
         let grpc = Job::write(5000).send_on(client.channel(), Some(SECOND)).await.unwrap_err();
@@ -130,4 +130,11 @@ async fn errors_name_a_server_in_memory_without_a_made_up_address() {
         let said = Job::write(0).send(&client, system).await.unwrap_err().to_string();
         assert!(said.contains("in-memory server 1") && !said.contains("0.0.0.0"), "{said}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_timeout_for_netrpc_does_not_cut_a_grpc_call() {
+    let world = World::new(1).await;
+    let client = world.builder().timeout(SECOND).build().await.unwrap();
+    Job::write(5000).send(&client, System::Grpc).await.unwrap();
 }
