@@ -2,6 +2,7 @@
 mod bad_days; // three servers, of which one fails
 mod count; // instructions under callgrind
 mod measure; // starts servers and clients, and reads their CPU time and memory
+mod mesh; // proconsul-mesh beside tonic behind sidecars
 mod report; // tables
 mod systems; // the echo service in each Rust system
 
@@ -57,6 +58,14 @@ struct Options {
 enum Role {
     /// Measures failed calls and p99 while one of three servers is slow, frozen, killed or restarted.
     BadDays,
+    /// Measures the gRPC echo on proconsul-mesh, and on tonic behind two Envoy sidecars.
+    Mesh(mesh::Options),
+    /// As `server`, in the mesh.
+    #[command(hide = true)]
+    MeshServer,
+    /// As `client`, in the mesh.
+    #[command(hide = true)]
+    MeshClient(Load),
     /// Prints its address, serves both RPC systems, and follows the commands `delay MILLISECONDS` and `stop`.
     #[command(hide = true)]
     Replica { system: System, address: SocketAddr },
@@ -138,6 +147,9 @@ fn main() -> Result<()> {
             None => report::print(&measure::all(&options)?),
         },
         Some(Role::BadDays) => bad_days::measure()?,
+        Some(Role::Mesh(options)) => mesh::measure(&options)?,
+        Some(Role::MeshServer) => mesh::serve()?,
+        Some(Role::MeshClient(load)) => mesh::load(load)?,
         Some(Role::Replica { address, .. }) => bad_days::serve(address)?,
         Some(Role::Balanced { system, protocol, interval_millis, deadline_millis, servers }) => {
             let [interval, deadline] = [interval_millis, deadline_millis].map(Duration::from_millis);

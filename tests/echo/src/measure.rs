@@ -193,9 +193,11 @@ impl Process {
     }
 
     fn spawn(mut command: Command, system: System, role: &str, arguments: &[String]) -> Result<Self> {
+        Self::launch(command.args([role, &system.to_string()]).args(arguments), format!("the {role} of {system}"))
+    }
+
+    pub fn launch(command: &mut Command, name: String) -> Result<Self> {
         let mut child = command
-            .args([role, &system.to_string()])
-            .args(arguments)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -203,7 +205,7 @@ impl Process {
         let output = BufReader::new(child.stdout.take().context("no standard output")?);
         let (sender, lines) = mpsc::channel();
         thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Ok(Self { name: format!("the {role} of {system}"), child, lines })
+        Ok(Self { name, child, lines })
     }
 
     pub fn send(&self, command: &str) -> Result<()> {
@@ -224,12 +226,12 @@ impl Process {
     }
 
     /// Returns the user and system time of all threads. `stat` has the same sum, but only in steps of 10 ms.
-    fn cpu_nanos(&self) -> Result<f64> {
+    pub fn cpu_nanos(&self) -> Result<f64> {
         let threads = fs::read_dir(format!("/proc/{}/task", self.child.id()))?;
         threads.map(|thread| first_number(&fs::read_to_string(thread?.path().join("schedstat"))?)).sum()
     }
 
-    fn resident_bytes(&self) -> Result<f64> {
+    pub fn resident_bytes(&self) -> Result<f64> {
         let summary = fs::read_to_string(format!("/proc/{}/smaps_rollup", self.child.id()))?;
         Ok(first_number(summary.split_once("\nRss:").context("no resident memory")?.1)? * 1024.0)
     }
