@@ -11,6 +11,7 @@ _DEFINITION = re.compile(r"^(?:pub(?:\(\w+\))? )?const (\w+): [\w:]+ = ([^;]+);"
 _ROW = re.compile(r"^\|[^|]+\| `([\w-]+::[\w:]+)` \| ([\d,.]+) ?(\w*)[^|]*\|", re.MULTILINE)
 _UNITS = {"": 1, "bytes": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "ms": 0.001, "s": 1, "h": 3600}
 
+
 @functools.cache
 def definitions(crate: str) -> list[tuple[str, str, str]]:
     """Module, name and expression of the constants at the top level of a crate's files."""
@@ -23,6 +24,7 @@ def definitions(crate: str) -> list[tuple[str, str, str]]:
         for name, expression in _DEFINITION.findall((root / file).with_suffix(".rs").read_text())
     ]
 
+
 def value_of(path: str) -> float:
     """The value of `crate::NAME`, or of `crate::module::NAME` where a name is ambiguous. Durations are in seconds."""
     crate, *modules, name = path.split("::")
@@ -32,13 +34,16 @@ def value_of(path: str) -> float:
         raise LookupError(f"{path} has {len(found)} definitions")
     return _evaluate(found[0])
 
+
 def constant(path: str) -> int:
     return int(value_of(path))
+
 
 def documented() -> dict[str, float]:
     """The constants of the table, with the values that it states."""
     rows = _ROW.findall((REPOSITORY / "docs/run/limits.md").read_text())
     return {path: float(number.replace(",", "")) * _UNITS[unit] for path, number, unit in rows}
+
 
 def _evaluate(expression: str) -> float:
     if duration := re.fullmatch(r"Duration::from_(secs|millis)\((.*)\)", expression):
