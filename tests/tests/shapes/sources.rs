@@ -33,6 +33,9 @@ pub(crate) fn exhaustive_types() -> Vec<ExhaustiveType> {
         let library = format!("proconsul_{}", name.replace('-', "_"));
         let mut files = rust_files(&folder.join("src"));
         files.retain(|(file, _)| !file.starts_with(workspace().join("crates/envoy/src/generated")));
+        if files.iter().any(|(file, text)| file.ends_with("src/lib.rs") && text.contains("\n#![doc(hidden)]\n")) {
+            continue;
+        }
         let hidden: Vec<&str> = files.iter().flat_map(|(_, text)| hidden_names(text)).collect();
         for (file, text) in &files {
             let mut modules = file.strip_prefix(folder.join("src")).unwrap().iter().map(Path::new);
