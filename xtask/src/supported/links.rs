@@ -31,7 +31,16 @@ fn leads_somewhere(page: &Path, link: &str) -> bool {
     if anchor.is_empty() {
         return target.is_file();
     }
-    fs::read_to_string(target).is_ok_and(|text| text.contains(&format!("id=\"{anchor}\"")))
+    read_page(&target).is_ok_and(|text| text.contains(&format!("id=\"{anchor}\"")))
+}
+
+/// Reads a page. The page of an item in a private module only redirects to its public path, and keeps the anchor.
+fn read_page(path: &Path) -> io::Result<String> {
+    let text = fs::read_to_string(path)?;
+    match text.split_once("content=\"0;URL=").and_then(|(_, rest)| rest.split_once('"')) {
+        Some((target, _)) => fs::read_to_string(path.with_file_name(target)),
+        None => Ok(text),
+    }
 }
 
 #[cfg(test)]
@@ -43,9 +52,16 @@ mod tests {
         let root = tempfile::tempdir()?;
         fs::create_dir(root.path().join("guide"))?;
         fs::write(root.path().join("index.html"), "<h2 id=\"limits\">")?;
-        for (link, faults) in
-            [("../index.html#limits", 0), ("https://example.com", 0), ("#", 0), ("#limits", 1), ("../../docs/a.md", 1)]
-        {
+        fs::write(root.path().join("guide/moved.html"), "<meta content=\"0;URL=../index.html\">")?;
+        for (link, faults) in [
+            ("moved.html#limits", 0),
+            ("moved.html#other", 1),
+            ("../index.html#limits", 0),
+            ("https://example.com", 0),
+            ("#", 0),
+            ("#limits", 1),
+            ("../../docs/a.md", 1),
+        ] {
             fs::write(root.path().join("guide/index.html"), format!("<a href=\"{link}\">"))?;
             assert_eq!(broken(root.path())?.len(), faults, "{link}");
         }
