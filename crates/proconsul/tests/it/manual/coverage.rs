@@ -18,6 +18,7 @@ const NOT_FOLLOWED: &[(&str, &str)] = &[
     ("docs/debug/troubleshoot.md", "it needs Envoy; the test xds::envoy::guide runs the same command"),
     ("docs/rpc/grpc.md", "it needs grpcurl"),
     ("docs/run/running.md", "it writes to /opt, /var/lib and /usr/bin"),
+    ("tests/echo/README.md", "it builds and runs benchmarks"),
     ("tests/faults/README.md", "it needs a release build and root"),
 ];
 
