@@ -10,7 +10,8 @@ use super::{Checkout, Complaints};
 use crate::run::command;
 
 pub(super) fn check(_: &Checkout) -> Result<Complaints> {
-    let binary = tree("--package=proconsul", "normal,no-proc-macro")?;
+    // The workspace builds the binary with `otlp`.
+    let binary = tree("--package=proconsul --all-features", "normal,no-proc-macro")?;
     ensure!(binary.starts_with("proconsul "), "cargo tree began with {:?}", binary.lines().next());
     let without_tests = tree("--workspace", "normal,no-proc-macro")?;
     Ok(compare(&binary, &without_tests, &tree("--workspace", "normal,dev,no-proc-macro")?))
@@ -18,8 +19,8 @@ pub(super) fn check(_: &Checkout) -> Result<Complaints> {
 
 /// Lists the packages that these kinds of dependency reach, one a line: name and version, `|`, features.
 fn tree(roots: &str, edges: &str) -> Result<String> {
-    let args = ["tree", "--locked", roots, "-e", edges, "--prefix", "none", "--format", "{p}|{f}", "--color", "never"];
-    let out = command("cargo", &args).output().context("running cargo tree")?;
+    let args = ["tree", "--locked", "-e", edges, "--prefix", "none", "--format", "{p}|{f}", "--color", "never"];
+    let out = command("cargo", &args).args(roots.split(' ')).output().context("running cargo tree")?;
     ensure!(out.status.success(), "cargo tree: {}", String::from_utf8_lossy(&out.stderr).trim());
     Ok(String::from_utf8_lossy(&out.stdout).into_owned())
 }
