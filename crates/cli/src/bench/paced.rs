@@ -36,11 +36,10 @@ const LAST_MAX: Duration = Duration::from_secs(30);
 pub(super) async fn run(scenario: &'static Scenario, arguments: &Arguments, clients: &[Client]) -> Result<Row> {
     let before = cpu::of(arguments.pid)?;
     let began = Instant::now();
-    let end = began + arguments.duration;
     // Reads have a connection of their own where there are several.
     let (reader, writer) = (&clients[0], &clients[clients.len() - 1]);
-    let reads = paced(reader, Get::ROW, READS, end, |number| scenario.request(number));
-    let writes = paced(writer, Apply::ROW, arguments.rate, end, put_in_turn);
+    let reads = paced(reader, Get::ROW, READS, arguments.duration, |number| scenario.request(number));
+    let writes = paced(writer, Apply::ROW, arguments.rate, arguments.duration, put_in_turn);
     let (reads, writes) = tokio::try_join!(reads, writes)?;
     let took = began.elapsed();
     let usage = before.zip(cpu::of(arguments.pid)?);
@@ -66,12 +65,14 @@ struct Paced {
     errors: u64,
 }
 
-/// Makes `rate` calls a second until `end`, and waits for the last answers.
+/// Makes `rate` calls a second for `duration`, and waits for the last answers.
+///
+/// A stall of this process delays calls, but does not change their number.
 async fn paced(
     client: &Client,
     row: &'static MethodRow,
     rate: u32,
-    end: Instant,
+    duration: Duration,
     request: impl Fn(u64) -> Result<Bytes>,
 ) -> Result<Paced> {
     let mut paced = Paced { latency: latencies()?, errors: 0 };
@@ -79,9 +80,11 @@ async fn paced(
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let (began, mut made) = (Instant::now(), 0);
-    while Instant::now() < end {
+    let mut elapsed = Duration::ZERO;
+    while elapsed < duration {
         ticks.tick().await;
-        let due = (began.elapsed().as_secs_f64() * f64::from(rate)) as u64;
+        elapsed = began.elapsed().min(duration);
+        let due = (elapsed.as_secs_f64() * f64::from(rate)) as u64;
         for number in made..due {
             if calls.len() == UNANSWERED_MAX {
                 bail!(

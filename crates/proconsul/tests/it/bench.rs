@@ -61,7 +61,7 @@ fn writes_go_on_at_their_rate_beside_reads() {
     // Holds on a busy machine, too: twice as many writes were made as reads.
     let (reads, seconds) = (row["calls"].as_f64().unwrap_or_default(), row["seconds"].as_f64().unwrap_or_default());
     let writes = row["writes_per_second"].as_f64().unwrap_or_default() * seconds;
-    assert!(row["errors"] == 0 && reads > 100.0 && (1.5..2.5).contains(&(writes / reads)), "{row}");
+    assert!(row["errors"] == 0 && row["calls"] == 500 && (1.99..2.01).contains(&(writes / reads)), "{row}");
 }
 
 #[test]
