@@ -54,6 +54,9 @@ pub use registry::{Registry, RouteCounts};
 pub use reserve::{RESERVED_CONNECTIONS_PER_SERVER, Reserve};
 pub use rewind::Rewind;
 pub use stream::Stream;
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub use tls_stream::connect_tls;
 #[cfg(not(feature = "tls"))]
 pub use without_tls::{PeerCertificate, Tls};
 #[doc(hidden)]
@@ -62,7 +65,6 @@ pub use {
     application::Application,
     auto_flush::AutoFlush,
     lingering_close::close as close_lingering,
-    tls_stream::connect_tls,
     transport::Transport,
 };
 
