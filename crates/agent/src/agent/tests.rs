@@ -196,6 +196,11 @@ async fn a_registration_waits_for_its_own_checks_but_not_for_others() {
     seconds_for(json!({"Name": "web"})).await;
     sleep(Duration::from_secs(20)).await;
     let maintenance = async { agent.set_node_maintenance(Some(&"a".into()), &Token::default()).await.unwrap() };
-    assert_eq!(tokio::join!(seconds_for(json!({"Name": "api", "Check": {"TTL": "1h"}})), maintenance).0, 1);
+    // Both changes arrive halfway through another write, so the next sync has both.
+    let both = async {
+        sleep(Duration::from_millis(500)).await;
+        tokio::join!(seconds_for(json!({"Name": "api", "Check": {"TTL": "1h"}})), maintenance).0
+    };
+    assert_eq!(tokio::join!(seconds_for(json!({"Name": "db"})), both), (1, 1));
     assert_eq!(seconds_for(json!({"Name": "api", "Port": 1})).await, 2, "the service, and the removal of its check");
 }
