@@ -270,7 +270,7 @@ fn a_client_that_does_not_read_blocks_the_writer() {
 #[test]
 fn a_handshake_message_in_tiny_records_is_limited() {
     let config = TLS.incoming(Incoming::TypeByte).expect("a certificate");
-    let mut session = Session::new(rustls::server::UnbufferedServerConnection::new(config).expect("a connection"));
+    let mut session = Session::new(UnbufferedServerConnection::new(config).expect("a connection"));
     // The header of a ClientHello of 60,000 bytes, and then one byte a record.
     let mut records = vec![22, 3, 1, 0, 4, 1, 0, 0xea, 0x60];
     records.extend([22, 3, 1, 0, 1, 0].repeat(INCOMPLETE_BYTES_MAX / 6));
