@@ -210,6 +210,8 @@ fn what_a_server_emits_stands_in_the_table() {
     let is_missing = |name: &&str| {
         !seen.contains(name)
             && !routers.contains(name)
+            // An application emits these, and the tests of `proconsul-mesh` check them.
+            && !name.starts_with("mesh.native.")
             // Only a failing disk causes this one.
             && *name != metric::DATA_DIR_WRITE_FAILED.name
             && !clusters.iter().chain(&nodes).chain(&clients_and_proxies).any(|prefix| name.starts_with(prefix))

@@ -1,9 +1,11 @@
 use std::borrow::Cow;
 
-use proconsul_rpc::guard::CallHead;
+use proconsul_rpc::guard::{CallHead, Guard};
+use proconsul_telemetry::MemoryRecorder;
 use serde_json::{Value, json};
 
-use super::Policy;
+use super::{Intentions, LocalCopy, Policy};
+use crate::{Error, agent::Retries};
 
 /// A `GET` with a path, and the values of the header `role`.
 struct Get<'a>(&'a str, &'a [&'a str]);
@@ -126,5 +128,22 @@ fn no_spelling_of_a_path_enters_a_denied_folder_or_leaves_an_allowed_one() {
             let (allows, denies) = allows_and_denies(&http, &Get(&path, &[]));
             assert!(if is_inside { denies } else { !allows }, "{http} {path}");
         }
+    }
+}
+
+#[test]
+fn denials_and_failed_requests_to_the_agent_are_counted() {
+    let copy =
+        LocalCopy { policy: Policy::default(), is_outdated: false, default_allow: false, required_callout: None };
+    let changes = tokio::sync::watch::Sender::new(());
+    let intentions = Intentions { service: "billing".into(), copy: copy.into(), changes };
+    let recorder = MemoryRecorder::default();
+    metrics::with_local_recorder(&recorder, || {
+        intentions.check("shop", None).unwrap_err();
+        Retries::default().failed(&Error::MeshOff);
+    });
+    let counted = recorder.dump();
+    for line in ["mesh.native.denials 1\n", "mesh.native.agent_errors 1\n"] {
+        assert!(counted.contains(line), "{counted}");
     }
 }
