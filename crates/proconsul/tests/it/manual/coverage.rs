@@ -11,7 +11,6 @@ const NOT_FOLLOWED: &[(&str, &str)] = &[
     ("docs/envoy.md", "it needs Envoy; the test xds::envoy::guide runs its commands"),
     ("docs/ignored-keys.md", "it reads /etc/consul.d"),
     ("docs/replace-consul.md", "it migrates a running Consul cluster on other hosts"),
-    ("docs/rpc/connections.md", "it shows a second datacenter with a failing server"),
     ("docs/debug/decode.md", "it captures packets, which needs root"),
     ("docs/debug/doctor.md", "it names other hosts and /etc/consul.d; the tour has its first command"),
     ("docs/debug/incidents.md", "it names several hosts; the tests of incidents run its commands"),
