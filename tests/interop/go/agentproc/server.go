@@ -193,6 +193,9 @@ func (s *Server) request(method, path, body string) (string, error) {
 	return string(text), err
 }
 
+// Exited is closed when the process has ended.
+func (s *Server) Exited() <-chan struct{} { return s.exited }
+
 // PID returns the ID of the process.
 func (s *Server) PID() int { return s.process.Process.Pid }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,9 +20,9 @@ func (c Cost) plus(more Cost, factor float64) Cost {
 	return Cost{c.Instructions + factor*more.Instructions, c.Allocations + factor*more.Allocations, c.SystemCalls + factor*more.SystemCalls}
 }
 
-// mattersIn is true if a count exceeds rowShare of its total. After a subtraction, both can be negative.
+// mattersIn is true if a count exceeds rowShare of its total.
 func (c Cost) mattersIn(total Cost) bool {
-	matters := func(part, whole float64) bool { return math.Abs(part) > rowShare*math.Abs(whole) }
+	matters := func(part, whole float64) bool { return part > rowShare*whole }
 	return matters(c.Instructions, total.Instructions) || matters(c.Allocations, total.Allocations) || matters(c.SystemCalls, total.SystemCalls)
 }
 
@@ -72,6 +71,7 @@ func Parse(text string) Profile {
 		return id
 	}
 	costs := map[string]Cost{}
+	calls := map[string]float64{}
 	var current, called string
 	followsCall := false
 	for line := range strings.SplitSeq(text, "\n") {
@@ -82,9 +82,7 @@ func Parse(text string) Profile {
 			called = resolve(value)
 		case key == "calls":
 			followsCall = true
-			if isAllocation(names[called]) {
-				costs[called] = costs[called].plus(Cost{Allocations: field(value, 0)}, 1)
-			}
+			calls[called] += field(value, 0)
 		case followsCall:
 			// This is the cost of the called function, which has its own lines.
 			followsCall = false
@@ -94,6 +92,12 @@ func Parse(text string) Profile {
 	}
 	profile := Profile{}
 	for id, cost := range costs {
+		if isAllocation(names[id]) {
+			cost.Allocations = calls[id]
+		}
+		// Callgrind's `zero` resets instructions and calls, but keeps the system calls since the last dump. A function of libc makes
+		// one system call each time it is called, so any beyond that number are from before the reset.
+		cost.SystemCalls = min(cost.SystemCalls, calls[id])
 		// Reading the clock is a system call only under valgrind.
 		if strings.HasPrefix(names[id], "clock_gettime") {
 			cost.SystemCalls = 0
@@ -121,24 +125,32 @@ func (p Profile) Add(other Profile, factor float64) {
 	}
 }
 
-// Table returns a markdown table with the cost of one among so many operations.
-func (p Profile) Table(title string, operations float64) string {
-	var total, remainder Cost
+// Total returns the cost of all crates.
+func (p Profile) Total() (total Cost) {
 	for _, cost := range p {
 		total = total.plus(cost, 1)
 	}
-	row := func(name string, cost Cost) string {
-		each := Cost{}.plus(cost, 1/operations)
-		return fmt.Sprintf("| %s | %s | %.2f | %.2f |\n", name, figures.Number(each.Instructions), each.Allocations, each.SystemCalls)
-	}
-	table := "| " + title + " | instructions | allocations | system calls |\n|---|--:|--:|--:|\n" + row("**total**", total)
+	return total
+}
+
+// Row returns a row of Table, with the cost of one among so many operations.
+func (c Cost) Row(name string, operations float64) string {
+	each := Cost{}.plus(c, 1/operations)
+	return fmt.Sprintf("| %s | %s | %.2f | %.2f |\n", name, figures.Number(each.Instructions), each.Allocations, each.SystemCalls)
+}
+
+// Table returns a markdown table with the cost of one among so many operations.
+func (p Profile) Table(title string, operations float64) string {
+	var remainder Cost
+	total := p.Total()
+	table := "| " + title + " | instructions | allocations | system calls |\n|---|--:|--:|--:|\n" + total.Row("**total**", operations)
 	costlierFirst := func(a, b string) int { return cmp.Compare(p[b].Instructions, p[a].Instructions) }
 	for _, crate := range slices.SortedFunc(maps.Keys(p), costlierFirst) {
 		if crate != others && p[crate].mattersIn(total) {
-			table += row(crate, p[crate])
+			table += p[crate].Row(crate, operations)
 		} else {
 			remainder = remainder.plus(p[crate], 1)
 		}
 	}
-	return table + row(others, remainder)
+	return table + remainder.Row(others, operations)
 }

@@ -23,10 +23,18 @@ calls=4 0
 fn=(3)
 0 20
 
-fn=(4) epoll_wait'mio::poll::Poll::poll'tokio::park
+fn=(6) tokio::park
+cfn=(4) epoll_wait'mio::poll::Poll::poll'tokio::park
+calls=3 0
+0 7
+cfn=(5) clock_gettime@@GLIBC_2.17'tokio::park
+calls=8 0
+0 3
+
+fn=(4)
 * 7 3 900
 
-fn=(5) clock_gettime@@GLIBC_2.17'tokio::park
+fn=(5)
 -2 3 8
 totals: 180 11 900
 `
@@ -38,6 +46,12 @@ func TestEachCostCountsOnceForTheNearestCrateThatIsNoHelper(t *testing.T) {
 	}
 	if table := profile.Table("a call", 2); !strings.Contains(table, "| **total** | 90.0 | 2.00 | 1.50 |\n| my-store |") {
 		t.Fatal(table)
+	}
+}
+
+func TestSystemCallsFromBeforeTheResetDoNotCount(t *testing.T) {
+	if total := Parse(strings.Replace(sample, "* 7 3 900", "* 7 50 900", 1)).Total(); total.SystemCalls != 3 {
+		t.Fatalf("3 calls of epoll_wait made %v system calls", total.SystemCalls)
 	}
 }
 

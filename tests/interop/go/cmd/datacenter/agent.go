@@ -116,18 +116,24 @@ func (a *agent) start(p *pool) {
 	a.probe(p)
 }
 
-// startTimers starts the periodic calls, each at a random point of its mean period.
+// startTimers starts the periodic calls, each at a random point of its mean period. The node is the seed, so that all runs make
+// the same calls.
 func (a *agent) startTimers(p *pool) {
+	seeds := rand.New(rand.NewPCG(uint64(a.node), 0))
+	newSource := func() *rand.Rand { return rand.New(rand.NewPCG(seeds.Uint64(), seeds.Uint64())) }
 	every := func(fixed, random time.Duration, job func()) {
-		repeat(p.ctx, stagger(fixed+random/2), func() time.Duration {
+		source := newSource()
+		upTo := func(limit time.Duration) time.Duration { return time.Duration(source.Float64() * float64(limit)) }
+		repeat(p.ctx, upTo(fixed+random/2), func() time.Duration {
 			job()
-			return fixed + stagger(random)
+			return fixed + upTo(random)
 		})
 	}
 	every(tokenTTL, 0, func() { a.resolveToken(p) })
 	every(syncInterval, syncScale(a.size)*syncInterval, func() { a.sync(p) })
 	every(coordinateInterval(a.size), coordinateInterval(a.size), func() { a.sendCoordinate(p) })
-	every(rebalanceMin, time.Minute, p.rebalance)
+	orders := newSource()
+	every(rebalanceMin, time.Minute, func() { p.rebalance(orders.Perm(serverCount)) })
 }
 
 func (a *agent) stale() peer.QueryOptions { return peer.QueryOptions{Token: a.token, AllowStale: true} }

@@ -58,7 +58,7 @@ type cluster struct {
 	leader, killed atomic.Int32
 }
 
-func startCluster(ctx context.Context, binary string, raftMultiplier int) (*cluster, error) {
+func startCluster(ctx context.Context, binary string, raftMultiplier int, pingTimeout time.Duration) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "datacenter")
 	if err != nil {
 		return nil, err
@@ -70,6 +70,8 @@ func startCluster(ctx context.Context, binary string, raftMultiplier int) (*clus
 		return nil, err
 	}
 	config := fmt.Sprintf(serverConfig, managementToken, c.certs.File("ca"), c.certs.File("server"), c.certs.File("server-key"), raftMultiplier)
+	starting, cancel := context.WithTimeout(ctx, time.Duration(raftMultiplier)*time.Minute)
+	defer cancel()
 	var addresses []string
 	for i := range serverCount {
 		flags := []string{"-node", fmt.Sprint("server-", i), "-hcl", config}
@@ -78,18 +80,23 @@ func startCluster(ctx context.Context, binary string, raftMultiplier int) (*clus
 		}
 		s := agentproc.Launch(binary, "", flags...)
 		onCleanup(s.Stop)
+		go func() {
+			<-s.Exited()
+			cancel()
+		}()
 		c.servers, addresses = append(c.servers, s), append(addresses, s.RPC)
 	}
-	n, err := newNetwork(addresses, c.certs)
+	n, err := newNetwork(addresses, c.certs, pingTimeout)
 	if err != nil {
 		return nil, err
 	}
 	// Only servers connect from 127.0.0.1, which is how their traffic among each other is recognized.
 	c.pool = newPool(ctx, n, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}, 0)
 	peer.Through = &peer.Secure{Config: n.tls}
-	starting, cancel := context.WithTimeout(ctx, time.Duration(raftMultiplier)*time.Minute)
-	defer cancel()
 	if _, err := c.insist(starting, putKey(globalKey, 0)); err != nil {
+		if errors.Is(starting.Err(), context.Canceled) {
+			return nil, errors.New("a server exited while it started; if another process took its port, run again")
+		}
 		return nil, fmt.Errorf("the servers do not accept a write: %w", err)
 	}
 	c.findLeader()

@@ -59,6 +59,22 @@ func TestAWriteIsTimedToItsLastWatcherInAnyWorker(t *testing.T) {
 	equal(t, []float64{float64(o.Timed), o.P50, o.P99, o.AllServed}, []float64{2, 20, 1000, 0.5})
 }
 
+func TestASlowWriteIsDividedBetweenTheServersAndTheLoad(t *testing.T) {
+	start := time.Unix(1000, 0)
+	at := func(ms time.Duration) map[int]time.Time {
+		return map[int]time.Time{0: start.Add(ms * time.Millisecond)}
+	}
+	busy := loadDelay{Lag: time.Millisecond, CPU: 20 * time.Millisecond}
+	reports := []Report{
+		{First: at(16), Last: at(40), Watchers: map[int]int{0: 5}, Load: map[int]loadDelay{0: busy}},
+		{First: at(14), Last: at(20), Watchers: map[int]int{0: 2}},
+		{Sent: at(10), Acknowledged: at(13)},
+	}
+	var o outcome
+	o.addTimes(Plan{Writes: []write{{}}}, reports, start, start.Add(time.Second))
+	equal(t, o.Slowest, []timedWrite{{Watchers: 7, AcknowledgedMs: 3, FirstMs: 4, LatencyMs: 30, Load: busy}})
+}
+
 func TestUsageSaysWhoSaturatedTheMachine(t *testing.T) {
 	at := func(second int64, server, killed, worker, idle float64) sample {
 		return sample{time.Unix(second, 0), []float64{server, killed}, []float64{0, worker}, idle, []int64{second, 1}, []int64{1, 1}}

@@ -18,11 +18,13 @@ type pace struct {
 	Detection time.Duration
 	// Grace is how long a phase may go on after its last planned write.
 	Grace time.Duration
+	// PingTimeout is how long a client waits for the reply to a keepalive.
+	PingTimeout time.Duration
 }
 
 func paceFor(agents int, quick bool) pace {
 	const s = time.Second
-	p := pace{Rest: 15 * s, Window: 5 * s, Replacements: max(100, agents/40), Detection: 5 * s, Grace: 45 * s}
+	p := pace{Rest: 15 * s, Window: 5 * s, Replacements: max(100, agents/40), Detection: 5 * s, Grace: 45 * s, PingTimeout: keepaliveTimeout}
 	if quick {
 		p.Rest, p.Window, p.Detection, p.Grace = 3*s, 2*s, 2*s, 30*s
 	}

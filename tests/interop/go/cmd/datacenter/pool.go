@@ -21,12 +21,13 @@ import (
 
 // The defaults of a Consul client agent.
 const (
-	dialTimeout    = 10 * time.Second
-	callTimeout    = 60 * time.Second
-	holdTimeout    = 7 * time.Second
-	jitterFraction = 16
-	keepalive      = 30 * time.Second
-	sessionIdleMax = 127 * time.Second
+	dialTimeout      = 10 * time.Second
+	callTimeout      = 60 * time.Second
+	holdTimeout      = 7 * time.Second
+	jitterFraction   = 16
+	keepalive        = 30 * time.Second
+	keepaliveTimeout = 10 * time.Second
+	sessionIdleMax   = 127 * time.Second
 )
 
 // stagger returns a random part of a duration.
@@ -56,8 +57,9 @@ func repeat(ctx context.Context, first time.Duration, job func() time.Duration) 
 
 // network is what all clients of one process share.
 type network struct {
-	servers []string
-	tls     *tls.Config
+	servers     []string
+	tls         *tls.Config
+	pingTimeout time.Duration
 	// received counts bytes from the servers, below TLS.
 	received, calls, dials atomic.Int64
 	// settled is set once the agents have connected for the first time.
@@ -67,14 +69,14 @@ type network struct {
 	errors map[string]int
 }
 
-func newNetwork(servers []string, certs peer.Certs) (*network, error) {
+func newNetwork(servers []string, certs peer.Certs, pingTimeout time.Duration) (*network, error) {
 	config, err := certs.Client("client")
 	if err != nil {
 		return nil, err
 	}
 	// Verifying the chain would cost only the load. X25519 is what Consul's agents offer first.
 	config.InsecureSkipVerify, config.CurvePreferences = true, []tls.CurveID{tls.X25519}
-	return &network{servers: servers, tls: config, errors: map[string]int{}}, nil
+	return &network{servers: servers, tls: config, pingTimeout: pingTimeout, errors: map[string]int{}}, nil
 }
 
 // firstKeepalive returns the time from a dial to its first ping. The connections of the set-up stand for connections of any age;
@@ -203,7 +205,7 @@ func (p *pool) session(server int) (*session, error) {
 		return nil, err
 	}
 	// yamux's own keepalive cannot start at another time than a whole period after the dial.
-	opened, err := peer.NewSession(conn, func(c *yamux.Config) { c.EnableKeepAlive = false })
+	opened, err := peer.NewSession(conn, func(c *yamux.Config) { c.EnableKeepAlive, c.ConnectionWriteTimeout = false, p.pingTimeout })
 	if err != nil {
 		return nil, err
 	}
@@ -358,8 +360,8 @@ func isEOF(err error) bool {
 }
 
 // rebalance shuffles the servers, and starts the new order with the first server that responds to a ping.
-func (p *pool) rebalance() {
-	for _, server := range rand.Perm(serverCount) {
+func (p *pool) rebalance(shuffled []int) {
+	for _, server := range shuffled {
 		_, err := p.callServer(server, request{method: "Status.Ping", args: peer.Empty{}})
 		if err == nil {
 			p.orderMu.Lock()

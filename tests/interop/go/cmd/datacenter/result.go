@@ -56,6 +56,8 @@ type outcome struct {
 	Slowest []timedWrite
 	// LagP99 is how many milliseconds late the workers' timers ran. Up to so much of a latency may be the load's.
 	LagP99 float64
+	// ActionMs is how long the workers took to begin the phase, for example to disconnect a zone.
+	ActionMs float64
 	// Seconds from the start of the phase until a write is acknowledged, until half of the agents are served, and until all are.
 	FirstWrite, HalfServed, AllServed float64
 	SnapshotSeconds                   float64
@@ -65,16 +67,21 @@ type outcome struct {
 }
 
 // slowestKept is the length of outcome.Slowest.
-const slowestKept = 6
+const slowestKept = 8
 
 // timedWrite is a write, with its time in the phase and the time to its last watcher.
 type timedWrite struct {
 	AtMs, LatencyMs float64
 	Watchers        int
+	// AcknowledgedMs and FirstMs are the times to the write's response and to its first watcher, or 0 if there was none.
+	AcknowledgedMs, FirstMs float64
+	// Load is from the worker that has the last watcher.
+	Load loadDelay
 }
 
 func (w timedWrite) String() string {
-	return fmt.Sprintf("(%.1f ms to %d watchers, at %.0f ms)", w.LatencyMs, w.Watchers, w.AtMs)
+	return fmt.Sprintf("at %.0f ms, %d watchers: acknowledged %.1f, first %.1f, last %.1f ms; load's lag %.1f, load's CPU %.1f ms",
+		w.AtMs, w.Watchers, w.AcknowledgedMs, w.FirstMs, w.LatencyMs, milliseconds(w.Load.Lag), milliseconds(w.Load.CPU))
 }
 
 func milliseconds(d time.Duration) float64 { return d.Seconds() * 1000 }
@@ -101,23 +108,33 @@ func (o *outcome) addTimes(plan Plan, reports []Report, start, end time.Time) {
 	}
 	for i, w := range plan.Writes {
 		sent, last := start.Add(w.At), time.Time{}
-		watchers := 0
+		var acknowledged, first time.Time
+		timed := timedWrite{AtMs: milliseconds(w.At)}
 		for _, r := range reports {
-			watchers += r.Watchers[i]
+			timed.Watchers += r.Watchers[i]
+			if at, found := r.Acknowledged[i]; found {
+				acknowledged = at
+			}
+			if at, found := r.First[i]; found && (first.IsZero() || at.Before(first)) {
+				first = at
+			}
 			if at, found := r.Sent[i]; found {
 				sent = at
 			}
 			if r.Missing[i] > 0 {
 				last = end
 			} else if r.Last[i].After(last) {
-				last = r.Last[i]
+				last, timed.Load = r.Last[i], r.Load[i]
 			}
 		}
 		if w.Marker {
 			o.HalfServed, o.AllServed = percentile(served, 0.5), max(percentile(served, 1), last.Sub(start).Seconds())
 		} else if !last.IsZero() {
-			latencies = append(latencies, milliseconds(last.Sub(sent)))
-			o.Slowest = append(o.Slowest, timedWrite{milliseconds(w.At), milliseconds(last.Sub(sent)), watchers})
+			timed.AcknowledgedMs = milliseconds(max(acknowledged.Sub(sent), 0))
+			timed.FirstMs = milliseconds(max(first.Sub(sent), 0))
+			timed.LatencyMs = milliseconds(last.Sub(sent))
+			latencies = append(latencies, timed.LatencyMs)
+			o.Slowest = append(o.Slowest, timed)
 		}
 	}
 	slices.SortFunc(o.Slowest, func(a, b timedWrite) int { return cmp.Compare(b.LatencyMs, a.LatencyMs) })

@@ -89,7 +89,7 @@ func (r *run) logf(format string, args ...any) {
 
 // start returns when the servers have their data and serve all agents.
 func (r *run) start(binary string, raftMultiplier int, abort func(error)) (err error) {
-	if r.cluster, err = startCluster(r.ctx, binary, raftMultiplier); err != nil {
+	if r.cluster, err = startCluster(r.ctx, binary, raftMultiplier, r.pace.PingTimeout); err != nil {
 		return err
 	}
 	r.logf("server pids %v, leader %d", r.cluster.pids(), r.cluster.pids()[r.cluster.leader.Load()])
@@ -103,6 +103,9 @@ func (r *run) start(binary string, raftMultiplier int, abort func(error)) (err e
 
 func (r *run) all(binary string, selected selection, abort func(error)) error {
 	if err := r.start(binary, 1, abort); err != nil {
+		return err
+	}
+	if err := r.tell("Act", StartTimers); err != nil {
 		return err
 	}
 	planner := newPlanner(r.Agents, r.pace)
@@ -167,12 +170,12 @@ func (r *run) setUp() error {
 	}
 	r.monitor.begin()
 	for i, w := range r.workers {
-		setup := Setup{Servers: r.cluster.pool.servers, Certs: r.cluster.certs, Size: r.Agents, Offset: i, Stride: count}
+		setup := Setup{Servers: r.cluster.pool.servers, Certs: r.cluster.certs, Size: r.Agents, Offset: i, Stride: count, PingTimeout: r.pace.PingTimeout}
 		if err := w.Call("Worker.Connect", setup, new(bool)); err != nil {
 			return err
 		}
 	}
-	left, err := r.await(time.Now().Add(connectLimit), func() int { return 0 })
+	left, err := r.await(time.Now().Add(connectLimit), pollPeriod, func() int { return 0 })
 	if err != nil {
 		return err
 	}
@@ -184,7 +187,7 @@ func (r *run) setUp() error {
 	r.logf("connecting took %.1f s and %.1f s of CPU", r.Connecting.Seconds, r.Connecting.CPU)
 	r.calm()
 	r.Connected = r.footprint()
-	return r.tell("Act", StartTimers)
+	return nil
 }
 
 func (r *run) startWorker() error {
@@ -222,7 +225,7 @@ func (r *run) tell(method string, args any) error {
 }
 
 // await polls until nothing is outstanding or the deadline has passed. ownWrites counts the coordinator's calls in flight.
-func (r *run) await(deadline time.Time, ownWrites func() int) (Progress, error) {
+func (r *run) await(deadline time.Time, period time.Duration, ownWrites func() int) (Progress, error) {
 	for {
 		left := Progress{Writes: ownWrites()}
 		parts, err := ask[Progress](r, "Progress", true)
@@ -237,7 +240,7 @@ func (r *run) await(deadline time.Time, ownWrites func() int) (Progress, error) 
 		if err != nil || left == (Progress{}) || time.Now().After(deadline) {
 			return left, err
 		}
-		if !sleep(r.ctx, pollPeriod) {
+		if !sleep(r.ctx, period) {
 			return left, r.ctx.Err()
 		}
 	}
@@ -256,7 +259,7 @@ func (r *run) collect() (counted counters, reports []Report, err error) {
 // prepare gets everything ready for a phase. What it does is not measured, but errors between phases are kept.
 func (r *run) prepare(plan Plan) error {
 	// What an unfinished phase has left would count against the next.
-	if _, err := r.await(time.Now().Add(r.pace.Grace/2), func() int { return 0 }); err != nil {
+	if _, err := r.await(time.Now().Add(r.pace.Grace/2), pollPeriod, func() int { return 0 }); err != nil {
 		return err
 	}
 	if plan.Action == Reconnect {
@@ -301,9 +304,10 @@ func (r *run) phase(name string, plan Plan) (*outcome, error) {
 	if err := errors.Join(r.tell("Act", plan.Action), r.tell("Begin", start)); err != nil {
 		return nil, err
 	}
+	o.ActionMs = milliseconds(time.Since(start))
 	sleep(r.ctx, time.Until(start.Add(plan.Length)))
 	var err error
-	if o.Unfinished, err = r.await(start.Add(plan.Length+r.pace.Grace), func() int { return int(own.inFlight.Load()) }); err != nil {
+	if o.Unfinished, err = r.await(start.Add(plan.Length+r.pace.Grace), pollPeriod, func() int { return int(own.inFlight.Load()) }); err != nil {
 		return nil, err
 	}
 	o.usage, o.Counted = r.monitor.end(), endCount()
@@ -313,7 +317,7 @@ func (r *run) phase(name string, plan Plan) (*outcome, error) {
 		return nil, err
 	}
 	own.mu.Lock()
-	reports = append(reports, Report{Sent: maps.Clone(own.sent)})
+	reports = append(reports, Report{Sent: maps.Clone(own.sent), Acknowledged: maps.Clone(own.acknowledged)})
 	o.FirstWrite, o.SnapshotSeconds, o.SnapshotBytes = own.firstWrite, own.snapshotSeconds, own.snapshotBytes
 	own.mu.Unlock()
 	o.addTimes(plan, reports, start, end)
@@ -327,7 +331,10 @@ func (r *run) phase(name string, plan Plan) (*outcome, error) {
 	o.Terms, o.RaftEntries = max(lastTerm-term, 0), max(lastIndex-index, 0)
 	r.logf("phase %s ends after %.1f s: servers' CPU %.2f s, load's %.2f s, p99 %.1f ms %s",
 		name, o.Seconds, o.CPU, o.LoadCPU, o.P99, strings.Join(o.problems(), "; "))
-	r.logf("its slowest writes: %v; p99 of the load's own lag: %.1f ms", o.Slowest, o.LagP99)
+	r.logf("the load took %.1f ms to begin the phase, and p99 of its lag is %.1f ms; the slowest of %d writes:", o.ActionMs, o.LagP99, o.Timed)
+	for _, w := range o.Slowest {
+		r.logf("  %v", w)
+	}
 	return o, nil
 }
 
@@ -336,14 +343,14 @@ type ownCalls struct {
 	inFlight atomic.Int64
 
 	mu                          sync.Mutex
-	sent                        map[int]time.Time
+	sent, acknowledged          map[int]time.Time
 	firstWrite, snapshotSeconds float64
 	snapshotBytes               int64
 }
 
 // writeOwn schedules the writes that no agent makes. Writes to the same record wait for each other, so that they keep their order.
 func (r *run) writeOwn(plan Plan, start time.Time) *ownCalls {
-	own := &ownCalls{sent: map[int]time.Time{}}
+	own := &ownCalls{sent: map[int]time.Time{}, acknowledged: map[int]time.Time{}}
 	for i, w := range plan.Writes {
 		if w.byAgent() {
 			continue
@@ -368,9 +375,13 @@ func (r *run) writeOwn(plan Plan, start time.Time) *ownCalls {
 			if earlier != nil {
 				<-earlier
 			}
-			if _, err := r.cluster.insist(r.ctx, call); err == nil && w.Marker {
-				own.mu.Lock()
-				defer own.mu.Unlock()
+			if _, err := r.cluster.insist(r.ctx, call); err != nil {
+				return
+			}
+			own.mu.Lock()
+			defer own.mu.Unlock()
+			own.acknowledged[i] = time.Now()
+			if w.Marker {
 				own.firstWrite = time.Since(start).Seconds()
 			}
 		})

@@ -21,10 +21,9 @@ import (
 // bandwidth-delay product and grows its windows. So a server handles about one PING for each event that it sends.
 
 const (
-	initialWindow    = 65535
-	windowMax        = 16 << 20
-	keepaliveTimeout = 10 * time.Second
-	statusAborted    = "10"
+	initialWindow = 65535
+	windowMax     = 16 << 20
+	statusAborted = "10"
 )
 
 var estimatePing = [8]byte{2, 4, 16, 16, 9, 14, 7, 7}
@@ -154,7 +153,7 @@ func (c *channel) ping() {
 			go c.ping()
 		}
 	}
-	time.AfterFunc(keepaliveTimeout, check)
+	time.AfterFunc(c.agent.network.pingTimeout, check)
 }
 
 func (c *channel) open(w *watch) {

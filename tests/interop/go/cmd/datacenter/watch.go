@@ -1,10 +1,13 @@
 package main
 
 import (
+	"os"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"proconsul.test/interop/peer"
 )
 
 type instanceKey struct{ node, generation int32 }
@@ -23,7 +26,29 @@ func (v view) digest() (sum uint64) {
 type delivery struct {
 	write
 	watchers, missing int
-	last              time.Time
+	// acknowledged is set if an agent of this worker made the write. first and last are when watchers saw it.
+	acknowledged, first, last time.Time
+	cpuAtFirst                time.Duration
+	load                      loadDelay
+}
+
+// loadDelay is what a worker, which has one thread for all its agents, may have added to the latency of a write.
+type loadDelay struct {
+	// Lag is how late a timer ran that was due when the coordinator sent the write. It is zero for an agent's write.
+	Lag time.Duration
+	// CPU is what the worker used between its first and its last watcher.
+	CPU time.Duration
+}
+
+// arrive records that one more watcher shows the write.
+func (d *delivery) arrive(now time.Time) {
+	d.missing--
+	d.last = now
+	if d.first.IsZero() {
+		d.first, d.cpuAtFirst = now, peer.CPU(os.Getpid())
+	} else if d.missing == 0 {
+		d.load.CPU = peer.CPU(os.Getpid()) - d.cpuAtFirst
+	}
 }
 
 // watch is a subscription or a blocking query. The worker's mutex guards it.
@@ -73,8 +98,7 @@ func (w *watch) settle(node int, now time.Time) {
 		if node != anyNode && d.Node != node || !w.shows(&d.write) {
 			return false
 		}
-		d.missing--
-		d.last = now
+		d.arrive(now)
 		return true
 	})
 }

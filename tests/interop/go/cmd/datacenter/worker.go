@@ -98,11 +98,12 @@ type Setup struct {
 	Servers              []string
 	Certs                peer.Certs
 	Size, Offset, Stride int
+	PingTimeout          time.Duration
 }
 
 // Connect creates the agents, and starts to connect them a few at a time.
 func (w *worker) Connect(s Setup, _ *bool) (err error) {
-	if w.network, err = newNetwork(s.Servers, s.Certs); err != nil {
+	if w.network, err = newNetwork(s.Servers, s.Certs, s.PingTimeout); err != nil {
 		return err
 	}
 	w.size, w.agents = s.Size, map[int]*agent{}
@@ -221,12 +222,16 @@ func (w *worker) Begin(start time.Time, _ *bool) error {
 	deliveries, sent := w.deliveries, w.sent
 	for i, d := range deliveries {
 		a := w.agents[d.Node]
-		if a == nil || a.pool == nil || !d.byAgent() || d.Kind == deregister {
+		if !d.byAgent() {
+			w.measureLag(d, start.Add(d.At))
 			continue
 		}
-		// A deregistration follows its registration in the plan, and begins when the registration is acknowledged.
+		// A deregistration that follows its registration in the plan begins when the registration is acknowledged.
+		if a == nil || a.pool == nil || i > 0 && deliveries[i-1].Kind == register {
+			continue
+		}
 		steps, p := []int{i}, a.pool
-		if d.Kind == register {
+		if d.Kind == register && i+1 < len(deliveries) {
 			steps = append(steps, i+1)
 		}
 		w.writing += len(steps)
@@ -237,12 +242,22 @@ func (w *worker) Begin(start time.Time, _ *bool) error {
 				w.mu.Unlock()
 				a.perform(p, deliveries[step].write)
 				w.mu.Lock()
+				deliveries[step].acknowledged = time.Now()
 				w.writing--
 				w.mu.Unlock()
 			}
 		})
 	}
 	return nil
+}
+
+// measureLag records how long the worker is busy with other things when the coordinator sends a write.
+func (w *worker) measureLag(d *delivery, due time.Time) {
+	time.AfterFunc(time.Until(due), func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		d.load.Lag = time.Since(due)
+	})
 }
 
 // Progress is what a phase still waits for.
@@ -267,11 +282,12 @@ func (w *worker) Progress(_ bool, p *Progress) error {
 	return nil
 }
 
-// Report is a worker's part of a phase's result. Sent, Last, Watchers and Missing are by position in the plan.
+// Report is a worker's part of a phase's result. The maps are by position in the plan.
 type Report struct {
-	Counts            counters
-	Sent, Last        map[int]time.Time
-	Watchers, Missing map[int]int
+	Counts                          counters
+	Sent, Acknowledged, First, Last map[int]time.Time
+	Load                            map[int]loadDelay
+	Watchers, Missing               map[int]int
 	// Served has, for each agent that is served, since when.
 	Served []time.Time
 	// Lags are in milliseconds.
@@ -283,6 +299,7 @@ func (w *worker) Report(_ bool, r *Report) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	*r = Report{Counts: w.counts, Sent: maps.Clone(w.sent), Last: map[int]time.Time{}, Watchers: map[int]int{}, Missing: map[int]int{}, Lags: w.lags}
+	r.Acknowledged, r.First, r.Load = map[int]time.Time{}, map[int]time.Time{}, map[int]loadDelay{}
 	w.counts, w.lags = counters{}, nil
 	w.network.drain(&r.Counts)
 	for i, d := range w.deliveries {
@@ -291,7 +308,10 @@ func (w *worker) Report(_ bool, r *Report) error {
 			r.Missing[i] = d.missing
 		}
 		if !d.last.IsZero() {
-			r.Last[i] = d.last
+			r.First[i], r.Last[i], r.Load[i] = d.first, d.last, d.load
+		}
+		if !d.acknowledged.IsZero() {
+			r.Acknowledged[i] = d.acknowledged
 		}
 	}
 	for _, a := range w.agents {
