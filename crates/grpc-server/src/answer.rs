@@ -2,6 +2,7 @@
 use std::{pin::Pin, task::Context, time::Instant};
 
 use http::{HeaderMap, Response};
+use proconsul_http2::fields;
 use proconsul_trace::Span;
 use proconsul_types::{Outcome, Rejected};
 use tokio::time::{Sleep, sleep_until};
@@ -82,7 +83,7 @@ impl StreamEnd {
     pub(crate) fn finish(self, trailers: Option<&mut HeaderMap>) {
         let ok = trailers.is_none_or(|trailers| {
             crate::long_status::shorten(trailers);
-            trailers.get(Status::GRPC_STATUS).is_some_and(|status| status == "0")
+            fields::find(trailers, "grpc-status").is_some_and(|status| status == "0")
         });
         self.finish.into_iter().for_each(|finish| finish(ok));
     }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use proconsul_budget::{BYTES_PER_UNIT, LARGE_REQUEST_BYTES, Work, spend, spent};
+use proconsul_http2::fields;
 use proconsul_trace::Span;
 use tonic::Status;
 use tower_service::Service;
@@ -38,7 +39,8 @@ impl Service<GrpcCall> for Dispatch {
                 Err(never) => match never {},
             };
             long_status::shorten(response.headers_mut());
-            match Status::from_header_map(response.headers()) {
+            let head = response.headers();
+            match fields::find(head, "grpc-status").and_then(|_| Status::from_header_map(head)) {
                 Some(status) if status.code() != tonic::Code::Ok => {
                     Err(match in_gos_words(&status, row).filter(|_| rules == Rules::Consul) {
                         Some(status) => Refusal::new(&status),

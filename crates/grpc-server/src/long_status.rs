@@ -2,6 +2,7 @@
 //!
 //! A status travels in headers, which flow control does not hold back: 50 MiB would stall the connection's other calls.
 use http::{HeaderMap, HeaderValue};
+use proconsul_http2::fields;
 use tonic::Status;
 
 /// Longest text of a status that is sent whole, in bytes after percent-encoding.
@@ -9,7 +10,7 @@ const STATUS_TEXT_BYTES_MAX: usize = 64 * 1024;
 
 /// Cuts off the end of an overlong status text. The details go too, because they repeat the text.
 pub(crate) fn shorten(headers: &mut HeaderMap) {
-    let text = headers.get(Status::GRPC_MESSAGE).map(HeaderValue::as_bytes).unwrap_or_default();
+    let text = fields::find(headers, "grpc-message").map(HeaderValue::as_bytes).unwrap_or_default();
     if text.len() <= STATUS_TEXT_BYTES_MAX {
         return;
     }

@@ -1,12 +1,18 @@
-//! Validation of the regular header fields of requests and responses.
+//! Validation and lookup of the regular header fields of requests and responses.
 //!
 //! Source: RFC 9113, 8.2. Values may begin or end with white space, as in grpc-go.
-use http::{HeaderName, HeaderValue, header};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 /// Returns true for the fields of HTTP/1 connections, which HTTP/2 forbids.
 #[inline]
 pub fn is_connection_specific(name: &[u8]) -> bool {
     matches!(name, b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade")
+}
+
+/// Returns the first value of a field, whose name is in lower case. For the few fields of a call, comparing names costs less than a hash.
+#[inline]
+pub fn find<'f>(fields: &'f HeaderMap, name: &str) -> Option<&'f HeaderValue> {
+    fields.iter().find_map(|(key, value)| (key.as_str() == name).then_some(value))
 }
 
 /// Converts a field, unless it makes its message malformed. Names and values that nearly every call has need no allocation.

@@ -11,11 +11,12 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use http::HeaderName;
+use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
 use proconsul_http2::{
     client::{Failure, Piece},
+    fields,
     frame::ErrorCode,
 };
 use proconsul_types::WireText;
@@ -37,7 +38,7 @@ use crate::{
 };
 
 /// Metadata key with which a server's dispatch says that it has refused the call before any handler.
-pub(super) const NOT_RUN_KEY: HeaderName = HeaderName::from_static("proconsul-not-run");
+const NOT_RUN_KEY: &str = "proconsul-not-run";
 
 /// Size of gRPC's prefix of a message.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -153,7 +154,7 @@ impl OpenStream {
         Poll::Ready(match piece {
             Poll::Ready(Ok(Piece::Data(data))) => Some(Ok(Frame::data(data))),
             Poll::Ready(Ok(Piece::End(trailers))) => trailers.map(|mut trailers| {
-                trailers.remove(NOT_RUN_KEY);
+                take_not_run_mark(&mut trailers);
                 Ok(Frame::trailers(trailers))
             }),
             Poll::Ready(Err(error)) => Some(Err(status(&error.failure))),
@@ -194,6 +195,11 @@ impl fmt::Debug for AnswerBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AnswerBody").finish_non_exhaustive()
     }
+}
+
+/// Removes a server's mark of a refusal from a head or trailers, and returns true if it was there.
+pub(super) fn take_not_run_mark(metadata: &mut HeaderMap) -> bool {
+    fields::find(metadata, NOT_RUN_KEY).is_some() && metadata.remove(NOT_RUN_KEY).is_some()
 }
 
 /// Source of a status that is not a handler's. A source never crosses the wire, so no server and no handler can forge it.

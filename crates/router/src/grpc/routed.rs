@@ -95,17 +95,18 @@ pub(super) struct Routed {
 
 impl Routed {
     pub(super) async fn send(&self, datacenter: &str, request: &GrpcRequest) -> Result<Response<AnswerBody>, Status> {
-        self.make(datacenter, &GrpcCall { routed: self, request }).await
+        let inner = &self.router.0;
+        let call = GrpcCall { routed: self, request };
+        inner
+            .make(Destination::Datacenter(datacenter), &call)
+            .await
+            .map_err(|error| answer::status_of(error, inner.policy))
     }
 
     pub(super) async fn connect(&self, datacenter: &str) -> Result<(), Status> {
-        self.make(datacenter, self).await
-    }
-
-    async fn make<E: Exchange>(&self, datacenter: &str, exchange: &E) -> Result<E::Output, Status> {
         let inner = &self.router.0;
         inner
-            .make(Destination::Datacenter(datacenter), exchange)
+            .make(Destination::Datacenter(datacenter), self)
             .await
             .map_err(|error| answer::status_of(error, inner.policy))
     }

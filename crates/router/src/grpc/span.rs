@@ -38,6 +38,9 @@ pub(super) fn end<B>(mut span: Span, result: &mut Result<Response<B>, Status>) {
     {
         collector.receive(hops.as_bytes());
     }
+    if !span.is_recording() {
+        return;
+    }
     let has_failed =
         |response: &Response<_>| response.headers().get(Status::GRPC_STATUS).is_some_and(|code| code != "0");
     span.set_error(result.as_ref().map_or(Some("UNAVAILABLE"), |response| has_failed(response).then_some("_OTHER")));

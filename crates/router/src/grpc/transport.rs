@@ -12,7 +12,7 @@ use tonic::{Status, body::Body};
 
 use super::{
     Repeatable,
-    answer::{self, AnswerBody, NOT_RUN_KEY},
+    answer::{self, AnswerBody},
     connection::Connection,
     connections::Connections,
     deadline,
@@ -93,7 +93,7 @@ impl GrpcRequest {
         })?;
         in_flight.answered();
         // The mark becomes a fact of this attempt, and is no longer in the metadata that a handler may forward.
-        if headers.remove(NOT_RUN_KEY).is_some()
+        if answer::take_not_run_mark(&mut headers)
             && connection.marks_refusals
             && let Some(status) = Status::from_header_map(&headers).filter(|status| status.code() != tonic::Code::Ok)
         {
