@@ -42,12 +42,23 @@ struct MessageBuffer {
     released: usize,
     /// Bytes still to come of a message that is passed on in pieces.
     unbuffered: usize,
+    /// The decoder has taken bytes.
+    has_begun: bool,
     ended: bool,
 }
 
 impl MessageBuffer {
     fn new(max: usize) -> Self {
-        Self { max, enforces_max: false, pieces: VecDeque::new(), len: 0, released: 0, unbuffered: 0, ended: false }
+        Self {
+            max,
+            enforces_max: false,
+            pieces: VecDeque::new(),
+            len: 0,
+            released: 0,
+            unbuffered: 0,
+            has_begun: false,
+            ended: false,
+        }
     }
 
     /// Appends received bytes.
@@ -72,9 +83,13 @@ impl MessageBuffer {
     /// Takes the next bytes for the decoder.
     fn next(&mut self) -> Option<Bytes> {
         let first = self.pieces.front_mut()?;
-        let count = self.released.min(first.len());
+        let mut count = self.released.min(first.len());
         if count == 0 {
             return None;
+        }
+        // The decoder sizes its buffer when it sees the prefix, and would copy again whatever has come with the prefix.
+        if !std::mem::replace(&mut self.has_begun, true) && self.released > PASSED_ON_BYTES_MAX {
+            count = count.min(GRPC_PREFIX_BYTES);
         }
         let taken = if count == first.len() { self.pieces.pop_front()? } else { first.split_to(count) };
         self.released -= count;
@@ -248,6 +263,15 @@ mod tests {
             buffer.end();
             got.extend(std::iter::from_fn(|| buffer.next()).flatten());
             assert!(got == sent, "pieces of {size}");
+        }
+    }
+
+    #[test]
+    fn only_the_prefix_of_a_large_first_message_comes_alone() {
+        for (length, expected) in [(100, 105), (40_000, GRPC_PREFIX_BYTES)] {
+            let mut buffer = MessageBuffer::new(MAX);
+            message(length).chunks(16_384).for_each(|piece| buffer.push(Bytes::copy_from_slice(piece)));
+            assert_eq!(buffer.next().map(|piece| piece.len()), Some(expected));
         }
     }
 

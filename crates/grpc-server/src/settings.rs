@@ -6,7 +6,7 @@ use proconsul_types::GrpcListener;
 use crate::{
     CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, EXTERNAL_KEEPALIVE_TIMEOUT, EXTERNAL_STREAMS_MAX, HEADER_LIST_BYTES_MAX,
     INTERNAL_STREAMS_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, UNFINISHED_BYTES_MAX,
-    http2::{INITIAL_WINDOW_BYTES, RECEIVE_WINDOW_BYTES, WINDOW_BYTES_MAX},
+    http2::{APPLICATION_WINDOW_BYTES, INITIAL_WINDOW_BYTES, RECEIVE_WINDOW_BYTES, WINDOW_BYTES_MAX},
 };
 
 /// Shortest keepalive interval and connection age, so that no setting floods clients with pings or reconnections.
@@ -59,7 +59,7 @@ impl Default for GrpcServerSettings {
             client_ping_min: Duration::ZERO,
             permits_idle_pings: true,
             stream_window: RECEIVE_WINDOW_BYTES,
-            connection_window: RECEIVE_WINDOW_BYTES,
+            connection_window: APPLICATION_WINDOW_BYTES,
             streams_max: None,
             message_bytes_max: None,
             header_bytes_max: HEADER_LIST_BYTES_MAX,
@@ -117,12 +117,12 @@ impl GrpcServerSettings {
         Self { stream_window: bytes.clamp(INITIAL_WINDOW_BYTES, WINDOW_BYTES_MAX), ..self }
     }
 
-    /// Sets the request bytes that may be in flight on one connection: 64 KiB to 64 MiB, and 1 MiB by default. Bytes that have arrived do
+    /// Sets the request bytes that may be in flight on one connection: 64 KiB to 64 MiB, and 16 MiB by default. Bytes that have arrived do
     /// not count, so an unread request stops no other.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
-    /// let settings = GrpcServerSettings::default().connection_window(16 << 20);
+    /// let settings = GrpcServerSettings::default().connection_window(32 << 20);
     /// ```
     pub fn connection_window(self, bytes: u32) -> Self {
         Self { connection_window: bytes.clamp(INITIAL_WINDOW_BYTES + 1, WINDOW_BYTES_MAX), ..self }
@@ -191,6 +191,7 @@ impl GrpcServerSettings {
             keepalive_timeout: if is_external { EXTERNAL_KEEPALIVE_TIMEOUT } else { KEEPALIVE_TIMEOUT },
             client_ping_min: CLIENT_PING_MIN,
             permits_idle_pings: false,
+            connection_window: RECEIVE_WINDOW_BYTES,
             ..Self::default().on(listener)
         }
     }

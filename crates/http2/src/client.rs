@@ -33,7 +33,7 @@ use crate::{
     hpack,
 };
 
-/// Unwritten output from which on data waits in its stream.
+/// Unwritten output from which on data waits in its stream, except for the beginning of a request.
 pub const BACKLOG_BYTES_STOP_DATA: usize = 128 * 1024;
 /// Unwritten output from which on new streams wait.
 pub const BACKLOG_BYTES_STOP_OPENING: usize = 512 * 1024;
@@ -78,6 +78,8 @@ pub struct Session {
     streams: HashMap<u32, Box<Stream>>,
     /// Streams whose headers wait, oldest first.
     queued: VecDeque<u32>,
+    /// Streams with [`Stream::pools_turns`], oldest first. Some may have sent everything, or closed, since.
+    pooled: VecDeque<u32>,
     next_stream: u32,
     /// Highest stream whose headers have been put into the output.
     last_opened: u32,
@@ -105,6 +107,8 @@ struct Stream {
     /// Rest of the request's latest piece.
     unsent: Bytes,
     request: Sending,
+    /// The request is complete and of medium size, so its turns go to the oldest such request.
+    pools_turns: bool,
     receive_window: ReceiveWindow,
     response: Receiving,
     head: Option<(StatusCode, HeaderMap)>,
@@ -177,6 +181,7 @@ impl Session {
             encoder_table: hpack::EncoderTable::default(),
             streams: HashMap::default(),
             queued: VecDeque::new(),
+            pooled: VecDeque::new(),
             next_stream: 1,
             last_opened: 0,
             last_taken: 0,
@@ -297,10 +302,12 @@ impl Session {
             self.open_streams -= 1;
             frame::put(&mut self.output.frames, kind::RST_STREAM, 0, id, &(ErrorCode::Cancel as u32).to_be_bytes());
         }
+        flow::purge(&mut self.pooled, &self.streams);
         flow::purge(&mut self.queued, &self.streams);
         flow::purge(&mut self.send_flow.senders, &self.streams);
         if self.streams.is_empty() && self.streams.capacity() > IDLE_CAPACITY {
             self.streams = HashMap::default();
+            self.pooled = VecDeque::new();
             self.queued = VecDeque::new();
             self.send_flow.senders = VecDeque::new();
         }

@@ -58,7 +58,12 @@ enum Sender {
 impl SendWindow {
     /// Returns true if the stream has to join the queue of senders. [`SendFlow`] never leaves it in this state.
     pub fn is_blocked_with_room(&self) -> bool {
-        self.sender == Sender::Blocked && self.bytes > 0
+        self.sender == Sender::Blocked && self.has_room()
+    }
+
+    /// Returns true if the stream may send, as far as its own window goes.
+    pub fn has_room(&self) -> bool {
+        self.bytes > 0
     }
 
     /// Notes that the stream has left the queue of senders.

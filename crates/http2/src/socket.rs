@@ -15,8 +15,11 @@ use crate::Output;
 pub const READ_BYTES: usize = 128 * 1024;
 /// Slices of one vectored write at most.
 const SLICES_MAX: usize = 64;
+/// Bytes that are gathered for one write to a stream without vectored writes. A TLS stream takes as many at once.
+const GATHERED_BYTES_MAX: usize = 65 * 1024;
 
 thread_local! {
+    static GATHERED: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
     static INPUT: Cell<Option<Box<[u8]>>> = const { Cell::new(None) };
 }
 
@@ -63,11 +66,22 @@ impl Writer {
 
 fn poll_write_once<IO: AsyncWrite + ?Sized>(
     io: Pin<&mut IO>,
-    output: &mut Output,
+    output: &Output,
     cx: &mut Context<'_>,
 ) -> Poll<io::Result<usize>> {
-    if output.is_contiguous() || !io.is_write_vectored() {
-        return io.poll_write(cx, output.make_contiguous());
+    if output.is_contiguous() {
+        return io.poll_write(cx, &output.frames);
+    }
+    if !io.is_write_vectored() {
+        let mut gathered = GATHERED.take();
+        gathered.clear();
+        gathered.reserve_exact(GATHERED_BYTES_MAX);
+        for slice in output.slices() {
+            gathered.extend_from_slice(&slice[..slice.len().min(GATHERED_BYTES_MAX - gathered.len())]);
+        }
+        let written = io.poll_write(cx, &gathered);
+        GATHERED.set(gathered);
+        return written;
     }
     let mut slices = [IoSlice::new(&[]); SLICES_MAX];
     let mut count = 0;
@@ -76,4 +90,44 @@ fn poll_write_once<IO: AsyncWrite + ?Sized>(
         count += 1;
     }
     io.poll_write_vectored(cx, &slices[..count])
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use bytes::Bytes;
+
+    use super::*;
+
+    /// A stream without vectored writes, which takes a part of a large write.
+    struct Unvectored(Vec<u8>);
+
+    impl AsyncWrite for Unvectored {
+        fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+            assert!(bytes.len() <= GATHERED_BYTES_MAX);
+            let count = bytes.len().min(50_000);
+            self.0.extend_from_slice(&bytes[..count]);
+            Poll::Ready(Ok(count))
+        }
+
+        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+    }
+
+    #[test]
+    fn without_vectored_writes_payloads_are_gathered_one_write_at_a_time() {
+        let mut data = Bytes::from_iter((0..200_000).map(|position| (position % 251) as u8));
+        let mut output = Output::default();
+        [16_384, 9].repeat(12).into_iter().for_each(|count| output.put_data(1, &mut data, count));
+        let expected = Vec::from_iter(output.slices()).concat();
+        let mut io = Unvectored(Vec::new());
+        let written = Writer::default().poll_write(&mut io, &mut output, &mut Context::from_waker(Waker::noop()));
+        assert!(matches!(written, Poll::Ready(Ok(()))) && io.0 == expected);
+    }
 }

@@ -25,7 +25,9 @@ pub(super) const DECODED_BYTES_PER_RECEIVE: usize = 512 * 1024;
 pub(super) const FIRST_WINDOW_BYTES: u32 = 65 * 1024;
 /// Largest receive window that can be set.
 pub(crate) const WINDOW_BYTES_MAX: u32 = 64 * 1024 * 1024;
-/// Default receive window of the connection and of each stream.
+/// Default receive window of an application's connection. It limits no memory, because it reopens as bytes arrive.
+pub(crate) const APPLICATION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
+/// Default receive window of each stream, and of a connection by Consul's rules.
 pub(crate) const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Request bytes of a connection that no handler has read yet. It is several windows, so that a call that does not read stalls no other.
 pub(super) const UNREAD_BYTES_MAX: u32 = 8 * 1024 * 1024;

@@ -1,4 +1,8 @@
 //! Requests: their headers within the server's limit of streams, and their data within its windows.
+//!
+//! Streams take turns of one frame. With that alone, many requests of a few frames each would all be incomplete until the last round, and
+//! would leave the caches of both processors meanwhile. So such medium requests pool their turns, and complete one after another. A round
+//! has no more frames because of that, so no other stream waits longer for its turn.
 use std::{
     mem::{replace, take},
     task::{Context, Poll},
@@ -17,6 +21,10 @@ use crate::{
 
 /// Room that a new request reserves in the output, so that a small call allocates once.
 const SMALL_REQUEST_BYTES: usize = 512;
+/// Largest medium request: the customary chunk of 64 KiB with the rest of its message.
+const MEDIUM_BYTES_MAX: usize = 65 * 1024;
+/// Unwritten output up to which a medium request goes whole with its headers, unless another stream waits for its turn.
+const BACKLOG_BYTES_STOP_WHOLE: usize = BACKLOG_BYTES_STOP_OPENING / 2;
 
 impl Session {
     /// Opens a stream with the header block that `encode` appends, and returns its identifier.
@@ -47,6 +55,7 @@ impl Session {
             send_window: self.send_flow.open(),
             unsent: Bytes::new(),
             request: Sending::FirstPiece,
+            pools_turns: false,
             receive_window: ReceiveWindow::new(self.config.stream_window),
             response: Receiving::Head,
             head: None,
@@ -72,13 +81,17 @@ impl Session {
         }
         stream.unsent = take(piece);
         stream.writer = None;
+        let goes_whole = stream.request == Sending::FirstPiece
+            && is_medium(&stream.unsent)
+            && self.send_flow.senders.is_empty()
+            && self.output.len() < BACKLOG_BYTES_STOP_WHOLE;
         // A request's first frame goes with its headers, so a small call does not queue behind uploads.
         let has_turn = match replace(&mut stream.request, Sending::Body) {
             Sending::FirstPiece => self.output.len() < BACKLOG_BYTES_STOP_OPENING,
             _ => self.output.len() < BACKLOG_BYTES_STOP_DATA && self.send_flow.senders.is_empty(),
         };
         self.send_frame(id, has_turn);
-        self.give_turns();
+        self.give_turns(if goes_whole { BACKLOG_BYTES_STOP_OPENING } else { BACKLOG_BYTES_STOP_DATA });
         Poll::Ready(true)
     }
 
@@ -99,6 +112,10 @@ impl Session {
         let has_reader = stream.has_reader;
         if is_complete {
             stream.request = Sending::LastPiece;
+            if is_medium(&stream.unsent) {
+                stream.pools_turns = true;
+                self.pooled.push_back(id);
+            }
             self.send_frame(id, false);
         } else {
             self.reset(id, ErrorCode::Cancel, Failure::Cancelled);
@@ -131,7 +148,7 @@ impl Session {
                 self.send_frame(id, true);
             }
         }
-        self.give_turns();
+        self.give_turns(BACKLOG_BYTES_STOP_DATA);
         if self.is_drained() {
             self.is_closed = true;
             frame::put_go_away(&mut self.output.frames, 0, ErrorCode::NoError, "");
@@ -160,16 +177,32 @@ impl Session {
         });
     }
 
-    /// Lets the waiting streams send, one frame each in turn, until the output or the connection's window is full.
-    fn give_turns(&mut self) {
+    /// Lets the waiting streams send, one frame each in turn, until the output has `backlog_bytes` or the connection's window is full.
+    fn give_turns(&mut self, backlog_bytes: usize) {
         while self.send_flow.has_sender()
-            && self.output.len() < BACKLOG_BYTES_STOP_DATA
+            && self.output.len() < backlog_bytes
             && let Some(id) = self.send_flow.senders.pop_front()
         {
             if let Some(stream) = self.streams.get_mut(&id) {
                 stream.send_window.begin_turn();
-                self.send_frame(id, true);
+                let lends_turn = stream.pools_turns && is_medium(&stream.unsent);
+                let sender = if lends_turn { self.oldest_pooled().unwrap_or(id) } else { id };
+                self.send_frame(sender, true);
+                if sender != id {
+                    self.send_frame(id, false);
+                }
             }
+        }
+    }
+
+    /// Returns the stream that gets the pooled turns. `None`: that stream cannot send now, so each keeps its own turn.
+    fn oldest_pooled(&mut self) -> Option<u32> {
+        loop {
+            let id = *self.pooled.front()?;
+            if let Some(stream) = self.streams.get(&id).filter(|stream| !stream.unsent.is_empty()) {
+                return (stream.state == State::Open && stream.send_window.has_room()).then_some(id);
+            }
+            self.pooled.pop_front();
         }
     }
 
@@ -197,4 +230,9 @@ impl Session {
             stream.close_if_complete(&mut self.open_streams);
         }
     }
+}
+
+/// Returns true for data that takes more than one frame, but only a few.
+fn is_medium(unsent: &Bytes) -> bool {
+    (PAYLOAD_BYTES_MAX + 1..=MEDIUM_BYTES_MAX).contains(&unsent.len())
 }

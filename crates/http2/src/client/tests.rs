@@ -162,6 +162,37 @@ fn uploads_take_turns_and_a_small_call_passes_them() {
 }
 
 #[test]
+fn medium_requests_go_whole_while_nobody_waits_and_leave_room_for_a_small_call() {
+    let mut session = Session::with_calls(&[(INITIAL_WINDOW_SIZE, 1 << 30)], 0);
+    session.feed(&frame(WINDOW_UPDATE, 0, 0, &[1, 0, 0, 0]));
+    let medium = [64 << 10; 10].map(|bytes| session.call(bytes));
+    let small = session.call(5);
+    let ended = session.written().into_iter().filter(|(_, flags, _)| *flags == END_STREAM).map(|(.., id)| id);
+    assert_eq!(Vec::from_iter(ended), [&medium[..4], &[small]].concat());
+}
+
+#[test]
+fn medium_requests_pool_their_turns_and_take_none_from_others() {
+    let mut session = Session::with_calls(&[(INITIAL_WINDOW_SIZE, 0)], 0);
+    session.feed(&frame(WINDOW_UPDATE, 0, 0, &[1, 0, 0, 0]));
+    let [first, second, large, small] = [48 << 10, 48 << 10, 1 << 20, 5].map(|bytes| session.call(bytes));
+    session.written();
+    session.feed(&settings(&[(INITIAL_WINDOW_SIZE, 1 << 30)]));
+    let senders = Vec::from_iter(session.written().into_iter().skip(1).map(|(.., id)| id));
+    assert_eq!(senders, [first, first, large, small, first, second, large, second, large]);
+}
+
+#[test]
+fn a_medium_request_that_is_cancelled_or_has_no_window_holds_up_no_other() {
+    let mut session = Session::with_calls(&[(INITIAL_WINDOW_SIZE, 0)], 0);
+    let [cancelled, _blocked, last] = [32 << 10; 3].map(|bytes| session.call(bytes));
+    session.release_reader(cancelled);
+    session.written();
+    session.feed(&frame(WINDOW_UPDATE, 0, last, &[1, 0, 0, 0]));
+    assert_eq!(session.written(), [(DATA, 0, last), (DATA, END_STREAM, last)]);
+}
+
+#[test]
 fn cancelled_calls_to_a_server_that_does_not_read_take_limited_memory() {
     let mut session = Session::with_calls(&[], 1);
     for _ in 0..1000 {

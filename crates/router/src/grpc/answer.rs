@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use proconsul_http2::{
     client::{Failure, Piece},
     fields,
-    frame::ErrorCode,
+    frame::{ErrorCode, PAYLOAD_BYTES_MAX},
 };
 use proconsul_types::WireText;
 use tokio::{
@@ -60,6 +60,8 @@ struct OpenStream {
     stream: ResponseReader,
     /// What was read before the caller got the response.
     read_ahead: VecDeque<Piece>,
+    /// The caller has taken data.
+    has_begun: bool,
     _connection: Arc<Connection>,
     deadline: Option<Pin<Box<Sleep>>>,
     /// The mutex only makes the body `Sync`.
@@ -81,6 +83,7 @@ impl AnswerBody {
         let open = OpenStream {
             stream,
             read_ahead: VecDeque::new(),
+            has_begun: false,
             _connection: connection,
             deadline,
             failure: Mutex::new(None),
@@ -152,7 +155,14 @@ impl OpenStream {
         let piece =
             self.read_ahead.pop_front().map_or_else(|| self.stream.poll_body(cx), |piece| Poll::Ready(Ok(piece)));
         Poll::Ready(match piece {
-            Poll::Ready(Ok(Piece::Data(data))) => Some(Ok(Frame::data(data))),
+            Poll::Ready(Ok(Piece::Data(mut data))) => {
+                // A full frame usually begins a larger message. The decoder sizes its buffer when it sees the prefix, and would copy again
+                // whatever has come with the prefix.
+                if !std::mem::replace(&mut self.has_begun, true) && data.len() >= PAYLOAD_BYTES_MAX {
+                    self.read_ahead.push_front(Piece::Data(data.split_off(PREFIX_BYTES)));
+                }
+                Some(Ok(Frame::data(data)))
+            }
             Poll::Ready(Ok(Piece::End(trailers))) => trailers.map(|mut trailers| {
                 take_not_run_mark(&mut trailers);
                 Ok(Frame::trailers(trailers))

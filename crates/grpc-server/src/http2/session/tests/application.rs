@@ -39,6 +39,13 @@ fn the_keepalive_follows_its_setting() {
 }
 
 #[test]
+fn the_connections_window_has_room_for_many_uploads() {
+    let mut peer = Peer::silent();
+    peer.session = Session::with_settings(Arc::default(), peer.now);
+    assert_eq!(peer.frames()[1..], split(&window_update(0, (16 << 20) - INITIAL_WINDOW_BYTES)));
+}
+
+#[test]
 fn a_window_grows_once_its_handler_reads() {
     let mut peer = peer_with(GrpcServerSettings::default().stream_window(500_000));
     peer.open(1);
