@@ -117,8 +117,10 @@ impl Session {
         let debug = debug[..debug.len().min(DEBUG_BYTES_MAX)].escape_ascii().to_string();
         let failure = Failure::GoAway(Arc::clone(self.go_away.insert(Arc::new(GoAway { code, debug }))));
         self.refuse_streams(&failure);
-        // A server that reports an error may have lost count, so only a graceful shutdown proves that a call has not run.
-        self.fail_streams_after(last_stream, &failure, code == ErrorCode::NoError as u32);
+        // gRPC's C core closes an idle connection with `INTERNAL_ERROR`. The other errors blame this client's frames: the server may have
+        // lost count, and a request that is sent again may close the next connection too.
+        let is_unprocessed = code == ErrorCode::NoError as u32 || code == ErrorCode::Internal as u32;
+        self.fail_streams_after(last_stream, &failure, is_unprocessed);
     }
 
     fn block_bytes_max(&self) -> usize {
