@@ -88,6 +88,7 @@ pub struct Session {
     /// Streams that count towards the server's limit.
     open_streams: u32,
     streams_max: u32,
+    request_header_bytes_max: u32,
     send_flow: SendFlow,
     receive_window: ReceiveWindow,
     has_settings: bool,
@@ -187,6 +188,7 @@ impl Session {
             last_taken: 0,
             open_streams: 0,
             streams_max: U31_MAX,
+            request_header_bytes_max: u32::MAX,
             send_flow: SendFlow::default(),
             receive_window,
             has_settings: false,
@@ -212,6 +214,11 @@ impl Session {
     /// Returns the number of concurrent streams that the server allows. Further streams wait.
     pub fn streams_max(&self) -> u32 {
         self.streams_max
+    }
+
+    /// Returns the size of the largest header list that the server accepts, in bytes.
+    pub fn request_header_bytes_max(&self) -> u32 {
+        self.request_header_bytes_max
     }
 
     /// Returns the reason why no further stream can be opened, if there is one.

@@ -129,6 +129,18 @@ fn string<'t, 'b: 't>(block: &mut &'b [u8], buffer: &'t mut Vec<u8>) -> Option<&
     Some(buffer)
 }
 
+/// Returns true if a block of this module's encoder stands for a header list of more than `limit` bytes.
+pub fn exceeds(block: &[u8], limit: u32) -> bool {
+    // No byte of this encoder stands for more than the field `:scheme: https`, so a small block need not be decoded.
+    const EXPANSION_MAX: usize = ":scheme".len() + "https".len() + FIELD_OVERHEAD_BYTES;
+    let mut left = limit as usize;
+    let mut count = |name: &[u8], value: &[u8]| {
+        left = left.checked_sub(name.len() + value.len() + FIELD_OVERHEAD_BYTES).ok_or(Violation::BLOCK_TOO_LARGE)?;
+        Ok(())
+    };
+    block.len() > limit as usize / EXPANSION_MAX && Decoder::default().decode(block, &mut count).is_err()
+}
+
 /// Appends the pseudo-header fields of a request, and `te: trailers`, which every gRPC request has.
 pub fn put_request(block: &mut Vec<u8>, method: &str, scheme: &str, authority: &str, path: &str) {
     // The numbers are indexes of the static table. With the high bit they stand for a whole field, and without it for its name.

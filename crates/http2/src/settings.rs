@@ -12,6 +12,7 @@ use crate::{
 pub struct PeerSettings {
     pub initial_window: Option<u32>,
     pub streams_max: Option<u32>,
+    pub header_bytes_max: Option<u32>,
     pub marks_refusals: bool,
 }
 
@@ -29,6 +30,7 @@ impl PeerSettings {
                 (setting::MAX_FRAME_SIZE, bytes) if !(PAYLOAD_BYTES_MAX..1 << 24).contains(&(bytes as usize)) => {
                     return Err(Violation::protocol("SETTINGS_MAX_FRAME_SIZE is invalid"));
                 }
+                (setting::MAX_HEADER_LIST_SIZE, bytes) => read.header_bytes_max = Some(bytes),
                 (setting::MARKS_REFUSALS, setting::MARKS_REFUSALS_ON) => read.marks_refusals = true,
                 _ => {}
             }

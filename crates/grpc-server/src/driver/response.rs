@@ -45,11 +45,15 @@ impl ResponseBody {
     /// Sends the head of a response. `None`: that was all of the response.
     pub(super) fn begin(
         mut response: Response<Body>,
-        end: Option<StreamEnd>,
+        mut end: Option<StreamEnd>,
         understands_marks: bool,
         stream: u32,
         session: &mut Session,
     ) -> Option<Self> {
+        if let Some(limit) = session.exceeded_header_limit(response.headers()) {
+            response = Mark::Aborted.on(metadata_too_large(limit).into_http());
+            end.take().into_iter().for_each(|end| end.finish(Some(response.headers_mut())));
+        }
         if session.rules() == Rules::Application {
             Mark::write(response.extensions().get().copied().filter(|_| understands_marks), response.headers_mut());
         }
@@ -131,9 +135,17 @@ impl ResponseBody {
         if let Some(end) = self.end.take() {
             end.finish(trailers.as_mut());
         }
+        // This comes last, because the end of a stream shortens a long status.
+        if let Some(limit) = trailers.as_ref().and_then(|trailers| session.exceeded_header_limit(trailers)) {
+            return self.abort(&metadata_too_large(limit), stream, session);
+        }
         session.send_end(stream, trailers.as_ref());
         Progress::Done
     }
+}
+
+fn metadata_too_large(limit: u32) -> Status {
+    Status::internal(format!("the response's metadata exceeds the client's `max_header_list_size` of {limit} bytes"))
 }
 
 fn reset(stream: u32, session: &mut Session) -> Progress {

@@ -40,6 +40,8 @@ pub struct Session {
     /// Part of the preface that is still to come.
     preface: &'static [u8],
     has_settings: bool,
+    /// The client's `SETTINGS_MAX_HEADER_LIST_SIZE`.
+    response_header_bytes_max: u32,
     reader: frame::Reader,
     partial_block: Option<Box<PartialBlock>>,
     decoder: hpack::Decoder,
@@ -154,6 +156,7 @@ impl Session {
             output,
             preface: PREFACE,
             has_settings: false,
+            response_header_bytes_max: u32::MAX,
             reader: frame::Reader::default(),
             partial_block: None,
             decoder: hpack::Decoder::default(),

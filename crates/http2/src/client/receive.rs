@@ -98,10 +98,11 @@ impl Session {
     }
 
     fn settings(&mut self, settings: &[[u8; 6]]) -> Result<(), Violation> {
-        let PeerSettings { initial_window, streams_max, marks_refusals } =
+        let PeerSettings { initial_window, streams_max, header_bytes_max, marks_refusals } =
             PeerSettings::read(settings, &mut self.encoder_table)?;
         self.has_settings = true;
         self.marks_refusals |= marks_refusals;
+        self.request_header_bytes_max = header_bytes_max.unwrap_or(self.request_header_bytes_max);
         self.streams_max = streams_max.unwrap_or(self.streams_max);
         if let Some(bytes) = initial_window {
             self.work_bytes += self.streams.len() * WORK_BYTES_PER_STREAM;

@@ -43,6 +43,8 @@ pub(super) struct Shared {
     is_over: AtomicBool,
     /// The session's value, for the pool.
     streams_max: AtomicU32,
+    /// The session's value, for calls.
+    pub(super) request_header_bytes_max: AtomicU32,
 }
 
 struct State {
@@ -87,6 +89,7 @@ impl Connection {
             health: HealthWatches::default(),
             is_over: AtomicBool::new(false),
             streams_max: AtomicU32::new(0),
+            request_header_bytes_max: AtomicU32::new(u32::MAX),
         });
         let mut driver = Box::new(Driver::new(io, Arc::clone(&shared)));
         poll_fn(|cx| driver.poll_handshake(cx))

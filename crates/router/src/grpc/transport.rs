@@ -25,6 +25,8 @@ use crate::{Cause, engine::Fact, pool::Progress};
 const PREVIOUS_KEY: HeaderName = HeaderName::from_static("grpc-previous-rpc-attempts");
 /// A server marks its refusals only for this agent, because other clients would pass the mark on.
 const USER_AGENT: &str = concat!("grpc-rust-proconsul/", env!("CARGO_PKG_VERSION"));
+/// Room for the header block of a request with little metadata.
+const USUAL_HEAD_BYTES: usize = 384;
 
 /// A request that several attempts can send.
 pub(super) struct GrpcRequest {
@@ -82,8 +84,12 @@ impl GrpcRequest {
         }
         progress.sending(Some(&shared.liveness))?;
         let attempts_before = self.sent.fetch_add(1, Relaxed);
+        let head = self.encode_head(&connection, server, attempts_before).map_err(|status| {
+            in_flight.answered();
+            Cause::Grpc(Fact::Refused, status)
+        })?;
         let (writer, mut reader) = shared
-            .open(|block| self.put_head(block, server, attempts_before))
+            .open(move |block| block.extend_from_slice(&head))
             .map_err(|failure| Cause::Grpc(Fact::Unsent, Status::unavailable(failure.to_string())))?;
         let upload = upload::start(writer, self.body.attempt(), &connection);
         let (http_status, mut headers) = reader.head().await.map_err(|error| match self.body.error() {
@@ -104,6 +110,24 @@ impl GrpcRequest {
         *response.version_mut() = Version::HTTP_2;
         *response.headers_mut() = headers;
         Ok(response)
+    }
+
+    /// Returns the header block of an attempt, unless the server has announced that it would refuse it. A block far beyond that limit would
+    /// close the connection, with all its calls. The status has grpc-go's code.
+    fn encode_head(
+        &self,
+        connection: &Connection,
+        server: &Connections,
+        attempts_before: u32,
+    ) -> Result<Vec<u8>, Status> {
+        let mut block = Vec::with_capacity(USUAL_HEAD_BYTES);
+        self.put_head(&mut block, server, attempts_before);
+        let limit = connection.shared.request_header_bytes_max.load(Relaxed);
+        if hpack::exceeds(&block, limit) {
+            let text = format!("the request's metadata exceeds the server's `max_header_list_size` of {limit} bytes");
+            return Err(Status::internal(text));
+        }
+        Ok(block)
     }
 
     /// Appends the header block of an attempt.

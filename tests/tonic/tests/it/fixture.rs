@@ -65,6 +65,11 @@ impl Echo for Scripted {
                 sleep(SECOND).await;
                 String::new()
             }
+            ("bloat", _) => {
+                let mut status = Status::not_found("");
+                status.metadata_mut().insert("long", "x".repeat(3 << 20).parse().unwrap());
+                return Err(status);
+            }
             ("panic", _) => panic!("on purpose"),
             ("corrupt", _) => {
                 let mut status = Status::internal(CORRUPT);

@@ -1,6 +1,6 @@
 //! Stops, deadlines, and the settings of connections.
 use futures_util::future::try_join_all;
-use proconsul_rpc::{GrpcServerSettings, Server};
+use proconsul_rpc::{CallError, GrpcServerSettings, Server};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 use tower::limit::ConcurrencyLimitLayer;
@@ -59,6 +59,32 @@ async fn requests_beyond_the_set_sizes_are_rejected() {
     }
     let (_server, mut client) = Http2::to(builder().grpc_settings(settings)).await;
     assert_eq!(client.call("Say", "", ("long", &"x".repeat(2000))).await.status(), 431);
+}
+
+#[tokio::test(start_paused = true)]
+async fn metadata_beyond_the_peers_limit_fails_only_its_own_call() {
+    let (_server, channel) =
+        in_memory(builder().grpc_settings(GrpcServerSettings::default().max_header_list_size(2000))).await;
+    let bystander = split(&channel, "ten").await;
+    let send = async |bytes| {
+        let mut request = tonic::Request::new(Text::default());
+        request.metadata_mut().insert("long", "x".repeat(bytes).parse().unwrap());
+        EchoClient::new(channel.clone()).say(request).await
+    };
+    send(1000).await.unwrap();
+    let began = Instant::now();
+    for bytes in [1700, 3 << 20] {
+        let status = send(bytes).await.unwrap_err();
+        assert!(status.message().ends_with("server's `max_header_list_size` of 2000 bytes"), "{status}");
+        assert!(matches!(status.into(), CallError::NotRun(_)) && began.elapsed().is_zero());
+    }
+    let in_head = say(channel.clone(), "bloat").await.unwrap_err();
+    let in_trailers = count(split(&channel, "bloat").await).await.unwrap_err();
+    for status in [in_head, in_trailers] {
+        assert!(status.message().contains("client's `max_header_list_size`"), "{status}");
+        assert!(matches!(status.into(), CallError::MayHaveRun(_)));
+    }
+    assert_eq!(count(bystander).await.unwrap(), 10);
 }
 
 #[tokio::test(start_paused = true)]

@@ -242,8 +242,10 @@ impl Session {
     fn settings(&mut self, settings: &[[u8; 6]]) -> Result<(), Violation> {
         self.has_settings = true;
         self.flood.waste(1)?;
+        let settings = PeerSettings::read(settings, &mut self.encoder_table)?;
+        self.response_header_bytes_max = settings.header_bytes_max.unwrap_or(self.response_header_bytes_max);
         let windows = self.streams.iter_mut().map(|(id, stream)| (*id, &mut stream.send_window));
-        if let Some(bytes) = PeerSettings::read(settings, &mut self.encoder_table)?.initial_window
+        if let Some(bytes) = settings.initial_window
             && self.send_flow.set_initial_window(bytes, windows)?
         {
             self.flood.waste(self.streams.len() / STREAMS_PER_WASTED_FRAME)?;

@@ -5,10 +5,20 @@ use http::{HeaderMap, StatusCode};
 use super::Session;
 use crate::http2::{
     frame::{self, ErrorCode, PAYLOAD_BYTES_MAX, flag, kind},
-    hpack,
+    hpack::{self, FIELD_OVERHEAD_BYTES},
+    limits::HEADER_LIST_BYTES_MAX,
 };
 
 impl Session {
+    /// Returns the client's limit, if a head or trailers exceed both it and [`HEADER_LIST_BYTES_MAX`]. A client may close the connection
+    /// for such a list. Whether it takes a smaller one is up to the client, because its limit is advisory.
+    pub(crate) fn exceeded_header_limit(&self, fields: &HeaderMap) -> Option<u32> {
+        let bytes: usize =
+            fields.iter().map(|(name, value)| name.as_str().len() + value.len() + FIELD_OVERHEAD_BYTES).sum();
+        let limit = self.response_header_bytes_max;
+        (bytes > limit.max(HEADER_LIST_BYTES_MAX) as usize).then_some(limit)
+    }
+
     /// Sends the head of a response. With `ends_stream` it is the whole response.
     pub fn send_head(&mut self, id: u32, status: StatusCode, headers: &HeaderMap, ends_stream: bool) {
         if self.streams.contains_key(&id) {

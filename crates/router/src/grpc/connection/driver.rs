@@ -146,6 +146,7 @@ impl Driver {
             state.last_input = now();
             self.unprocessed = bytes[state.session.receive(bytes)..].to_vec();
             self.shared.streams_max.store(state.session.streams_max(), Relaxed);
+            self.shared.request_header_bytes_max.store(state.session.request_header_bytes_max(), Relaxed);
             Poll::Ready(wake_callers(&self.shared, state, &mut self.woken))
         })
     }
