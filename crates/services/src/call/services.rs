@@ -7,7 +7,7 @@ use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, Snapshot, WatchSet};
 
 use super::recorded_log::RecordedLog;
-use crate::{Context, Failure, Features, OwnCalls, ReadWaiters, acl};
+use crate::{Context, Failure, Features, OwnCalls, ReadWaiters, acl, leader::api_gateways::StatusProgress};
 
 /// Time after which a leader task looks at the store again when no more waits can be registered.
 const UNWATCHED_PAUSE: Duration = Duration::from_secs(1);
@@ -35,6 +35,7 @@ pub struct Services {
     pub(crate) acl_initialized: acl::Initialized,
     pub(crate) acl_replica: acl::ReplicaStatus,
     pub(crate) validators: acl::login::Validators,
+    pub(crate) gateway_status: StatusProgress,
     waiters: Arc<ReadWaiters>,
 }
 
@@ -66,6 +67,7 @@ impl Services {
             acl_initialized: acl::Initialized::default(),
             acl_replica: acl::ReplicaStatus::default(),
             validators: acl::login::Validators::default(),
+            gateway_status: StatusProgress::default(),
             features,
         })
     }

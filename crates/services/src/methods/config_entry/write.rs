@@ -17,6 +17,7 @@ use crate::{
     Access, Caller, Failure, Rights, Services,
     acl::authorize,
     call::{Route, faults::require, to_primary},
+    leader::api_gateways,
     methods::intention,
 };
 
@@ -59,7 +60,12 @@ pub(super) async fn apply(
     if request.op != ConfigEntryOp::UpsertCas {
         request.op = ConfigEntryOp::Upsert;
     }
-    commit(&services, &rights, request).await
+    let kind = request.entry.kind();
+    let is_written = commit(&services, &rights, request).await?;
+    if is_written {
+        api_gateways::await_status(&services, &kind).await;
+    }
+    Ok(is_written)
 }
 
 pub(super) async fn delete(

@@ -93,3 +93,17 @@ async fn a_secondary_datacenter_copies_all_but_exports() {
     assert_eq!(column(&second, "Name"), ["web", "db", "b"]);
     assert!(second[0]["Protocol"] == "grpc" && second[1] == first[1], "{second}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_has_its_status_when_its_write_returns() {
+    let server = server();
+    server.log(Entry::ConnectCa(typed(&json!({"Op": "set-config", "Config": {"Provider": "consul"}}))));
+    tokio::spawn(server.services().leader_tasks().into_iter().find(|(name, _)| *name == "API gateways").unwrap().1);
+    let listeners = json!([{"Name": "l", "Port": 80, "Protocol": "http"}]);
+    write(&server, json!({"Kind": "api-gateway", "Name": "g", "Listeners": listeners})).await.unwrap();
+    let written = read(&server, "api-gateway", "g").await.unwrap();
+    assert_eq!(written["Status"]["Conditions"][0]["Type"], "Accepted");
+
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(read(&server, "api-gateway", "g").await.unwrap(), written, "a check-and-set would fail");
+}
