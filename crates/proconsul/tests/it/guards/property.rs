@@ -75,7 +75,11 @@ fn request(rng: &mut Rng) -> (&'static str, String, Value) {
 fn records(node: &Node) -> BTreeMap<(&'static str, String), Value> {
     let list = |path| {
         let Value::Object(all) = node.read(path) else { panic!("{path} is no object") };
-        all.into_iter().map(move |(id, record)| ((path, id), record))
+        all.into_iter().map(move |(id, mut record)| {
+            // No request sets these. Anti-entropy copies a proxy's virtual IP from the catalog, at a random time.
+            record.as_object_mut().unwrap().remove("TaggedAddresses");
+            ((path, id), record)
+        })
     };
     ["agent/services", "agent/checks"].into_iter().flat_map(list).collect()
 }
