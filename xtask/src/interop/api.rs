@@ -64,8 +64,8 @@ pub(super) fn check(binary: &Path, pattern: Option<&str>) -> Result<()> {
             if !output.status.success() {
                 println!("{log}{}", String::from_utf8_lossy(&output.stderr));
                 failed.extend(verdicts(&log, "FAIL").map(str::to_owned).chain([package.to_owned()]));
-                // The end of a long log is often all that CI shows.
-                log.lines().filter(|line| line.contains("_test.go:")).for_each(|line| println!("{line}"));
+                // The end of a long log is often all that CI shows, so the error names the failed assertions too.
+                failed.extend(log.lines().filter(|line| line.contains("_test.go:")).map(|line| line.trim().to_owned()));
             }
             Ok(log)
         };
