@@ -1,6 +1,7 @@
 //! A member on real sockets: UDP for packets, TCP for streams, tokio for time.
 mod commands; // commands of a program to its member
 mod resolve; // addresses that people write
+mod servers; // the cached list of Consul's servers
 mod snapshot_file; // the snapshot file
 mod sockets; // UDP and TCP on one port
 mod staggered; // attempts that overlap when one is slow
@@ -27,7 +28,7 @@ use tokio::{
     time::{interval, sleep_until},
 };
 
-use self::{commands::Collecting, snapshot_file::SnapshotFile, streams::Streams};
+use self::{commands::Collecting, servers::CachedServers, snapshot_file::SnapshotFile, streams::Streams};
 pub use self::{
     commands::{JoinError, QueryAnswers},
     streams::{STREAM_BYTES_TOTAL_MAX, STREAMS_MAX, STREAMS_PER_PEER_MAX},
@@ -118,6 +119,7 @@ impl Drop for Running {
 /// State that the tasks of a member share. Locks are held for short computations only.
 struct Shared {
     serf: Mutex<Serf>,
+    servers: Mutex<Option<CachedServers>>,
     waiting: Mutex<Waiting>,
     /// Address that others reach the member at.
     address: SocketAddr,
@@ -196,6 +198,7 @@ impl Pool {
         }
         let shared = Arc::new(Shared {
             serf: Mutex::new(serf),
+            servers: Mutex::default(),
             waiting: Mutex::default(),
             address,
             label: options.label,

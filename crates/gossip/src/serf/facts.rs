@@ -17,10 +17,14 @@ impl Serf {
     /// none are.
     #[cfg(feature = "tokio")]
     pub(crate) fn unread_members(&self, tag_value: &str) -> Vec<super::Unread> {
-        let has_value = |meta: &[u8]| {
-            tag_value.is_empty() || meta.windows(tag_value.len()).any(|window| window == tag_value.as_bytes())
-        };
-        self.list.delegate.members.iter().filter(|row| has_value(row.node.meta())).map(|row| row.unread()).collect()
+        let rows = self.list.delegate.members.iter();
+        rows.filter(|row| super::members::may_have_value(row.node.meta(), tag_value)).map(|row| row.unread()).collect()
+    }
+
+    /// A number that rises whenever a member may have changed.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn members_revision(&self) -> u64 {
+        self.list.delegate.members.revision
     }
 
     /// A member by name.

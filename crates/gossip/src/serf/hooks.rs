@@ -142,8 +142,7 @@ impl Delegate for State {
     fn probed(&mut self, node: &Node, round_trip: Duration, payload: &[u8]) {
         let Some((&PING_VERSION, coordinate)) = payload.split_first() else { return };
         let Ok(coordinate) = decode::<Coordinate>(coordinate) else { return };
-        let Some(known) = self.members.get_mut(&node.name) else { return };
-        let measured = &mut known.measured;
+        let Some(measured) = self.members.measured_mut(&node.name) else { return };
         let latencies = measured.as_ref().map(|measured| measured.latencies()).unwrap_or_default();
         let before = self.vivaldi.own().clone();
         if let Some(latencies) = self.vivaldi.learn(latencies, &coordinate, round_trip, &mut self.random) {

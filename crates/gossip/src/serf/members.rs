@@ -41,9 +41,29 @@ pub(super) fn decode_tags(meta: &[u8]) -> Tags {
     }
 }
 
+/// Returns false if no tag in the metadata can have this value, without decoding it. A missing tag counts as empty.
+///
+/// In every form of a MessagePack string, the byte before the text has the lowest five bits of its length. Without that byte, a search
+/// for the role `consul` would match every agent that has the tag `proconsul`.
+#[cfg(any(feature = "tokio", test))]
+pub(super) fn may_have_value(meta: &[u8], value: &str) -> bool {
+    let is_value = |window: &[u8]| usize::from(window[0]) % 32 == value.len() % 32 && window[1..] == *value.as_bytes();
+    value.is_empty() || meta.first() != Some(&TAGS) || meta.windows(value.len() + 1).any(is_value)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_value_of_any_length_is_found_but_not_the_end_of_a_longer_text() {
+        let meta = |name: &str, value: &str| encode_tags(&Tags::from([(name.into(), value.into())]));
+        for value in (0..300).map(|length| "v".repeat(length)) {
+            assert!(may_have_value(&meta("role", &value), &value), "{value}");
+        }
+        assert!(may_have_value(b"consul", "consul"));
+        assert!(!may_have_value(&meta("proconsul", "0.1.4"), "consul"));
+    }
 
     #[test]
     fn tags_come_back_and_old_metadata_is_a_role() {

@@ -55,6 +55,8 @@ impl Eq for ByName {}
 pub(super) struct Roster {
     members: BTreeMap<ByName, Known>,
     pub(super) epoch: Epoch,
+    /// Rises whenever a [`Member`] may change.
+    pub(super) revision: u64,
 }
 
 /// A member in the roster.
@@ -104,7 +106,7 @@ impl Unread {
 
 impl Roster {
     pub(super) fn new(now: Instant) -> Self {
-        Self { members: BTreeMap::new(), epoch: Epoch::new(now) }
+        Self { members: BTreeMap::new(), epoch: Epoch::new(now), revision: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -121,16 +123,24 @@ impl Roster {
     }
 
     pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut Known> {
+        self.revision += 1;
         self.members.get_mut(name.as_bytes())
+    }
+
+    /// Distance of a member. Every probe changes it, and it is no part of a [`Member`].
+    pub(super) fn measured_mut(&mut self, name: &str) -> Option<&mut Option<Box<Measured>>> {
+        self.members.get_mut(name.as_bytes()).map(|known| &mut known.measured)
     }
 
     /// Stores an announcement with a state, in place of an earlier announcement with this name.
     pub(super) fn put(&mut self, node: SharedNode, known: Known) {
+        self.revision += 1;
         self.members.remove(node.name_bytes()); // an insertion alone would keep the earlier announcement
         self.members.insert(ByName(node), known);
     }
 
     pub(super) fn remove(&mut self, name: &str) -> Option<(SharedNode, Known)> {
+        self.revision += 1;
         self.members.remove_entry(name.as_bytes()).map(|(ByName(node), known)| (node, known))
     }
 }

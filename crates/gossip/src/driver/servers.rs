@@ -1,0 +1,53 @@
+//! Consul's servers among the members. A server lists them several times a second, and they seldom change.
+use std::sync::Arc;
+
+use super::Pool;
+use crate::Member;
+
+/// The servers, as they were at or after a revision of the members.
+pub(super) struct CachedServers {
+    revision: u64,
+    servers: Arc<[Member]>,
+}
+
+impl Pool {
+    /// Members by name whose role is `consul`. Calls return the same allocation until a member of the pool may have changed.
+    #[doc(hidden)]
+    pub fn servers(&self) -> Arc<[Member]> {
+        let shared = &self.0.shared;
+        // Read before the members, so that a change in between makes the next call read them again.
+        let revision = shared.serf.lock().members_revision();
+        if let Some(cached) = shared.servers.lock().as_ref().filter(|cached| cached.revision == revision) {
+            return Arc::clone(&cached.servers);
+        }
+        let servers = self.members_with_tag("role", "consul").into();
+        *shared.servers.lock() = Some(CachedServers { revision, servers: Arc::clone(&servers) });
+        servers
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Config, PoolOptions, SerfConfig, Status, Tags};
+
+    #[tokio::test(start_paused = true)]
+    async fn the_servers_are_read_once_for_each_change_of_tags_or_status() {
+        let tags = |role: &str| Tags::from([("role".to_owned(), role.to_owned())]);
+        let options = PoolOptions {
+            bind: ([127, 0, 0, 1], 0).into(),
+            advertise: None,
+            snapshot: None,
+            rejoin_after_leave: false,
+            label: "test",
+        };
+        let (pool, _events) = Pool::start(SerfConfig::new("one", tags("node"), Config::lan()), options).await.unwrap();
+        assert!(pool.servers().is_empty());
+        pool.set_tags(tags("consul")).unwrap();
+        assert_eq!(pool.servers()[0].status, Status::Alive);
+        assert!(Arc::ptr_eq(&pool.servers(), &pool.servers()));
+        pool.0.shared.serf.lock().leave(std::time::Instant::now());
+        assert_ne!(pool.servers()[0].status, Status::Alive);
+        assert_eq!(*pool.servers(), pool.members());
+    }
+}
