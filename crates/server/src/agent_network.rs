@@ -18,7 +18,7 @@ impl Network for AgentNetwork {
     fn gossip(&self) -> pbconfig::Gossip {
         let Some((pool, config)) = &self.lan else { return pbconfig::Gossip::default() };
         let PoolConfig { verify_incoming, verify_outgoing, .. } = *config;
-        let servers = pool.members_with_tag("role", "consul");
+        let servers = pool.servers();
         pbconfig::Gossip {
             encryption: pool.primary_key().map(|key| pbconfig::GossipEncryption {
                 key,

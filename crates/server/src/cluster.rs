@@ -22,7 +22,7 @@ mod transport; // Raft's connections to other servers
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use proconsul_gossip::{Event, Member, consul::ServerMeta};
+use proconsul_gossip::{Event, consul::ServerMeta};
 use proconsul_msgpack::{from_bytes, to_vec};
 use proconsul_netrpc::Fault;
 use proconsul_raft::{Raft, Role};
@@ -149,13 +149,8 @@ impl Cluster {
         }
     }
 
-    /// Servers in the datacenter's pool.
-    fn servers(&self) -> Vec<Member> {
-        self.pools.lan.members_with_tag("role", "consul")
-    }
-
     fn servers_changed(&self) {
-        self.replicated.addresses.set(self.servers().iter().filter_map(ServerMeta::of));
+        self.replicated.addresses.set(self.pools.lan.servers().iter().filter_map(ServerMeta::of));
     }
 
     /// Waits until this server cannot go on, and returns the reason.

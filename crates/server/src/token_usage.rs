@@ -131,10 +131,11 @@ fn without_counts(node: GoStr, datacenter: GoStr, missing: GoStr) -> UsageReply 
 fn other_servers(context: &Context, pools: &Pools, in_all_datacenters: bool) -> Vec<(ServerMeta, String)> {
     let is_here = |server: &ServerMeta| context.datacenter == *server.datacenter;
     let servers = |pool: &proconsul_gossip::Pool| {
-        let members = pool.members_with_tag("role", "consul").into_iter();
-        members.filter_map(|member| Some((ServerMeta::of(&member)?, member.tag(VERSION_TAG).to_owned())))
+        let members = pool.servers();
+        let servers = members.iter().filter_map(|it| Some((ServerMeta::of(it)?, it.tag(VERSION_TAG).to_owned())));
+        servers.collect::<Vec<_>>()
     };
-    let near = servers(&pools.lan).filter(|(server, _)| context.node != *server.name);
+    let near = servers(&pools.lan).into_iter().filter(|(server, _)| context.node != *server.name);
     let far = pools.wan.iter().filter(|_| in_all_datacenters).flat_map(servers).filter(|(server, _)| !is_here(server));
     near.chain(far).collect()
 }

@@ -21,8 +21,8 @@ impl Cluster {
         let (mut reported, mut reported_at) = (String::new(), Instant::now());
         loop {
             let differs = |server: &&Member| server.status == Status::Alive && (server.tag("acls") == "1") != self.acls;
-            let servers =
-                self.servers().iter().filter(differs).map(|server| &*server.name).collect::<Vec<_>>().join(", ");
+            let members = self.pools.lan.servers();
+            let servers = members.iter().filter(differs).map(|server| &*server.name).collect::<Vec<_>>().join(", ");
             if servers != reported || (!servers.is_empty() && reported_at.elapsed() >= REPEAT_INTERVAL) {
                 log(self.acls, &servers);
                 (reported, reported_at) = (servers, Instant::now());

@@ -26,9 +26,10 @@ use proconsul_state::Store;
 use proconsul_structs::operator::AutopilotState;
 use tokio::{
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
+use self::observe::CachedMembers;
 use super::ClusterConfig;
 
 /// Longest time between two looks at the servers.
@@ -61,6 +62,7 @@ pub(crate) struct Membership {
     observed: watch::Sender<Option<Arc<(View, Observation)>>>,
     /// Latest state. Receivers are woken only if the ready servers change.
     state: watch::Sender<Arc<AutopilotState>>,
+    cached_members: Mutex<CachedMembers>,
     member_changes: watch::Sender<()>,
     is_leaving: AtomicBool,
     /// This server has had a vote with its data directory.
@@ -77,6 +79,7 @@ impl Membership {
             autopilot: Mutex::default(),
             observed: watch::Sender::new(None),
             state: watch::Sender::new(Arc::default()),
+            cached_members: Mutex::default(),
             member_changes: watch::Sender::new(()),
             is_leaving: AtomicBool::new(false),
         })
@@ -173,12 +176,16 @@ struct Looks {
 
 impl Looks {
     async fn next(&mut self) {
-        sleep(LOOK_PAUSE).await;
+        let earliest = Instant::now() + LOOK_PAUSE;
         tokio::select! {
             Ok(()) = self.members.changed() => {}
             Ok(()) = self.views.changed() => {}
-            () = sleep(LOOK_INTERVAL - LOOK_PAUSE) => {}
+            () = sleep(LOOK_INTERVAL) => {}
         }
+        sleep_until(earliest).await;
+        // The next look sees the changes of the pause too.
+        self.members.mark_unchanged();
+        self.views.mark_unchanged();
     }
 }
 

@@ -37,7 +37,8 @@ impl Cluster {
         loop {
             sleep(until_multiple_of(COMPARE_INTERVAL)).await;
             let own = reports.node.borrow().clone();
-            let is_alive = self.pools.lan.member(&self.here.node).is_some_and(|member| member.status == Status::Alive);
+            let servers = self.pools.lan.servers();
+            let is_alive = servers.iter().any(|it| *it.name == *self.here.node && it.status == Status::Alive);
             let node = self.store.snapshot().node(Peer::named(b""), &own.node, &mut WatchSet::off()).1;
             let Some(node) = node.filter(|_| is_alive && self.raft().has_caught_up()) else { continue };
             // Without an agent token Consul's server is refused its own node. This one has the servers' token then.

@@ -39,13 +39,14 @@ pub(super) async fn run(lan: Pool, wan: Pool, datacenter: String) {
 
 /// Addresses of the servers that are in `lan` and not in `wan`.
 fn missing(lan: &Pool, wan: &Pool, datacenter: &str) -> Vec<String> {
-    let known: BTreeSet<String> = wan.members().iter().map(|member| member.name.to_string()).collect();
-    let servers = lan.members_with_tag("role", "consul").into_iter().filter(|member| member.status == Status::Alive);
-    servers
-        .filter_map(|member| ServerMeta::of(&member))
-        .filter(|server| server.wan_join_port != 0)
-        .map(|server| (wan_name(&server.name, datacenter), server))
-        .filter(|(name, _)| !known.contains(name))
+    let known = wan.servers();
+    lan.servers()
+        .iter()
+        .filter(|member| member.status == Status::Alive)
+        .map(|member| (wan_name(&member.name, datacenter), member))
+        .filter(|(name, _)| !known.iter().any(|server| *server.name == **name))
+        .filter_map(|(name, member)| Some((name, ServerMeta::of(member)?)))
+        .filter(|(_, server)| server.wan_join_port != 0)
         .map(|(name, server)| format!("{name}/{}", std::net::SocketAddr::new(server.ip(), server.wan_join_port)))
         .collect()
 }

@@ -91,7 +91,7 @@ impl Leader {
             rumours.server_joined(Instant::now());
         }
         if change == MemberChange::Failed {
-            let servers = self.pool.members_with_tag("role", "consul");
+            let servers = self.pool.servers();
             let is_a_server_away = servers.iter().any(|it| it.status != Status::Alive && it.name != member.name);
             if rumours.defer(&member.name, is_a_server_away, Instant::now()) {
                 return;

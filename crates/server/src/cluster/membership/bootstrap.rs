@@ -22,7 +22,7 @@ impl Membership {
     }
 
     async fn found(&self, expected: u32) -> Result<(), String> {
-        let founders = founders(self.members(), expected)?;
+        let founders = founders(self.members().to_vec(), expected)?;
         let others: Vec<_> = founders.iter().filter(|founder| founder.id != self.parts.raft.id()).collect();
         let answers = join_all(others.iter().map(|other| self.ask::<Peers>(other))).await;
         if answers.iter().flatten().any(|peers| !peers.is_empty()) {

@@ -35,8 +35,9 @@ impl Membership {
 
     /// Lists the living Consul voters, the healthy ones first, if one of them must lead in this server's place.
     pub(crate) fn successors(&self) -> Vec<String> {
-        let (view, mut consuls) = (self.parts.raft.view(), self.members());
-        consuls.retain(|it| it.is_consul && it.presence == Presence::Alive && view.configuration.is_voter(&it.id));
+        let members = self.members();
+        let living = members.iter().filter(|it| it.is_consul && it.presence == Presence::Alive);
+        let mut consuls: Vec<_> = living.filter(|it| self.parts.raft.view().configuration.is_voter(&it.id)).collect();
         if consuls.is_empty() || self.parts.config.mixed_role == MixedRole::Leader || self.shortcomings().is_empty() {
             return Vec::new();
         }
@@ -44,7 +45,7 @@ impl Membership {
         let is_healthy =
             |id: &str| state.servers.iter().flatten().any(|(of, server)| *of == id && server.health.healthy);
         consuls.cold_sort_by_key(|consul| !is_healthy(&consul.id));
-        consuls.into_iter().map(|consul| consul.id).collect()
+        consuls.into_iter().map(|consul| consul.id.clone()).collect()
     }
 
     /// Returns the error with which `Status.RaftStats` is refused, so that no leader gives this server a vote.
@@ -85,9 +86,8 @@ impl Membership {
         let is_secondary = !primary.is_empty() && *primary != self.parts.datacenter;
         let missing = duties::missing(&self.parts.store.snapshot(), is_secondary);
         let missing = missing.iter().map(|it| format!("{} ({})", it.name, it.consequence)).collect();
-        let is_newer = |it: &Member| it.is_consul && it.presence != Presence::Left && is_newer_consul(&it.version);
-        let newer =
-            self.members().into_iter().filter(is_newer).map(|it| format!("{} ({})", it.name, it.version)).collect();
+        let is_newer = |it: &&Member| it.is_consul && it.presence != Presence::Left && is_newer_consul(&it.version);
+        let newer = self.members().iter().filter(is_newer).map(|it| format!("{} ({})", it.name, it.version)).collect();
         let describe = |(reason, items): (&str, Vec<String>)| {
             (!items.is_empty()).then(|| format!("{reason}: {}", items.join("; ")))
         };

@@ -33,6 +33,13 @@ const SILENCE_MIN: Duration = Duration::from_secs(2);
 /// Last contact of a server that never had one.
 const NEVER: GoDuration = GoDuration(-1);
 
+/// Autopilot's members, with the list of gossip that they were read from.
+#[derive(Default)]
+pub(super) struct CachedMembers {
+    servers: Arc<[proconsul_gossip::Member]>,
+    members: Arc<[Member]>,
+}
+
 impl Membership {
     /// Makes one observation, and publishes autopilot's state.
     pub(super) async fn observe(&self) {
@@ -50,13 +57,17 @@ impl Membership {
     }
 
     /// Lists this datacenter's servers in gossip, by id. Of a renamed server's members, the most present one counts.
-    pub(super) fn members(&self) -> Vec<Member> {
-        let servers = self.parts.lan.members_with_tag("role", "consul");
-        let local = servers.iter().filter(|server| server.tag("dc") == self.parts.datacenter);
-        let mut members: Vec<_> = local.filter_map(member).collect();
-        members.cold_sort_by(|one, other| (&one.id, one.presence).cmp(&(&other.id, other.presence)));
-        members.dedup_by(|one, other| one.id == other.id);
-        members
+    pub(super) fn members(&self) -> Arc<[Member]> {
+        let servers = self.parts.lan.servers();
+        let mut cached = self.cached_members.lock();
+        if !Arc::ptr_eq(&cached.servers, &servers) {
+            let local = servers.iter().filter(|server| server.tag("dc") == self.parts.datacenter);
+            let mut members: Vec<_> = local.filter_map(member).collect();
+            members.cold_sort_by(|one, other| (&one.id, one.presence).cmp(&(&other.id, other.presence)));
+            members.dedup_by(|one, other| one.id == other.id);
+            *cached = CachedMembers { servers, members: members.into() };
+        }
+        Arc::clone(&cached.members)
     }
 
     pub(super) fn stored_config(&self) -> Option<AutopilotConfig> {
@@ -84,18 +95,21 @@ impl Membership {
         let last = raft.progress().last;
         let last_contact = raft.last_contact().map_or(NEVER, GoDuration::from);
         let own = (raft.id().to_owned(), ServerStats { last_contact, last_term: last.term, last_index: last.index });
-        let mut others = self.members();
-        others.retain(|member| member.id != raft.id() && member.presence <= Presence::Leaving);
-        let fetched = join_all(others.into_iter().map(|member| self.stats_of(member))).await;
+        let members = self.members();
+        let others = members.iter().filter(|member| member.id != raft.id() && member.presence <= Presence::Leaving);
+        let fetched = join_all(others.map(|member| self.stats_of(member))).await;
         fetched.into_iter().flatten().chain([own]).collect()
     }
 
-    async fn stats_of(&self, member: Member) -> Option<(String, ServerStats)> {
-        let stats = self.ask::<RaftStats>(&member).await;
+    async fn stats_of(&self, member: &Member) -> Option<(String, ServerStats)> {
+        let stats = self.ask::<RaftStats>(member).await;
         let stats =
             stats.inspect_err(|error| tracing::debug!(server = member.name, error, "a server sent no stats")).ok()?;
         let last_contact = GoDuration::parse_as_go(&stats.last_contact).unwrap_or(NEVER);
-        Some((member.id, ServerStats { last_contact, last_term: stats.last_term, last_index: stats.last_index }))
+        Some((
+            member.id.clone(),
+            ServerStats { last_contact, last_term: stats.last_term, last_index: stats.last_index },
+        ))
     }
 
     fn observation(&self, view: &View, stats: &BTreeMap<String, ServerStats>) -> Observation {
@@ -123,7 +137,7 @@ impl Membership {
             leader: view.leader.as_ref().map(|leader| leader.id.clone()).unwrap_or_default(),
             leading: (view.role == Role::Leader).then_some(view.term),
             peers: peers.collect(),
-            members: self.members(),
+            members: self.members().to_vec(),
         }
     }
 }
