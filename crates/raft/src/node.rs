@@ -156,6 +156,13 @@ impl Node {
         u64::try_from(at.duration_since(self.started).as_micros()).unwrap_or(u64::MAX)
     }
 
+    /// Returns the first multiple of `period` since the start that comes after `time`. Heartbeats and probes of all followers are due
+    /// at such times, so that they share one wake-up of the leader.
+    pub(crate) fn next_tick(&self, time: Instant, period: Duration) -> Instant {
+        let into_period = time.duration_since(self.started).as_nanos().checked_rem(period.as_nanos());
+        time + (period - Duration::from_nanos(into_period.unwrap_or_default() as u64))
+    }
+
     pub(crate) fn leads(&self) -> bool {
         match self.lease_end.load(SeqCst) {
             0 => false,

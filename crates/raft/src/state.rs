@@ -180,7 +180,7 @@ impl State {
     }
 
     /// True if a request has no entries and no new commit index, and only asks again for an acknowledgement that the engine has given.
-    /// A leader sends an idle follower ten of these a second.
+    /// A leader sends an idle follower up to ten of these a second.
     pub(crate) fn is_repetition(&self, request: &AppendEntriesRequest, commit: Option<Position>) -> bool {
         request.entries.is_empty()
             && self.acknowledged == Some((request.term, request.previous()))

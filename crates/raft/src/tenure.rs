@@ -24,6 +24,13 @@ pub(crate) struct Stamp {
     pub(crate) at: Instant,
 }
 
+/// Heartbeats in a row that a follower has accepted on one connection, with all its entries, and that were sent a step apart.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HeartbeatRun {
+    pub(crate) first_answered: Instant,
+    pub(crate) last_sent: Instant,
+}
+
 /// Another server, as its leader knows it.
 #[derive(Debug, Default)]
 pub(crate) struct Follower {
@@ -33,6 +40,7 @@ pub(crate) struct Follower {
     pub(crate) lease: Duration,
     /// Index up to which its log equals the leader's.
     pub(crate) matched: u64,
+    pub(crate) heartbeat_run: Option<HeartbeatRun>,
     /// Asks its heartbeat task for a heartbeat now.
     pub(crate) beat: Arc<Notify>,
     /// Ends that task; `None`: it is not started yet.

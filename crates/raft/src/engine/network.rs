@@ -16,12 +16,14 @@ use openraft::{
         VoteRequest, VoteResponse,
     },
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Adapter, Id, Payload, Types, Vote, applier::Saved, bursts::Bursts, log_id, position};
 use crate::{
     Position,
     node::{Peer, Replica},
+    tenure::{Follower, HeartbeatRun},
+    timing::Timing,
 };
 
 /// Time for which a new commit index waits for the next entries, to travel with them. It waits only if [`Bursts`] expects them within
@@ -65,6 +67,28 @@ impl Flood {
     }
 }
 
+/// An empty request to an idle follower.
+#[derive(Clone, Copy)]
+struct Probe {
+    previous: Position,
+    commit: u64,
+    at: Instant,
+}
+
+impl Probe {
+    /// Returns true if the follower has accepted the same probe, and heartbeats have stood in for probes since then.
+    ///
+    /// A follower that restarts or loses entries ends its run of heartbeats, and so gets the next probe. If the heartbeat of the last step
+    /// has no response, probes keep up the contact and the lease. One probe in each timeout checks the connection for entries.
+    fn is_redundant(self, accepted: Option<Self>, heartbeats: Option<HeartbeatRun>, timing: Timing) -> bool {
+        let (Some(accepted), Some(heartbeats)) = (accepted, heartbeats) else { return false };
+        (self.previous, self.commit) == (accepted.previous, accepted.commit)
+            && heartbeats.first_answered < accepted.at
+            && self.at < heartbeats.last_sent + timing.step * 3 / 2
+            && self.at < accepted.at + timing.timeout
+    }
+}
+
 /// One of openraft's links to another server.
 pub(crate) struct Link {
     peer: Peer,
@@ -77,6 +101,8 @@ pub(crate) struct Link {
     delivered: Option<Position>,
     /// Time at which the last request ended, if it had no entries.
     idle_since: Option<Instant>,
+    /// The last request, if it was a probe that the follower accepted.
+    accepted_probe: Option<Probe>,
     bursts: Bursts,
     flood: Flood,
     /// The next request waits for [`SURPLUS_PAUSE`].
@@ -95,6 +121,7 @@ impl RaftNetworkFactory<Types> for Adapter {
             acknowledged: Position::default(),
             delivered: None,
             idle_since: None,
+            accepted_probe: None,
             bursts: Bursts::default(),
             flood: Flood::default(),
             is_surplus: false,
@@ -113,13 +140,10 @@ impl Link {
             sleep(SURPLUS_PAUSE).await;
         }
         loop {
-            let Ok(request) = timeout(self.peer.node.timing.step, requests.next()).await else {
-                match self.probe().await {
-                    Some(lost) => return Some(Ok(Err(StreamAppendError::Conflict(log_id(lost))))),
-                    None => continue,
-                }
+            let mut request = match self.probe_until_request(requests).await {
+                Ok(request) => request?,
+                Err(lost) => return Some(Ok(Err(StreamAppendError::Conflict(log_id(lost))))),
             };
-            let mut request = request?;
             if request.entries.is_empty() && self.bursts.expects_entries() && !has_paused {
                 match timeout(COMMIT_DELAY, requests.next()).await {
                     Ok(Some(next)) => request = next,
@@ -149,17 +173,37 @@ impl Link {
         }
     }
 
+    /// Waits for openraft's next request, and probes the follower at each step meanwhile. The error is an acknowledged entry that it has lost.
+    async fn probe_until_request<S: Stream + Unpin>(&mut self, requests: &mut S) -> Result<Option<S::Item>, Position> {
+        let step = self.peer.node.timing.step;
+        let mut due = Instant::now() + step;
+        self.accepted_probe = None;
+        loop {
+            if let Ok(request) = timeout_at(due, requests.next()).await {
+                return Ok(request);
+            }
+            if let Some(lost) = self.probe().await {
+                return Err(lost);
+            }
+            due = self.peer.node.next_tick(Instant::now(), step);
+        }
+    }
+
     /// Sends an idle follower an empty request, as heartbeats tell no commit index. Returns the acknowledged entry if it is lost.
     /// openraft hears of no success: it would take that for the answer to a request that it is still reading.
     async fn probe(&mut self) -> Option<Position> {
-        let commit = {
+        let (probe, heartbeats) = {
             let mut state = self.peer.node.state();
-            let matched = state.follower(self.term, &self.peer.id)?.matched;
+            let &mut Follower { matched, heartbeat_run, .. } = state.follower(self.term, &self.peer.id)?;
             self.acknowledged = self.acknowledged.max(state.tail.position(matched).unwrap_or_default());
-            state.committed.index
+            (Probe { previous: self.acknowledged, commit: state.committed.index, at: state.now }, heartbeat_run)
         };
-        let previous = Some(self.acknowledged).filter(|acknowledged| acknowledged.index > 0)?;
-        if self.replica.append(&mut self.peer, self.term, previous, Vec::new(), commit).await.ok()? {
+        if probe.previous.index == 0 || probe.is_redundant(self.accepted_probe, heartbeats, self.peer.node.timing) {
+            return None;
+        }
+        self.accepted_probe = None;
+        if self.replica.append(&mut self.peer, self.term, probe.previous, Vec::new(), probe.commit).await.ok()? {
+            self.accepted_probe = Some(probe);
             return None;
         }
         self.peer.node.state().follower(self.term, &self.peer.id)?.matched = 0;

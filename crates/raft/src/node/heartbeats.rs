@@ -11,7 +11,13 @@ use tokio::{
 };
 
 use super::{Node, Peer};
-use crate::{Position, latch::Latch, tenure::Stamp, timing::HEARTBEATS_PER_LEASE};
+use crate::{
+    Position,
+    latch::Latch,
+    tenure::{HeartbeatRun, Stamp},
+    timing::HEARTBEATS_PER_LEASE,
+    wire::extended::LeasedResponse,
+};
 
 /// Heartbeats in flight to one follower. The response to a further one would come too late to extend the lease.
 const IN_FLIGHT_MAX: usize = HEARTBEATS_PER_LEASE as usize;
@@ -33,6 +39,9 @@ impl Node {
         let mut peer = Peer::new(Arc::clone(&self), &id);
         loop {
             let Err(_connection_lost) = beat_on_one_connection(&mut peer, term, &wanted).await;
+            if let Some(follower) = self.state().follower(term, &id) {
+                follower.heartbeat_run = None;
+            }
             sleep(self.timing.step).await;
         }
     }
@@ -42,6 +51,17 @@ impl Node {
         let lease = self.state().follower(term, id).map(|follower| follower.lease);
         (lease.unwrap_or_default() / HEARTBEATS_PER_LEASE).clamp(self.timing.step, self.timing.heartbeat)
     }
+
+    /// Continues or ends a follower's [`HeartbeatRun`]. `last_log`: index of its last entry, if it has accepted the heartbeat.
+    fn record_heartbeat(&self, term: u64, id: &str, stamp: Stamp, last_log: Option<u64>) {
+        let is_frequent = self.heartbeat_interval(term, id) <= self.timing.step;
+        let mut state = self.state();
+        let now = state.now;
+        let Some(follower) = state.follower(term, id) else { return };
+        let first_answered = follower.heartbeat_run.map_or(now, |run| run.first_answered);
+        let continues = is_frequent && last_log >= Some(follower.matched);
+        follower.heartbeat_run = continues.then_some(HeartbeatRun { first_answered, last_sent: stamp.at });
+    }
 }
 
 /// Sends a heartbeat at each interval, and earlier if a consistent read has `wanted` one and none is in flight.
@@ -50,10 +70,10 @@ async fn beat_on_one_connection(peer: &mut Peer, term: u64, wanted: &Notify) -> 
     let mut in_flight = VecDeque::<Stamp>::new();
     loop {
         let (newest, request) = peer.append_request(term, Position::default(), Vec::new(), 0)?;
-        connection.send(peer.addressed(request)).await?;
+        connection.send(request).await?;
         in_flight.push_back(newest);
         loop {
-            let next_due = newest.at + peer.node.heartbeat_interval(term, &peer.id);
+            let next_due = peer.node.next_tick(newest.at, peer.node.heartbeat_interval(term, &peer.id));
             let Some(&oldest) = in_flight.front() else {
                 timeout_at(next_due, wanted.notified()).await.unwrap_or_default();
                 break;
@@ -62,12 +82,13 @@ async fn beat_on_one_connection(peer: &mut Peer, term: u64, wanted: &Notify) -> 
                 let Ok(arrived) = timeout_at(next_due, connection.response_begins()).await else { break };
                 arrived?;
             }
-            let response = timeout_at(oldest.at + peer.patience(0), connection.response()).await??;
+            let response: LeasedResponse = timeout_at(oldest.at + peer.patience(0), connection.response()).await??;
             in_flight.pop_front();
+            let last_log = response.response.success.then_some(response.response.last_log);
             // A follower that rejects a heartbeat keeps its connection. Another server at the follower's address does not.
             match peer.record_response(term, oldest, Position::default(), 0, response).await {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(error),
-                Ok(_) | Err(_) => {}
+                Ok(_) | Err(_) => peer.node.record_heartbeat(term, &peer.id, oldest, last_log),
             }
         }
     }

@@ -78,12 +78,7 @@ impl Peer {
         self.node.timing.timeout * 2 + Duration::from_secs(bytes / BYTES_A_SECOND_MIN)
     }
 
-    pub(super) fn addressed(&self, request: Request) -> Addressed {
-        Addressed { request, voter_id: self.id.clone() }
-    }
-
-    async fn call<T: DeserializeOwned>(&mut self, request: Request, limit: Duration) -> io::Result<T> {
-        let request = self.addressed(request);
+    async fn call<T: DeserializeOwned>(&mut self, request: impl Into<Addressed>, limit: Duration) -> io::Result<T> {
         let mut connection = self.take_connection().await?;
         let exchange = async {
             connection.send(request).await?;
@@ -218,6 +213,7 @@ impl Peer {
     }
 
     async fn ask(&mut self, term: u64, request: Request) -> io::Result<bool> {
+        let request = Addressed { request, voter_id: self.id.clone() };
         let response: VoteResponse = self.call(request, self.patience(0)).await?;
         self.check(term, &response.header, response.term).await?;
         Ok(response.granted)

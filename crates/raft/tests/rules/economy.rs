@@ -105,6 +105,63 @@ async fn in_a_flood_the_follower_that_the_quorum_does_not_need_gets_fewer_reques
     assert!(began.elapsed() <= MS * 60, "{:?}", began.elapsed());
 }
 
+/// Time between two requests to an idle follower.
+const STEP: Duration = Duration::from_millis(100);
+
+/// Counts the heartbeats and the probes that the idle follower `a` gets in five seconds.
+async fn idle_requests(lab: &Lab) -> [usize; 2] {
+    sleep(TIMEOUT).await;
+    lab.peers.get("a").requests.clear();
+    sleep(STEP * 50).await;
+    [true, false].map(|wanted| lab.peers.get("a").appends().filter(|it| it.is_heartbeat() == wanted).count())
+}
+
+/// Waits until the idle follower `a` has just got the one probe of a timeout.
+async fn probed(lab: &Lab) {
+    sleep(TIMEOUT).await;
+    lab.peers.get("a").requests.clear();
+    until(|| lab.peers.get("a").appends().any(|request| !request.is_heartbeat())).await;
+    sleep(TICK).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_stand_in_for_probes_only_while_their_responses_come_in_time() {
+    let lab = Lab::leader().await;
+    assert_eq!(idle_requests(&lab).await, [50, 5]);
+    lab.peers.get("a").latency = STEP * 3 / 2;
+    assert_eq!(idle_requests(&lab).await, [50, 25]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_follower_that_restarts_or_loses_entries_does_not_wait_for_the_probe_of_the_next_timeout() {
+    let lab = Lab::leader().await;
+    probed(&lab).await;
+    lab.peers.get("a").hang_up();
+    lab.peers.get("a").committed = 0;
+    timeout(STEP * 4, lab.replicated_to("a")).await.expect("it learns the commit index again");
+
+    probed(&lab).await;
+    lab.peers.get("a").log.clear();
+    lab.peers.get("a").committed = 0;
+    timeout(STEP * 5, lab.replicated_to("a")).await.expect("it gets the entries again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_followers_get_their_requests_at_the_same_moments() {
+    let lab = Lab::leader().await;
+    lab.peers.get("a").hang_up();
+    lab.peers.get("b").latency = MS * 7;
+    sleep(TIMEOUT * 2).await;
+    let mut moments = 0;
+    for _ in 0..1000 {
+        lab.peers.each(|peer| peer.requests.clear());
+        sleep(MS).await;
+        settle().await;
+        moments += u32::from(["a", "b"].iter().any(|id| !lab.peers.get(id).requests.is_empty()));
+    }
+    assert_eq!(moments, 10);
+}
+
 /// Lets the leader `a` close its connection, and returns at that moment.
 async fn follower_whose_leader_hangs_up() -> Lab {
     let lab = Lab::follower(log(3), 3).await;

@@ -55,6 +55,11 @@ impl Peer {
     /// Closes its connections, and refuses new ones.
     pub(crate) fn exit(&mut self) {
         self.has_exited = true;
+        self.hang_up();
+    }
+
+    /// Closes its connections.
+    pub(crate) fn hang_up(&mut self) {
         self.connections.drain(..).for_each(|connection| connection.abort());
     }
 

@@ -88,13 +88,13 @@ fn the_checks_find_deliberate_bugs() {
         (Mutant::LyingDisk, "states differ", 913),
         (Mutant::ForgottenVote, "two votes", 100),
         (Mutant::IncompleteSnapshot, "states differ", 0),
-        (Mutant::UnconfirmedRead, "old consistent read", 6),
-        (Mutant::DoubtAsRefusal, "refused write shows", 167),
+        (Mutant::UnconfirmedRead, "old consistent read", 18),
+        (Mutant::DoubtAsRefusal, "refused write shows", 169),
         (Mutant::OrphanSnapshot, "a restore destroys later writes", 26),
         (Mutant::TrustedStranger, "another cluster", 0),
         (Mutant::OwnLimit, "states differ", 0),
         (Mutant::ChangedId, "no progress", 0),
-        (Mutant::NoRollback, "no progress", 7),
+        (Mutant::NoRollback, "no progress", 10),
         (Mutant::EqualMultipliers, "old default read", 97),
     ] {
         let found = (first..SEEDS)
