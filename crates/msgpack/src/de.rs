@@ -67,6 +67,7 @@ pub struct Decoder<'de> {
 
 impl<'de> Decoder<'de> {
     /// Creates a decoder at the start of `bytes`.
+    #[inline]
     pub fn new(bytes: &'de [u8]) -> Self {
         Self {
             de: Deserializer { r: Reader::new(bytes), depth: 0, expansion: 0, unknown: 0, serde_key_end: usize::MAX },
@@ -102,6 +103,7 @@ impl<'de> Decoder<'de> {
         self.de.r.skip_value().inspect_err(|_| self.reset(start))
     }
 
+    #[inline]
     fn begin(&mut self) -> usize {
         (self.de.expansion, self.de.unknown) = (0, 0);
         self.de.r.at()
@@ -125,6 +127,7 @@ impl<'de> Decoder<'de> {
     }
 
     /// Returns the bytes that are not consumed yet.
+    #[inline]
     pub fn remaining(&self) -> &'de [u8] {
         self.de.r.rest()
     }
@@ -196,6 +199,9 @@ impl<'de> Deserializer<'de> {
 
     #[inline(never)]
     fn other_string(&mut self) -> Result<&'de [u8]> {
+        if let Some(raw) = self.r.medium_raw() {
+            return Ok(raw);
+        }
         let byte = self.r.byte()?;
         self.r.raw(byte)
     }
@@ -390,6 +396,9 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if let Some(raw) = self.r.medium_raw() {
+            return visitor.visit_borrowed_bytes(raw);
+        }
         let byte = self.r.byte()?;
         match kind(byte) {
             Some(Kind::Raw | Kind::Bin | Kind::Nil) => visitor.visit_borrowed_bytes(self.r.bytes(byte)?),

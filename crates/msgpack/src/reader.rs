@@ -26,10 +26,12 @@ const RAW: Family = Family { fix: m::FIXRAW, len8: m::STR8, len16: m::STR16, len
 const MAP: Family = Family { fix: m::FIXMAP, len8: 0, len16: m::MAP16, len32: m::MAP32 };
 
 impl<'de> Reader<'de> {
+    #[inline]
     pub(crate) fn new(bytes: &'de [u8]) -> Self {
         Self { bytes, at: 0 }
     }
 
+    #[inline]
     pub(crate) fn at(&self) -> usize {
         self.at
     }
@@ -38,6 +40,7 @@ impl<'de> Reader<'de> {
         self.at = at.min(self.bytes.len());
     }
 
+    #[inline]
     pub(crate) fn rest(&self) -> &'de [u8] {
         &self.bytes[self.at..]
     }
@@ -209,6 +212,15 @@ impl<'de> Reader<'de> {
         Some(raw)
     }
 
+    /// Reads a string with a length of two bytes, if one is next and complete.
+    #[inline]
+    pub(crate) fn medium_raw(&mut self) -> Option<&'de [u8]> {
+        let [m::STR16, high, low, rest @ ..] = self.rest() else { return None };
+        let raw = rest.get(..usize::from(u16::from_be_bytes([*high, *low])))?;
+        self.at += 3 + raw.len();
+        Some(raw)
+    }
+
     /// Reads a byte string, from a string or the newer binary family.
     pub(crate) fn bytes(&mut self, byte: u8) -> Result<&'de [u8]> {
         let len = match byte {
@@ -221,6 +233,7 @@ impl<'de> Reader<'de> {
     }
 
     /// Reads the number of entries of a map with at most 65,535, if its header is next and complete.
+    #[inline]
     pub(crate) fn short_map(&mut self) -> Option<u16> {
         let (len, header_bytes) = match *self.rest() {
             [byte @ 0x80..=0x8f, ..] => ((byte ^ m::FIXMAP).into(), 1),

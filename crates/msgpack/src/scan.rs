@@ -1,8 +1,8 @@
 //! Finds the end of a value while its bytes arrive.
 
 use crate::error::DecodeError;
-use crate::marker::STR16;
-use crate::skip::{Open, SIZES, Token, key_token, token};
+use crate::marker::{FIXLIST, FIXMAP, FIXRAW, FIXRAW_BYTES_MAX, LIST16, MAP16, STR16};
+use crate::skip::{Open, SIZES, SKIP_DEPTH_MAX, Token, key_token, token};
 
 /// Result of scanning a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +82,17 @@ impl Scanner {
     /// # Errors
     /// [`DecodeError::NoValue`] at a byte that begins no value, [`DecodeError::TooDeep`]. For the first, the text that a Go peer
     /// would see depends on the wanted type: decode the bytes so far to get it. The scanner cannot be used afterwards.
+    #[inline]
     pub fn feed(&mut self, chunk: &[u8]) -> Result<Scan, DecodeError> {
+        if !self.begun
+            && let Some(used) = usual_length(chunk)
+        {
+            return Ok(Scan::Complete { used });
+        }
+        self.follow(chunk)
+    }
+
+    fn follow(&mut self, chunk: &[u8]) -> Result<Scan, DecodeError> {
         let mut at = 0;
         loop {
             if self.pass > 0 {
@@ -181,4 +191,38 @@ impl Scanner {
         }
         Ok(())
     }
+}
+
+/// Returns the length of the first value, if it is complete in a small `chunk` and has only the usual forms.
+///
+/// These forms mean the same as keys and as values, and so few bytes cannot nest too deeply. So one count of the parts that are due
+/// takes the place of the open containers.
+fn usual_length(chunk: &[u8]) -> Option<usize> {
+    if chunk.len() > SKIP_DEPTH_MAX {
+        return None;
+    }
+    let length_at = |at: usize| Some(usize::from(u16::from_be_bytes(*chunk.get(at + 1..)?.first_chunk()?)));
+    let mut at = 0;
+    let mut due = 1;
+    while due > 0 {
+        let byte = *chunk.get(at)?;
+        due -= 1;
+        // Every key is a short string, so these are more than half of the parts.
+        if let length @ ..=FIXRAW_BYTES_MAX = usize::from(byte ^ FIXRAW) {
+            at += 1 + length;
+            continue;
+        }
+        let (size, parts) = match (SIZES[usize::from(byte)], byte) {
+            (size @ 1.., ..0xe0) => (usize::from(size), 0),
+            (_, STR16) => (3 + length_at(at)?, 0),
+            (_, FIXMAP..FIXLIST) => (1, 2 * usize::from(byte ^ FIXMAP)),
+            (_, FIXLIST..FIXRAW) => (1, usize::from(byte ^ FIXLIST)),
+            (_, MAP16) => (3, 2 * length_at(at)?),
+            (_, LIST16) => (3, length_at(at)?),
+            _ => return None,
+        };
+        at += size;
+        due += parts;
+    }
+    (at <= chunk.len()).then_some(at)
 }

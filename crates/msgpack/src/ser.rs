@@ -42,6 +42,7 @@ thread_local! {
 /// As [`encode_into`], but returns `None` at the first element of a list or map after [`BRIEF_BYTES_MAX`]. It gives up by an error and
 /// not by unwinding, so it poisons no lock that a `Serialize` holds.
 #[doc(hidden)]
+#[inline]
 pub fn encode_briefly<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Option<Result<()>> {
     let _restore = Scoped::set(&BRIEF, (std::ptr::from_ref(out).addr(), out.len() + BRIEF_BYTES_MAX));
     Some(encode_into(out, value)).filter(|result| result.is_ok() || BRIEF.get().is_some())
@@ -129,11 +130,21 @@ fn put_nonempty_raw(out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
     out.reserve(bytes.len() + 5);
     if bytes.len() <= m::FIXRAW_BYTES_MAX {
         out.push(m::FIXRAW | bytes.len() as u8);
+    } else if let Ok([high, low]) = u16::try_from(bytes.len()).map(u16::to_be_bytes) {
+        out.extend_from_slice(&[m::STR16, high, low]);
     } else {
         put_len(out, bytes.len(), m::STR16, m::STR32)?;
     }
     out.extend_from_slice(bytes);
     Ok(())
+}
+
+/// Returns the header of a byte string of more than 31 bytes, for a caller that sends the bytes from where they are.
+#[doc(hidden)]
+pub fn long_raw_header(len: usize) -> Result<Vec<u8>> {
+    let mut header = Vec::new();
+    put_len(&mut header, len, m::STR16, m::STR32)?;
+    Ok(header)
 }
 
 /// Writes a field's key. The key is a constant, so the compiler joins it with its header, and the buffer's room is checked once.

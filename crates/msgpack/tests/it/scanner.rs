@@ -105,6 +105,7 @@ fn a_key_with_the_bits_of_a_string_is_one() {
     // Go takes 67 bytes for the key e3, and one for the value.
     let bytes = [&[0x81, 0xe3][..], &[b'x'; 67], &[0x05]].concat();
     assert_eq!(scan(&bytes, 7), Ok(Some(bytes.len())));
+    assert_eq!(scan(&bytes, bytes.len()), Ok(Some(bytes.len())));
     let mut decoder = Decoder::new(&bytes);
     assert_eq!((decoder.skip(), decoder.position()), (Ok(()), bytes.len()));
 }
@@ -147,6 +148,8 @@ proptest! {
     fn where_a_chunk_ends_does_not_matter(value in any_value(), step in 1usize..40) {
         let bytes = to_vec(&value).unwrap();
         prop_assert_eq!(scan(&bytes, step), Ok(Some(bytes.len())));
+        prop_assert_eq!(scan(&bytes.repeat(2), usize::MAX), Ok(Some(bytes.len())));
+        prop_assert_eq!(scan(&bytes[..bytes.len().saturating_sub(step)], usize::MAX), Ok(None));
     }
 
     #[test]
