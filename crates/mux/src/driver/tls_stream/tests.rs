@@ -1,5 +1,6 @@
 //! A rustls client against [`TlsStream`], over a pipe that the test cuts, fills and damages.
 mod against_tokio_rustls; // the same client against tokio-rustls
+mod client; // `TlsStream` as a client of tokio-rustls
 
 use std::{
     collections::VecDeque,
