@@ -3,6 +3,7 @@
 //! Reading does not depend on writing: while the connection takes no bytes, the task still reads. It stops reading only when
 //! [`OUTPUT_BYTES_MAX`] bytes are queued.
 
+mod batch;
 mod control;
 mod shared;
 mod stream;
@@ -11,6 +12,7 @@ use crate::config::{Code, Config, Side};
 use crate::error::SessionError;
 use crate::session::earliest;
 use crate::stall::Stall;
+use batch::Batch;
 pub use control::{Control, Incoming, PingError};
 use shared::{Inner, Shared, Status};
 use std::cell::Cell;
@@ -34,8 +36,6 @@ pub const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 const READ_BYTES: usize = 256 * 1024;
 /// Number of reads before other tasks of the thread get their turn. They also get it after [`READ_BYTES`].
 const READS_PER_POLL: usize = 16;
-/// Size above which an empty write buffer is shrunk.
-const OUTPUT_KEPT_BYTES: usize = 4 * 1024;
 /// Average size of the data for each reader up to which the readers' next writes are gathered.
 const GATHERED_BYTES_MAX: usize = 16 * 1024;
 
@@ -70,12 +70,11 @@ impl Connection {
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
-        let shared = Shared::new(side, config.into(), now());
+        let shared = Shared::new(side, config.into(), io.is_write_vectored(), now());
         let driver = Driver {
             io,
             shared: shared.clone(),
-            writing: Vec::new(),
-            written: 0,
+            writing: Batch::default(),
             stall: Stall::default(),
             sleep: None,
             ending: None,
@@ -91,9 +90,7 @@ impl Connection {
 pub struct Driver<IO> {
     io: IO,
     shared: Shared,
-    /// Output taken from the session, of which `written` bytes are on the connection.
-    writing: Vec<u8>,
-    written: usize,
+    writing: Batch,
     stall: Stall,
     sleep: Option<(Instant, Pin<Box<Sleep>>)>,
     ending: Option<Ending>,
@@ -142,7 +139,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             let read = self.poll_input(cx, &mut space, &mut status);
             READ_BUFFER.set(Some(space));
             let read = read?;
-            if status.waiting > 0 {
+            if status.waiting > 0 || status.has_writers {
                 status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
             }
             if status.is_closing {
@@ -204,13 +201,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
     /// Writes the output that waits now, as far as the connection takes it.
     fn poll_output(&mut self, cx: &mut Context<'_>) -> io::Result<Status> {
         let was_blocked = !self.writing.is_empty();
-        let mut total = if was_blocked { self.write_taken(cx)? } else { 0 };
+        let mut total = if was_blocked { self.writing.write(&mut self.io, cx)? } else { 0 };
         if self.writing.is_empty() {
-            let mut inner = self.shared.lock();
-            inner.session.swap_output(&mut self.writing);
-            inner.writing = self.writing.len();
-            drop(inner);
-            total += self.write_taken(cx)?;
+            self.shared.lock().take_output(&mut self.writing);
+            total += self.writing.write(&mut self.io, cx)?;
         }
         if total > 0
             && let Poll::Ready(Err(error)) = Pin::new(&mut self.io).poll_flush(cx)
@@ -218,7 +212,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             return Err(error);
         }
         let mut inner = self.shared.lock();
-        inner.writing = self.writing.len() - self.written;
+        inner.writing = self.writing.len();
         if was_blocked || inner.writing > 0 {
             let now = now();
             self.stall.after_write(total, inner.writing, now);
@@ -226,29 +220,12 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
                 inner.session.output_progressed(now);
             }
         }
+        inner.wake_writers();
         let status = inner.status();
-        if status.waiting < OUTPUT_WRITERS_MAX {
-            inner.wake_writers();
-        }
         if status.waiting + total >= OUTPUT_BYTES_MAX && status.waiting < OUTPUT_BYTES_MAX {
             cx.waker().wake_by_ref(); // reading was paused
         }
         Ok(status)
-    }
-
-    /// Writes from `writing`, and returns the number of bytes. `writing` is empty afterwards, unless the connection is full.
-    fn write_taken(&mut self, cx: &mut Context<'_>) -> io::Result<usize> {
-        let before = self.written;
-        while self.written < self.writing.len() {
-            match Pin::new(&mut self.io).poll_write(cx, &self.writing[self.written..])? {
-                Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Poll::Ready(count) => self.written += count,
-                Poll::Pending => return Ok(self.written - before),
-            }
-        }
-        self.writing.clear();
-        self.writing.shrink_to(OUTPUT_KEPT_BYTES);
-        Ok(std::mem::take(&mut self.written) - before)
     }
 
     fn poll_timers(&mut self, cx: &mut Context<'_>, mut status: Status) -> Result<(), End> {

@@ -4,10 +4,11 @@ mod driving; // operations of the driver: input, timeouts, end
 mod streams; // operations of a stream's handle: read, write, close
 
 use super::OUTPUT_WRITERS_MAX;
+use super::batch::Parts;
 use crate::config::{Config, Side};
 use crate::error::OpenError;
 use crate::session::{PingId, Session, StreamKey};
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use slab::Slab;
 use std::collections::VecDeque;
 use std::io;
@@ -16,6 +17,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
+/// Size from which a write is large: it waits for its turn at a full output, and its lent bytes are not copied.
+const LARGE_WRITE_BYTES: usize = 16 * 1024;
+
 /// Index of a [`Cell`]. The session stores it for each stream; `None` once the stream's handle is gone.
 pub(super) type CellId = usize;
 
@@ -23,7 +27,7 @@ pub(super) type CellId = usize;
 pub(super) struct Shared(Arc<Mutex<Inner>>);
 
 impl Shared {
-    pub(super) fn new(side: Side, config: Arc<Config>, now: Instant) -> Self {
+    pub(super) fn new(side: Side, config: Arc<Config>, is_vectored: bool, now: Instant) -> Self {
         Self(Arc::new(Mutex::new(Inner {
             session: Session::new(side, config, now),
             cells: Slab::new(),
@@ -36,6 +40,9 @@ impl Shared {
             output_waiters: Vec::new(),
             pongs: Vec::new(),
             end_waiters: Vec::new(),
+            parts: Parts::default(),
+            is_vectored,
+            last_output_bytes: 0,
             writing: 0,
             phase: Phase::Running,
         })))
@@ -65,6 +72,8 @@ enum Phase {
 pub(super) struct Status {
     /// Bytes that wait to be written to the connection.
     pub(super) waiting: usize,
+    /// Streams wait for room in the output.
+    pub(super) has_writers: bool,
     pub(super) is_closing: bool,
     pub(super) timeout: Option<Instant>,
 }
@@ -87,6 +96,8 @@ struct Cell {
     is_reset: bool,
     /// For a paced stream, the bytes that it may write even if other streams have taken all room.
     paced_share: Option<u32>,
+    /// See [`super::Stream::lend`].
+    lent: Option<Box<Bytes>>,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -99,6 +110,7 @@ impl Cell {
             is_finished: false,
             is_reset: false,
             paced_share: None,
+            lent: None,
             reader: None,
             writer: None,
         }
@@ -130,10 +142,16 @@ pub(super) struct Inner {
     paced_waiters: Vec<CellId>,
     /// Tasks that wait to open a stream.
     openers: Vec<Waker>,
-    /// Streams whose writers wait for output to be written.
-    output_waiters: Vec<CellId>,
+    /// Streams whose writers wait for output to be written, oldest first, with the bytes that each would write.
+    output_waiters: Vec<(CellId, usize)>,
     pongs: Vec<(PingId, oneshot::Sender<Duration>)>,
     end_waiters: Vec<Waker>,
+    /// Output that comes before the session's output.
+    parts: Parts,
+    /// The connection takes several parts in one write.
+    is_vectored: bool,
+    /// Length of the session's output when the driver last took it.
+    last_output_bytes: usize,
     /// Bytes that the driver took from the session's output and has not written yet.
     pub(super) writing: usize,
     phase: Phase,

@@ -4,7 +4,7 @@ use super::now;
 use super::shared::{CellId, Shared};
 use crate::error::OpenError;
 use crate::stream::StreamId;
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -64,6 +64,13 @@ impl Stream {
             into.extend_from_slice(&received);
         }
         polled
+    }
+
+    /// Lets the next writes share `bytes` instead of copying them, if their last part is the rest of `bytes`. The loan ends with the first
+    /// write that takes all its parts.
+    #[doc(hidden)]
+    pub fn lend(&mut self, bytes: &Bytes) {
+        self.shared.lock().lend(self.cell, bytes);
     }
 
     /// Writes only as fast as the link delivers from now on, so that other streams do not wait behind this one.

@@ -94,6 +94,14 @@ impl<T> Session<T> {
         written
     }
 
+    /// Writes only the header of a data frame, which must fit the [window](Self::send_window). The caller sends the payload behind it.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn announce_data(&mut self, stream: StreamKey, length: usize) {
+        let Some(entry) = self.stream_mut(stream) else { return };
+        let header = data_header(entry.id, entry.send.take(length));
+        self.output.extend_from_slice(&header.encode());
+    }
+
     /// Half-closes the stream: FIN is sent after its backlog. If the peer has finished too, the stream is freed once FIN is in
     /// the output, which may be at once; its `T` is dropped then.
     pub fn finish(&mut self, stream: StreamKey) {

@@ -3,6 +3,7 @@
 mod endings; // closes, failures, timeouts
 mod flow; // data, half-close, windows, wake-ups
 mod oracle; // the `yamux` crate on the other end
+mod output; // gathered writes, lent buffers, a full connection
 
 use proconsul_yamux::{Config, Connection, ConnectionError, Control, Flags, Header, Incoming, Kind, Side};
 use std::future::Future;

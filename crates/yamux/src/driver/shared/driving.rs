@@ -1,6 +1,7 @@
 //! Operations of the driver on the shared state: input, timeouts, end.
 
-use super::{Cell, CellId, Inner, Phase, Status, wake};
+use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, Phase, Status, wake};
+use crate::driver::{OUTPUT_WRITERS_MAX, batch::Batch};
 use crate::error::SessionError;
 use crate::session::{Event, StreamKey};
 use std::task::Waker;
@@ -17,12 +18,25 @@ impl Inner {
     }
 
     pub(in crate::driver) fn status(&self) -> Status {
-        Status { waiting: self.output_waiting(), is_closing: self.is_closing(), timeout: self.session.poll_timeout() }
+        Status {
+            waiting: self.output_waiting(),
+            has_writers: !self.output_waiters.is_empty(),
+            is_closing: self.is_closing(),
+            timeout: self.session.poll_timeout(),
+        }
     }
 
     /// Returns the number of bytes that wait to be written to the connection.
     pub(in crate::driver) fn output_waiting(&self) -> usize {
-        self.writing + self.session.output_len()
+        self.writing + self.parts.len() + self.session.output_len()
+    }
+
+    /// Moves all output into `batch`, which is empty.
+    pub(in crate::driver) fn take_output(&mut self, batch: &mut Batch) {
+        std::mem::swap(&mut self.parts, &mut batch.parts);
+        self.session.swap_output(&mut batch.frames);
+        self.last_output_bytes = batch.frames.len();
+        self.writing = batch.len();
     }
 
     pub(in crate::driver) fn is_closing(&self) -> bool {
@@ -61,9 +75,13 @@ impl Inner {
         match event {
             Event::Opened(key) => self.on_opened(key),
             Event::Acked(_) | Event::GoAway(_) => self.wake_openers(),
-            Event::Data { stream, bytes, .. } => {
+            Event::Data { stream, bytes, more } => {
                 // Without a handle, the data is dropped and not granted anew: the window runs out, or the peer finishes first.
                 if let Some(cell) = self.cell_of(stream) {
+                    if more && cell.input.is_empty() {
+                        // The rest of the frame often fits then, and this part is not copied again.
+                        cell.input.reserve(2 * bytes.len());
+                    }
                     cell.input.extend_from_slice(bytes);
                     if let Some(reader) = cell.reader.take() {
                         readers.push(reader);
@@ -125,11 +143,23 @@ impl Inner {
         self.openers.drain(..).for_each(Waker::wake);
     }
 
+    /// Wakes all small writers, and as many large writers as the output has room for.
     pub(in crate::driver) fn wake_writers(&mut self) {
-        for id in self.output_waiters.drain(..) {
-            if let Some(cell) = self.cells.get_mut(id) {
+        let mut room = OUTPUT_WRITERS_MAX.saturating_sub(self.output_waiting());
+        if room == 0 {
+            return;
+        }
+        self.output_waiters.retain(|&(id, bytes)| {
+            let waits = room == 0 && bytes >= LARGE_WRITE_BYTES;
+            if !waits && let Some(cell) = self.cells.get_mut(id) {
+                room = room.saturating_sub(bytes);
                 wake(&mut cell.writer);
             }
+            waits
+        });
+        if !self.output_waiters.is_empty() {
+            // A woken writer may never write. The driver's next poll passes the unused room on.
+            self.wake_driver();
         }
         self.wake_openers();
     }

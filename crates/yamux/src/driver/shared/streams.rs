@@ -1,10 +1,10 @@
 //! Operations of a stream's handle on the shared state: read, write, close.
 
-use super::{Cell, CellId, Inner, over, was_reset};
+use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, over, was_reset};
 use crate::driver::{OUTPUT_WRITERS_MAX, now};
 use crate::frame::HEADER_BYTES;
 use crate::session::StreamKey;
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use std::io::{self, IoSlice};
 use std::task::{Context, Poll};
 use std::time::Instant;
@@ -86,7 +86,13 @@ impl Inner {
         let paced = self.cells[id].paced_share.map(|share| self.session.paced_room().max(share as usize));
         let count = length.min(room).min(window).min(paced.unwrap_or(usize::MAX));
         if count > 0 {
-            self.write_frame(key, parts, count);
+            match self.lent_part(id, parts, count) {
+                Some(lent) => self.write_frame_with(key, &parts[..parts.len() - 1], lent),
+                None => self.write_frame(key, parts, count),
+            }
+            if count == length {
+                self.cells[id].lent = None;
+            }
             if let Some(share) = &mut self.cells[id].paced_share {
                 *share = share.saturating_sub((HEADER_BYTES + count) as u32);
                 self.session.advance(now());
@@ -101,8 +107,8 @@ impl Inner {
         if paced == Some(0) && !self.paced_waiters.contains(&id) {
             self.paced_waiters.push(id);
         }
-        if room == 0 && !self.output_waiters.contains(&id) {
-            self.output_waiters.push(id);
+        if room == 0 && self.output_waiters.iter().all(|(waiting, _)| *waiting != id) {
+            self.output_waiters.push((id, length.min(window)));
         }
         Poll::Pending
     }
@@ -113,14 +119,44 @@ impl Inner {
         }
     }
 
+    pub(in crate::driver) fn lend(&mut self, id: CellId, bytes: &Bytes) {
+        // A part keeps its whole buffer alive, also after a reset of its stream. So a larger buffer is copied piece by piece.
+        if self.is_vectored
+            && bytes.len() <= OUTPUT_WRITERS_MAX
+            && let Some(cell) = self.cells.get_mut(id)
+        {
+            cell.lent = Some(Box::new(bytes.clone()));
+        }
+    }
+
+    /// Returns what a write of `count` bytes takes of the last of `parts`, if that is large and has been lent.
+    fn lent_part(&self, id: CellId, parts: &[IoSlice<'_>], count: usize) -> Option<Bytes> {
+        let lent = self.cells.get(id)?.lent.as_ref()?;
+        let (last, earlier) = parts.split_last()?;
+        let taken = last.get(..count.checked_sub(earlier.iter().map(|part| part.len()).sum())?)?;
+        let is_lent = last.as_ptr_range().end == lent.as_ptr_range().end && last.len() <= lent.len();
+        (is_lent && taken.len() >= LARGE_WRITE_BYTES).then(|| lent.slice_ref(taken))
+    }
+
+    /// Makes one frame of `copied` and `lent`. The stream's window has room for them.
+    fn write_frame_with(&mut self, key: StreamKey, copied: &[IoSlice<'_>], lent: Bytes) {
+        self.session.announce_data(key, copied.iter().map(|part| part.len()).sum::<usize>() + lent.len());
+        let output = self.session.output_mut();
+        copied.iter().for_each(|part| output.extend_from_slice(part));
+        self.parts.push(Bytes::copy_from_slice(output));
+        output.clear();
+        self.parts.push(lent);
+    }
+
     /// Puts the first `count` bytes of `parts` into one frame. The stream's window has room for them.
     fn write_frame(&mut self, key: StreamKey, parts: &[IoSlice<'_>], mut count: usize) {
         let output = self.session.output_mut();
-        // Each step of growth copies all earlier frames. So an output that is large already grows to its limit at once.
-        let is_large = output.len() >= OUTPUT_WRITERS_MAX / 8;
-        let limit = if is_large { OUTPUT_WRITERS_MAX.saturating_sub(output.len()) } else { 0 };
         if output.capacity() - output.len() < HEADER_BYTES + count {
-            output.reserve(HEADER_BYTES + count.max(limit));
+            // Each step of growth copies all earlier frames. So the output grows at once to its last length or, if it is large
+            // already, to its limit.
+            let is_large = output.len() >= OUTPUT_WRITERS_MAX / 8;
+            let expected = if is_large { OUTPUT_WRITERS_MAX } else { self.last_output_bytes.min(OUTPUT_WRITERS_MAX) };
+            output.reserve(HEADER_BYTES + count.max(expected.saturating_sub(output.len())));
         }
         let frame = self.session.begin_data(key);
         for part in parts {
@@ -171,7 +207,7 @@ impl Inner {
     /// ends.
     pub(in crate::driver) fn drop_handle(&mut self, id: CellId, now: Instant) {
         let Some(cell) = self.cells.try_remove(id) else { return };
-        self.output_waiters.retain(|waiting| *waiting != id);
+        self.output_waiters.retain(|(waiting, _)| *waiting != id);
         self.paced_waiters.retain(|waiting| *waiting != id);
         if let Some(place) = self.session.get_mut(cell.key) {
             *place = None;

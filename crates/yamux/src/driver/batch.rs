@@ -1,0 +1,100 @@
+//! Output that the driver has taken from the session, until the connection has it.
+
+use bytes::{Buf, Bytes};
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use tokio::io::AsyncWrite;
+
+/// Capacity up to which an empty write buffer is kept.
+const KEPT_BYTES: usize = 4 * 1024;
+/// Number of parts in one vectored write.
+const PARTS_PER_WRITE: usize = 32;
+
+/// Output in several buffers: the payloads that streams have [lent](super::Stream::lend), and the bytes before each.
+#[derive(Debug, Default)]
+pub(super) struct Parts {
+    queue: VecDeque<Bytes>,
+    bytes: usize,
+}
+
+impl Parts {
+    #[inline]
+    pub(super) fn len(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn push(&mut self, part: Bytes) {
+        self.bytes += part.len();
+        self.queue.push_back(part);
+    }
+
+    /// Removes up to `count` bytes from the front, and returns the rest of `count`.
+    #[inline]
+    fn advance(&mut self, mut count: usize) -> usize {
+        while let Some(part) = self.queue.front_mut() {
+            let taken = count.min(part.len());
+            part.advance(taken);
+            self.bytes -= taken;
+            count -= taken;
+            if !part.is_empty() {
+                break;
+            }
+            self.queue.pop_front();
+        }
+        count
+    }
+}
+
+/// `parts` are written first, and then `frames`.
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    pub(super) parts: Parts,
+    pub(super) frames: Vec<u8>,
+    /// Bytes of `frames` that are on the connection.
+    written: usize,
+}
+
+impl Batch {
+    #[inline]
+    pub(super) fn len(&self) -> usize {
+        self.parts.len() + self.frames.len() - self.written
+    }
+
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Writes until the batch is empty or the connection is full, and returns the number of bytes.
+    pub(super) fn write(&mut self, io: &mut (impl AsyncWrite + Unpin), cx: &mut Context<'_>) -> io::Result<usize> {
+        let before = self.len();
+        while !self.is_empty() {
+            match self.poll_write(Pin::new(&mut *io), cx)? {
+                Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Poll::Ready(count) => self.written += self.parts.advance(count),
+                Poll::Pending => return Ok(before - self.len()),
+            }
+        }
+        self.written = 0;
+        self.frames.clear();
+        if self.frames.capacity() > KEPT_BYTES {
+            self.frames = Vec::new();
+        }
+        Ok(before)
+    }
+
+    fn poll_write(&self, io: Pin<&mut impl AsyncWrite>, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let frames = &self.frames[self.written..];
+        if self.parts.len() == 0 {
+            return io.poll_write(cx, frames);
+        }
+        let mut slices = [IoSlice::new(&[]); PARTS_PER_WRITE];
+        let parts = self.parts.queue.iter().map(Bytes::as_ref).chain([frames]);
+        for (slice, part) in slices.iter_mut().zip(parts) {
+            *slice = IoSlice::new(part);
+        }
+        io.poll_write_vectored(cx, &slices[..PARTS_PER_WRITE.min(self.parts.queue.len() + 1)])
+    }
+}

@@ -1,0 +1,137 @@
+//! Gathered writes, lent buffers, and a full connection.
+
+use super::*;
+use bytes::{Buf, Bytes};
+use futures_util::FutureExt;
+use proconsul_yamux::{KEEPALIVE_INTERVAL, OUTPUT_WRITERS_MAX, Stream, WRITE_TIMEOUT};
+use std::io;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::task::{Context, Poll};
+use tokio::io::AsyncWrite;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+/// Takes every write whole, and reports its length.
+struct Writes(mpsc::UnboundedSender<usize>);
+
+impl AsyncWrite for Writes {
+    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Poll::Ready(self.0.send(bytes.len()).map(|()| bytes.len()).map_err(io::Error::other))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+async fn open<const N: usize>(control: &Control) -> [Stream; N] {
+    let streams = futures_util::future::try_join_all([(); N].map(|()| control.open())).await;
+    streams.expect("open").try_into().expect("as many")
+}
+
+/// Only this kind of runtime runs the task that was woken last first. All tasks are on its one worker, so their order is fixed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_writes_that_follow_one_read_are_gathered() {
+    const STREAMS: usize = 16;
+    let test = async {
+        let (mut peer, input) = tokio::io::duplex(4096);
+        let (report, mut writes) = mpsc::unbounded_channel();
+        let config = Config { keepalive_interval: None, stream_open_timeout: None, ..Config::default() };
+        let (client, _in, driver) = Connection::new(tokio::io::join(input, Writes(report)), Side::Client, config);
+        let mut frames = Vec::new();
+        let mut tasks = Vec::new();
+        let reading = Arc::new(AtomicUsize::new(0));
+        for mut stream in open::<STREAMS>(&client).await {
+            frames.extend(frame(Kind::Data, Flags::ACK, stream.id().expect("open").0, 1));
+            frames.push(7);
+            let reading = Arc::clone(&reading);
+            tasks.push(tokio::spawn(async move {
+                reading.fetch_add(1, SeqCst);
+                let byte = stream.read_u8().await.expect("read");
+                stream.write_u8(byte).await.expect("written");
+                stream
+            }));
+        }
+        tokio::spawn(driver);
+        assert_eq!(writes.recv().await, Some(STREAMS * 12), "the streams are announced");
+        while reading.load(SeqCst) < STREAMS {
+            tokio::task::yield_now().await;
+        }
+        peer.write_all(&frames).await.expect("room");
+        assert_eq!(writes.recv().await, Some(frames.len()));
+    };
+    tokio::spawn(test).await.expect("passed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_keepalive_ping_may_wait_behind_output_for_as_long_as_the_peer_reads() {
+    let (here, mut peer) = tokio::io::duplex(1024);
+    let (client, _in, task) = start(here, Side::Client, Config::default());
+    let [mut stream] = open(&client).await;
+    send(&mut peer, Kind::WindowUpdate, Flags::ACK, 1, 0).await;
+    stream.write_all(&[0; 200_000]).await.expect("within its window");
+    for _ in 0..3 * (KEEPALIVE_INTERVAL + WRITE_TIMEOUT).as_secs() {
+        sleep(Duration::from_secs(1)).await;
+        peer.read_exact(&mut [0; 1024]).await.expect("the session goes on");
+    }
+    // The peer now takes the ping too, and does not answer it.
+    let began = tokio::time::Instant::now();
+    soon(peer.read_to_end(&mut Vec::new())).await.expect("closed");
+    let end = soon(task).await.expect("no panic");
+    assert!(matches!(end, Err(ConnectionError::Session(proconsul_yamux::SessionError::KeepaliveTimeout))), "{end:?}");
+    assert_eq!(began.elapsed(), WRITE_TIMEOUT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lent_and_copied_bytes_arrive_in_order_over_pipes_of_any_width() {
+    let all = Bytes::from(content(3, 300_000));
+    for capacity in [1021, 50_000, 1 << 20] {
+        let ((client, _in, _a), (_server, incoming, _b)) = pair(capacity);
+        echo(incoming);
+        let exchange = async |length: usize| {
+            let [mut stream] = open(&client).await;
+            let body = all.slice(all.len() - length..);
+            // The second loan is not what is written.
+            for lent in [body.clone(), all.slice(..20_000), body.clone()] {
+                stream.lend(&lent);
+                stream.write_all_buf(&mut Buf::chain(&b"head"[..], &body[..])).await.expect("written");
+                let mut back = vec![0; 4 + length];
+                stream.read_exact(&mut back).await.expect("the echo");
+                assert!(back == [b"head", &body[..]].concat(), "{length} bytes by {capacity}");
+            }
+        };
+        soon(futures_util::future::join_all([10, 16_384, 70_000, 100_000, 200_000, 5].map(exchange))).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lent_buffer_counts_as_output_and_is_kept_only_until_it_is_written() {
+    let (mut peer, (server, _in, _task)) = by_hand(64);
+    let [mut first, mut second] = open(&server).await;
+    let shared = Bytes::from(vec![1; 100_000]);
+    first.lend(&shared);
+    first.write_all(&shared).await.expect("room");
+    let too_large = Bytes::from(vec![2; OUTPUT_WRITERS_MAX + 1]);
+    second.lend(&too_large);
+    assert!(second.write(&too_large).await.expect("room") <= OUTPUT_WRITERS_MAX - shared.len());
+    assert!(!shared.is_unique() && too_large.is_unique());
+    soon(peer.read_exact(&mut vec![0; 101_000])).await.expect("the first frame");
+    assert!(shared.is_unique());
+}
+
+#[tokio::test(start_paused = true)]
+async fn room_that_a_woken_writer_does_not_use_goes_to_the_next() {
+    let (_peer, (server, _in, _task)) = by_hand(1 << 20);
+    let [mut filling, mut idle, mut also_idle, mut waiting] = open(&server).await;
+    let bytes = vec![0; OUTPUT_WRITERS_MAX];
+    assert!(filling.write(&bytes).now_or_never().is_some());
+    assert!(idle.write(&bytes).now_or_never().is_none() && also_idle.write(&bytes).now_or_never().is_none());
+    let began = tokio::time::Instant::now();
+    soon(waiting.write_all(&bytes)).await.expect("written");
+    assert_eq!(began.elapsed(), Duration::ZERO);
+}
