@@ -191,9 +191,12 @@ fn handler(service: &Ident, client: &Ident, method: &Method) -> TokenStream {
     let (constructor, convert_items) = match method.returns {
         Returns::Reply => ("replying", None),
         Returns::Watched => ("watching", None),
-        Returns::Replies => {
-            ("streaming", Some(quote_spanned!(at_output=> .map(|#result| #result.map_error(#convert)))))
-        }
+        Returns::Replies => (
+            "streaming",
+            Some(
+                quote_spanned!(at_output=> .map(|#result| ::proconsul_rpc::__private::boxed_errors(#result, #convert))),
+            ),
+        ),
     };
     let constructor = Ident::new(constructor, at_output);
     quote_spanned! {at_output=>

@@ -114,6 +114,7 @@ pub mod __private {
         },
         schema::Traced,
         server::Requests,
+        stream::boxed_errors,
     };
 }
 

@@ -2,8 +2,9 @@
 pub(crate) mod frames; // the items of a stream on the wire
 
 use std::{
+    any::Any,
     fmt,
-    future::Future,
+    future::{Future, poll_fn},
     pin::Pin,
     task::{Context, Poll, ready},
 };
@@ -94,16 +95,28 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
     /// # Errors
     /// The sender has ended the stream with an error, the stream was cut, or an item is too large or cannot be decoded.
     pub async fn message(&mut self) -> Result<Option<T>, E> {
-        self.try_next().await
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await.transpose()
+    }
+}
+
+/// Converts the error of a handler's replies. Most streams have a [`BoxError`] already, and their items need not pass an adapter.
+pub fn boxed_errors<T: Send + 'static, E: Send + 'static>(
+    mut replies: Streaming<T, E>,
+    convert: impl FnMut(E) -> BoxError + Send + 'static,
+) -> Streaming<T> {
+    match (&mut replies as &mut dyn Any).downcast_mut::<Streaming<T>>() {
+        Some(same) => Streaming(std::mem::take(&mut same.0)),
+        None => replies.map_error(convert),
     }
 }
 
 impl<T, E> Stream for Streaming<T, E> {
     type Item = Result<T, E>;
 
+    #[inline]
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Some(items) = self.0.get_mut() else { return Poll::Ready(None) };
-        let item = ready!(items.poll_next_unpin(cx));
+        let item = ready!(items.as_mut().poll_next(cx));
         if !matches!(item, Some(Ok(_))) {
             *self.0.get_mut() = None;
         }

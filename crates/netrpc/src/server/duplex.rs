@@ -111,6 +111,10 @@ impl AsyncWrite for Duplex {
             return Poll::Pending;
         }
         let length = bytes.len().min(room);
+        if length >= OUTPUT_BYTES_MAX / 4 {
+            // More usually follows a large write, and each step of growth would copy the output.
+            pipe.output.reserve(room);
+        }
         pipe.output.extend_from_slice(&bytes[..length]);
         self.announce(&mut pipe);
         Poll::Ready(Ok(length))

@@ -1,6 +1,7 @@
 //! Encodes a stream of replies. Items that are ready together share one buffer, and so one write.
 use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    pin::Pin,
     sync::Arc,
     task::{Context, Poll},
     thread,
@@ -9,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{
-    StreamExt,
+    Stream,
     future::poll_fn,
     stream::{self, BoxStream},
 };
@@ -110,7 +111,7 @@ impl Batch {
         let mut items = 0;
         let mut next_look = 1;
         while self.complete < BATCH_BYTES {
-            let reply = match replies.poll_next_unpin(cx) {
+            let reply = match Pin::new(&mut *replies).poll_next(cx) {
                 Poll::Pending => break,
                 Poll::Ready(None) => return Ok(Next::End(None)),
                 Poll::Ready(Some(reply)) => reply.map_err(|error| Failure::of_handler(&coding.signature, &error))?,
@@ -126,7 +127,9 @@ impl Batch {
                     return Ok(Next::Yield);
                 }
                 next_look *= 4;
-                self.frames.reserve((3 * self.complete).min(BATCH_BYTES.saturating_sub(self.complete)));
+                // The last item ends beyond the batch's size.
+                let rest = BATCH_BYTES.checked_sub(self.complete).map_or(0, |rest| rest + 2 * self.complete / items);
+                self.frames.reserve(if items < 16 { rest.min(4 * self.complete) } else { rest });
             }
         }
         Ok(Next::Batch)
