@@ -171,8 +171,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         let seq = RequestSeq(self.seq);
         self.broken = true;
         {
-            let is_copied = body.len() <= COPY_BYTES_MAX || !self.io.is_write_vectored();
-            let mut request = Vec::with_capacity(HEADER_ROOM_BYTES + if is_copied { body.len() } else { 0 });
+            let tail = extras.and_then(|extras| extras.tail.as_deref()).unwrap_or_default();
+            let length = body.len() + tail.len();
+            let is_copied = length <= COPY_BYTES_MAX || !self.io.is_write_vectored();
+            let mut request = Vec::with_capacity(HEADER_ROOM_BYTES + if is_copied { length } else { 0 });
             let token = extras.and_then(|extras| extras.token.as_ref()).or(self.token.as_ref());
             let token = token.map(|token| token.reveal().as_bytes());
             write_header_with_additions(
@@ -184,10 +186,12 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
             );
             if is_copied {
                 request.extend_from_slice(body);
+                request.extend_from_slice(tail);
                 self.io.write_all(&request).await?;
             } else {
                 // Boxed, because this future is the memory of a forwarded blocking query.
-                Box::pin(async { self.io.write_all_buf(&mut Buf::chain(&request[..], body)).await }).await?;
+                let mut parts = Box::new(Buf::chain(&request[..], body).chain(tail));
+                self.io.write_all_buf(&mut parts).await?;
             }
         }
         self.io.flush().await?;

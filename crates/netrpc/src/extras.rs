@@ -1,9 +1,10 @@
 //! Keys of a request's header that only services other than Consul's use. Go's codec neither writes nor reads them.
 use std::{fmt, sync::Arc};
 
+use bytes::Bytes;
 use proconsul_types::Secret;
 
-/// What a call carries in its header beside its method and its timeout.
+/// What a call carries beside its method, its timeout and its body.
 #[derive(Clone, Default)]
 pub struct Extras {
     /// `Token`. It takes the place of the stream's token.
@@ -12,6 +13,8 @@ pub struct Extras {
     pub metadata: Vec<(String, String)>,
     /// `Arguments` and `Streams`.
     pub form: Form,
+    /// The rest of a large body, which a stream may write without a copy.
+    pub tail: Option<Bytes>,
 }
 
 /// The method as the caller knows it, which may be another version than the server has.

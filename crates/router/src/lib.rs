@@ -66,7 +66,7 @@ pub use pool::{
 pub use pool::{Gateways, dial_through, dial_through_from};
 #[cfg(feature = "driver")]
 #[doc(hidden)]
-pub use pool::{RequestExtras, RpcStream};
+pub use pool::{INSECURE_METHODS, RequestExtras, RpcStream};
 pub use proconsul_members::{BuildVersion, ServerMeta};
 #[cfg(feature = "driver")]
 pub use router::{

@@ -1,4 +1,5 @@
 //! A client of a group of equivalent servers.
+mod body; // large arguments and replies, without copies
 mod builder; // collects servers and settings, and checks them
 mod changes; // blocking queries as a stream
 #[cfg(feature = "grpc")]

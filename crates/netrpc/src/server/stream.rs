@@ -104,6 +104,10 @@ impl Stream {
 
     /// As [`hold`](Self::hold), for the beginning of a request: starts its read timeout.
     pub(super) fn begin(&mut self, chunk: &[u8], now: Instant) {
+        if self.held.is_empty() && chunk.len() >= LARGE_REQUEST_BYTES {
+            // The rest of the request often fits then, and this part is not copied again.
+            self.held.reserve(2 * chunk.len());
+        }
         self.hold(chunk);
         if !self.intake.is_busy() {
             self.since.get_or_insert(now);

@@ -5,7 +5,7 @@ use std::{
     task::{Context, Poll, Waker, ready},
 };
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use proconsul_yamux::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -36,6 +36,10 @@ impl CallStream {
 
     pub(super) fn poll_read_all(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
         self.stream.poll_read_all(cx, into)
+    }
+
+    pub(super) fn lend(&mut self, bytes: &Bytes) {
+        self.stream.lend(bytes);
     }
 
     pub(super) fn reset(&mut self) {

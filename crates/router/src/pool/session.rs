@@ -197,7 +197,8 @@ impl RpcSession {
 
     async fn send(&self, call: Call<'_>, extras: Option<&RequestExtras>) -> Result<Bytes, Cause> {
         let mut progress = self.calls.begin();
-        self.liveness().sending(call.body.len());
+        let tail = extras.and_then(|extras| extras.header.tail.as_ref());
+        self.liveness().sending(call.body.len() + tail.map_or(0, Bytes::len));
         let client = match &mut progress.stream {
             Some(idle) => idle,
             none => none.insert(
@@ -206,6 +207,9 @@ impl RpcSession {
                     .with_token(self.token.clone()),
             ),
         };
+        if let Some(tail) = tail {
+            client.get_mut().lend(tail);
+        }
         match client
             .exchange(call.method, call.body, call.timeout, call.caller, extras.map(|extras| &extras.header))
             .await

@@ -4,10 +4,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use proconsul_msgpack::EncodeError;
 use proconsul_netrpc::{Arity, Extras, Form};
-use proconsul_router::{Destination, RequestExtras, SendError, SendOptions, TimeLimits};
+use proconsul_router::{Destination, INSECURE_METHODS, RequestExtras, SendError, SendOptions, TimeLimits};
 use serde::de::DeserializeOwned;
 
-use super::{CallOptions, Client, Outgoing, Servers, call_error, streams::Opened};
+use super::{
+    CallOptions, Client, Outgoing, Servers,
+    body::{Body, share_reply},
+    call_error,
+    streams::Opened,
+};
 use crate::{
     CallError, Message,
     codec::Codec,
@@ -62,10 +67,12 @@ impl Head {
             .map_err(|error| Failure::unknown(format!("the reply of {} cannot be decoded: {error}", self.method)))
     }
 
-    /// Returns true if the call is no query of a watch, and is never [shortened](Self::shortened).
+    /// Returns true if the call is no query of a watch, is never [shortened](Self::shortened), and uses a session, which sends [`Extras`].
     #[inline]
     fn is_plain(&self) -> bool {
-        self.query.is_none() && !self.form.arguments.is_some_and(can_be_shortened)
+        self.query.is_none()
+            && !self.form.arguments.is_some_and(can_be_shortened)
+            && !INSECURE_METHODS.contains(&self.method)
     }
 
     /// Returns the call as the router takes it. A blocking query stays with one server.
@@ -111,31 +118,42 @@ pub fn call<'c, A: Message, R: Message, E: FromFailure>(
     signature: &Signature,
     argument: A,
 ) -> impl Future<Output = Result<R, E>> + Send + use<'c, A, R, E> {
-    let body = signature.codec.encode(&argument);
-    client.call_encoded(Head::of(signature, body.as_deref().unwrap_or_default()), body)
+    let body = Body::encode(signature.codec, &argument);
+    let head = Head::of(signature, body.as_ref().map_or(&[], Body::first_part));
+    client.call_with(head, body, |head, reply| share_reply(head.codec, reply).map_or_else(|| head.decode(reply), Ok))
 }
 
 impl Client {
     /// Makes a call with one reply.
-    pub(super) async fn call_encoded<R: DeserializeOwned, E: FromFailure>(
+    pub(super) fn call_encoded<R: DeserializeOwned, E: FromFailure>(
         &self,
         head: Head,
         body: Result<Vec<u8>, EncodeError>,
+    ) -> impl Future<Output = Result<R, E>> {
+        self.call_with(head, body.map(Body::from), |head, reply| head.decode(reply))
+    }
+
+    async fn call_with<R, E: FromFailure>(
+        &self,
+        head: Head,
+        body: Result<Body, EncodeError>,
+        decode: fn(&Head, &Bytes) -> Result<R, Failure>,
     ) -> Result<R, E> {
         let servers = &*self.0.servers;
         let reply = match body {
             // Most calls have nothing for `send` to do, and its future is much larger than the router's.
             Ok(ref body) if self.has_defaults() && head.is_plain() && body.len() <= servers.message_bytes_max => {
-                let header = Extras { token: servers.token.read().clone(), metadata: Vec::new(), form: head.form };
+                let token = servers.token.read().clone();
+                let header = Extras { token, metadata: Vec::new(), form: head.form, tail: body.tail.clone() };
                 let extras = RequestExtras { header, ..RequestExtras::default() };
-                let (call, sending) = head.for_router(body, servers.timeout, None, &extras);
+                let (call, sending) = head.for_router(&body.start, servers.timeout, None, &extras);
                 match servers.router.send(Destination::Datacenter(&servers.datacenter), call, sending).await {
-                    Ok(reply) => head.decode(&reply),
+                    Ok(reply) => decode(&head, &reply),
                     Err(error) => Err(head.failure(&extras, error)),
                 }
             }
-            _ => Box::pin(self.send(head, body)).await.and_then(|returned| match returned {
-                Returned::Reply(reply) => head.decode(&reply),
+            _ => Box::pin(self.send(head, body.map(Body::into_vec))).await.and_then(|returned| match returned {
+                Returned::Reply(reply) => decode(&head, &reply),
                 Returned::Stream(_) => Err(Failure::unknown(FOREIGN_RESPONSE)),
             }),
         };
@@ -192,7 +210,8 @@ impl Servers {
         let timeout = options
             .check(if waits { Some(wait + wait / JITTER_PART + hold) } else { self.timeout })
             .map_err(CallError::NotRun)?;
-        let header = Extras { token: self.token(options), metadata: options.metadata.clone(), form: head.form };
+        let header =
+            Extras { token: self.token(options), metadata: options.metadata.clone(), form: head.form, tail: None };
         let extras = RequestExtras { header, ..RequestExtras::default() };
         let (call, sending) = head.for_router(body, timeout, options.key, &extras);
         let to = Destination::Datacenter(&self.datacenter);

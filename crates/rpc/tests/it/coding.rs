@@ -1,7 +1,9 @@
 //! Messages that are large, or slow to decode or encode.
 use std::sync::{Mutex, mpsc};
 
-use proconsul_rpc::{Client, Method, Server};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use proconsul_rpc::{CallOptions, Client, Method, Result, Server};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tower::util::MapRequestLayer;
 
@@ -75,4 +77,34 @@ async fn vectors_of_numbers_are_limited_by_their_size_and_others_by_their_elemen
     assert_not_run(client.call::<usize>("A.Texts", &vec![""; 530_000]).await, "too many strings");
     assert_not_run(client.call::<usize>("A.Bytes", &[-1]).await, "a negative integer (-1)");
     assert_not_run(client.call::<usize>("A.Bytes", &"x").await, "expected a list, found a string");
+}
+
+#[proconsul_rpc::service]
+trait Blobs {
+    async fn bare(&self, blob: Bytes) -> Result<Bytes> {
+        Ok(blob)
+    }
+    async fn nested(&self, blobs: Vec<Bytes>) -> Result<Vec<Bytes>> {
+        Ok(blobs)
+    }
+}
+
+impl Blobs for () {}
+
+#[tokio::test(start_paused = true)]
+async fn large_messages_arrive_whole_with_and_without_options_and_within_the_limit() {
+    let server = Server::builder().service(BlobsServer::new(())).in_memory().await.unwrap();
+    let plain = BlobsClient::new(&server.client().await.unwrap());
+    let content = &Bytes::from(Vec::from_iter(0..251).repeat(1300));
+    for client in [&plain, &plain.with_options(CallOptions::new().metadata("tenant", "bakery"))] {
+        let calls = [16_383, 16_384, 65_535, 65_536, 262_144, 300_000].map(|length| async move {
+            let blob = content.slice(content.len() - length..);
+            assert!(client.bare(blob.clone()).await.unwrap() == blob, "{length}");
+            assert!(client.nested(vec![blob.clone()]).await.unwrap() == [blob], "{length}");
+        });
+        join_all(calls).await;
+        assert!(content.is_unique(), "an idle stream keeps no argument");
+        let too_large = Bytes::from(vec![0; proconsul_rpc::MESSAGE_BYTES_MAX]);
+        assert_not_run(client.bare(too_large).await, "the argument has 16777221 bytes");
+    }
 }
