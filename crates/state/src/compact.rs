@@ -5,21 +5,44 @@ mod interned; // values that equal rows share
 mod packed; // several strings in one allocation
 mod sorted; // a persistent B-tree of rows
 
-pub(crate) use groups::{Groups, Index};
+pub(crate) use groups::{Derived, Groups, Index};
 pub(crate) use interned::{Internable, Interned, Tags};
 pub(crate) use packed::{Packed, Packer};
-pub(crate) use sorted::{RowChange, Rows};
+pub(crate) use sorted::{RowChange, Rows, Sorted};
 
 use std::cmp::Ordering;
 
 use crate::fold::fold;
 use crate::radix::shared_prefix;
 
+/// True only if a name needs neither folding nor escaping in a key. Digits, lower case letters, `-`, `.`, `:` and `/` all have the bit 0x20, which
+/// upper case letters and zero lack, so eight bytes are checked at once.
+#[inline]
+pub(crate) fn is_plain(name: &[u8]) -> bool {
+    const CHECKED: u64 = u64::from_ne_bytes([0x80 | 0x20; 8]);
+    const EXPECTED: u64 = u64::from_ne_bytes([0x20; 8]);
+    let is_plain_word = |word: &[u8; 8]| u64::from_ne_bytes(*word) & CHECKED == EXPECTED;
+    match name.last_chunk() {
+        Some(last) => is_plain_word(last) && name.as_chunks().0.iter().all(is_plain_word),
+        None => name.iter().all(|byte| byte & CHECKED as u8 == EXPECTED as u8),
+    }
+}
+
 /// Compares two names as their folded forms compare. It folds them only if they first differ in a letter beyond ASCII.
 ///
 /// The cost depends on the shorter name, so that one huge name in a table does not slow down the writes of its neighbours.
 pub(crate) fn compare_folded(left: &[u8], right: &[u8]) -> Ordering {
     let exact = shared_prefix(left, right);
+    match (left.get(exact), right.get(exact)) {
+        (None, None) => Ordering::Equal,
+        (Some(one), Some(other)) if is_plain(&[*one, *other]) => one.cmp(other),
+        _ => compare_folded_after(exact, left, right),
+    }
+}
+
+/// Like [`compare_folded`], for names whose first `exact` bytes are equal.
+#[inline(never)]
+fn compare_folded_after(exact: usize, left: &[u8], right: &[u8]) -> Ordering {
     let rest = left[exact..].iter().zip(&right[exact..]);
     let shared = exact + rest.take_while(|(left, right)| left.eq_ignore_ascii_case(right)).count();
     let next = [left, right].map(|name| name.get(shared).map(u8::to_ascii_lowercase));

@@ -1,5 +1,6 @@
 //! Cluster that data belongs to.
 
+use crate::compact::is_plain;
 use crate::fold::same;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::folded;
@@ -54,6 +55,6 @@ pub struct PeeredName {
 impl PeeredName {
     /// Folds both names.
     pub fn new(peer: Peer<'_>, name: &[u8]) -> Self {
-        PeeredName { peer: peer.folded(), name: folded(name) }
+        PeeredName { peer: peer.folded(), name: if is_plain(name) { name.into() } else { folded(name) } }
     }
 }

@@ -22,17 +22,18 @@ use std::mem;
 use std::sync::Arc;
 
 /// A key that is built for one lookup or change. Usual keys need no allocation.
-pub(crate) type Key = SmallVec<[u8; 64]>;
+pub(crate) type Key = SmallVec<[u8; INLINE_KEY_BYTES]>;
+pub(crate) const INLINE_KEY_BYTES: usize = 64;
 
 /// Map from byte strings to values, iterated in byte order. Clones share their nodes.
 #[derive(Clone)]
 pub struct Radix<V> {
-    /// Always has an empty label; holds the value of the empty key, if any.
+    /// Its label is the prefix that all keys have in common, so that a change copies no node above their first difference.
     root: Arc<Node<V>>,
     len: usize,
 }
 
-/// Edge with the subtree below it. Below the root, a node without a value has at least two children.
+/// Edge with the subtree below it. A node without a value has at least two children, unless it is the root of an empty tree.
 struct Node<V> {
     label: Label,
     value: Option<V>,
@@ -68,6 +69,11 @@ impl<V> Drop for Node<V> {
 impl<V> Node<V> {
     fn child(&self, byte: u8) -> Result<usize, usize> {
         self.children.binary_search_by_key(&byte, |(first, _)| *first)
+    }
+
+    /// Returns the child whose label begins with this byte.
+    fn child_at(&self, byte: u8) -> Option<&Node<V>> {
+        Some(&self.children[self.child(byte).ok()?].1)
     }
 
     fn insert_child(&mut self, at: usize, first: u8, child: Node<V>) {
@@ -110,12 +116,11 @@ impl<V> Radix<V> {
     /// Value of exactly this key.
     pub fn get(&self, key: &[u8]) -> Option<&V> {
         let (mut node, mut rest) = (&*self.root, key);
-        while let Some(first) = rest.first() {
-            let child = &node.children[node.child(*first).ok()?].1;
-            rest = rest.strip_prefix(child.label.bytes())?;
-            node = child;
+        loop {
+            rest = node.label.strip_from(rest)?;
+            let Some(first) = rest.first() else { return node.value.as_ref() };
+            node = node.child_at(*first)?;
         }
-        node.value.as_ref()
     }
 
     /// True if the key has a value.
@@ -126,14 +131,11 @@ impl<V> Radix<V> {
     /// Visits every value whose key is a prefix of `key`, the key itself included, shortest first.
     pub fn on_the_way_to<'a>(&'a self, key: &[u8], mut visit: impl FnMut(&'a V)) {
         let (mut node, mut rest) = (&*self.root, key);
-        loop {
+        while let Some(after) = node.label.strip_from(rest) {
             if let Some(value) = &node.value {
                 visit(value);
             }
-            let Some(first) = rest.first() else { return };
-            let Ok(at) = node.child(*first) else { return };
-            let child = &node.children[at].1;
-            let Some(after) = rest.strip_prefix(child.label.bytes()) else { return };
+            let Some(child) = after.first().and_then(|first| node.child_at(*first)) else { return };
             (node, rest) = (child, after);
         }
     }
@@ -150,8 +152,11 @@ impl<V> Radix<V> {
 
     /// The values whose keys are greater than `key`, in byte order of their keys. A reader resumes here after its last key.
     pub fn values_behind(&self, key: &[u8]) -> Values<'_, V> {
+        let mut node = &*self.root;
+        let Some(mut rest) = node.label.strip_from(key) else {
+            return Values::new((node.label.bytes() > key).then_some(node));
+        };
         let mut values = Values::new(None);
-        let (mut node, mut rest) = (&*self.root, key);
         loop {
             let Some(first) = rest.first() else {
                 values.push_children(&node.children);
@@ -206,7 +211,7 @@ impl<V> Radix<V> {
 
     /// The largest key and its value.
     pub fn last(&self) -> Option<(Vec<u8>, &V)> {
-        let (mut node, mut key) = (&*self.root, Vec::new());
+        let (mut node, mut key) = (&*self.root, self.root.label.bytes().to_vec());
         while let Some((_, child)) = node.children.last() {
             key.extend_from_slice(child.label.bytes());
             node = child;
@@ -217,16 +222,13 @@ impl<V> Radix<V> {
     /// Highest node whose keys all begin with `prefix`, with the part of its path beyond the prefix.
     fn subtree(&self, prefix: &[u8]) -> Option<(&Node<V>, &[u8])> {
         let (mut node, mut rest) = (&*self.root, prefix);
-        while let Some(first) = rest.first() {
-            let child = &node.children[node.child(*first).ok()?].1;
-            let label = child.label.bytes();
-            if let Some(beyond) = label.strip_prefix(rest) {
-                return Some((child, beyond));
+        loop {
+            if let Some(beyond) = node.label.bytes().strip_prefix(rest) {
+                return Some((node, beyond));
             }
-            rest = rest.strip_prefix(label)?;
-            node = child;
+            rest = node.label.strip_from(rest)?;
+            node = node.child_at(*rest.first()?)?;
         }
-        Some((node, &[]))
     }
 }
 
@@ -254,8 +256,15 @@ impl<V: Clone> Radix<V> {
     pub fn remove(&mut self, key: &[u8]) -> Option<V> {
         self.get(key)?;
         self.len -= 1;
-        if key.is_empty() {
-            return Arc::make_mut(&mut self.root).value.take();
+        if key.len() == self.root.label.bytes().len() {
+            let root = Arc::make_mut(&mut self.root);
+            let value = root.value.take();
+            match root.children.len() {
+                0 => root.label = Label::new(&[]),
+                1 => merge_with_only_child(root),
+                _ => {}
+            }
+            return value;
         }
         let (parent, at, _) = descend(&mut self.root, key);
         let child = Arc::make_mut(&mut parent.children[at].1);
@@ -273,7 +282,7 @@ impl<V: Clone> Radix<V> {
 
     /// Removes every key that begins with `prefix` and returns them as a tree of their own, with their whole keys.
     pub fn remove_prefix(&mut self, prefix: &[u8]) -> Radix<V> {
-        if prefix.is_empty() {
+        if self.root.label.bytes().starts_with(prefix) {
             return mem::take(self);
         }
         let Some(beyond) = self.subtree(prefix).map(|(_, beyond)| beyond.len()) else { return Radix::new() };
@@ -285,8 +294,7 @@ impl<V: Clone> Radix<V> {
         let own = node.label.bytes();
         debug_assert_eq!(own.len(), rest + beyond, "the label is what was left of the prefix and what lies beyond");
         node.label = Label::new(&[prefix, &own[own.len() - beyond..]].concat());
-        let root = Node { label: Label::new(&[]), value: None, children: Box::new([(prefix[0], cut)]) };
-        let mut removed = Radix { root: Arc::new(root), len: 0 };
+        let mut removed = Radix { root: cut, len: 0 };
         removed.len = removed.values().count();
         self.len -= removed.len;
         removed
@@ -296,7 +304,15 @@ impl<V: Clone> Radix<V> {
     fn slot_mut<'a>(root: &'a mut Arc<Node<V>>, key: &[u8]) -> &'a mut Option<V> {
         let mut node = Arc::make_mut(root);
         let mut rest = key;
+        if node.value.is_none() && node.children.is_empty() {
+            node.label = Label::new(key);
+        }
         loop {
+            rest = node.label.strip_from(rest).unwrap_or_else(|| {
+                let shared = shared_prefix(node.label.bytes(), rest);
+                split(node, shared);
+                &rest[shared..]
+            });
             let Some(first) = rest.first().copied() else { return &mut node.value };
             let at = match node.child(first) {
                 Ok(at) => at,
@@ -306,41 +322,30 @@ impl<V: Clone> Radix<V> {
                     at
                 }
             };
-            let child = Arc::make_mut(&mut node.children[at].1);
-            let shared = shared_prefix(child.label.bytes(), rest);
-            if shared < child.label.bytes().len() {
-                split(child, shared);
-            }
-            rest = &rest[shared..];
-            node = child;
+            node = Arc::make_mut(&mut node.children[at].1);
         }
     }
 
     /// Merges the node that lost the child towards `key` with its only other child, if the node has no value itself.
     fn merge_parent_of(&mut self, key: &[u8]) {
         let mut node = Arc::make_mut(&mut self.root);
-        let mut rest = key;
+        let mut passed = node.label.bytes().len();
         // Walk while the path exists: it ends at the node that lost its child.
-        while let Some(at) = rest.first().and_then(|first| node.child(*first).ok()) {
-            let length = node.children[at].1.label.bytes().len();
-            if !rest.starts_with(node.children[at].1.label.bytes()) {
-                return;
-            }
+        while let Some(at) = key.get(passed).and_then(|first| node.child(*first).ok()) {
             node = Arc::make_mut(&mut node.children[at].1);
-            rest = &rest[length..];
-            if node.value.is_none() && node.children.len() == 1 {
-                merge_with_only_child(node);
-                return;
-            }
+            passed += node.label.bytes().len();
+        }
+        if node.value.is_none() && node.children.len() == 1 {
+            merge_with_only_child(node);
         }
     }
 }
 
 /// Walks to the parent of the node in which `path` ends, and copies shared nodes on the way. Returns the parent, the child's
-/// position in it, and the number of path bytes that the child's label covers. The path must exist and not be empty.
+/// position in it, and the number of path bytes that the child's label covers. The path must exist and be longer than the root's label.
 fn descend<'a, V: Clone>(root: &'a mut Arc<Node<V>>, path: &[u8]) -> (&'a mut Node<V>, usize, usize) {
     let mut node = Arc::make_mut(root);
-    let mut rest = path;
+    let mut rest = &path[node.label.bytes().len()..];
     loop {
         #[expect(clippy::expect_used, reason = "cannot fail, as its text says")]
         let at = node.child(rest[0]).expect("the caller found this path before");

@@ -17,8 +17,18 @@ pub(crate) struct Index<T> {
     pub(crate) order: fn(&T, &T) -> Ordering,
 }
 
-/// Rows by an [`Index`]. Each group has a `Memo` for values derived from its rows, which is reset whenever the group changes.
+/// Rows by an [`Index`]. Each group has a `Memo` for values that are [derived](Derived) from its rows.
 pub(crate) struct Groups<T, Memo = ()>(Radix<Group<T, Memo>>);
+
+/// Value that is derived from the rows of a group.
+pub(crate) trait Derived<T>: Clone + Default {
+    /// Follows a change of the group. By default the value is reset.
+    fn update(&mut self, _change: RowChange<'_, T>) {
+        *self = Self::default();
+    }
+}
+
+impl<T> Derived<T> for () {}
 
 /// Rows with one key, at least one.
 struct Group<T, Memo> {
@@ -47,11 +57,6 @@ impl<T, Memo> Groups<T, Memo> {
         self.0.get(key).map(|group| group.rows.rows()).unwrap_or_default()
     }
 
-    /// Returns the rows of a group, from the first one on that is not less than the probe's key.
-    pub(crate) fn rows_from(&self, key: &[u8], probe: Probe<'_, T>) -> Rows<'_, T> {
-        self.0.get(key).map(|group| group.rows.rows_from(probe)).unwrap_or_default()
-    }
-
     /// Returns the groups whose keys begin with a prefix, in order of keys.
     pub(crate) fn groups<'a>(
         &'a self,
@@ -75,27 +80,29 @@ impl<T, Memo> Groups<T, Memo> {
     }
 }
 
-impl<T, Memo: Clone + Default> Groups<T, Memo> {
+impl<T, Memo: Derived<T>> Groups<T, Memo> {
     /// Adds a row, removes one, or replaces one by its next version, which may belong elsewhere.
     pub(crate) fn replace(&mut self, index: &Index<T>, old: Option<&Arc<T>>, new: Option<&Arc<T>>) {
-        let [old, new] = [old, new].map(|row| row.and_then(|row| Some(((index.group)(row)?, row))));
-        if let Some((key, old)) = &old
-            && !new.as_ref().is_some_and(|(new_key, new)| new_key == key && (index.order)(old, new).is_eq())
+        let old_key = old.and_then(|row| (index.group)(row));
+        let new_key = new.and_then(|row| (index.group)(row));
+        let stays = old_key == new_key;
+        if let Some(key) = &old_key
+            && !stays
         {
-            self.set(key, &|row| (index.order)(row, old), None);
+            self.change_group(index, key, (old, None));
         }
-        if let Some((key, new)) = new {
-            self.set(&key, &|row| (index.order)(row, new), Some(new));
+        if let Some(key) = &new_key {
+            self.change_group(index, key, (old.filter(|_| stays), new));
         }
     }
 
-    fn set(&mut self, key: &[u8], probe: Probe<'_, T>, row: Option<&Arc<T>>) {
+    fn change_group(&mut self, index: &Index<T>, key: &[u8], change: RowChange<'_, T>) {
         let group = self.0.get_or_insert_with(key, || Group { rows: Sorted::default(), memo: Memo::default() });
-        group.rows.set(probe, row);
+        group.rows.replace(index.order, change);
         if group.rows.is_empty() {
             self.0.remove(key);
         } else {
-            group.memo = Memo::default();
+            group.memo.update(change);
         }
     }
 }

@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock, Weak};
 
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
-use proconsul_msgpack::{GoStr, encode_into, same_unknown_fields};
+use proconsul_msgpack::{Carrier, GoStr, encode_into, same_unknown_fields};
 use proconsul_structs::{List, check::HealthCheck, service::NodeService};
 
 /// Capacity below which the table does not shrink.
@@ -64,6 +64,33 @@ impl<T: Internable> Interned<T> {
         let weak: Weak<Slot<T>> = Arc::downgrade(&slot);
         TABLE.lock().insert(hash, weak);
         Self(slot)
+    }
+}
+
+/// Large type of which consecutive rows usually have the same value. Comparing two values costs a fraction of describing one.
+pub(crate) trait Template: Internable + Sized {
+    /// The latest value that [compares exactly](Self::compares_exactly).
+    fn latest() -> &'static Latest<Self>;
+
+    /// True only if every value that is [the same](Internable::is_same) also has the same description. That rules out untyped values.
+    fn compares_exactly(&self) -> bool;
+}
+
+/// Weak reference to an interned value.
+pub(crate) struct Latest<T>(Mutex<Weak<Slot<T>>>);
+
+impl<T: Template> Interned<T> {
+    /// Like [`new`](Self::new), but tries the latest value first.
+    pub(crate) fn template(value: T) -> Self {
+        let latest = T::latest().0.lock().upgrade();
+        if let Some(latest) = latest.filter(|latest| latest.value.is_same(&value)) {
+            return Self(latest);
+        }
+        let interned = Self::new(value);
+        if interned.compares_exactly() {
+            *T::latest().0.lock() = Arc::downgrade(&interned.0);
+        }
+        interned
     }
 }
 
@@ -151,6 +178,28 @@ impl Internable for HealthCheck {
     }
 }
 
+impl Template for NodeService {
+    fn latest() -> &'static Latest<Self> {
+        static LATEST: Latest<NodeService> = Latest(Mutex::new(Weak::new()));
+        &LATEST
+    }
+
+    fn compares_exactly(&self) -> bool {
+        self.proxy == Default::default() && self.connect.sidecar_service.is_none() && !self.may_have_unknown_fields()
+    }
+}
+
+impl Template for HealthCheck {
+    fn latest() -> &'static Latest<Self> {
+        static LATEST: Latest<HealthCheck> = Latest(Mutex::new(Weak::new()));
+        &LATEST
+    }
+
+    fn compares_exactly(&self) -> bool {
+        !self.may_have_unknown_fields()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proconsul_msgpack::Value;
@@ -174,7 +223,7 @@ mod tests {
         let [one, other] = [0.0, -0.0].map(|number| {
             let mut service = NodeService::default();
             service.proxy.config = Some([("key".into(), Value::F64(number))].into());
-            Interned::new(service)
+            Interned::template(service)
         });
         assert!(one == other && !one.is(&other));
     }

@@ -8,8 +8,8 @@ mod tests;
 
 use std::cmp::Ordering;
 use std::ops::Range;
-use std::slice;
 use std::sync::Arc;
+use std::{ptr, slice};
 
 use smallvec::SmallVec;
 
@@ -25,7 +25,7 @@ pub(crate) type Probe<'a, T> = &'a dyn Fn(&T) -> Ordering;
 pub(crate) type RowChange<'a, T> = (Option<&'a Arc<T>>, Option<&'a Arc<T>>);
 
 /// Rows in the order that the probes of its callers define. Clones share their nodes.
-pub(super) enum Sorted<T> {
+pub(crate) enum Sorted<T> {
     Leaf(Arc<[Arc<T>]>),
     Branch(Arc<[Sorted<T>]>),
 }
@@ -55,13 +55,13 @@ impl<T> Sorted<T> {
     /// Returns the row with the key.
     pub(super) fn find(&self, probe: Probe<'_, T>) -> Option<&Arc<T>> {
         match self {
-            Leaf(rows) => rows.get(rows.binary_search_by(|row| probe(row)).ok()?),
+            Leaf(rows) => rows.get(search(rows, probe).ok()?),
             Branch(children) => children[last_child(children, |row| probe(row).is_le())].find(probe),
         }
     }
 
     /// Returns all rows.
-    pub(super) fn rows(&self) -> Rows<'_, T> {
+    pub(crate) fn rows(&self) -> Rows<'_, T> {
         match self {
             Leaf(rows) => Rows { leaf: rows.iter(), branches: Vec::new() },
             Branch(children) => Rows { leaf: [].iter(), branches: vec![children.iter()] },
@@ -69,7 +69,7 @@ impl<T> Sorted<T> {
     }
 
     /// Returns the rows from the first one on that is not less than the key.
-    pub(super) fn rows_from(&self, probe: Probe<'_, T>) -> Rows<'_, T> {
+    pub(crate) fn rows_from(&self, probe: Probe<'_, T>) -> Rows<'_, T> {
         let (mut node, mut branches) = (self, Vec::new());
         loop {
             match node {
@@ -85,8 +85,21 @@ impl<T> Sorted<T> {
         }
     }
 
+    /// Adds a row, removes one, or replaces one by its next version, which may have another place in the order.
+    pub(crate) fn replace(&mut self, order: fn(&T, &T) -> Ordering, (old, new): RowChange<'_, T>) {
+        let successor = new.filter(|new| old.is_some_and(|old| order(old, new).is_eq()));
+        if let Some(old) = old {
+            self.set(&|row| if ptr::eq(row, &**old) { Ordering::Equal } else { order(row, old) }, successor);
+        }
+        if let Some(new) = new
+            && successor.is_none()
+        {
+            self.set(&|row| order(row, new), Some(new));
+        }
+    }
+
     /// Adds or replaces the row with the key, or removes it if `row` is `None`.
-    pub(super) fn set(&mut self, probe: Probe<'_, T>, row: Option<&Arc<T>>) {
+    fn set(&mut self, probe: Probe<'_, T>, row: Option<&Arc<T>>) {
         *self = match self.edited(probe, row).split_if_wide() {
             (left, Some(right)) => Branch(Arc::new([left, right])),
             (Branch(children), None) if children.len() == 1 => children[0].clone(),
@@ -98,7 +111,7 @@ impl<T> Sorted<T> {
     fn edited(&self, probe: Probe<'_, T>, row: Option<&Arc<T>>) -> Self {
         match self {
             Leaf(rows) => {
-                let place = rows.binary_search_by(|row| probe(row)).map_or_else(|at| at..at, |at| at..at + 1);
+                let place = search(rows, probe).map_or_else(|at| at..at, |at| at..at + 1);
                 Leaf(spliced(rows, place, row.cloned(), None))
             }
             Branch(children) => {
@@ -154,6 +167,20 @@ impl<T> Sorted<T> {
             _ => false,
         }
     }
+}
+
+/// Like `binary_search_by`, but it stops at the match. That spares two of five comparisons among ten rows, and these compare strings.
+fn search<T>(rows: &[Arc<T>], probe: Probe<'_, T>) -> Result<usize, usize> {
+    let mut open = 0..rows.len();
+    while !open.is_empty() {
+        let middle = open.start.midpoint(open.end);
+        match probe(&rows[middle]) {
+            Ordering::Less => open.start = middle + 1,
+            Ordering::Greater => open.end = middle,
+            Ordering::Equal => return Ok(middle),
+        }
+    }
+    Err(open.start)
 }
 
 /// Position of the last child whose first row is `before` the key, or of the first child.

@@ -22,6 +22,16 @@ impl Label {
         Label::Inline { length: from.len() as u8, bytes }
     }
 
+    /// Returns the rest of a key that begins with this label.
+    #[inline]
+    pub(super) fn strip_from<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        match (self.bytes(), key) {
+            // Most inner labels have one byte, and a comparison of unknown length is a function call.
+            ([only], [first, rest @ ..]) => (only == first).then_some(rest),
+            (label, _) => key.strip_prefix(label),
+        }
+    }
+
     #[inline]
     pub(super) fn bytes(&self) -> &[u8] {
         match self {

@@ -44,11 +44,17 @@ fn model_below(model: &BTreeMap<Vec<u8>, u32>, prefix: &[u8]) -> Vec<(Vec<u8>, u
     model.iter().filter(|(key, _)| key.starts_with(prefix)).map(|(key, value)| (key.clone(), *value)).collect()
 }
 
-/// Checks that below the root, a node without a value has at least two children, and that every child is stored under its first
-/// byte.
+/// Checks that a node without a value has at least two children, and that every child is stored under its first byte.
 fn assert_shape(tree: &Radix<u32>) {
     let mut ahead: Vec<&Node<u32>> = vec![&tree.root];
-    assert!(tree.root.label.bytes().is_empty());
+    if tree.is_empty() {
+        assert!(tree.root.label.bytes().is_empty() && tree.root.children.is_empty());
+    } else {
+        assert!(
+            tree.root.value.is_some() || tree.root.children.len() >= 2,
+            "a root that could be joined with its child"
+        );
+    }
     while let Some(node) = ahead.pop() {
         for (first, child) in &node.children {
             assert_eq!(child.label.bytes().first(), Some(first));
@@ -56,6 +62,45 @@ fn assert_shape(tree: &Radix<u32>) {
             ahead.push(child);
         }
         assert!(node.children.windows(2).all(|pair| pair[0].0 < pair[1].0));
+    }
+}
+
+/// Random keys rarely have a common prefix. This tries every set of a few keys that do, with every probe and removal.
+#[test]
+fn a_root_with_a_label_reads_and_shrinks_like_an_ordered_map() {
+    let keys: [&[u8]; 6] = [b"", b"bb", b"bbb", b"bbba", b"bbbcc", b"bc"];
+    let others: [&[u8]; 6] = [b"a", b"b", b"ba", b"bbbc", b"bbbccc", b"c"];
+    for set in 0..1 << keys.len() {
+        let pairs = keys.iter().map(|key| key.to_vec()).zip(0u32..);
+        let model: BTreeMap<_, _> = pairs.filter(|(_, bit)| set >> bit & 1 == 1).collect();
+        let mut tree = Radix::new();
+        for (key, value) in model.iter().rev() {
+            tree.insert(key, *value);
+        }
+        assert_eq!(tree.last(), model.last_key_value().map(|(key, value)| (key.clone(), value)));
+        let values_where = |holds: &dyn Fn(&[u8]) -> bool| -> Vec<&u32> {
+            model.iter().filter(|(key, _)| holds(key)).map(|(_, value)| value).collect()
+        };
+        for probe in keys.into_iter().chain(others) {
+            assert_eq!(listed(&tree, probe), model_below(&model, probe));
+            assert!(tree.values_behind(probe).eq(values_where(&|key| key > probe)));
+            let mut on_the_way = Vec::new();
+            tree.on_the_way_to(probe, |value| on_the_way.push(value));
+            assert_eq!(on_the_way, values_where(&|key| probe.starts_with(key)));
+
+            let mut without_key = tree.clone();
+            assert_eq!(without_key.remove(probe).as_ref(), model.get(probe));
+            let mut without_prefix = tree.clone();
+            let removed = without_prefix.remove_prefix(probe);
+            assert_eq!(listed(&removed, b""), model_below(&model, probe));
+            for (after, gone) in
+                [(&without_key, values_where(&|key| key == probe)), (&without_prefix, removed.values().collect())]
+            {
+                let changes = after.since(&tree, b"").filter(|(old, new)| old != new);
+                assert!(changes.eq(gone.into_iter().map(|old| (Some(old), None))));
+            }
+            [&tree, &without_key, &without_prefix, &removed].into_iter().for_each(assert_shape);
+        }
     }
 }
 

@@ -17,6 +17,7 @@ impl Transaction<'_> {
     pub(super) fn register(&mut self, request: &RegisterRequest) -> Result<(), WireText> {
         let peer = Peer::named(&request.peer_name);
         one_peer(request)?;
+        self.changes.reserve_for_instance();
         if !(request.skip_node_update && self.tables.has_node(peer, &request.node)) {
             self.ensure_node(node_of(request)).map_err(|cause| WireText::failed_inserting_node(&cause))?;
         }
@@ -40,8 +41,9 @@ impl Transaction<'_> {
             let text = format!("check node {} does not match node {}", GoQuoted(&own), GoQuoted(&other));
             return Err(WireText::other(text));
         }
-        let check = HealthCheck { peer_name: request.peer_name.clone(), ..check.clone() };
-        let node = check.node.clone();
+        let node = &check.node;
+        let mut check = check.clone();
+        check.peer_name = request.peer_name.clone();
         self.ensure_check(check).map_err(|cause| WireText::failed_inserting_check(&node.to_str_lossy(), &cause))
     }
 
@@ -49,6 +51,7 @@ impl Transaction<'_> {
     /// error.
     pub(super) fn deregister(&mut self, request: &DeregisterRequest) {
         let peer = Peer::named(&request.peer_name);
+        self.changes.reserve_for_instance();
         if !request.service_id.is_empty() {
             self.delete_service(peer, &request.node, &request.service_id);
         } else if !request.check_id.is_empty() {

@@ -3,6 +3,7 @@
 //! Source: `catalog.go`; golden cases `catalog/register-check`, `catalog/register-checks-list`,
 //! `catalog/deregister-check`.
 
+mod by_instance; // a node's checks, ordered by their instances
 mod row; // a check as it is stored
 
 use super::keys::of_peer;
@@ -11,8 +12,8 @@ use super::{StoredInstance, Tables, same};
 use crate::compact::{Groups, Index, Rows, compare_folded};
 use crate::fold;
 use crate::peer::{Peer, PeeredName};
-use crate::radix::Key;
 use crate::watch::{Change, Watch, WatchSet};
+use by_instance::ChecksByInstance;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
 use proconsul_structs::check::{ANY, CRITICAL, HealthCheck, PASSING};
@@ -20,13 +21,12 @@ use proconsul_structs::conditions::satisfies;
 pub use row::StoredCheck;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Number of nodes from which on a list of checks watches all nodes instead of single ones.
 const NODE_WATCHES_MAX: usize = 64;
 
-pub(super) const BY_NODE: Index<StoredCheck> = Index { group: node_key, order: StoredCheck::by_id };
-const BY_INSTANCE: Index<StoredCheck> = Index { group: node_key, order: StoredCheck::by_instance_and_id };
+pub(super) const BY_NODE: Index<StoredCheck> =
+    Index { group: |it| Some(of_peer(it.peer(), [it.node_name()])), order: StoredCheck::by_id };
 const BY_SERVICE: Index<StoredCheck> = Index {
     group: |it| (!it.service_name().is_empty()).then(|| of_peer(it.peer(), [it.service_name()])),
     order: StoredCheck::by_node_and_id,
@@ -37,31 +37,15 @@ const BY_STATE: Index<StoredCheck> = Index {
     order: StoredCheck::by_node_and_id,
 };
 
-fn node_key(check: &StoredCheck) -> Option<Key> {
-    Some(of_peer(check.peer(), [check.node_name()]))
-}
-
 fn is_passing(status: &[u8]) -> bool {
     compare_folded(status, PASSING.as_bytes()).is_eq()
-}
-
-/// Number of one version of a node's checks, unique in the process. It serves caches, and is no part of the replicated state.
-#[derive(Clone, Copy)]
-struct Version(u64);
-
-impl Default for Version {
-    fn default() -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(1);
-        Self(NEXT.fetch_add(1, Relaxed))
-    }
 }
 
 /// Checks by node and id; by node, service id and check id; by service name, node and id; and by state, node and id. The peer
 /// comes first in each.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct CheckTable {
-    pub(super) by_node: Groups<StoredCheck>,
-    by_instance: Groups<StoredCheck, Version>,
+    pub(super) by_node: Groups<StoredCheck, ChecksByInstance>,
     by_service: Groups<StoredCheck>,
     by_state: Groups<StoredCheck>,
 }
@@ -83,8 +67,7 @@ impl CheckTable {
         node: &[u8],
         service_id: &[u8],
     ) -> impl Iterator<Item = &Arc<StoredCheck>> {
-        let probe = move |check: &StoredCheck| compare_folded(check.service_id(), service_id);
-        self.by_instance.rows_from(&of_peer(peer, [node]), &probe).take_while(move |check| probe(check).is_eq())
+        ChecksByInstance::of(self.by_node.memo(&of_peer(peer, [node])), service_id)
     }
 
     /// The checks that count for an instance: first the checks of its node, then the instance's checks.
@@ -92,10 +75,9 @@ impl CheckTable {
         &'a self,
         instance: &'a StoredInstance,
     ) -> impl Iterator<Item = &'a Arc<StoredCheck>> {
-        let (key, id) = (of_peer(instance.peer(), [instance.node_name()]), instance.id());
-        let probe = move |check: &StoredCheck| compare_folded(check.service_id(), id);
-        let own = self.by_instance.rows_from(&key, &probe).take_while(move |it| !id.is_empty() && probe(it).is_eq());
-        self.by_instance.rows(&key).take_while(|check| check.service_id().is_empty()).chain(own)
+        let checks = self.by_node.memo(&of_peer(instance.peer(), [instance.node_name()]));
+        let id = instance.id();
+        ChecksByInstance::of(checks, b"").chain(ChecksByInstance::of(checks.filter(|_| !id.is_empty()), id))
     }
 
     /// Every check, peer by peer.
@@ -113,17 +95,14 @@ impl CheckTable {
         self.of_instance(peer, node, service_id).map(|check| check.id().into()).collect()
     }
 
-    /// Stores a check. Returns the row that it has replaced, and the new row.
-    pub(super) fn insert(&mut self, check: HealthCheck) -> (Option<Arc<StoredCheck>>, Arc<StoredCheck>) {
-        let new = Arc::new(StoredCheck::new(check));
-        let old = self.get(new.peer(), new.node_name(), new.id()).cloned();
-        self.replace(old.as_ref(), Some(&new));
-        (old, new)
+    /// Restores a check as a snapshot has it.
+    pub(super) fn restore(&mut self, check: HealthCheck) {
+        let old = self.get(peer_of(&check), &check.node, &check.check_id).cloned();
+        self.replace(old.as_ref(), Some(&Arc::new(StoredCheck::new(check))));
     }
 
     fn replace(&mut self, old: Option<&Arc<StoredCheck>>, new: Option<&Arc<StoredCheck>>) {
         self.by_node.replace(&BY_NODE, old, new);
-        self.by_instance.replace(&BY_INSTANCE, old, new);
         self.by_service.replace(&BY_SERVICE, old, new);
         self.by_state.replace(&BY_STATE, old, new);
     }
@@ -243,7 +222,7 @@ impl Tables {
     /// Returns a number for the checks on an instance's node. If it is equal in two states, so are the rows of these checks.
     #[doc(hidden)]
     pub fn checks_version(&self, instance: &StoredInstance) -> u64 {
-        self.checks.by_instance.memo(&of_peer(instance.peer(), [instance.node_name()])).map_or(0, |version| version.0)
+        self.checks.by_node.memo(&of_peer(instance.peer(), [instance.node_name()])).map_or(0, |checks| checks.version)
     }
 
     /// One check as it is stored. Watches nothing.
@@ -270,7 +249,7 @@ impl Tables {
             let service = self.services.get(peer_of(check), &check.node, &check.service_id);
             let service = service.ok_or("Missing service registration")?;
             check.service_name = service.name().clone();
-            check.service_tags = service.tags().clone();
+            check.service_tags.clone_from(service.tags());
         }
         Ok(())
     }
@@ -322,21 +301,32 @@ impl Transaction<'_> {
         }
         self.tables.join_service(&mut check)?;
         let existing = self.tables.checks.get(peer, &check.node, &check.check_id);
-        let is_changed = existing.is_none_or(|existing| !same::check(&existing.check(), &check));
+        let is_changed = existing
+            .is_none_or(|existing| existing.has_other_result(&check) || !same::check(&existing.check(), &check));
         check.raft_index.create_index = existing.map_or(self.index, |existing| existing.raft_index().create_index);
         check.raft_index.modify_index = self.index;
         if check.status == CRITICAL && peer.is_local() {
+            // A session that ends may change this very check, so its row is looked up again.
             self.end_sessions_of_check(&check.node, &check.check_id);
-        }
-        if is_changed {
-            self.put_check(check);
+            if is_changed {
+                self.put_check(check);
+            }
+        } else if is_changed {
+            self.replace_check(existing.cloned(), check);
         }
         Ok(())
     }
 
     /// Stores a check as it is.
     pub(super) fn put_check(&mut self, check: HealthCheck) {
-        let (old, check) = self.tables.checks.insert(check);
+        let old = self.tables.checks.get(peer_of(&check), &check.node, &check.check_id).cloned();
+        self.replace_check(old, check);
+    }
+
+    /// Like [`put_check`](Self::put_check), for a caller that has looked up the stored row.
+    fn replace_check(&mut self, old: Option<Arc<StoredCheck>>, check: HealthCheck) {
+        let check = Arc::new(StoredCheck::new(check));
+        self.tables.checks.replace(old.as_ref(), Some(&check));
         self.touch_checks(check.peer());
         if let Some(old) = old {
             self.check_moved(&old, &check);
@@ -353,7 +343,7 @@ impl Transaction<'_> {
         self.touch_checks(peer);
         if old.service_id().is_empty() {
             self.touch_services(peer);
-        } else {
+        } else if self.written_instance_of(&old).is_none_or(|instance| instance.name() != old.service_name()) {
             // This is the service's name as of the check's last change. The service may have another one by now.
             self.touch_service(peer, old.service_name());
         }

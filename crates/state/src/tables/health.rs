@@ -35,6 +35,7 @@ use proconsul_structs::check::HealthCheck;
 use proconsul_structs::folded;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::service::ServiceKind;
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -43,7 +44,8 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct StoredHealth {
     instance: Arc<StoredInstance>,
-    checks: Box<[Arc<StoredCheck>]>,
+    /// Most instances have one check, and so has their node.
+    checks: SmallVec<[Arc<StoredCheck>; 2]>,
 }
 
 impl StoredHealth {
@@ -55,6 +57,12 @@ impl StoredHealth {
     /// Number of the checks that count for the instance.
     pub fn check_count(&self) -> usize {
         self.checks.len()
+    }
+
+    /// True if both consist of the same rows. Rows are replaced when they change, never edited.
+    pub(super) fn has_rows_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.instance, &other.instance)
+            && self.checks.iter().map(Arc::as_ptr).eq(other.checks.iter().map(Arc::as_ptr))
     }
 
     /// Builds the form that responses show.

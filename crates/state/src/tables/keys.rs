@@ -1,12 +1,23 @@
 //! Keys of secondary indexes: several names in one byte string, which sorts by the first name, then by the next.
 
+use crate::compact::is_plain;
 use crate::fold::fold;
 use crate::peer::Peer;
-use crate::radix::Key;
+use crate::radix::{INLINE_KEY_BYTES, Key};
 
 /// Like [`compose`], with the peer's name in front.
 #[inline]
 pub(crate) fn of_peer<const N: usize>(peer: Peer<'_>, names: [&[u8]; N]) -> Key {
+    if let [name] = names[..]
+        && peer.is_local()
+        && name.len() + 2 * END.len() <= INLINE_KEY_BYTES
+        && is_plain(name)
+    {
+        // Nearly all lookups take this way. The ends of both names are zeros, so only the name has to be written.
+        let mut bytes = [0; INLINE_KEY_BYTES];
+        bytes[END.len()..][..name.len()].copy_from_slice(name);
+        return Key::from_buf_and_len(bytes, name.len() + 2 * END.len());
+    }
     let mut key = Key::new();
     append(&mut key, peer.name());
     names.iter().for_each(|name| append(&mut key, name));
@@ -38,18 +49,6 @@ fn append_folded(key: &mut Key, name: &[u8]) {
             key.extend_from_slice(&[0, ESCAPED]);
         }
         key.extend_from_slice(piece);
-    }
-}
-
-/// True only if a name needs neither folding nor escaping. Digits, lower case letters, `-`, `.`, `:` and `/` all have the bit 0x20, which
-/// upper case letters and zero lack, so eight bytes are checked at once.
-fn is_plain(name: &[u8]) -> bool {
-    const CHECKED: u64 = u64::from_ne_bytes([0x80 | 0x20; 8]);
-    const EXPECTED: u64 = u64::from_ne_bytes([0x20; 8]);
-    let is_plain_word = |word: &[u8; 8]| u64::from_ne_bytes(*word) & CHECKED == EXPECTED;
-    match name.last_chunk() {
-        Some(last) => is_plain_word(last) && name.as_chunks().0.iter().all(is_plain_word),
-        None => name.iter().all(|byte| byte & CHECKED as u8 == EXPECTED as u8),
     }
 }
 
@@ -86,6 +85,13 @@ mod tests {
                 name[place] = byte;
                 assert_eq!(decompose(&compose(&[&name])), [fold(&name).into_owned()]);
             }
+        }
+    }
+
+    #[test]
+    fn a_local_key_is_composed_like_any_other() {
+        for name in (0..70).flat_map(|length| [b'a', b'A', 0].map(|byte| vec![byte; length])) {
+            assert_eq!(of_peer(Peer::LOCAL, [&name]), compose(&[b"", &name]));
         }
     }
 

@@ -103,7 +103,7 @@ impl Tables {
         }
         let index = check.raft_index.modify_index;
         self.indexes.touch(peer, |it| it.checks = it.checks.max(index));
-        self.checks.insert(check);
+        self.checks.restore(check);
         Ok(())
     }
 

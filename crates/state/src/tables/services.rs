@@ -147,20 +147,32 @@ impl Transaction<'_> {
         self.add_virtual_ip(&mut service)?;
         let existing = self.tables.services.get(peer, node, &service.id);
         if !existing.is_some_and(|existing| same::service(&existing.service(), &service)) {
-            self.put_instance(node, service, host);
+            self.replace_instance(existing.cloned(), node, service, host);
         }
         Ok(())
     }
 
     /// Stores an instance, whether or not it differs from the stored one. `node` is the host's name as the registration spelled it.
-    pub(super) fn put_instance(&mut self, node: &[u8], mut service: NodeService, host: Arc<Node>) {
+    pub(super) fn put_instance(&mut self, node: &[u8], service: NodeService, host: Arc<Node>) {
         let old = self.tables.services.get(Peer::named(&service.peer_name), node, &service.id).cloned();
+        self.replace_instance(old, node, service, host);
+    }
+
+    /// Like [`put_instance`](Self::put_instance), for a caller that has looked up the stored row.
+    fn replace_instance(
+        &mut self,
+        old: Option<Arc<StoredInstance>>,
+        node: &[u8],
+        mut service: NodeService,
+        host: Arc<Node>,
+    ) {
         let create_index = old.as_ref().map_or(self.index, |old| old.raft_index().create_index);
         service.raft_index = RaftIndex { create_index, modify_index: self.index };
         let new = Arc::new(StoredInstance::new(node, service, host));
         self.tables.services.replace(old.as_ref(), Some(&new));
         self.add_kind_names(&new);
         self.instance_changed(&new);
+        self.written_instance = Some(Arc::clone(&new));
         if let Some(old) = &old {
             self.touch_links_of_instance(old);
             self.names_removed(old, Some(&new));
@@ -171,9 +183,11 @@ impl Transaction<'_> {
     /// Removes an instance with its checks. Does nothing if there is none.
     pub(super) fn delete_service(&mut self, peer: Peer<'_>, node: &[u8], id: &[u8]) {
         let Some(old) = self.tables.services.get(peer, node, id).cloned() else { return };
+        self.written_instance = Some(Arc::clone(&old));
         for check in self.tables.checks.ids_of(peer, node, id) {
             self.delete_check(peer, node, &check);
         }
+        self.written_instance = None;
         self.touch_checks(peer);
         self.tables.services.replace(Some(&old), None);
         self.instance_changed(&old);
@@ -222,14 +236,29 @@ impl Transaction<'_> {
             return;
         }
         let rows: Vec<_> = self.tables.services.on(peer, node).cloned().collect();
-        rows.iter().for_each(|row| self.touch_names_of(row));
+        for of_one_kind in rows.chunk_by(|one, next| one.kind() == next.kind()) {
+            of_one_kind.iter().for_each(|row| self.touch_service_and_destination(row));
+            self.touch_kind(&of_one_kind[0]);
+        }
     }
 
     /// Touches the service of a check that changed. Its row stays the same.
     pub(super) fn touch_service_of_check(&mut self, check: &StoredCheck) {
-        if let Some(instance) = self.tables.services.get(check.peer(), check.node_name(), check.service_id()).cloned() {
+        if self.written_instance_of(check).is_none()
+            && let Some(instance) =
+                self.tables.services.get(check.peer(), check.node_name(), check.service_id()).cloned()
+        {
             self.touch_names_of(&instance);
         }
+    }
+
+    /// Returns the [written instance](Self::written_instance) if a check names it in the same spelling.
+    pub(super) fn written_instance_of(&self, check: &StoredCheck) -> Option<&StoredInstance> {
+        self.written_instance.as_deref().filter(|instance| {
+            instance.id() == check.service_id()
+                && instance.node_name() == check.node_name()
+                && instance.peer_name() == check.peer_name()
+        })
     }
 
     fn add_virtual_ip(&mut self, service: &mut NodeService) -> Result<(), String> {
@@ -267,12 +296,16 @@ impl Transaction<'_> {
     }
 
     fn touch_names_of(&mut self, row: &StoredInstance) {
+        self.touch_service_and_destination(row);
+        self.touch_kind(row);
+    }
+
+    fn touch_service_and_destination(&mut self, row: &StoredInstance) {
         let peer = row.peer();
         self.touch_service(peer, row.name());
         if let Some(destination) = row.destination() {
             self.touch_connect(peer, destination);
         }
-        self.touch_kind(row);
     }
 
     fn touch_kind(&mut self, row: &StoredInstance) {
@@ -292,12 +325,14 @@ impl Transaction<'_> {
     /// Handles names that an instance no longer has. A name that lost its last instance keeps only the index of its extinction.
     /// Consul counts only removals: when an instance takes another name, or the last proxy for a name goes, the indexes of the
     /// old name stay as they are. Waiters are then woken through `passed_over`.
+    ///
+    /// The caller has [touched](Self::instance_changed) the new instance or, if there is none, the old one.
     fn names_removed(&mut self, old: &StoredInstance, new: Option<&StoredInstance>) {
         let peer = old.peer();
         if !new.is_some_and(|new| fold::same(old.name(), new.name())) {
             self.name_removed(old, new.is_some());
         }
-        if !new.is_some_and(|new| old.kind() == new.kind()) {
+        if new.is_some_and(|new| old.kind() != new.kind()) {
             self.touch_kind(old);
         }
         self.kind_removed(old);
@@ -323,14 +358,12 @@ impl Transaction<'_> {
     /// Handles an instance that no longer has its name. It may have another one.
     fn name_removed(&mut self, old: &StoredInstance, renamed: bool) {
         let (peer, name) = (old.peer(), old.name());
-        self.changes.note(Change::Service(PeeredName::new(peer, name)));
-        self.changes.note(Change::Health(PeeredName::new(peer, name)));
         let is_left = self.tables.services.has_instance_of(peer, name);
         if renamed {
+            self.changes.note(Change::Service(PeeredName::new(peer, name)));
+            self.changes.note(Change::Health(PeeredName::new(peer, name)));
             self.pass_over(peer);
-        } else if is_left {
-            self.touch_service(peer, name);
-        } else {
+        } else if !is_left {
             self.tables.indexes.forget_service(peer, name);
             let index = self.index;
             self.tables.indexes.touch(peer, |own| own.service_extinction = index);

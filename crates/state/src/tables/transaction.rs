@@ -1,8 +1,9 @@
 //! State of one entry while it is applied.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::Tables;
+use super::{StoredInstance, Tables};
 use crate::peer::{Peer, PeeredName};
 use crate::watch::{Change, Changes};
 use crate::{LockDelay, ResourceEvent};
@@ -18,6 +19,8 @@ pub(super) struct Transaction<'a> {
     pub(super) resource: Option<ResourceEvent>,
     /// Within [`batched`](Self::batched): the nodes whose instances are touched already, and whether their rows are outdated.
     pub(super) visited_nodes: Option<BTreeMap<PeeredName, bool>>,
+    /// The instance that was stored last, or is being removed. That write touches its names, so the writes of its checks need not.
+    pub(super) written_instance: Option<Arc<StoredInstance>>,
 }
 
 impl<'a> Transaction<'a> {
@@ -30,6 +33,7 @@ impl<'a> Transaction<'a> {
             lock_delays: Vec::new(),
             resource: None,
             visited_nodes: None,
+            written_instance: None,
         }
     }
 }

@@ -80,6 +80,12 @@ impl Changes {
         self.facts.push(change);
     }
 
+    /// Makes room for the changes of a registration or deregistration, so that the list does not grow step by step.
+    pub(crate) fn reserve_for_instance(&mut self) {
+        const USUAL_CHANGES: usize = 12;
+        self.facts.reserve(USUAL_CHANGES);
+    }
+
     /// Records that a whole tree of keys was deleted.
     pub(crate) fn note_tree(&mut self) {
         self.tree = true;

@@ -29,7 +29,7 @@ pub struct StoredCheck {
     lent: OnceLock<Arc<HealthCheck>>,
 }
 
-/// Returns the strings that a row holds itself. The accessors of [`StoredCheck`] rely on the positions of the first five.
+/// Returns the strings that a row holds itself. The accessors of [`StoredCheck`] rely on the positions of the first six.
 fn own_texts(check: &mut HealthCheck) -> [&mut GoStr; 12] {
     let HealthCheck { check_id, service_id, node, status, name, output, definition, .. } = check;
     let HealthCheckDefinition { http, tcp, udp, grpc, h2ping, alias_service, .. } = definition;
@@ -72,7 +72,7 @@ impl StoredCheck {
         let (service_name, service_tags) = (take(&mut check.service_name), Tags::new(check.service_tags.take()));
         let raft_index = take(&mut check.raft_index);
         let profile =
-            Interned::new(Profile { service_name, service_tags, long_output, template: Interned::new(check) });
+            Interned::new(Profile { service_name, service_tags, long_output, template: Interned::template(check) });
         Self { profile, texts: texts.finish(), raft_index, lent: OnceLock::new() }
     }
 
@@ -128,6 +128,12 @@ impl StoredCheck {
     /// Its name, for people.
     pub fn name(&self) -> &[u8] {
         self.texts.get(4)
+    }
+
+    /// True if a check has another status or output. Most changes are found by this, without building the stored check.
+    pub(super) fn has_other_result(&self, check: &HealthCheck) -> bool {
+        let output = self.profile.long_output.as_deref().unwrap_or_else(|| self.texts.get(5));
+        self.status() != check.status.as_bytes() || output != check.output.as_bytes()
     }
 
     /// Name of its service as of the check's last change.

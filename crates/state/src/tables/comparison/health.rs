@@ -1,5 +1,6 @@
 //! Service instances that differ between two states, with the checks that count for them.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -36,8 +37,8 @@ impl InstancesByName {
         self.0.entry(PeeredName::new(instance.peer(), name)).or_default().push(Arc::clone(instance));
     }
 
-    fn get(&self, peer: Peer<'_>, name: &[u8]) -> impl Iterator<Item = &StoredInstance> {
-        self.0.get(&PeeredName::new(peer, name)).into_iter().flatten().map(Arc::as_ref)
+    fn get(&self, peer: Peer<'_>, name: &[u8]) -> impl Iterator<Item = &Arc<StoredInstance>> {
+        self.0.get(&PeeredName::new(peer, name)).into_iter().flatten()
     }
 }
 
@@ -60,8 +61,15 @@ impl Comparison<'_> {
     /// Like [`instances`](Self::instances), without building the result.
     #[doc(hidden)]
     pub fn stored_instances(&self, peer: Peer<'_>, service: &[u8]) -> Vec<Difference<StoredHealth>> {
-        let has_name = |_: &Tables, instance: &StoredInstance| fold::same(instance.name(), service);
-        self.differences(peer, self.touched_instances(peer, service), has_name)
+        let mut rows = self.changed_instances(peer, service);
+        // An instance that is not among these has the same row in both states. The sort is stable, so a changed row stays the first.
+        rows.extend(self.checked().by_service.get(peer, service).map(|row| (Some(row), Some(row))));
+        let order = |one: &RowChange<'_, StoredInstance>, other: &RowChange<'_, StoredInstance>| {
+            either(*one).zip(either(*other)).map_or(Ordering::Equal, |(one, other)| one.by_node_and_id(other))
+        };
+        rows.sort_by(order);
+        rows.dedup_by(|one, other| order(one, other).is_eq());
+        rows.into_iter().filter_map(|rows| self.difference(rows)).collect()
     }
 
     /// The endpoints by which the mesh reaches a name, as [`Tables::check_connect_service_nodes`] lists them, each once. A proxy that
@@ -78,7 +86,7 @@ impl Comparison<'_> {
         let moved =
             self.after.services.by_destination.since(&self.before.services.by_destination, &prefix, &BY_DESTINATION);
         let mut touched = rows(moved);
-        touched.extend(self.checked().by_destination.get(peer, name));
+        touched.extend(self.checked().by_destination.get(peer, name).map(Arc::as_ref));
         if peer.is_local() {
             self.touch_gateways(name, &mut touched);
         }
@@ -106,11 +114,14 @@ impl Comparison<'_> {
 
     /// Instances of a service that changed, came or went, or have a changed check.
     fn touched_instances(&self, peer: Peer<'_>, service: &[u8]) -> Touched<'_> {
-        let prefix = of_peer(peer, [service]);
-        let mut touched =
-            rows(self.after.services.by_service.since(&self.before.services.by_service, &prefix, &BY_SERVICE));
-        touched.extend(self.checked().by_service.get(peer, service));
+        let mut touched = rows(self.changed_instances(peer, service));
+        touched.extend(self.checked().by_service.get(peer, service).map(Arc::as_ref));
         touched
+    }
+
+    /// Instances of a service that changed, came or went.
+    fn changed_instances(&self, peer: Peer<'_>, service: &[u8]) -> Vec<RowChange<'_, StoredInstance>> {
+        self.after.services.by_service.since(&self.before.services.by_service, &of_peer(peer, [service]), &BY_SERVICE)
     }
 
     /// Finds the instances of the later state with a changed check, once for all names. Instances that are gone, or have another
@@ -152,17 +163,20 @@ impl Comparison<'_> {
             let [old, new] = [self.before, self.after].map(|tables| {
                 tables.services.get(peer, row.node_name(), row.id()).filter(|instance| belongs(tables, instance))
             });
-            // Rows are replaced when they change, never edited.
-            let is_same = old.map(Arc::as_ptr) == new.map(Arc::as_ptr)
-                && old.is_none_or(|it| {
-                    self.before.checks_of(it).map(Arc::as_ptr).eq(self.after.checks_of(it).map(Arc::as_ptr))
-                });
-            if !is_same {
-                let before = old.map(|instance| self.before.stored_health(instance));
-                found.push(Difference { before, after: new.map(|instance| self.after.stored_health(instance)) });
-            }
+            found.extend(self.difference((old, new)));
         }
         found
+    }
+
+    /// Joins the rows of an instance in both states with its checks. `None` if nothing differs.
+    fn difference(&self, (old, new): RowChange<'_, StoredInstance>) -> Option<Difference<StoredHealth>> {
+        let before = old.map(|instance| self.before.stored_health(instance));
+        let after = new.map(|instance| self.after.stored_health(instance));
+        match (&before, &after) {
+            (None, None) => None,
+            (Some(before), Some(after)) if before.has_rows_of(after) => None,
+            _ => Some(Difference { before, after }),
+        }
     }
 }
 
@@ -185,5 +199,9 @@ fn built(changes: Vec<Difference<StoredHealth>>) -> Vec<Difference<CheckServiceN
 }
 
 fn rows(pairs: Vec<RowChange<'_, StoredInstance>>) -> Touched<'_> {
-    pairs.into_iter().filter_map(|(before, after)| after.or(before)).map(Arc::as_ref).collect()
+    pairs.into_iter().filter_map(either).collect()
+}
+
+fn either((before, after): RowChange<'_, StoredInstance>) -> Option<&StoredInstance> {
+    after.or(before).map(Arc::as_ref)
 }

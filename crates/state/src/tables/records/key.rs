@@ -30,7 +30,8 @@ pub(super) fn uuid(names: &[&[u8]]) -> Result<Vec<u8>, BadKey> {
     if text.len() != UUID_TEXT_BYTES {
         return Err(BadKey::UuidLength);
     }
-    let digits: Vec<u8> = text.iter().filter(|byte| **byte != b'-').map(u8::to_ascii_lowercase).collect();
+    let mut digits = text.to_ascii_lowercase();
+    digits.retain(|byte| *byte != b'-');
     let right = digits.len() == UUID_DIGITS && digits.iter().all(u8::is_ascii_hexdigit);
     if right { Ok(digits) } else { Err(BadKey::Uuid) }
 }

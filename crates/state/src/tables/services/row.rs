@@ -104,7 +104,7 @@ impl StoredInstance {
         });
         let (name, tags) = (take(&mut service.service), Tags::new(service.tags.take()));
         let raft_index = take(&mut service.raft_index);
-        let profile = Interned::new(Profile { name, tags, meta, template: Interned::new(service) });
+        let profile = Interned::new(Profile { name, tags, meta, template: Interned::template(service) });
         Self { host, profile, texts: texts.finish(), raft_index, lent: OnceLock::new() }
     }
 

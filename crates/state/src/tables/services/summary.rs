@@ -10,6 +10,7 @@ use foldhash::fast::RandomState;
 use proconsul_msgpack::GoStr;
 
 use super::StoredInstance;
+use crate::compact::Derived;
 use crate::peer::Peer;
 use crate::tables::Tables;
 use crate::tables::keys::of_peer;
@@ -19,6 +20,8 @@ type NameWithTags = (GoStr, Vec<GoStr>);
 
 /// The [`merged_tags`] of the instances with one folded name, once they were read.
 pub(in crate::tables) type Summary = Arc<OnceLock<Vec<NameWithTags>>>;
+
+impl Derived<StoredInstance> for Summary {}
 
 impl Tables {
     /// Returns the [`merged_tags`] of all instances of a peer, in order of folded names. Watches nothing.
