@@ -4,6 +4,7 @@ use std::{
     sync::Arc,
 };
 
+use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 use proconsul_budget::{TURN, give_up_turn, repeatable};
 use proconsul_msgpack::GoStr;
@@ -62,7 +63,7 @@ enum Version {
 
 /// Versions of records in flight, each with the number of writes that make it. The log's own limit on entries in flight bounds it.
 #[derive(Default)]
-pub(super) struct InFlight(HashMap<Key, HashMap<Version, usize>>);
+pub(super) struct InFlight(HashMap<Key, HashMap<Version, usize, RandomState>, RandomState>);
 
 impl InFlight {
     /// Names that a record may get; service ids for a check.

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use foldhash::fast::RandomState;
 use proconsul_state::{Applied, RecordTable, Snapshot, Watch, WatchIndex, WatchKey, WatchSet};
 use slab::Slab;
 
@@ -30,7 +31,7 @@ pub(super) struct Pending {
     /// True while subjects are compared. `published` then stays, since the subjects may get other watches.
     comparing: bool,
     subjects: Slab<Watched>,
-    numbers: HashMap<Subject, usize>,
+    numbers: HashMap<Subject, usize, RandomState>,
     watches: WatchIndex<usize>,
 }
 
@@ -66,7 +67,7 @@ impl Pending {
             replaced: false,
             comparing: false,
             subjects: Slab::new(),
-            numbers: HashMap::new(),
+            numbers: HashMap::default(),
             watches,
         }
     }
@@ -127,11 +128,12 @@ impl Pending {
                 number
             }
         };
-        let keys: Vec<_> = found.watches().iter().map(|watch| self.watches.key(watch)).collect();
+        let keys = found.watches().iter().map(|watch| self.watches.key(watch));
         let known = &mut self.subjects[number].keys;
-        if *known == keys {
+        if keys.clone().eq(known.iter().copied()) {
             return false;
         }
+        let keys: Vec<_> = keys.collect();
         for key in mem::replace(known, keys.clone()) {
             self.watches.remove_key(key, number);
         }

@@ -69,13 +69,13 @@ fn check_placement(tables: &Tables, request: &RegisterRequest, check: &HealthChe
         let stored = node.and_then(|node| tables.stored_instance(Peer::LOCAL, &node.node, id));
         stored.is_some_and(|stored| stored.id() == id.as_bytes())
     };
-    let check_id = check.check_id.to_str_lossy();
+    let check_id = || check.check_id.to_str_lossy();
     let text = if !same_name(&check.node, &request.node) {
-        WireText::check_of_other_node(&check.node.to_str_lossy(), &check_id, &request.node.to_str_lossy())
+        WireText::check_of_other_node(&check.node.to_str_lossy(), &check_id(), &request.node.to_str_lossy())
     } else if id.is_empty() || request.service.as_ref().is_some_and(|service| service.id == *id) || is_stored() {
         return Ok(());
     } else {
-        WireText::unknown_service_of_check(&id.to_str_lossy(), &check_id)
+        WireText::unknown_service_of_check(&id.to_str_lossy(), &check_id())
     };
     Err(repeating(&text, &request.service.as_ref().map(|service| service.service.clone()).unwrap_or_default()))
 }

@@ -42,7 +42,7 @@ impl CoordinateUpdates {
     pub(crate) fn note(&self, node: &GoStr, segment: &GoStr, point: Point) {
         let mut pending = self.pending.lock();
         // Copies the names: a slice would keep the whole buffer of the request in memory.
-        let own = |name: &GoStr| GoStr::from(name.to_vec());
+        let own = |name: &GoStr| GoStr::from(name.as_bytes());
         let key = (own(node), own(segment));
         if let Some(known) = pending.points.get_mut(&key) {
             *known = point;
