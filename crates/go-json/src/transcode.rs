@@ -185,6 +185,7 @@ impl<'a> Transcoder<'a> {
             self.add_named_ports(structure, base, key, value)?;
         }
         self.scratch.clear();
+        self.scratch.reserve(self.out.len() - start);
         if let Some(kind) = structure.kind {
             self.scratch.extend_from_slice(b",\"Kind\":");
             text::string(&mut self.scratch, kind.as_bytes());

@@ -139,7 +139,9 @@ impl Request {
 
     /// The first value of a header, unless it is absent or empty. The name is in lower case.
     pub(crate) fn header(&self, name: &'static str) -> Option<&[u8]> {
-        self.headers.get(name).map(HeaderValue::as_bytes).filter(|value| !value.is_empty())
+        // A request has few headers, and most differ from the name in length. A lookup would validate and hash the name first.
+        let (_, value) = self.headers.iter().find(|(key, _)| key.as_str() == name)?;
+        Some(value.as_bytes()).filter(|value| !value.is_empty())
     }
 
     /// Sets a header of the response, which an error response has too. The name is in lower case. Control characters in the value

@@ -27,7 +27,7 @@ impl HeadScanner {
         if input.first().is_some_and(|byte| !byte.is_ascii_graphic() && !b"\r\n".contains(byte)) {
             return Head::Invalid;
         }
-        while let Some(offset) = input.iter().skip(self.scanned).position(|&byte| byte == b'\n') {
+        while let Some(offset) = input.get(self.scanned..).unwrap_or_default().iter().position(|&byte| byte == b'\n') {
             let end = self.scanned + offset;
             let line = input.get(self.line_start..end).unwrap_or_default();
             let line = line.strip_suffix(b"\r").unwrap_or(line);

@@ -26,6 +26,10 @@ thread_local! {
 
 /// True if an `Accept-Encoding` header lists gzip with a weight above zero.
 pub(super) fn is_accepted(header: &[u8]) -> bool {
+    // Go's client sends this with every request.
+    if header == b"gzip" {
+        return true;
+    }
     str::from_utf8(header).unwrap_or_default().split(',').any(|coding| {
         let mut parts = coding.split(';').map(str::trim);
         parts.next().is_some_and(|name| name.eq_ignore_ascii_case("gzip"))

@@ -69,7 +69,9 @@ impl Request {
         let mut options =
             QueryOptions { token: self.token(), filter: self.param_or_empty("filter"), ..QueryOptions::default() };
         self.parse_consistency(&mut options)?;
-        parse_cache_control(self.header("cache-control").unwrap_or_default(), &mut options)?;
+        if let Some(header) = self.header("cache-control") {
+            parse_cache_control(header, &mut options)?;
+        }
         self.parse_wait(&mut options)?;
         Ok(options)
     }
