@@ -66,7 +66,11 @@ const STEPS: &[Step] = &[
     ours("docs", "cargo doc for the supported crates, and their links", supported::check_docs),
     ours("features", "cargo check for each feature of a supported crate alone", supported::check_features),
     ours("macos", "cargo check --target aarch64-apple-darwin, for the crates without C", platforms::check_macos),
-    run("tests", "cargo test --workspace --locked --no-fail-fast"),
+    Step {
+        name: "tests",
+        what: "cargo test --workspace --locked --no-fail-fast",
+        how: How::Command(&[("PROCONSUL_ALL_CASES", "1")]),
+    },
     // `cargo test` simulates only a quick set of seeds.
     Step {
         name: "seeds",

@@ -20,6 +20,8 @@ mod method; // one row of the method table, and the closed sets in it
 pub mod metric; // the table of metrics
 pub mod nearest; // suggestions for misspelt names
 mod outcome; // the end of a call, for layers in front of a handler
+#[doc(hidden)]
+pub mod quick_set; // the cases that long tests run outside CI
 mod rejected; // refusals by a layer in front of a handler
 mod secret; // texts that must never be printed
 mod stop; // the urgency of a request to end a connection

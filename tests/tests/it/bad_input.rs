@@ -7,6 +7,7 @@ use std::{
 
 use proconsul_server::{Config, Server};
 use proconsul_tests::golden::yamux::frame;
+use proconsul_types::quick_set;
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -257,7 +258,7 @@ async fn deep_nesting_is_an_error_of_its_call() {
     let in_field = [&b"\x81\xa6DirEnt"[..], &maps].concat();
     let whole = [&lists[..], b"\xc0"].concat();
     let mut inputs = vec![lists.clone(), maps.clone()]; // as headers
-    for method in Server::served_methods() {
+    for method in quick_set::of(Server::served_methods()) {
         inputs.extend([&lists, &maps, &in_field, &whole].map(|nested| [&header(method.name)[..], nested].concat()));
     }
     for input in &inputs {

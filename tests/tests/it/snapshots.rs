@@ -14,6 +14,7 @@ use proconsul_structs::{
     json::{self, Form},
     registry,
 };
+use proconsul_types::quick_set;
 use serde_json::{Map, Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -203,7 +204,7 @@ fn a_state_that_is_not_whole_or_not_one_is_refused() {
         write_archive(Vec::new(), &meta, 0, |to| to.write_all(state)).expect("a vector takes all")
     };
     let (mut whole, mut broken) = (0, 0);
-    for end in (0..state.len()).step_by(37) {
+    for end in quick_set::of((0..state.len()).step_by(37)) {
         match read_snapshot(&packed(&state[..end])[..]) {
             Ok(_) => whole += 1,
             Err(text) => {

@@ -10,6 +10,7 @@ use proconsul_client::{
         session::{Session as Record, SessionOp, SessionRequest},
     },
 };
+use proconsul_types::quick_set;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
@@ -62,7 +63,7 @@ async fn a_holder_that_is_cut_off_has_stopped_before_another_leads() {
     for ttl in [Duration::ZERO, 15 * SEC, 3600 * SEC] {
         for way in [LinkState::Silent, LinkState::Cut] {
             // The cut falls at different points between two questions.
-            for phase in 0..5 {
+            for phase in quick_set::of(0..5_u32) {
                 let cluster = Cluster::new();
                 let ((link, client), (_, other)) = (candidate(&cluster).await, candidate(&cluster).await);
                 let (first, second) = (session(&client, ttl).await, session(&other, ttl).await);
@@ -182,7 +183,7 @@ async fn no_two_lead_at_once_with_seeds_16_to_30() {
 
 /// Links fail at random, and sessions are ended meanwhile: never do two candidates lead, and in the end one does.
 async fn no_two_lead_at_once(seeds: RangeInclusive<u64>) {
-    for seed in seeds {
+    for seed in quick_set::of(seeds) {
         let cluster = Cluster::new();
         let leads = Arc::new(tokio::sync::Semaphore::new(1));
         let (_, admin) = candidate(&cluster).await;

@@ -9,6 +9,7 @@ use proconsul_client::{
         methods::kvs,
     },
 };
+use proconsul_types::quick_set;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::fake_cluster::{FakeCluster, Fault, World};
@@ -275,7 +276,7 @@ async fn a_read_leaves_a_server_that_is_frozen() {
 /// After random changes and faults the watch shows the last state, no state twice in a row, and has asked a bounded number of questions.
 #[tokio::test(start_paused = true)]
 async fn a_watch_ends_up_with_the_truth() {
-    for seed in 0..200 {
+    for seed in quick_set::of(0..200_u64) {
         let cluster = FakeCluster::new(World { index: 10, content: 0 });
         let mut watch = client(&cluster).watch::<kvs::Get>(question());
         let world = cluster.clone();

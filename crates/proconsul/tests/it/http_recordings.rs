@@ -12,6 +12,7 @@ use std::{
 };
 
 use proconsul_http::{Permission, Route};
+use proconsul_types::quick_set;
 
 use self::{
     agent::Role,
@@ -47,6 +48,10 @@ fn replay_over_http2_through_a_client_agent() {
 fn replay_all(mut files: Vec<PathBuf>, binary: &Path, role: Role, records: bool) {
     if let Ok(names) = env::var("PROCONSUL_SCENARIOS") {
         files.retain(|file| names.split(',').any(|name| file.file_stem().unwrap() == name));
+    } else if role == Role::Client {
+        // Every scenario also runs on a server.
+        files.sort();
+        files = quick_set::of(files).collect();
     }
     assert!(!files.is_empty(), "no scenario is selected");
     // The longest scenarios start first, so that the threads finish together.

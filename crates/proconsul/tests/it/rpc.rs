@@ -9,7 +9,7 @@ use std::{
 };
 
 use proconsul_structs::METHODS;
-use proconsul_types::{Listener, MethodRow, Operation};
+use proconsul_types::{Listener, MethodRow, Operation, quick_set};
 use serde_json::{Value, json};
 
 use crate::support::{PROMPTLY, Refusing, Running, code, err, in_parallel, out, proconsul, run};
@@ -32,7 +32,7 @@ fn piped(command: &mut Command) -> Child {
 }
 
 fn rows(does: fn(&MethodRow) -> bool) -> Vec<&'static MethodRow> {
-    METHODS.iter().filter(|row| does(row)).collect()
+    quick_set::of(METHODS.iter().filter(|row| does(row))).collect()
 }
 
 /// Runs `what` for every row, a few at a time, as each starts processes.
@@ -131,7 +131,7 @@ fn the_example_of_every_read_is_answered_or_properly_refused() {
     let address = server.address.to_string();
     let served: HashSet<String> =
         serde_json::from_slice(&run(&["rpc", "list", "--served", "--json"]).stdout).expect("names");
-    let answered = std::sync::atomic::AtomicUsize::new(0);
+    let answered = std::sync::atomic::AtomicU32::new(0);
     each(rows(|row| row.operation != Operation::Write), |row| {
         for form in [&[][..], &["--wire-json"]] {
             let example = run(&[&["rpc", "describe", row.name, "--example"], form].concat());
@@ -153,7 +153,7 @@ fn the_example_of_every_read_is_answered_or_properly_refused() {
             }
         }
     });
-    assert!(answered.into_inner() >= 2 * 8, "what is served is answered");
+    assert!(answered.into_inner() >= 2 * quick_set::count(8), "what is served is answered");
 }
 
 #[test]

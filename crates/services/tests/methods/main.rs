@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 
 use proconsul_msgpack::Value;
 use proconsul_structs::{METHODS, catalog::IndexedNodes, methods};
+use proconsul_types::quick_set;
 use server::{Called, Server};
 
 /// Methods that are served so far. Every test below runs over this list, so a new method must be added here.
@@ -163,7 +164,7 @@ async fn a_partial_argument_is_answered_or_refused() {
                 // A cluster of one has no server that could be removed.
                 assert!(name.starts_with("Operator.RaftRemovePeer"), "{name} refuses what it should take: {fault}");
             }
-            for argument in mutate::variants(&request) {
+            for argument in quick_set::of(mutate::variants(&request)) {
                 // Any answer will do. Parked calls are kept, so that they are evaluated once more.
                 if let Called::Parked(hold) = server.call(name, &argument).await {
                     server.keep(hold);
@@ -175,7 +176,7 @@ async fn a_partial_argument_is_answered_or_refused() {
         server.assert_lives().await;
     }
     println!("{calls} calls");
-    assert!(calls > 5_000, "{calls}");
+    assert!(calls > quick_set::count(5_000), "{calls}");
 }
 
 /// A body is probed while it still arrives. Any prefix is accepted or refused, and nothing else happens.
@@ -186,7 +187,7 @@ async fn the_beginning_of_an_argument_is_looked_at_without_harm() {
         let index = methods::find(name).unwrap();
         for request in recorded::requests(METHODS[usize::from(index)].arg) {
             let body = proconsul_msgpack::to_vec(&request).unwrap();
-            for end in 0..body.len() {
+            for end in quick_set::of(0..body.len()) {
                 let error = server.registry().probe(index, &body[..end]).unwrap_err();
                 assert!(error.is_incomplete(), "{name}, {end} of {} bytes: {error}", body.len());
             }
@@ -213,7 +214,7 @@ async fn send_stray_bytes(first: usize) {
     for name in SERVED {
         for request in recorded::requests(METHODS[usize::from(methods::find(name).unwrap())].arg) {
             let body = proconsul_msgpack::to_vec(&request).unwrap();
-            for at in (first..body.len()).step_by(2) {
+            for at in quick_set::of((first..body.len()).step_by(2)) {
                 let mut strayed = body.clone();
                 strayed[at] = BYTES[at % BYTES.len()];
                 server.call(name, &strayed).await;

@@ -11,6 +11,7 @@ use std::{
 };
 
 use proconsul_testkit::fuzzing::TARGETS;
+use proconsul_types::quick_set;
 
 fn corpus() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus")
@@ -48,7 +49,7 @@ fn variants(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 /// Runs a target with the variants of a file. Returns their number.
 fn replay(target: &str, body: fn(&[u8]), path: &Path, bytes: &[u8]) -> usize {
     let mut count = 0;
-    for input in variants(bytes) {
+    for input in quick_set::of(variants(bytes)) {
         if let Err(cause) = panic::catch_unwind(|| body(&input)) {
             eprintln!("{target} with {} bent to {input:02x?}", path.display());
             panic::resume_unwind(cause);

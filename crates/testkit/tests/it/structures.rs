@@ -3,6 +3,7 @@ use std::{fs, panic, path::Path};
 
 use proconsul_structs::registry;
 use proconsul_testkit::fuzzing::structure;
+use proconsul_types::quick_set;
 
 /// Approximate number of truncated copies of a recording, and of changed copies for each replacement byte.
 const STEPS: usize = 5;
@@ -24,7 +25,7 @@ fn recorded_structures_hold_when_cut_and_bent() {
     let mut count = 0;
     for (name, bytes) in recorded() {
         let row = registry::find(&name).unwrap();
-        for input in variants(&bytes) {
+        for input in quick_set::of(variants(&bytes)) {
             if let Err(cause) = panic::catch_unwind(|| structure(row, &input)) {
                 eprintln!("{} bent to {}", row.name, input.escape_ascii());
                 panic::resume_unwind(cause);
@@ -33,7 +34,7 @@ fn recorded_structures_hold_when_cut_and_bent() {
         }
     }
     println!("{count} inputs");
-    assert!(count > 10_000);
+    assert!(count > quick_set::count(10_000));
 }
 
 /// Returns the bytes, truncated copies, and copies with one byte changed.

@@ -2,6 +2,7 @@
 
 use fastrand::Rng;
 use proconsul_rights::Rights;
+use proconsul_types::quick_set;
 
 use super::*;
 use crate::local::compare::{is_same_check, is_same_service};
@@ -115,10 +116,10 @@ fn simulate(seed: u64, has_other_writers: bool) {
 
 #[test]
 fn partial_syncs_alone_deliver_every_local_change() {
-    (0..SEEDS).for_each(|seed| simulate(seed, false));
+    quick_set::of(0..SEEDS).for_each(|seed| simulate(seed, false));
 }
 
 #[test]
 fn one_full_sync_repairs_what_others_have_written() {
-    (0..SEEDS).for_each(|seed| simulate(seed, true));
+    quick_set::of(0..SEEDS).for_each(|seed| simulate(seed, true));
 }

@@ -13,6 +13,7 @@ use proconsul_structs::{
     service::{CONSUL_SERVICE, NodeService, ServiceConnect, ServiceKind},
     session::SessionOp,
 };
+use proconsul_types::quick_set;
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::{
@@ -173,7 +174,7 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(160))]
+    #![proptest_config(ProptestConfig::with_cases(quick_set::count(160)))]
 
     #[test]
     fn a_view_equals_the_store_at_every_announced_index(steps in vec(any_step(subjects().len()), 1..80)) {
@@ -208,7 +209,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(quick_set::count(64)))]
 
     /// Subscribes to every subject from the start, so that no change goes unseen.
     #[test]

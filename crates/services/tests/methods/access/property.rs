@@ -12,11 +12,12 @@ use proconsul_structs::{
     check::HealthCheck, config_entry::ConfigEntry, kvs::DirEntry, node::Node, prepared_query::PreparedQuery,
     service::NodeService, session::Session,
 };
+use proconsul_types::quick_set;
 use serde_json::{Value, json};
 
 use super::harness::{Harness, ROOT, Request, Submitted, may_write, reply, step, txn, typed, uuid};
 
-const SEEDS: u64 = 80;
+const SEEDS: u32 = 80;
 const WRITES: usize = 120;
 
 /// The last name is a prefix of every node id.
@@ -376,12 +377,13 @@ async fn run(seed: u64) -> Vec<String> {
 
 #[tokio::test]
 async fn a_write_changes_only_records_that_its_token_may_write() {
-    let mut changes = BTreeMap::<String, u64>::new();
-    for seed in 0..SEEDS {
-        run(seed).await.into_iter().for_each(|table| *changes.entry(table).or_default() += 1);
+    let mut changes = BTreeMap::<String, u32>::new();
+    let seeds = quick_set::count(SEEDS);
+    for seed in 0..seeds {
+        run(seed.into()).await.into_iter().for_each(|table| *changes.entry(table).or_default() += 1);
     }
     // A server that refuses everything would pass otherwise.
     for table in ["node", "service", "check", "session", "key", "entry", "query"] {
-        assert!(changes.get(table).is_some_and(|count| *count >= SEEDS / 3), "{table}: {changes:?}");
+        assert!(changes.get(table).is_some_and(|count| *count >= seeds / 3), "{table}: {changes:?}");
     }
 }

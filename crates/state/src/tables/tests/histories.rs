@@ -5,6 +5,7 @@ use super::*;
 use crate::snapshot::{Restore, write_snapshot};
 use crate::{Snapshot, WatchIndex};
 use proconsul_structs::service::{ServiceKind, ServiceNode};
+use proconsul_types::quick_set;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -437,7 +438,7 @@ fn wakes_only_for_changes(read: &Read) -> bool {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(192))]
+    #![proptest_config(ProptestConfig::with_cases(quick_set::count(192)))]
 
     #[test]
     fn a_history_reads_like_a_plain_model_and_is_the_same_everywhere(steps in vec(any_step(), 1..40)) {
@@ -515,17 +516,17 @@ proptest! {
 }
 
 /// Number of random steps in the long history in `cargo test`; `PROCONSUL_MODEL_STEPS` overrides it.
-const LONG_HISTORY_STEPS: u64 = 30_000;
+const LONG_HISTORY_STEPS: u32 = 30_000;
 /// Number of steps between comparisons with the model, and between saves and restores.
-const COMPARED_EVERY: u64 = 500;
+const COMPARED_EVERY: u32 = 500;
 
 /// Runs one history of any length. It reaches states that short ones never do, such as indexes far apart and many deletions.
 /// `PROCONSUL_MODEL_STEPS=3000000 cargo test --release -p proconsul-state long_history -- --nocapture`
 #[test]
 fn a_long_history_reads_like_a_plain_model() {
-    let steps = std::env::var("PROCONSUL_MODEL_STEPS")
-        .ok()
-        .map_or(LONG_HISTORY_STEPS, |steps| steps.parse().expect("PROCONSUL_MODEL_STEPS is a number of steps"));
+    let steps = std::env::var("PROCONSUL_MODEL_STEPS").ok().map_or(quick_set::count(LONG_HISTORY_STEPS), |steps| {
+        steps.parse().expect("PROCONSUL_MODEL_STEPS is a number of steps")
+    });
     let mut runner = proptest::test_runner::TestRunner::default();
     let mut world = World::default();
     let (mut model, mut theirs) = (Model::default(), Model::default());

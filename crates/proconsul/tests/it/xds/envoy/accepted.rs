@@ -4,6 +4,7 @@
 //! the definition with that name. `PROPTEST_RNG_SEED` and `PROPTEST_CASES` choose other and more rounds.
 use std::{collections::BTreeMap, env, fs, path::Path};
 
+use proconsul_types::quick_set;
 use serde_json::{Value, json};
 
 use super::{Envoy, application, is_installed, register, server};
@@ -12,7 +13,7 @@ use crate::{
     support::{ReservedPort, http},
 };
 
-const ROUNDS: u64 = 25;
+const ROUNDS: u32 = 25;
 
 struct Generator<'a> {
     definitions: &'a Value,
@@ -71,7 +72,12 @@ fn envoy_accepts_generated_entries_and_instances() {
     let proxies: Vec<Envoy> = generate("proxies").iter().map(start).collect();
     // The last refusal of each rule whose writes were all refused.
     let mut refusals = BTreeMap::<usize, Option<String>>::new();
-    for round in 0..number("PROPTEST_CASES").unwrap_or(0).max(ROUNDS) {
+    let rounds = number("PROPTEST_CASES").unwrap_or(0).max(quick_set::count(ROUNDS).into());
+    for round in 0..rounds.max(ROUNDS.into()) {
+        // The quick set goes on until each rule has given a valid write.
+        if round >= rounds && refusals.values().all(Option::is_none) {
+            break;
+        }
         let writes = generate("writes");
         for (rule, write) in writes.iter().enumerate() {
             let path = if write["Node"].is_null() { "/v1/config" } else { "/v1/catalog/register" };

@@ -1,0 +1,22 @@
+//! The part of their seeds, mutations and repetitions that the workspace's longest tests run.
+//!
+//! `cargo test` runs every seventh case of those tests. With `PROCONSUL_ALL_CASES=1`, as in CI, it runs all of them.
+use std::env;
+
+/// Distance between two cases of the quick set. It is a prime, so that cases which rotate through a few kinds still cover each kind.
+const QUICK_STRIDE: u8 = 7;
+
+/// Distance between two cases that run.
+fn stride() -> u8 {
+    if env::var_os("PROCONSUL_ALL_CASES").is_some_and(|value| value == "1") { 1 } else { QUICK_STRIDE }
+}
+
+/// Returns the cases that run. The first case always does.
+pub fn of<Case>(all: impl IntoIterator<Item = Case>) -> impl Iterator<Item = Case> {
+    all.into_iter().step_by(stride().into())
+}
+
+/// Returns how many of `all` cases run.
+pub fn count(all: u32) -> u32 {
+    all.div_ceil(stride().into())
+}
