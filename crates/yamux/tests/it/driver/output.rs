@@ -13,11 +13,11 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 /// Takes every write whole, and reports its length.
-struct Writes(mpsc::UnboundedSender<usize>);
+struct Writes(mpsc::Sender<usize>);
 
 impl AsyncWrite for Writes {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Poll::Ready(self.0.send(bytes.len()).map(|()| bytes.len()).map_err(io::Error::other))
+        Poll::Ready(self.0.try_send(bytes.len()).map(|()| bytes.len()).map_err(io::Error::other))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -40,7 +40,7 @@ async fn the_writes_that_follow_one_read_are_gathered() {
     const STREAMS: usize = 16;
     let test = async {
         let (mut peer, input) = tokio::io::duplex(4096);
-        let (report, mut writes) = mpsc::unbounded_channel();
+        let (report, mut writes) = mpsc::channel(2 * STREAMS);
         let config = Config { keepalive_interval: None, stream_open_timeout: None, ..Config::default() };
         let (client, _in, driver) = Connection::new(tokio::io::join(input, Writes(report)), Side::Client, config);
         let mut frames = Vec::new();
