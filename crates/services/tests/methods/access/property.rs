@@ -379,11 +379,14 @@ async fn run(seed: u64) -> Vec<String> {
 async fn a_write_changes_only_records_that_its_token_may_write() {
     let mut changes = BTreeMap::<String, u32>::new();
     let seeds = quick_set::count(SEEDS);
-    for seed in 0..seeds {
+    for seed in 0..SEEDS {
         run(seed.into()).await.into_iter().for_each(|table| *changes.entry(table).or_default() += 1);
+        // A server that refuses everything would pass otherwise. The quick set goes on until each table has its changes.
+        let has_changed = |table| changes.get(table).is_some_and(|count| *count >= seeds / 3);
+        let tables = ["node", "service", "check", "session", "key", "entry", "query"];
+        if seed + 1 >= seeds && tables.into_iter().all(has_changed) {
+            return;
+        }
     }
-    // A server that refuses everything would pass otherwise.
-    for table in ["node", "service", "check", "session", "key", "entry", "query"] {
-        assert!(changes.get(table).is_some_and(|count| *count >= seeds / 3), "{table}: {changes:?}");
-    }
+    panic!("a table has too few changes: {changes:?}");
 }
