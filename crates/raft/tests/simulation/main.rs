@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Number of runs in `cargo test`.
-const QUICK_SEEDS: u64 = 60;
+const QUICK_SEEDS: u64 = 20;
 /// Number of runs in CI's step `seeds`. Each rare event and each deliberate bug must show in them.
 const SEEDS: u64 = 1000;
 /// Real time after which a run counts as a loop that never lets the virtual clock move.

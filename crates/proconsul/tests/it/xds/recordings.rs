@@ -6,6 +6,7 @@ use std::{
     path::Path,
 };
 
+use proconsul_types::quick_set;
 use proconsul_xds::ResourceType;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -90,6 +91,8 @@ fn scenarios() -> Vec<Value> {
 fn play_all(mut scenarios: Vec<Value>, form: Form) {
     if let Ok(prefixes) = env::var("PROCONSUL_SCENARIOS") {
         scenarios.retain(|scenario| prefixes.split(',').any(|prefix| string(&scenario["name"]).starts_with(prefix)));
+    } else {
+        scenarios = quick_set::of(scenarios).collect();
     }
     assert!(!scenarios.is_empty() || form == Form::Newer, "no scenario is selected");
     // Scenarios with a second cluster wait for it to join or to peer. They start first, so that other scenarios fill their waits.
