@@ -67,7 +67,7 @@ SCENARIOS: dict[str, list[Scenario]] = {
         Scenario("matrix", "matrix", "12 min",
                  "seconds of outage of each way in, while each dependency fails",
                  (ROOT, IP, NFT, TUN, LOOP, MKFS, FSFREEZE), ConsulRole.BESIDE),
-        Scenario("soak", "soak", "62 min",
+        Scenario("soak", "soak", "66 min",
                  "under churn, resources level off and certificates are renewed", (ROOT, IP, NFT)),
     ],
     "No acknowledged write is lost": [

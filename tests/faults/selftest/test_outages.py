@@ -98,6 +98,7 @@ class Levels(unittest.TestCase):
 
     def test_a_leak_is_found(self) -> None:
         self.assertTrue(self.grows("memory_mib", lambda minute: 20 + minute / 5))
+        self.assertTrue(self.grows("memory_mib", lambda minute: 100 + minute / 5))
         self.assertTrue(self.grows("descriptors", lambda minute: 30 + minute // 2))
         self.assertTrue(self.grows("raft_log_mib", lambda minute: minute * 5))
 

@@ -12,6 +12,7 @@ import signal
 import threading
 import time
 from collections import Counter, defaultdict
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from faults.lab import CALL_ERRORS, Checks, is_consul, until, work_dir
@@ -38,6 +39,8 @@ def main(options: Options) -> int:
     raise_priority()
     soak = _Soak(Deployment(options.binary), options.samples or work_dir() / "samples.jsonl")
     is_full = options.minutes >= _FULL_MINUTES
+    if is_full:
+        soak.fill_caches()
     try:
         soak.run(options.minutes, rotate=not is_full)
     finally:
@@ -74,6 +77,12 @@ class _Soak:
         """For each holder, its certificates with the minutes at which they were first seen."""
         self._file = file
         self._trust_domain = deployment.servers[0].insist("GET", "connect/ca/roots")["TrustDomain"]
+        self._began = time.monotonic()
+
+    def fill_caches(self) -> None:
+        print("filling the caches of the client agents", flush=True)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(churn.fill_caches, self.deployment.steady))
         self._began = time.monotonic()
 
     def run(self, minutes: int, rotate: bool) -> None:
@@ -140,7 +149,6 @@ class _Soak:
                 seen.setdefault(json.loads(response.body)["SerialNumber"], self._minute())
 
     def _keep_deploying(self, client: Agent) -> None:
-        churn.fill_dns_cache(client)
         for number in itertools.count():
             began = time.monotonic()
             self.outcomes.append(self._deploy(client, with_proxy=number % _ROUNDS_PER_PROXY == 0))

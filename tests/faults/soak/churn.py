@@ -3,6 +3,7 @@
 import contextlib
 import uuid
 from collections.abc import Callable
+from functools import partial
 
 from faults.lab import Refused, dns, wait_for
 from faults.lab.agents import PORTS, Agent
@@ -13,18 +14,29 @@ _BALLAST = "x" * (128 << 10)
 """Fills a segment of the Raft log every few minutes."""
 _DNS_REPLIES_KEPT = 16_384
 """The limit of an agent's last DNS replies, which it keeps for 72 hours."""
+_LEAVES_KEPT = 4096
+"""The limit of an agent's leaf certificates, which it keeps as long."""
 
 
-def fill_dns_cache(agent: Agent) -> None:
-    """Brings the last DNS replies to their limit. The churn would take most of a day, and until then they grow."""
+def fill_caches(agent: Agent) -> None:
+    """Brings the leaves and the DNS replies to their limits. The churn would take nine hours, and until then they grow.
+
+    Each name has an instance like the churn's. Empty replies would leave the cache far below its limit of bytes.
+    """
+    node = {"Node": f"filler-of-{agent.name}", "Address": agent.host.ip}
+    checks = [{"Name": f"check-{number}", "ServiceID": "filler", "Status": "passing"} for number in range(3)]
     for number in range(_DNS_REPLIES_KEPT):
-        with contextlib.suppress(Refused):
-            _resolves(agent, f"absent-{number}.service.consul")
+        name = _new_name()
+        agent.insist("PUT", "catalog/register", node | {"Service": {"ID": "filler", "Service": name}, "Checks": checks})
+        wait_for("DNS has a new service", partial(_resolves, agent, f"{name}.service.consul"), _PATIENCE, pause=0.005)
+        if number < _LEAVES_KEPT:
+            agent.insist("GET", f"agent/connect/ca/leaf/{name}")
+    agent.insist("PUT", "catalog/deregister", node)
 
 
 def deploy(agent: Agent, with_proxy: bool) -> None:
     """The life of one application: a token, a service with checks, a lock, keys, watches and perhaps a proxy."""
-    name = f"app-{uuid.uuid4().hex[:12]}"
+    name = _new_name()
     with contextlib.ExitStack() as undo:
 
         def finally_call(method: str, path: str) -> None:
@@ -61,6 +73,10 @@ def deploy(agent: Agent, with_proxy: bool) -> None:
             agent.http("GET", f"agent/connect/ca/leaf/{name}", token=token)
             with contextlib.closing(xds.endpoints(agent, f"{name}-sidecar-proxy", token, _PATIENCE)) as responses:
                 next(responses)
+
+
+def _new_name() -> str:
+    return f"app-{uuid.uuid4().hex[:12]}"
 
 
 def _eventually(what: str, condition: Callable[[], object]) -> None:

@@ -45,7 +45,8 @@ class Deployment:
             "claim_assertions": ['value.node == "${node}"'],
         }
         conf = self._authority.secure("server", "dc1") | {
-            "connect": {"enabled": True, "ca_config": _LIFETIMES},
+            # The CA's default rate would refuse the signatures that fill the agents' caches.
+            "connect": {"enabled": True, "ca_config": _LIFETIMES | {"csr_max_per_second": 1000}},
             "auto_encrypt": {"allow_tls": True},
             "auto_config": {"authorization": {"enabled": True, "static": authorizer}},
             # With the defaults, this load would not compact the log often enough to show a level.

@@ -1,5 +1,6 @@
 """Decides from samples whether a node's resources level off. Pure."""
 
+import math
 import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,10 +13,13 @@ class Resource:
     share: float
     slack: float
     level: Callable[[Sequence[float]], float] = statistics.median
+    rise_max: float = math.inf
+    """The most that `share` and `slack` together allow."""
 
 
 RESOURCES = {
-    "memory_mib": Resource(0.05, 1),
+    # Full caches are most of an agent's memory, and a share of them would hide a leak.
+    "memory_mib": Resource(0.05, 1, rise_max=2.5),
     "descriptors": Resource(0, 4),
     # The log grows and is cut in segments of 16 MiB, so its peaks are compared.
     "raft_log_mib": Resource(0, 16, max),
@@ -38,6 +42,6 @@ def growth_faults(samples: Sequence[Mapping[str, float]]) -> list[str]:
     faults = []
     for name, resource in RESOURCES.items():
         *_, before, last = levels(name, samples)
-        if last > before * (1 + resource.share) + resource.slack:
+        if last > before + min(before * resource.share + resource.slack, resource.rise_max):
             faults.append(f"{name} grew from {before:g} to {last:g}")
     return faults
