@@ -15,7 +15,7 @@ import (
 // strainChecks are bad peers: the server's memory stays bounded and its other clients notice nothing.
 var strainChecks = []check{
 	{name: "strain/session-that-never-reads", lone: true, run: neverReads},
-	{name: "strain/parked-clients-vanish", lone: true, run: parkedVanish},
+	{name: "strain/parked-clients-vanish", lone: true, run: parkedVanish, timeout: 2 * time.Minute},
 	{name: "strain/connections-over-the-limit", lone: true, run: connectionsOverTheLimit},
 	{name: "strain/silent-connections-hold-nobody", lone: true, run: func(t target) error {
 		for i := range 500 {
@@ -73,9 +73,18 @@ func neverReads(t target) error {
 	return within(promptly, func() error { return s.Close() })
 }
 
+// The load of one round of parkedVanish.
+const vanishingSessions, queriesPerSession = 10, 500
+
+// memoryReturnTime is a little longer than the interval at which proconsul returns freed memory to the operating system.
+const memoryReturnTime = 11 * time.Second
+
 // parkedVanish parks queries, resets their connections, and does it again: what is left behind would add up.
+//
+// The allocator may keep more pages once, when the load is spread over the threads in a new way. A leak adds as much in every
+// batch of rounds, so the check fails if no batch stays within the bound.
 func parkedVanish(t target) error {
-	const rounds, sessions, each = 5, 10, 500
+	const batches, roundsPerBatch, bound = 3, 3, 4 << 20
 	writer, err := plain(t.addr)
 	if err != nil {
 		return err
@@ -86,63 +95,90 @@ func parkedVanish(t target) error {
 		return err
 	}
 	idle := peer.Descriptors(t.pid)
-	var first int64
-	for round := range rounds {
-		index := uint64(0)
-		if err := put(writer, "interop/strain/any", peer.Fresh()); err != nil {
-			return err
-		}
-		if _, index, err = get(writer, "interop/strain/any"); err != nil {
-			return err
-		}
-		if err := parallel(sessions, func(i int) error {
-			c, err := peer.Dial(t.addr, peer.ByteYamux, nil)
-			if err != nil {
+	batch := func() error {
+		for range roundsPerBatch {
+			if err := parkAndVanish(t, writer, idle); err != nil {
 				return err
 			}
-			defer c.Close()
-			s, err := peer.NewSession(c, nil)
-			if err != nil {
-				return err
-			}
-			for j := range each {
-				if _, err := parkNow(s, fmt.Sprintf("interop/strain/%d/%d", i, j), index, 10*time.Minute); err != nil {
-					return err
-				}
-			}
-			time.Sleep(parkTime)
-			return peer.TCP(c).SetLinger(0) // closing now resets
-		}); err != nil {
-			return err
 		}
-		if err := eventually(time.Second, func() error {
-			if now := peer.Descriptors(t.pid); now > idle {
-				return fmt.Errorf("%d descriptors were open, %d are one second after the clients vanished", idle, now)
-			}
-			return nil
-		}); err != nil {
-			return err
-		}
-		time.Sleep(time.Second)
-		switch now := peer.RSS(t.pid); round {
-		case 0: // the server's buffers and allocator have seen this load once
-		case 1:
-			first = now
-		case rounds - 1:
-			const bound = 4 << 20
-			if now-first > bound {
-				return fmt.Errorf("%d KiB more after %d queries vanished, %d KiB after twice as many",
-					(now-first)>>10, sessions*each*(rounds-2), bound>>10)
-			}
-		}
-		if err := othersNotice(t, 200*time.Millisecond); err != nil {
-			return err
-		}
+		return nil
+	}
+	// The server's buffers and allocator see this load before anything is measured.
+	if err := batch(); err != nil {
+		return err
 	}
 	if t.pid == 0 {
 		return skipped("vanished without harm; the server's process is not known, so its memory was not looked at")
 	}
-	return nil
+	before := settledMemory(t.pid, 0)
+	var grownKiB []int64
+	for range batches {
+		if err := batch(); err != nil {
+			return err
+		}
+		after := settledMemory(t.pid, before+bound)
+		if after <= before+bound {
+			return nil
+		}
+		grownKiB, before = append(grownKiB, (after-before)>>10), after
+	}
+	return fmt.Errorf("each batch of %d vanished queries left more than %d KiB behind: %v KiB",
+		vanishingSessions*queriesPerSession*roundsPerBatch, bound>>10, grownKiB)
+}
+
+// parkAndVanish is one round of parkedVanish. Afterwards the server may have no more than idle descriptors.
+func parkAndVanish(t target, writer *peer.Session, idle int) error {
+	if err := put(writer, "interop/strain/any", peer.Fresh()); err != nil {
+		return err
+	}
+	_, index, err := get(writer, "interop/strain/any")
+	if err != nil {
+		return err
+	}
+	if err := parallel(vanishingSessions, func(i int) error {
+		c, err := peer.Dial(t.addr, peer.ByteYamux, nil)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		s, err := peer.NewSession(c, nil)
+		if err != nil {
+			return err
+		}
+		for j := range queriesPerSession {
+			if _, err := parkNow(s, fmt.Sprintf("interop/strain/%d/%d", i, j), index, 10*time.Minute); err != nil {
+				return err
+			}
+		}
+		// The response shows that the server has read the queries before it, however slow the machine is.
+		if err := s.Call("Status.Ping", peer.Empty{}, nil); err != nil {
+			return err
+		}
+		time.Sleep(parkTime)
+		return peer.TCP(c).SetLinger(0) // closing now resets
+	}); err != nil {
+		return err
+	}
+	if err := eventually(time.Second, func() error {
+		if now := peer.Descriptors(t.pid); now > idle {
+			return fmt.Errorf("%d descriptors were open, %d are one second after the clients vanished", idle, now)
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	return othersNotice(t, 200*time.Millisecond)
+}
+
+// settledMemory returns the least resident bytes of a process within memoryReturnTime, or the first sample that is at most
+// lowEnough. A single sample would count whatever was freed since the last return, also by earlier checks.
+func settledMemory(pid int, lowEnough int64) int64 {
+	least := peer.RSS(pid)
+	for end := time.Now().Add(memoryReturnTime); least > lowEnough && time.Now().Before(end); {
+		time.Sleep(100 * time.Millisecond)
+		least = min(least, peer.RSS(pid))
+	}
+	return least
 }
 
 // connectionsOverTheLimit opens more connections than one address may have: some are refused, others' are not.
