@@ -1,4 +1,4 @@
-//! Asks a datacenter for its leader once a second, and shows its servers: `cargo run -p proconsul-router --example failover --
+//! Asks a datacenter for its leader once a second, and shows its servers: `cargo run -p proconsul-router --example ask_servers --
 //! DATACENTER ADDRESS…`. Stop a server to see the calls go elsewhere.
 use std::time::Duration;
 
