@@ -59,7 +59,29 @@ pub struct UsageReply {
     pub tokens: Vec<TokenCounts>,
     /// The addresses that have sent tokens which do not exist.
     pub unknown: Vec<UnknownTokens>,
-    /// Reasons why uses may be missing, besides the reasons in `servers`.
+}
+
+/// [`TokenUsage`] for a caller that also reads what the counts cannot tell. On the wire, both are the same method.
+#[derive(Clone, Copy, Debug)]
+pub enum ReportUsage {}
+
+impl Method for ReportUsage {
+    type Request = UsageRequest;
+    type Reply = UsageReport;
+    const INDEX: u16 = TokenUsage::INDEX;
+    const ROW: &'static MethodRow = TokenUsage::ROW;
+}
+
+/// Reply of [`ReportUsage`]. A server before 0.1.4 sends only the counts.
+#[derive(Wire, Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct UsageReport {
+    /// The counts.
+    #[wire(embed)]
+    pub counts: UsageReply,
+    /// Accessor IDs of the tokens that an agent, a server's configuration or a prepared query holds.
+    pub held: Vec<GoStr>,
+    /// Reasons why uses may be missing, besides the reasons in `counts.servers`.
     pub gaps: Vec<Gap>,
     /// Longest time for which an agent serves a token from its cache, unseen by the servers, in milliseconds.
     pub cached_ms: u64,
@@ -128,8 +150,6 @@ pub struct TokenCounts {
     pub limited: u64,
     /// Blocking queries and streams that are open now.
     pub open: u64,
-    /// An agent, a server's configuration or a prepared query holds the token.
-    pub held: bool,
     /// Calls a second, over the last 2 to 4 seconds.
     pub rate: f64,
     /// Time of the last use.
@@ -194,5 +214,22 @@ impl RpcInfo for HoldRequest {
 
     fn token(&self) -> Option<&Token> {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_msgpack::{from_bytes, to_vec};
+
+    use super::*;
+
+    #[test]
+    fn the_reply_of_0_1_3_and_the_report_decode_as_each_other() {
+        let tokens = vec![TokenCounts { accessor_id: "a".into(), reads: 3, ..TokenCounts::default() }];
+        let counts = UsageReply { servers: vec![CountingServer::default()], tokens, unknown: Vec::new() };
+        let mut report: UsageReport = from_bytes(&to_vec(&counts).unwrap().into()).unwrap();
+        assert_eq!(report.counts, counts);
+        report.held.push("b".into());
+        assert_eq!(from_bytes::<UsageReply>(&to_vec(&report).unwrap().into()).unwrap(), counts);
     }
 }

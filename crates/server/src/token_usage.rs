@@ -7,7 +7,7 @@ mod merged; // the sum of the servers' replies
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use proconsul_backend::token_usage::{CountingServer, HoldTokens, SeenServer, TokenUsage, UsageReply, UsageRequest};
+use proconsul_backend::token_usage::{CountingServer, HoldTokens, ReportUsage, SeenServer, UsageReport, UsageRequest};
 use proconsul_gossip::{Status, consul::ServerMeta};
 use proconsul_msgpack::{GoStr, from_bytes, to_vec};
 use proconsul_netrpc::Fault;
@@ -47,7 +47,7 @@ pub(crate) fn register(methods: &mut Methods, pools: Option<Arc<Pools>>) -> Arc<
         Arc::new(Sources { pools, held_tokens: HeldTokens::default(), seen_servers: Arc::clone(&seen_servers) });
     let shared = Arc::clone(&sources);
     let usage = future(move |services, rights, request| report(services, Arc::clone(&shared), rights, request));
-    methods.add::<TokenUsage>(usage.only_with_acls());
+    methods.add::<ReportUsage>(usage.only_with_acls());
     let hold = future::<HoldTokens, _, _>(move |services, _, request| {
         let sources = Arc::clone(&sources);
         async move { sources.held_tokens.hold(&services, sources.pools.as_deref(), request).await.map(|()| Empty {}) }
@@ -66,7 +66,7 @@ async fn report(
     sources: Arc<Sources>,
     rights: Rights,
     request: UsageRequest,
-) -> Result<UsageReply, Fault> {
+) -> Result<UsageReport, Fault> {
     rights.demand(Access::AclRead)?;
     let mut merged = Merged::default();
     let pools = sources.pools.as_deref();
@@ -108,23 +108,25 @@ async fn report(
     Ok(merged.finish(request.busiest))
 }
 
-fn own_counts(services: &Services) -> UsageReply {
+fn own_counts(services: &Services) -> UsageReport {
     let context = &services.context;
     let mut reply = without_counts(context.node.clone(), context.datacenter.clone(), GoStr::EMPTY);
     match usage_of(context) {
         Some(usage) => {
-            reply.tokens = usage.tokens(now_ms());
+            reply.counts.tokens = usage.tokens(now_ms());
             reply.gaps = usage.gaps();
-            reply.unknown = usage.unknown();
-            reply.servers[0].since = usage.since();
+            reply.counts.unknown = usage.unknown();
+            reply.counts.servers[0].since = usage.since();
         }
-        None => reply.servers[0].missing = "acl.enable_token_usage is off".into(),
+        None => reply.counts.servers[0].missing = "acl.enable_token_usage is off".into(),
     }
     reply
 }
 
-fn without_counts(node: GoStr, datacenter: GoStr, missing: GoStr) -> UsageReply {
-    UsageReply { servers: vec![CountingServer { node, datacenter, since: 0, missing }], ..UsageReply::default() }
+fn without_counts(node: GoStr, datacenter: GoStr, missing: GoStr) -> UsageReport {
+    let mut report = UsageReport::default();
+    report.counts.servers.push(CountingServer { node, datacenter, since: 0, missing });
+    report
 }
 
 /// Lists the other servers, each with its version of proconsul if it has one. Global tokens are used in other datacenters too.
@@ -140,13 +142,13 @@ fn other_servers(context: &Context, pools: &Pools, in_all_datacenters: bool) -> 
     near.chain(far).collect()
 }
 
-async fn counts_of(router: &Router, server: &ServerMeta, request: &UsageRequest) -> Result<UsageReply, String> {
+async fn counts_of(router: &Router, server: &ServerMeta, request: &UsageRequest) -> Result<UsageReport, String> {
     let request = UsageRequest { datacenter: server.datacenter.as_str().into(), own_only: true, ..request.clone() };
     let body = to_vec(&request).map_err(|error| error.to_string())?;
     let timeout = Some(if request.busiest == 0 { REPORT_TIME_MAX } else { BUSIEST_TIME_MAX });
     // As for a blocking query, the call's time says nothing about the server's health.
     let call =
-        Outgoing { method: TokenUsage::ROW.name, body: &body, repeatable: true, waits: true, timeout, caller: None };
+        Outgoing { method: ReportUsage::ROW.name, body: &body, repeatable: true, waits: true, timeout, caller: None };
     let to = Destination::Server { datacenter: &server.datacenter, address: server.address };
     let reply = router.call(to, call).await.map_err(|error| ErrorChain(&error).to_string())?;
     from_bytes(&reply).map_err(|error| error.to_string())

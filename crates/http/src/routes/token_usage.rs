@@ -1,10 +1,10 @@
 //! The use of each token: the servers' counts, joined with the list of tokens, and what the counts cannot tell.
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     time::{Duration, SystemTime},
 };
 
-use proconsul_backend::token_usage::{Gap, ONGOING, TokenCounts, TokenUsage, UsageReply, UsageRequest};
+use proconsul_backend::token_usage::{Gap, ONGOING, ReportUsage, TokenCounts, UsageReply, UsageReport, UsageRequest};
 use proconsul_budget::run_on_pool;
 use proconsul_msgpack::Time;
 use proconsul_structs::{
@@ -36,7 +36,7 @@ pub(super) async fn get(request: &Request) -> Result<Response> {
     };
     // The list comes first, so that every token in it is older than the counts.
     let tokens = request.call::<TokenList>(list).await?.tokens.unwrap_or_default();
-    let usage = request.call::<TokenUsage>(usage).await.map_err(|error| match error.to_string().contains("rpc: can't find method") {
+    let usage = request.call::<ReportUsage>(usage).await.map_err(|error| match error.to_string().contains("rpc: can't find method") {
         true => Error::other("The server that was asked counts no tokens: use the HTTP API of a server that runs a current proconsul"),
         false => error,
     })?;
@@ -49,25 +49,28 @@ pub(super) async fn get(request: &Request) -> Result<Response> {
 /// server has seen within it.
 fn report<'a>(
     tokens: impl Iterator<Item = &'a AclTokenListStub>,
-    usage: &UsageReply,
+    usage: &UsageReport,
     unused_for: Option<Duration>,
     now: u64,
 ) -> Value {
     let cutoff = unused_for.map(|time| now.saturating_sub(time.as_millis().try_into().unwrap_or(u64::MAX)));
     let never = TokenCounts::default();
-    let by_accessor: HashMap<_, _> = usage.tokens.iter().map(|counts| (&counts.accessor_id, counts)).collect();
+    let by_accessor: HashMap<_, _> = usage.counts.tokens.iter().map(|counts| (&counts.accessor_id, counts)).collect();
+    let held: HashSet<_> = usage.held.iter().collect();
     let mut rows: Vec<_> =
         tokens.map(|token| (token, *by_accessor.get(&token.accessor_id).unwrap_or(&&never))).collect();
     rows.retain(|(token, counts)| {
         cutoff.is_none_or(|cutoff| {
-            counts.open == 0 && !counts.held && counts.last_used.max(milliseconds(token.create_time)) <= cutoff
+            counts.open == 0
+                && !held.contains(&token.accessor_id)
+                && counts.last_used.max(milliseconds(token.create_time)) <= cutoff
         })
     });
     rows.cold_sort_by_key(|(token, counts)| (std::cmp::Reverse(counts.last_used), token.accessor_id.clone()));
-    let mut unknown: Vec<_> = usage.unknown.iter().collect();
+    let mut unknown: Vec<_> = usage.counts.unknown.iter().collect();
     unknown.cold_sort_by_key(|sender| std::cmp::Reverse(sender.calls));
-    let since = usage.servers.iter().map(|server| server.since).max().unwrap_or_default();
-    let mut caveats = caveats(usage, cutoff);
+    let since = usage.counts.servers.iter().map(|server| server.since).max().unwrap_or_default();
+    let mut caveats = caveats(&usage.counts, cutoff);
     let matters = |gap: &&Gap| match cutoff {
         Some(cutoff) => gap.until > cutoff,
         // The counts themselves lack nothing while an agent has not reported the tokens that it holds.
@@ -98,7 +101,7 @@ fn report<'a>(
             "Denied": counts.denied,
             "Limited": counts.limited,
             "Open": counts.open,
-            "Held": counts.held,
+            "Held": held.contains(&token.accessor_id),
             "Rate": (counts.rate * 10.0).round() / 10.0,
         })
     };
@@ -106,7 +109,7 @@ fn report<'a>(
         "CountedSince": time(since),
         "Complete": caveats.is_empty(),
         "Caveats": caveats,
-        "Servers": Value::from_iter(usage.servers.iter().map(|server| json!({
+        "Servers": Value::from_iter(usage.counts.servers.iter().map(|server| json!({
             "Node": server.node.to_str_lossy(),
             "Datacenter": server.datacenter.to_str_lossy(),
             "CountedSince": time(server.since),
@@ -163,12 +166,10 @@ mod tests {
         for (until, cached_ms, is_complete) in
             [(90_000, 30_000, true), (90_001, 0, false), (ONGOING, 0, false), (1, 30_001, false)]
         {
-            let usage = UsageReply {
-                tokens: vec![TokenCounts { accessor_id: "a".into(), last_used: 60_000, ..Default::default() }],
-                gaps: vec![Gap { reason: "A reason".into(), until }],
-                cached_ms,
-                ..Default::default()
-            };
+            let mut usage = UsageReport::default();
+            usage.counts.tokens.push(TokenCounts { accessor_id: "a".into(), last_used: 60_000, ..Default::default() });
+            usage.gaps.push(Gap { reason: "A reason".into(), until });
+            usage.cached_ms = cached_ms;
             let report = report(tokens.iter(), &usage, Some(Duration::from_secs(10)), 100_000);
             assert_eq!(report["Complete"], is_complete, "{report}");
         }
@@ -196,7 +197,8 @@ mod tests {
             (vec![server(1000, ""), server(0, "it has failed")], Some("s.dc1 has handled are missing: it has failed")),
         ] {
             let seen = vec![counts("idle", 90_000, 0), counts("busy", 90_001, 0), counts("streams", 2000, 1)];
-            let usage = UsageReply { servers, tokens: seen, ..Default::default() };
+            let mut usage = UsageReport::default();
+            usage.counts = UsageReply { servers, tokens: seen, ..Default::default() };
             let report = report(tokens.iter(), &usage, Some(Duration::from_secs(10)), 100_000);
             let listed: Vec<_> = report["Tokens"].as_array().unwrap().iter().map(|row| &row["AccessorID"]).collect();
             assert_eq!(listed, ["idle", "never"]);

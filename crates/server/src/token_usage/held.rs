@@ -6,7 +6,7 @@ use std::{
 
 use parking_lot::Mutex;
 use proconsul_backend::token_usage::{
-    Gap, HELD_TOKENS_MAX, HOLD_TTL, HoldRequest, ONGOING, SeenAgent, TokenCounts, UsageReply, knows_held_tokens,
+    Gap, HELD_TOKENS_MAX, HOLD_TTL, HoldRequest, ONGOING, SeenAgent, UsageReport, knows_held_tokens,
 };
 use proconsul_gossip::Status;
 use proconsul_msgpack::GoStr;
@@ -80,9 +80,9 @@ impl HeldTokens {
     }
 
     /// Returns the tokens that agents, this server's configuration and prepared queries hold, and the agents that should report theirs.
-    pub(super) async fn describe(&self, services: &Services, pools: Option<&Pools>) -> UsageReply {
+    pub(super) async fn describe(&self, services: &Services, pools: Option<&Pools>) -> UsageReport {
         let context = &services.context;
-        let mut reply = UsageReply::default();
+        let mut reply = UsageReport::default();
         let own = services.acl.tokens();
         let configured = [&own.initial_management, &own.replication, &own.default, &own.agent, &own.dns];
         let queries = context.store.snapshot().records::<PreparedQuery>(&mut WatchSet::off()).1;
@@ -103,8 +103,7 @@ impl HeldTokens {
             held.extend(report.accessors.iter().cloned());
             reply.cached_ms = reply.cached_ms.max(report.cached_ms);
         }
-        let as_held = |accessor_id| TokenCounts { accessor_id, held: true, ..TokenCounts::default() };
-        reply.tokens = held.into_iter().map(as_held).collect();
+        reply.held = held.into_iter().collect();
         let agents = pools.map(|pools| pools.lan.members_with_tag("role", "node")).unwrap_or_default();
         for agent in agents.iter().filter(|agent| agent.status != Status::Left) {
             let node = &*agent.name;

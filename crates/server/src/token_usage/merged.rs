@@ -1,8 +1,8 @@
 //! Sums up the servers' replies, and finds the gaps that show only in the sum.
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use proconsul_backend::token_usage::{
-    CountingServer, Gap, ONGOING, SeenAgent, SeenServer, TokenCounts, UnknownTokens, UsageReply,
+    CountingServer, Gap, ONGOING, SeenAgent, SeenServer, TokenCounts, UnknownTokens, UsageReply, UsageReport,
 };
 use proconsul_budget::spend;
 use proconsul_msgpack::GoStr;
@@ -17,6 +17,7 @@ pub(super) struct Merged {
     servers: Vec<CountingServer>,
     tokens: BTreeMap<GoStr, TokenCounts>,
     unknown: BTreeMap<GoStr, UnknownTokens>,
+    held: BTreeSet<GoStr>,
     gaps: BTreeMap<GoStr, u64>,
     cached_ms: u64,
     seen_servers: BTreeMap<GoStr, u64>,
@@ -25,20 +26,21 @@ pub(super) struct Merged {
 }
 
 impl Merged {
-    pub(super) fn add(&mut self, reply: UsageReply) {
-        self.servers.extend(reply.servers);
+    pub(super) fn add(&mut self, reply: UsageReport) {
+        self.servers.extend(reply.counts.servers);
+        self.held.extend(reply.held.into_iter().inspect(|_| spend(1)));
         self.cached_ms = self.cached_ms.max(reply.cached_ms);
         reply.gaps.into_iter().for_each(|gap| keep_greatest(&mut self.gaps, gap.reason, gap.until));
         reply.seen_servers.into_iter().for_each(|seen| keep_greatest(&mut self.seen_servers, seen.name, seen.until));
         reply.agents.into_iter().for_each(|agent| keep_greatest(&mut self.agents, agent.name, agent.has_reported));
-        for counts in reply.tokens {
+        for counts in reply.counts.tokens {
             spend(1);
             match self.tokens.entry(counts.accessor_id.clone()) {
                 Entry::Vacant(first) => drop(first.insert(counts)),
                 Entry::Occupied(sum) => add_counts(sum.into_mut(), counts),
             }
         }
-        for UnknownTokens { address, calls, last_seen } in reply.unknown {
+        for UnknownTokens { address, calls, last_seen } in reply.counts.unknown {
             let sum = self.unknown.entry(address.clone()).or_default();
             *sum = UnknownTokens {
                 address,
@@ -73,7 +75,7 @@ impl Merged {
     }
 
     /// Returns the reply, with the `busiest` tokens only unless that is zero.
-    pub(super) fn finish(mut self, busiest: u64) -> UsageReply {
+    pub(super) fn finish(mut self, busiest: u64) -> UsageReport {
         self.servers.cold_sort_by_key(|server| (server.datacenter.clone(), server.node.clone()));
         let mut tokens: Vec<_> = self.tokens.into_values().collect();
         if busiest > 0 {
@@ -81,15 +83,14 @@ impl Merged {
             tokens.truncate(usize::try_from(busiest).unwrap_or(usize::MAX));
             self.unknown.clear();
         }
-        UsageReply {
-            servers: self.servers,
-            tokens,
-            unknown: self.unknown.into_values().collect(),
-            gaps: self.gaps.into_iter().map(|(reason, until)| Gap { reason, until }).collect(),
-            cached_ms: self.cached_ms,
-            seen_servers: self.seen_servers.into_iter().map(|(name, until)| SeenServer { name, until }).collect(),
-            agents: self.agents.into_iter().map(|(name, has_reported)| SeenAgent { name, has_reported }).collect(),
-        }
+        let mut report = UsageReport::default();
+        report.counts = UsageReply { servers: self.servers, tokens, unknown: self.unknown.into_values().collect() };
+        report.held = self.held.into_iter().collect();
+        report.gaps = self.gaps.into_iter().map(|(reason, until)| Gap { reason, until }).collect();
+        report.cached_ms = self.cached_ms;
+        report.seen_servers = self.seen_servers.into_iter().map(|(name, until)| SeenServer { name, until }).collect();
+        report.agents = self.agents.into_iter().map(|(name, has_reported)| SeenAgent { name, has_reported }).collect();
+        report
     }
 }
 
@@ -99,7 +100,6 @@ fn add_counts(sum: &mut TokenCounts, counts: TokenCounts) {
     sum.denied = sum.denied.saturating_add(counts.denied);
     sum.limited = sum.limited.saturating_add(counts.limited);
     sum.open = sum.open.saturating_add(counts.open);
-    sum.held |= counts.held;
     sum.rate += counts.rate;
     if !counts.last_address.is_empty() && (counts.last_used > sum.last_used || sum.last_address.is_empty()) {
         sum.last_address = counts.last_address;
@@ -123,11 +123,10 @@ mod tests {
         for (node, gone_at, has_reported) in [("s1", 7, true), ("s2", 5, false)] {
             let servers = [("s1.dc1", 3), ("s3.dc1", gone_at), ("t1.dc2", ONGOING)];
             let agents = [("web.dc1", has_reported), ("db.dc1", false)];
-            merged.add(UsageReply {
-                seen_servers: servers.map(|(name, until)| SeenServer { name: name.into(), until }).into(),
-                agents: agents.map(|(name, has_reported)| SeenAgent { name: name.into(), has_reported }).into(),
-                ..without_counts(node.into(), "dc1".into(), GoStr::EMPTY)
-            });
+            let mut report = without_counts(node.into(), "dc1".into(), GoStr::EMPTY);
+            report.seen_servers = servers.map(|(name, until)| SeenServer { name: name.into(), until }).into();
+            report.agents = agents.map(|(name, has_reported)| SeenAgent { name: name.into(), has_reported }).into();
+            merged.add(report);
         }
         merged.find_gaps();
         let gaps = merged.finish(0).gaps;

@@ -198,7 +198,6 @@ impl Usage {
                 denied,
                 limited,
                 open,
-                held: false,
                 rate: counts.recent(now).into_iter().map(f64::from).sum::<f64>() / seconds,
                 last_used: counts.last_used(now),
                 last_address: last_address.map(|address| address.to_string().into()).unwrap_or_default(),
