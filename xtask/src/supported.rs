@@ -82,7 +82,8 @@ pub(crate) fn check_docs() -> Result<()> {
     for package in metadata::members()?.iter().filter(|package| package.is_supported()) {
         fs::create_dir_all(pages.join(package.name.replace('-', "_")))?;
     }
-    let mut doc = rust.cargo(&["doc", "--locked", "--no-deps", "--keep-going"]);
+    // Cargo removes a crate's folder while it documents that crate, so a second job would miss the folder now and then.
+    let mut doc = rust.cargo(&["doc", "--locked", "--no-deps", "--keep-going", "--jobs=1"]);
     succeed(doc.args(selection()?).env("RUSTDOCFLAGS", "-D warnings"))?;
     let broken = links::broken(&pages).context("reading rustdoc's pages")?;
     ensure!(broken.is_empty(), "broken links; CONTRIBUTING.md says how a guide links:\n{}", broken.join("\n"));
