@@ -22,7 +22,8 @@ use crate::BuildError;
 /// | [`rustls_server`](Self::rustls_server), [`rustls_client`](Self::rustls_client) | as configured | as configured |
 ///
 /// The name `server.dc1.consul` keeps a client's certificate from posing as a server's. `proconsul tls cert create` writes such files.
-/// Files are PEM. They are read when the server or client is built, and again when they change.
+/// Files are PEM. They are read when the server or client is built, and again about 5 s after they change. A peer is verified once, in the
+/// handshake, so after removing a CA, end the open connections through [`Server::connections`](crate::Server::connections).
 ///
 /// ```
 /// use proconsul_rpc::Certificates;

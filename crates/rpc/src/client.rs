@@ -103,7 +103,8 @@ impl Client {
         self.call_encoded(Head::plain(method, false), encode(argument))
     }
 
-    /// Calls a method that may run twice. After a failure of the connection, the call goes to another server.
+    /// Calls a method that may run twice. The call also goes to another server if its connection fails, or its server is
+    /// [suspected](crate::guide::calls#slow-is-not-dead).
     ///
     /// # Errors
     /// [`CallError`].

@@ -7,6 +7,10 @@
 pub mod own_rpc_system {}
 
 #[doc = include_str!("../guide/links.md")]
+#[doc = include_str!("../guide/calls.md")]
+pub mod calls {}
+
+#[doc = include_str!("../guide/links.md")]
 #[doc = include_str!("../guide/streams.md")]
 pub mod streams {}
 

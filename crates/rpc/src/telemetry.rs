@@ -5,7 +5,7 @@ use opentelemetry::trace::{SpanContext, TraceContextExt, TraceFlags};
 use proconsul_trace::{Bridge, Context, TraceParent};
 
 /// Makes one trace of this process's calls and its OpenTelemetry spans, such as those of `tracing-opentelemetry`. The feature
-/// `opentelemetry`, for version 0.33 of that crate.
+/// `opentelemetry`, for `opentelemetry` 0.33 and `tracing-opentelemetry` 0.34.
 ///
 /// A span that a handler opens becomes a child of its call, and a call that is made inside a span becomes a child of that span. This
 /// holds for both RPC systems, and needs neither an interceptor nor a propagator.

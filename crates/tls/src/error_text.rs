@@ -47,7 +47,7 @@ pub(crate) fn certificate_in_words(why: &CertificateError) -> String {
             format!("is not good before {}: compare the clocks", date(*not_before))
         }
         E::UnknownIssuer => {
-            "is of a CA that is not known here: both sides need that CA, and what lies between is to be sent along"
+            "is of a CA that is not known here: both sides need that CA, and each must send its intermediate certificates"
                 .into()
         }
         E::BadSignature => "has a wrong signature: it was altered, or another key signed it".into(),

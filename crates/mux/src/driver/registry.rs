@@ -102,7 +102,7 @@ impl Registry {
         self.len() == 0
     }
 
-    /// Ends a connection at once, for [`Reason::Killed`]; its pending calls are dropped. Returns false if there is none with this
+    /// Ends a connection at once, for `Reason::Killed`; its pending calls are dropped. Returns false if there is none with this
     /// number.
     pub fn kill(&self, id: u64) -> bool {
         let entry = self.get(id);

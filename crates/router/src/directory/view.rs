@@ -7,10 +7,10 @@ use crate::{
     server_list::{Listed, ServerList},
 };
 
-/// A member as the directory sees it.
+/// The state of a server, as its client knows it. A client with a plain list of servers has one area and one datacenter.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServerView {
-    /// Area.
+    /// The gossip pool in which Consul has found the server.
     pub area: Area,
     /// Datacenter; empty for a member that is not called.
     pub datacenter: Arc<str>,
@@ -18,7 +18,7 @@ pub struct ServerView {
     pub name: Arc<str>,
     /// Address of the server port; `None` for a member that is not called.
     pub address: Option<SocketAddr>,
-    /// Position in the server list of its datacenter. Calls that only the leader can answer go to position 0.
+    /// Position in the server list of its datacenter. In Consul, calls that only the leader can answer go to position 0.
     pub position: usize,
     /// Smoothed latency; zero: not measured.
     pub latency: Duration,
@@ -26,7 +26,7 @@ pub struct ServerView {
     pub in_flight: u32,
     /// Failures since the last answer.
     pub failures: u32,
-    /// It gets no calls until a trial call succeeds, or never.
+    /// The server is avoided until a trial call succeeds. Always true for a member that is not called.
     pub is_left_out: bool,
     /// Something that is wrong with it.
     pub remark: Option<String>,
