@@ -47,7 +47,7 @@ impl CallError {
         let Some(cause) = self.source() else { return false };
         #[cfg(feature = "grpc")]
         if let Some(status) = cause.downcast_ref::<tonic::Status>() {
-            return status.code() == tonic::Code::DeadlineExceeded;
+            return reports_timeout(status);
         } else if cause.is::<tower::timeout::error::Elapsed>() {
             return true;
         }
@@ -68,9 +68,9 @@ impl CallError {
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotRun(cause) => write!(f, "the call has not run: {}", ErrorChain(&**cause)),
+            Self::NotRun(cause) => write!(f, "the call has not run: {}", CauseText(cause)),
             Self::Failed(text) => f.write_str(text),
-            Self::MayHaveRun(cause) => write!(f, "the call may have run: {}", ErrorChain(&**cause)),
+            Self::MayHaveRun(cause) => write!(f, "the call may have run: {}", CauseText(cause)),
         }
     }
 }
@@ -79,10 +79,35 @@ impl fmt::Display for CallError {
 impl fmt::Debug for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotRun(cause) => write!(f, "NotRun({})", ErrorChain(&**cause)),
+            Self::NotRun(cause) => write!(f, "NotRun({})", CauseText(cause)),
             Self::Failed(text) => write!(f, "Failed({text})"),
-            Self::MayHaveRun(cause) => write!(f, "MayHaveRun({})", ErrorChain(&**cause)),
+            Self::MayHaveRun(cause) => write!(f, "MayHaveRun({})", CauseText(cause)),
         }
+    }
+}
+
+/// Prints a cause with its sources, and a gRPC status by its message and code. tonic's own text would add the metadata, and the source in
+/// the format of `Debug`.
+struct CauseText<'a>(&'a BoxError);
+
+impl fmt::Display for CauseText<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        #[cfg(feature = "grpc")]
+        if let Some(status) = self.0.downcast_ref::<tonic::Status>() {
+            return write!(f, "{} (gRPC status {:?})", status.message(), status.code());
+        }
+        write!(f, "{}", ErrorChain(&**self.0))
+    }
+}
+
+/// Returns true if the status says that the call's time has run out. tonic's server says so with `CANCELLED` and a fixed text, and its
+/// response can arrive before the client's own timer fires.
+#[cfg(feature = "grpc")]
+pub(crate) fn reports_timeout(status: &tonic::Status) -> bool {
+    match status.code() {
+        tonic::Code::DeadlineExceeded => true,
+        tonic::Code::Cancelled => status.message() == tonic::TimeoutExpired(()).to_string(),
+        _ => false,
     }
 }
 
@@ -116,7 +141,7 @@ impl Denied {
     }
 }
 
-/// A server or a client cannot be built. Each text ends with the remedy; `Debug` prints the same text, for a `main` that returns it.
+/// A server or a client cannot be built. Each text names what to change; `Debug` prints the same text, for a `main` that returns it.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum BuildError {

@@ -7,7 +7,7 @@ use proconsul_router::{
     grpc::{BalanceKey, Repeatable, limit_time, may_have_run, with_outcome},
     key_of,
 };
-use tonic::{Code, Status, body::Body};
+use tonic::{Status, body::Body};
 use tower_service::Service;
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     BoxError, CallError, Response,
-    error::DeadlinePassed,
+    error::{DeadlinePassed, reports_timeout},
     layers::{FOREIGN_RESPONSE, Passes, Reply, Stopped},
     server::{TOKEN_KEY, status_of},
 };
@@ -46,7 +46,8 @@ impl Client {
 
 impl Channel {
     /// Declares that every call on this channel may run twice. A call whose connection is lost before its response begins then goes to
-    /// another server, if its request is no larger than 16 MiB.
+    /// another server, if its request is no larger than 16 MiB. A call to a server that is
+    /// [suspected](crate::guide::calls#slow-is-not-dead) starts a second attempt too.
     ///
     /// ```
     /// # fn example(client: proconsul_rpc::Client) {
@@ -115,7 +116,7 @@ impl Service<http::Request<Body>> for Channel {
 /// Judges the status of a call on a [`Channel`], by the facts that the channel has attached to it.
 impl From<Status> for CallError {
     fn from(status: Status) -> Self {
-        let is_aborted = status.metadata().contains_key(ABORTED_KEY) || status.code() == Code::DeadlineExceeded;
+        let is_aborted = status.metadata().contains_key(ABORTED_KEY) || reports_timeout(&status);
         match may_have_run(&status) {
             Some(false) => Self::NotRun(status.into()),
             None if !is_aborted => Self::Failed(status.message().to_owned()),

@@ -35,6 +35,19 @@ async fn assert_not_run(client: ClientBuilder, remedy: &str) {
     }
 }
 
+/// The server's own limit stands in for a deadline that it notices before the client does.
+#[tokio::test]
+async fn a_timeout_that_tonics_server_reports_is_no_error_of_the_handler() {
+    let tcp = TcpIncoming::bind(ANY_PORT.parse().unwrap()).unwrap();
+    let client = to(tcp.local_addr().unwrap()).build().await.unwrap();
+    let mut server = transport::Server::builder().timeout(Duration::from_millis(1));
+    tokio::spawn(server.add_service(echo()).serve_with_incoming(tcp));
+    let error = CallError::from(say(client.channel(), "hang").await.unwrap_err());
+    assert!(matches!(error, CallError::MayHaveRun(_)) && error.is_timeout(), "{error:?}");
+    assert_eq!(error.to_string(), "the call may have run: Timeout expired (gRPC status Cancelled)");
+    assert!(matches!(CallError::from(tonic::Status::cancelled("by the handler")), CallError::Failed(_)));
+}
+
 #[tokio::test]
 async fn tonics_server_is_called_by_every_kind_of_address() {
     let folder = tempfile::tempdir().unwrap();

@@ -65,6 +65,7 @@ impl Echo for Scripted {
                 sleep(SECOND).await;
                 String::new()
             }
+            ("hang", _) => std::future::pending().await,
             ("bloat", _) => {
                 let mut status = Status::not_found("");
                 status.metadata_mut().insert("long", "x".repeat(3 << 20).parse().unwrap());
