@@ -29,6 +29,16 @@ func AnonymousRSS(pid int) int64 { return status(pid, "RssAnon:") }
 // RSS gives the resident memory of a process in bytes, or 0 where that cannot be read.
 func RSS(pid int) int64 { return status(pid, "VmRSS:") }
 
+// LeastRSS gives the least resident bytes of a process during a period, or the first sample that is at most lowEnough.
+func LeastRSS(pid int, period time.Duration, lowEnough int64) int64 {
+	least := RSS(pid)
+	for end := time.Now().Add(period); least > lowEnough && time.Now().Before(end); {
+		time.Sleep(100 * time.Millisecond)
+		least = min(least, RSS(pid))
+	}
+	return least
+}
+
 // PeakRSS gives the most resident memory that a process has had, or 0 where that cannot be read.
 func PeakRSS(pid int) int64 { return status(pid, "VmHWM:") }
 

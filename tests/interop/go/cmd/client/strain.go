@@ -77,6 +77,7 @@ func neverReads(t target) error {
 const vanishingSessions, queriesPerSession = 10, 500
 
 // memoryReturnTime is a little longer than the interval at which proconsul returns freed memory to the operating system.
+// A single sample would count whatever was freed since the last return, also by earlier checks.
 const memoryReturnTime = 11 * time.Second
 
 // parkedVanish parks queries, resets their connections, and does it again: what is left behind would add up.
@@ -110,13 +111,13 @@ func parkedVanish(t target) error {
 	if t.pid == 0 {
 		return skipped("vanished without harm; the server's process is not known, so its memory was not looked at")
 	}
-	before := settledMemory(t.pid, 0)
+	before := peer.LeastRSS(t.pid, memoryReturnTime, 0)
 	var grownKiB []int64
 	for range batches {
 		if err := batch(); err != nil {
 			return err
 		}
-		after := settledMemory(t.pid, before+bound)
+		after := peer.LeastRSS(t.pid, memoryReturnTime, before+bound)
 		if after <= before+bound {
 			return nil
 		}
@@ -168,17 +169,6 @@ func parkAndVanish(t target, writer *peer.Session, idle int) error {
 		return err
 	}
 	return othersNotice(t, 200*time.Millisecond)
-}
-
-// settledMemory returns the least resident bytes of a process within memoryReturnTime, or the first sample that is at most
-// lowEnough. A single sample would count whatever was freed since the last return, also by earlier checks.
-func settledMemory(pid int, lowEnough int64) int64 {
-	least := peer.RSS(pid)
-	for end := time.Now().Add(memoryReturnTime); least > lowEnough && time.Now().Before(end); {
-		time.Sleep(100 * time.Millisecond)
-		least = min(least, peer.RSS(pid))
-	}
-	return least
 }
 
 // connectionsOverTheLimit opens more connections than one address may have: some are refused, others' are not.

@@ -283,10 +283,5 @@ func (w window) close(ops int64, r *result) {
 // settled rests, and gives the least memory seen in the second after.
 func settled(pid int, rest time.Duration) int64 {
 	time.Sleep(rest)
-	least := peer.RSS(pid)
-	for range 10 {
-		time.Sleep(100 * time.Millisecond)
-		least = min(least, peer.RSS(pid))
-	}
-	return least
+	return peer.LeastRSS(pid, time.Second, 0)
 }
