@@ -8456,7 +8456,7 @@ SECTIONS {
 .text._RNvMs5_NtNtCs*_3std2io5errorNtB5_5Error4kind
 .text._RNvXs2_NtNtCs*_3std4hash6randomNtB5_13DefaultHasherNtNtCs*_4core4hash6Hasher5write
 .text._RNvXsZ_NtCs*_5alloc6stringNtB5_6StringNtNtCs*_4core3fmt5Write9write_str
-.text._ZN13proconsul_rpc11connections10record_end17h*
+.text._ZN21proconsul_connections10record_end17h*
 .text._ZN4core3ptr169drop_in_place$LT$lock_api..mutex..Mutex$LT$parking_lot..raw_mutex..RawMutex$C$alloc..vec..Vec$LT$$LP$u64$C$proconsul_netrpc..server..connection..Delivery$RP$$GT$$GT$$GT$17h*
 .text._ZN4core3ptr42drop_in_place$LT$std..io..error..Error$GT$17h*
 .text._ZN4core3ptr75drop_in_place$LT$proconsul_netrpc..server..describe..DescriptionWaiters$GT$17h*
@@ -8560,7 +8560,7 @@ SECTIONS {
 .text._ZN13proconsul_mux6driver8dispatch19Dispatcher$LT$H$GT$16serve_connection28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN13proconsul_mux6driver8dispatch19Dispatcher$LT$H$GT$6detect28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN13proconsul_mux6driver8dispatch19Dispatcher$LT$H$GT$7stopped28_$u7b$$u7b$closure$u7d$$u7d$17h*
-.text._ZN13proconsul_rpc11connections24OpenConnections$LT$C$GT$8register17h*
+.text._ZN21proconsul_connections24OpenConnections$LT$C$GT$8register17h*
 .text._ZN13proconsul_tls5watch5watch28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN142_$LT$alloc..vec..Vec$LT$T$C$A1$GT$$u20$as$u20$alloc..vec..spec_extend..SpecExtend$LT$T$C$alloc..vec..into_iter..IntoIter$LT$T$C$A2$GT$$GT$$GT$11spec_extend17h*
 .text._ZN144_$LT$alloc..sync..Arc$LT$proconsul_services..call..endpoint..Endpoint$LT$M$GT$$GT$$u20$as$u20$proconsul_services..call..methods..AnyEndpoint$GT$15attempt_encoded17h*
@@ -8881,12 +8881,12 @@ SECTIONS {
 .text._ZN4core3ptr110drop_in_place$LT$proconsul_server..forwarding..Forwarder..leader_differs_from..$u7b$$u7b$closure$u7d$$u7d$$GT$17h*
 .text._ZN4core3ptr111drop_in_place$LT$proconsul_services..call..backend..Typed$LT$proconsul_structs..methods..acl..TokenRead$GT$$GT$17h*
 .text._ZN4core3ptr112drop_in_place$LT$core..option..Option$LT$alloc..boxed..Box$LT$proconsul_structs..txn..TxnIntentionOp$GT$$GT$$GT$17h*
-.text._ZN4core3ptr112drop_in_place$LT$proconsul_rpc..connections..Registered$LT$proconsul_grpc_server..connection..Connection$GT$$GT$17h*
+.text._ZN4core3ptr107drop_in_place$LT$proconsul_connections..Registered$LT$proconsul_grpc_server..connection..Connection$GT$$GT$17h*
 .text._ZN4core3ptr113drop_in_place$LT$alloc..vec..Vec$LT$http..header..map..ExtraValue$LT$http..header..value..HeaderValue$GT$$GT$$GT$17h*
 .text._ZN4core3ptr114drop_in_place$LT$proconsul_raft..engine..runtime..Receiver$LT$tokio..sync..watch..Receiver$LT$$LP$$RP$$GT$$GT$$GT$17h*
 .text._ZN4core3ptr114drop_in_place$LT$proconsul_services..call..backend..Typed$LT$proconsul_structs..methods..catalog..Register$GT$$GT$17h*
 .text._ZN4core3ptr115drop_in_place$LT$openraft..metrics..raft_metrics..RaftServerMetrics$LT$proconsul_raft..engine..types..Types$GT$$GT$17h*
-.text._ZN4core3ptr115drop_in_place$LT$proconsul_rpc..connections..Registered$LT$proconsul_netrpc..server..connection..Connection$GT$$GT$17h*
+.text._ZN4core3ptr110drop_in_place$LT$proconsul_connections..Registered$LT$proconsul_netrpc..server..connection..Connection$GT$$GT$17h*
 .text._ZN4core3ptr115drop_in_place$LT$proconsul_services..call..backend..Typed$LT$proconsul_structs..methods..coordinate..Update$GT$$GT$17h*
 .text._ZN4core3ptr116drop_in_place$LT$alloc..vec..Vec$LT$indexmap..Bucket$LT$alloc..string..String$C$serde_json..value..Value$GT$$GT$$GT$17h*
 .text._ZN4core3ptr1187drop_in_place$LT$futures_util..stream..try_stream..MapOk$LT$futures_util..stream..try_stream..try_flatten..TryFlatten$LT$futures_util..stream..try_stream..try_unfold..TryUnfold$LT$$LP$alloc..sync..Arc$LT$proconsul_raft..node..Node$GT$$C$core..ops..range..Range$LT$u64$GT$$RP$$C$proconsul_raft..engine..log_store..$LT$impl$u20$openraft..storage..v2..raft_log_reader..RaftLogReader$LT$proconsul_raft..engine..types..Types$GT$$u20$for$u20$proconsul_raft..engine..Adapter$GT$..entries_stream$LT$core..ops..range..Range$LT$u64$GT$$GT$..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$$C$proconsul_raft..engine..log_store..$LT$impl$u20$openraft..storage..v2..raft_log_reader..RaftLogReader$LT$proconsul_raft..engine..types..Types$GT$$u20$for$u20$proconsul_raft..engine..Adapter$GT$..entries_stream$LT$core..ops..range..Range$LT$u64$GT$$GT$..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$$GT$$GT$$C$openraft..core..sm..worker..Worker$LT$proconsul_raft..engine..types..Types$C$proconsul_raft..engine..Adapter$C$proconsul_raft..engine..Adapter$GT$..apply..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$$GT$$GT$17h*
@@ -8914,7 +8914,7 @@ SECTIONS {
 .text._ZN4core3ptr129drop_in_place$LT$alloc..vec..Vec$LT$proconsul_structs..shared..Shared$LT$proconsul_structs..connect_ca..roots..CaRoot$GT$$GT$$GT$17h*
 .text._ZN4core3ptr129drop_in_place$LT$proconsul_raft..node..start..$LT$impl$u20$proconsul_raft..node..Node$GT$..start..$u7b$$u7b$closure$u7d$$u7d$$GT$17h*
 .text._ZN4core3ptr130drop_in_place$LT$proconsul_raft..node..start..$LT$impl$u20$proconsul_raft..node..Node$GT$..replay..$u7b$$u7b$closure$u7d$$u7d$$GT$17h*
-.text._ZN4core3ptr130drop_in_place$LT$proconsul_rpc..connections..grpc..serve_grpc$LT$proconsul_grpc..reach..Reach$GT$..$u7b$$u7b$closure$u7d$$u7d$$GT$17h*
+.text._ZN4core3ptr125drop_in_place$LT$proconsul_connections..grpc..serve_grpc$LT$proconsul_grpc..reach..Reach$GT$..$u7b$$u7b$closure$u7d$$u7d$$GT$17h*
 .text._ZN4core3ptr130drop_in_place$LT$proconsul_server..snapshots..answer$LT$proconsul_mux..driver..stream..Stream$GT$..$u7b$$u7b$closure$u7d$$u7d$$GT$17h*
 .text._ZN4core3ptr130drop_in_place$LT$proconsul_server..snapshots..finish$LT$proconsul_mux..driver..stream..Stream$GT$..$u7b$$u7b$closure$u7d$$u7d$$GT$17h*
 .text._ZN4core3ptr130drop_in_place$LT$tokio..util..idle_notified_set..IdleNotifiedSet$LT$tokio..runtime..task..join..JoinHandle$LT$$LP$$RP$$GT$$GT$$GT$17h*
@@ -9208,7 +9208,7 @@ SECTIONS {
 .text._ZN4core3ptr459drop_in_place$LT$proconsul_raft..engine..log_store..$LT$impl$u20$openraft..storage..v2..raft_log_storage..RaftLogStorage$LT$proconsul_raft..engine..types..Types$GT$$u20$for$u20$proconsul_raft..engine..Adapter$GT$..append$LT$openraft..batch..inline_batch..InlineBatch$LT$openraft..entry..entry..Entry$LT$openraft..vote..leader_id..leader_id_std..CommittedLeaderId$LT$u64$GT$$C$proconsul_raft..engine..types..Payload$GT$$GT$$GT$..$u7b$$u7b$closure$u7d$$u7d$$GT$17h*
 .text._ZN4core3ptr45drop_in_place$LT$serde_json..value..Value$GT$17h*
 .text._ZN4core3ptr461drop_in_place$LT$openraft..raft..raft_inner..RaftInner$LT$proconsul_raft..engine..types..Types$GT$..call_core_oneshot$LT$openraft..raft..message..vote..VoteResponse$LT$proconsul_raft..engine..types..Types$GT$$C$openraft..raft..api..protocol..ProtocolApi$LT$proconsul_raft..engine..types..Types$C$proconsul_raft..engine..Adapter$GT$..vote..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$$GT$..$u7b$$u7b$closure$u7d$$u7d$$GT$17h*
-.text._ZN4core3ptr476drop_in_place$LT$$LP$core..future..poll_fn..PollFn$LT$proconsul_grpc_server..connection..Connection..run$LT$proconsul_mux..driver..stream..Stream$C$$RF$proconsul_rpc..connections..grpc..serve_grpc$LT$proconsul_grpc..reach..Reach$GT$..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$$GT$..$u7b$$u7b$closure$u7d$$u7d$$GT$$C$proconsul_rpc..connections..grpc..serve_grpc$LT$proconsul_grpc..reach..Reach$GT$..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$$RP$$GT$17h*
+.text._ZN4core3ptr466drop_in_place$LT$$LP$core..future..poll_fn..PollFn$LT$proconsul_grpc_server..connection..Connection..run$LT$proconsul_mux..driver..stream..Stream$C$$RF$proconsul_connections..grpc..serve_grpc$LT$proconsul_grpc..reach..Reach$GT$..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$$GT$..$u7b$$u7b$closure$u7d$$u7d$$GT$$C$proconsul_connections..grpc..serve_grpc$LT$proconsul_grpc..reach..Reach$GT$..$u7b$$u7b$closure$u7d$$u7d$..$u7b$$u7b$closure$u7d$$u7d$$RP$$GT$17h*
 .text._ZN4core3ptr478drop_in_place$LT$futures_util..stream..futures_unordered..ready_to_run_queue..ReadyToRunQueue$LT$futures_util..abortable..Abortable$LT$proconsul_netrpc..server..calls..Numbered$LT$proconsul_layers..trace..TraceFuture$LT$proconsul_layers..catch_panic..CatchPanicFuture$LT$proconsul_layers..measure..MeasureFuture$LT$proconsul_layers..limits..LimitsFuture$LT$proconsul_layers..deadline..DeadlineFuture$LT$proconsul_netrpc..answer..HandlerFuture$GT$$GT$$GT$$GT$$GT$$GT$$GT$$GT$$GT$17h*
 .text._ZN4core3ptr47drop_in_place$LT$tracing..span..EnteredSpan$GT$17h*
 .text._ZN4core3ptr48drop_in_place$LT$proconsul_trace..span..Span$GT$17h*
@@ -9236,7 +9236,7 @@ SECTIONS {
 .text._ZN4core3ptr53drop_in_place$LT$proconsul_raft..node..peer..Peer$GT$17h*
 .text._ZN4core3ptr53drop_in_place$LT$proconsul_state..watch..WatchSet$GT$17h*
 .text._ZN4core3ptr53drop_in_place$LT$tokio..runtime..builder..Builder$GT$17h*
-.text._ZN4core3ptr541drop_in_place$LT$core..option..Option$LT$$LP$proconsul_server..rpc_port..Serving$LT$proconsul_layers..trace..TraceFuture$LT$proconsul_layers..catch_panic..CatchPanicFuture$LT$proconsul_layers..measure..MeasureFuture$LT$proconsul_layers..limits..LimitsFuture$LT$proconsul_layers..deadline..DeadlineFuture$LT$proconsul_netrpc..answer..HandlerFuture$GT$$GT$$GT$$GT$$GT$$GT$$C$proconsul_rpc..connections..Registered$LT$proconsul_netrpc..server..connection..Connection$GT$$C$alloc..sync..Arc$LT$proconsul_mux..driver..entry..Entry$GT$$RP$$GT$$GT$17h*
+.text._ZN4core3ptr536drop_in_place$LT$core..option..Option$LT$$LP$proconsul_server..rpc_port..Serving$LT$proconsul_layers..trace..TraceFuture$LT$proconsul_layers..catch_panic..CatchPanicFuture$LT$proconsul_layers..measure..MeasureFuture$LT$proconsul_layers..limits..LimitsFuture$LT$proconsul_layers..deadline..DeadlineFuture$LT$proconsul_netrpc..answer..HandlerFuture$GT$$GT$$GT$$GT$$GT$$GT$$C$proconsul_connections..Registered$LT$proconsul_netrpc..server..connection..Connection$GT$$C$alloc..sync..Arc$LT$proconsul_mux..driver..entry..Entry$GT$$RP$$GT$$GT$17h*
 .text._ZN4core3ptr546drop_in_place$LT$proconsul_layers..deadline..State$LT$futures_util..future..future..Map$LT$core..pin..Pin$LT$alloc..boxed..Box$LT$dyn$u20$core..future..future..Future$u2b$Output$u20$$u3d$$u20$core..result..Result$LT$bytes..bytes..Bytes$C$proconsul_backend..CallError$GT$$u2b$core..marker..Send$GT$$GT$$C$fn$LP$core..result..Result$LT$bytes..bytes..Bytes$C$proconsul_backend..CallError$GT$$RP$$u20$.$GT$$u20$core..result..Result$LT$proconsul_server..local..client_backend..Replied$C$proconsul_server..local..client_backend..Refused$GT$$GT$$GT$$GT$17h*
 .text._ZN4core3ptr54drop_in_place$LT$proconsul_dns..settings..Settings$GT$17h*
 .text._ZN4core3ptr54drop_in_place$LT$proconsul_state..outcome..Outcome$GT$17h*

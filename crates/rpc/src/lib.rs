@@ -5,7 +5,7 @@ mod certificates; // TLS from files, from memory, and for tests
 mod client; // the client and its builder
 mod codec; // Consul's dialect of MessagePack, and the standard one
 #[doc(hidden)]
-pub mod connections; // open connections, and the reasons of their ends
+pub mod connections; // the released path of `proconsul-connections`
 mod context; // what a handler knows about its call
 mod error; // errors of calls and builders
 mod error_texts; // errors on net/rpc's wire

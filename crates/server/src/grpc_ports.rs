@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Time that a client of a gRPC port has to finish its TLS handshake: Consul's since 2.0.3.
-pub const GRPC_HANDSHAKE_TIMEOUT: std::time::Duration = proconsul_rpc::connections::GRPC_HANDSHAKE_TIMEOUT;
+pub const GRPC_HANDSHAKE_TIMEOUT: std::time::Duration = proconsul_connections::GRPC_HANDSHAKE_TIMEOUT;
 
 /// Bound gRPC ports, each on every address and unix socket of the configuration.
 pub(crate) struct GrpcPorts {

@@ -9,6 +9,7 @@ use std::{
 
 use http::{Request, Response};
 use proconsul_admin::Proxies;
+use proconsul_connections::{OpenConnections, serve_grpc};
 use proconsul_grpc::{Connection, Handler, Reach, Surface, Surfaces, XdsRoute};
 use proconsul_mux::{
     Reason, Route,
@@ -17,7 +18,6 @@ use proconsul_mux::{
 use proconsul_netrpc::server::{
     CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, Stop, StreamDescription,
 };
-use proconsul_rpc::connections::{OpenConnections, serve_grpc};
 use proconsul_types::RequestSeq;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;

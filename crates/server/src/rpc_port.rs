@@ -6,6 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
+use proconsul_connections::{OpenConnections, record_end};
 use proconsul_gossip::Pool;
 use proconsul_mux::{
     Reason, Route,
@@ -15,7 +16,6 @@ use proconsul_netrpc::{
     Answer, Fault,
     server::{Connection, End, RpcService, Server, SessionServer, SingleServer, Stop},
 };
-use proconsul_rpc::connections::{OpenConnections, record_end};
 use tracing::Instrument;
 
 use crate::{

@@ -12,8 +12,9 @@ const FAMILIES: &[(&str, &[Crate])] = &[
     (
         "rpc",
         &[
-            ("proconsul-mesh", Some(7)),
-            ("proconsul-rpc", Some(6)),
+            ("proconsul-mesh", Some(8)),
+            ("proconsul-rpc", Some(7)),
+            ("proconsul-connections", Some(6)),
             ("proconsul-client", Some(6)),
             ("proconsul-router", Some(5)),
             ("proconsul-decode", Some(5)),
