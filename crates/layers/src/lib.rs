@@ -45,6 +45,7 @@ mod legacy; // superseded items
 mod limits; // layer that enforces the rate limits
 mod measure; // metrics of calls
 mod request_limits; // rate limits of a server
+mod request_memory; // bound on the request bytes of a whole server
 mod slow_calls; // list of the slowest recent calls
 mod stack; // order of the layers
 mod trace; // the span of each call
@@ -57,6 +58,8 @@ pub use legacy::SLOW_CALLS_TEND_EVERY;
 pub use limits::{Limits, LimitsFuture, LimitsLayer};
 pub use measure::{Measure, MeasureFuture, MeasureLayer, RpcType};
 pub use request_limits::{LimitMode, REQUEST_BURST_SECONDS, RequestLimits, RequestRates};
+#[doc(hidden)]
+pub use request_memory::{MemoryCharge, RequestMemory};
 pub use slow_calls::{SLOW_CALLS_CLEANUP_INTERVAL, SLOW_CALLS_MAX, SLOW_CALLS_WINDOW, SlowCall, SlowCalls};
 pub use stack::{Stack, StackLayer, stack};
 pub use trace::{Trace, TraceFuture, TraceLayer};

@@ -154,6 +154,11 @@ pub enum BuildError {
     /// Two gRPC services of one listener have one name.
     #[error("two gRPC services of one listener are named {0}: add each service once")]
     DuplicateService(&'static str),
+    /// An argument of [`ServerBuilder::inline`](crate::ServerBuilder::inline) names nothing that the server has.
+    #[error(
+        "`inline` names {0:?}, which the server does not have: write Service, Service.Method or package.Service/Method"
+    )]
+    UnknownInline(&'static str),
     /// The port needs this type byte or ALPN name itself.
     #[error(
         "{0:?} is reserved: choose a type byte from 10 on, except 22 (TLS) and 80 (HTTP/2), or an ALPN name of 1 to 255 bytes other than \

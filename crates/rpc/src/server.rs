@@ -6,6 +6,7 @@ mod grpc; // tonic's services, with health and reflection
 #[doc(hidden)]
 pub mod guard; // a permission check in front of every way in
 mod incoming; // a call as layers see it
+mod inline; // the calls that stay in their connection's task
 mod listener; // sources of connections
 mod netrpc; // net/rpc calls, from the connection to the handler
 mod own_connection; // a connection of the user's own protocol

@@ -133,6 +133,32 @@ impl ServerBuilder {
         self
     }
 
+    /// Runs the calls of a service or method in their connection's task, which saves a task for each call. `name` is `Service`,
+    /// `Service.Method`, gRPC's `package.Service` or `package.Service/Method`, or `*` for all.
+    ///
+    /// Use it only for handlers that are short and never block: while one runs, with its layers, its connection serves nobody else.
+    ///
+    /// ```
+    /// let price = proconsul_rpc::Method::once("Shop.Price", async |_, _item: String| Ok(3));
+    /// let builder = proconsul_rpc::Server::builder().service(price).inline("Shop.Price");
+    /// ```
+    pub fn inline(mut self, name: &'static str) -> Self {
+        self.netrpc.inline.push(name);
+        self
+    }
+
+    /// Limits the bytes of requests, with their headers, that the whole server holds for its handlers. The default is 512 MiB, and the
+    /// least 1 MiB. From half of it on, large requests take turns, and one that stalls for 5 s fails. At the limit, a connection that
+    /// holds more than 256 KiB has its new calls refused. What a handler has taken does not count.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().request_memory_max(2 << 30);
+    /// ```
+    pub fn request_memory_max(mut self, bytes: usize) -> Self {
+        self.netrpc.memory = Arc::new(proconsul_layers::RequestMemory::new(bytes));
+        self
+    }
+
     /// Sets the timeouts and the yamux settings of net/rpc connections.
     ///
     /// ```
@@ -258,6 +284,11 @@ impl ServerBuilder {
     async fn start(self, allows_alpn: bool, tls: Option<ServerTls>) -> Result<Server, BuildError> {
         let (own_protocols, own_handlers): (Vec<_>, Vec<_>) = self.protocols.into_iter().unzip();
         check_protocols(&own_protocols, allows_alpn)?;
+        #[cfg(feature = "grpc")]
+        let grpc_services = self.grpc.names();
+        #[cfg(not(feature = "grpc"))]
+        let grpc_services = [];
+        self.netrpc.inline.check(&Vec::from_iter(self.methods.iter().map(Method::name)), &grpc_services)?;
         let layers = self.layers.around(Incoming::dispatch);
         let stop = watch::Sender::new(Stop::No);
         #[cfg(feature = "grpc")]

@@ -61,6 +61,13 @@ pub(super) struct Services {
     pub(super) is_guarded: bool,
 }
 
+impl Services {
+    /// Returns the names of the user's services, on both listeners.
+    pub(super) fn names(&self) -> Vec<&'static str> {
+        self.internal.iter().chain(&self.external).map(|(name, _)| *name).collect()
+    }
+}
+
 /// The gRPC side of a server.
 pub(crate) struct Grpc {
     pub(super) internal: Arc<Surface>,

@@ -39,16 +39,26 @@ const STREAMS_MAX: usize = 1024;
 const PING: &str = "Status.Ping";
 
 /// The builder's settings for net/rpc.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct Settings {
     pub(super) message_bytes_max: usize,
     pub(super) streams_max: usize,
     pub(super) has_schema: bool,
+    /// Shared with gRPC.
+    pub(super) inline: super::inline::InlineNames,
+    /// Shared with gRPC.
+    pub(super) memory: Arc<proconsul_layers::RequestMemory>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { message_bytes_max: MESSAGE_BYTES_MAX, streams_max: STREAMS_MAX, has_schema: true }
+        Self {
+            message_bytes_max: MESSAGE_BYTES_MAX,
+            streams_max: STREAMS_MAX,
+            has_schema: true,
+            inline: Default::default(),
+            memory: Arc::default(),
+        }
     }
 }
 
@@ -212,7 +222,7 @@ impl Dispatch {
             let responding = methods.respond(request, arguments, context);
             return Ok(Dispatched::Other(Box::pin(responding.map(|reply| answer(reply.map(Produced::Reply))))));
         }
-        let allowance = self.allowance.get_or_insert_with(|| Allowance::new(methods.settings));
+        let allowance = self.allowance.get_or_insert_with(|| Allowance::new(methods.settings.clone()));
         let stream = StreamCall::admit(Arc::clone(allowance), Arc::clone(coding), call.info.method, context.deadline)?;
         request.requests = stream.requests();
         let opening = stream.open(context.revoked().boxed(), methods.respond(request, arguments, context).boxed());
