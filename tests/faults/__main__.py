@@ -37,9 +37,8 @@ def main(arguments: list[str]) -> int:
         scenario = find(arguments[0])
         options = parse(scenario, arguments[1:])
         require(scenario.name, scenario.needs)
-        options.binary = options.binary or build(
-            "--binary", "--release", "--package=proconsul", "--features=otlp", "--bin=proconsul"
-        )
+        if scenario.runs_servers and not options.binary:
+            options.binary = build("--binary", "--release", "--package=proconsul", "--features=otlp", "--bin=proconsul")
     except UsageError as error:
         print(f"error: {error}", file=sys.stderr)
         return 2

@@ -6,7 +6,25 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from types import ModuleType
 
-from faults.needs import ENVOY, FSFREEZE, GO, IP, LOOP, MKFS, NFT, NOMAD, ROOT, TMPFS, TUN, VAULT, Need
+from faults.needs import (
+    ENVOY,
+    FSFREEZE,
+    GO,
+    HAPROXY,
+    IP,
+    JDK,
+    LOOP,
+    MAVEN,
+    MKFS,
+    NFT,
+    NGINX,
+    NOMAD,
+    ROOT,
+    TMPFS,
+    TUN,
+    VAULT,
+    Need,
+)
 from faults.options import Options
 
 
@@ -32,6 +50,8 @@ class Scenario:
     about: str
     needs: tuple[Need, ...] = ()
     consul: ConsulRole = ConsulRole.COMPARISON
+    runs_servers: bool = True
+    """Whether it needs the program `proconsul`."""
 
     def module(self) -> ModuleType:
         return importlib.import_module(f"faults.{self.entry.partition(':')[0]}")
@@ -69,6 +89,12 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  (ROOT, IP, NFT, TUN, LOOP, MKFS, FSFREEZE), ConsulRole.BESIDE),
         Scenario("soak", "soak", "66 min",
                  "under churn, resources level off and certificates are renewed", (ROOT, IP, NFT)),
+    ],
+    "Servers that pause, stall or lag, with Consul as the judge": [
+        Scenario("bad-minutes", "minutes", "20 min",
+                 "100 seeds: no anomaly, failed call or load beyond Consul's", (ROOT, IP), ConsulRole.BESIDE),
+        Scenario("stalls", "stalls", "3 min",
+                 "ten histories in which an agent or a server once did worse than wait", (ROOT, IP), _PEER),
     ],
     "No acknowledged write is lost": [
         Scenario("restore", "consensus.restore", "30 s",
@@ -117,6 +143,11 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  "services of proconsul-mesh under faults, and beside sidecars", (ENVOY,)),
         Scenario("mesh-nomad", "mesh.nomad", "2 min",
                  "a Nomad job with two groups, sidecars and workload identities", (*_MESH, NOMAD)),
+    ],
+    "proconsul-rpc among other people's gRPC, with tonic as the judge": [
+        Scenario("proxies", "proxies", "4 min",
+                 "through nginx, HAProxy and Envoy, and against grpcio and grpc-java",
+                 (ROOT, NGINX, HAPROXY, ENVOY, JDK, MAVEN), _NONE, runs_servers=False),
     ],
     "No permission is bypassed": [
         Scenario("rights", "permissions.writes", "10 s",

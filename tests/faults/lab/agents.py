@@ -92,11 +92,19 @@ class Agent:
         return f"{self.host.ip}:{PORTS['server']}"
 
     def start(self) -> None:
-        config = work_dir() / f"{self.name}.json"
-        config.write_text(json.dumps(self.conf))
         with self.log.open("ab") as log:
-            command = [*self.host.enter, self.binary, "agent", "-config-file", config]
+            command = [*self.host.enter, self.binary, "agent", "-config-file", self._write_conf()]
             self.process = spawn(command, stdout=log, stderr=log)
+
+    def reload(self) -> None:
+        """Signals the process to read `conf` again, and does not wait for that."""
+        self._write_conf()
+        self.process.send_signal(signal.SIGHUP)
+
+    def _write_conf(self) -> Path:
+        draft = work_dir() / f"{self.name}.draft"
+        draft.write_text(json.dumps(self.conf))
+        return draft.replace(draft.with_suffix(".json"))
 
     def stop(self, how: int = signal.SIGKILL) -> None:
         self.process.send_signal(how)

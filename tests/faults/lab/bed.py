@@ -1,0 +1,190 @@
+"""Servers and client agents on the loopback of a new network namespace, with a relay before each server's RPC port.
+
+Gossip and HTTP do not pass the relays. There is no TLS, so that the relays can count requests.
+"""
+
+import base64
+import contextlib
+import signal
+import threading
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from faults.lab.agents import PORTS, SETUP_SECONDS, Agent, healthy_leader
+from faults.lab.checks import wait_for
+from faults.lab.msgpack import Json
+from faults.lab.namespaces import isolate_mounts, isolate_network
+from faults.lab.network import Host
+from faults.lab.processes import run, work_dir
+from faults.lab.relay import RAFT, Choice, Relays
+from faults.lab.servers import is_consul
+
+_LAG_BYTES, _LAG_BYTES_PER_SECOND = 500_000, 8000
+_SOCKET_BUFFERS = "4096 65536 262144"
+
+
+def gossip_key(number: int) -> str:
+    return base64.b64encode(number.to_bytes(32, "big")).decode()
+
+
+def instance(service: str, node: str = "external", **fields: Json) -> Json:
+    """The catalog registration of a service on a node without an agent."""
+    return {"Node": node, "Address": "127.0.0.9", "Service": {"Service": service, "Port": 1, **fields}}
+
+
+def bulky(service: str, version: int) -> Json:
+    """A registration of 300 kB."""
+    return instance(service, f"of-{service}", Tags=[f"{version}-{tag}-{'x' * 10_000}" for tag in range(30)])
+
+
+class _LoopbackHost(Host):
+    def __init__(self, ip: str) -> None:
+        self.ip, self.link, self.enter = ip, "lo", []
+
+
+class Node(Agent):
+    """An agent at an address of its own. A server binds its RPC port to a second address, behind the relay."""
+
+    def __init__(self, binary: Path, name: str, number: int, conf: dict[str, Json]) -> None:
+        self.ip, self.hidden_ip = f"127.1.0.{number}", f"127.2.0.{number}"
+        ports = {**PORTS, "dns": -1, "grpc": -1, "grpc_tls": -1, **({} if is_consul(binary) else {"admin": -1})}
+        defaults = {
+            **dict.fromkeys(["serf_lan", "serf_wan", "advertise_addr", "advertise_addr_wan"], self.ip),
+            "bind_addr": self.hidden_ip if conf.get("server") else self.ip,
+            "connect": {"enabled": False},
+            "encrypt": gossip_key(0),
+            "retry_interval_wan": "1s",
+        }
+        conf = {**defaults, **conf, "ports": ports | conf.get("ports", {})}
+        super().__init__(binary, name, _LoopbackHost(self.ip), conf)
+        self._lock = threading.Lock()
+        self._pauses = 0
+        self._limits: list[str] = []
+
+    @property
+    def is_paused(self) -> bool:
+        return self._pauses > 0
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Stops the process, as the host of a virtual machine can. Pauses may overlap."""
+        with self._lock:
+            self._pauses += 1
+            self.process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._pauses -= 1
+                if not self._pauses:
+                    self.process.send_signal(signal.SIGCONT)
+
+    @contextlib.contextmanager
+    def over_limit(self, operation: str) -> Iterator[None]:
+        """The server refuses each `read` or each `write`, as it does beyond its `request_limits`."""
+        with self._lock:
+            self._limits.append(operation)
+            self._reload_limits()
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._limits.remove(operation)
+                self._reload_limits()
+
+    def _reload_limits(self) -> None:
+        rates = {f"{kind}_rate": 0.001 if kind in self._limits else 10_000 for kind in ("read", "write")}
+        self.conf["limits"] = {"request_limits": {"mode": "enforcing" if self._limits else "disabled", **rates}}
+        self.reload()
+
+    def registered(self) -> "Node":
+        """Waits until the catalog has this node."""
+
+        def is_known() -> Json:
+            self.require_running()
+            return self.call("GET", f"health/node/{self.name}")
+
+        wait_for(f"{self.name} is in the catalog", is_known, SETUP_SECONDS, pause=0.3)
+        return self
+
+
+def dialled_by(callers: Iterable[Node], servers: Iterable[Node]) -> Choice:
+    """Chooses the connections that some nodes have made to others."""
+    sources = {ip for caller in callers for ip in (caller.ip, caller.hidden_ip)}
+    targets = {server.ip for server in servers}
+    return lambda link: link.source in sources and link.target in targets
+
+
+def between(some: Sequence[Node], others: Sequence[Node]) -> Choice:
+    """Chooses the connections between two groups, whichever side has dialled."""
+    forth, back = dialled_by(some, others), dialled_by(others, some)
+    return lambda link: forth(link) or back(link)
+
+
+class Bed:
+    """Moves this process into new namespaces. Create it before any thread, and start nodes on the main thread."""
+
+    def __init__(self, binary: Path) -> None:
+        isolate_mounts()
+        isolate_network()
+        # Data is in memory, because a stall of the machine's one disk would hit all nodes at once.
+        run("mount", "-t", "tmpfs", "-o", "X-mount.mkdir", "none", work_dir() / "data")
+        # With small socket buffers, a reader that stops is felt after kilobytes, and not after megabytes.
+        for setting in ("tcp_rmem", "tcp_wmem"):
+            Path("/proc/sys/net/ipv4", setting).write_text(_SOCKET_BUFFERS)
+        self.binary = binary
+        self.relays = Relays()
+        self.nodes: list[Node] = []
+
+    def server(self, binary: Path | None = None, **conf: Json) -> Node:
+        """Starts a server, by default as the only one of its datacenter. Further arguments are configuration keys."""
+        server = self._node("server", binary, {"server": True, "bootstrap_expect": 1, **conf})
+        self.relays.add((server.ip, PORTS["server"]), (server.hidden_ip, PORTS["server"]))
+        server.start()
+        return server
+
+    def servers(self, binary: Path | None = None, **conf: Json) -> list[Node]:
+        """Starts the three servers of a datacenter. `leader_first` waits for them."""
+        first = self.server(binary, bootstrap_expect=3, **conf)
+        return [first, *(self.server(binary, bootstrap_expect=3, retry_join=[first.ip], **conf) for _ in range(2))]
+
+    def client(self, servers: Sequence[Node], binary: Path | None = None) -> Node:
+        """Returns a client agent that has not been started."""
+        return self._node("agent", binary, {"retry_join": [server.ip for server in servers]})
+
+    def _node(self, role: str, binary: Path | None, conf: dict[str, Json]) -> Node:
+        number = len(self.nodes) + 1
+        self.nodes.append(Node(binary or self.binary, f"{role}{number}", number, conf))
+        return self.nodes[-1]
+
+    def pinning(
+        self, callers: Sequence[Node], server: Node, servers: Sequence[Node]
+    ) -> contextlib.AbstractContextManager[None]:
+        """The callers reach only one of the servers. Callers that settle there have no reason to leave afterwards."""
+        return self.relays.refusing(dialled_by(callers, [other for other in servers if other is not server]))
+
+    @contextlib.contextmanager
+    def lagging(self, follower: Node, leader: Node) -> Iterator[None]:
+        """The follower gets heartbeats, but its entries wait for a minute behind a large one on a narrow link."""
+        to_follower = dialled_by(self.nodes, [follower])
+        with self.relays.delaying(
+            lambda link: link.protocol == RAFT and to_follower(link), lambda size: size / _LAG_BYTES_PER_SECOND
+        ):
+            leader.call("PUT", "kv/large", "x" * _LAG_BYTES)
+            yield
+
+
+def leader_first(servers: Sequence[Node]) -> list[Node]:
+    leader = healthy_leader(servers)
+    return sorted(servers, key=lambda server: server is not leader)
+
+
+def federate(near: Sequence[Node], far: Sequence[Node]) -> None:
+    """Joins two datacenters, and waits until each server of the first knows all servers."""
+    for server in near:
+        server.insist("PUT", f"agent/join/{far[0].ip}?wan=1")
+
+    def all_are_known() -> bool:
+        return all(len(server.call("GET", "agent/members?wan=1")) == len(near) + len(far) for server in near)
+
+    wait_for("the datacenters know each other", all_are_known, SETUP_SECONDS, pause=0.5)

@@ -1,0 +1,104 @@
+"""Seeded bad minutes, each on proconsul and on Consul, while applications call through client agents.
+
+A seed picks one or two datacenters, and two to four faults: pauses, stalled, lossy or refused links, lag, a frozen
+subscriber, overload. proconsul must show no anomaly that Consul does not show, fail no call that Consul serves, and
+send at most twice Consul's dials and attempts. tests/faults/README.md has the rules.
+"""
+
+import argparse
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from faults.lab import Checks, Failure
+from faults.lab.trials import run_trial, side_by_side
+from faults.minutes import judge
+from faults.minutes.history import History, generate
+from faults.options import Options, UsageError, positive
+
+_SETUPS_MAX = 2
+_STAGGER_SECONDS = 6
+"""Starting processes costs most of the CPU time, so the first seeds do not begin together."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--seeds", type=numbers, default=range(1, 101), help="as in 7,20-29 (default: 1-100)")
+    parser.add_argument("--faults", type=numbers, help="shorten each history to the faults with these numbers")
+    parser.add_argument("--jobs", type=positive, default=10, help="seeds at a time (default: 10)")
+
+
+def numbers(text: str) -> list[int]:
+    """The type of an option that lists numbers and ranges."""
+    ranges = [[positive(end) for end in part.split("-", 1)] for part in text.split(",")]
+    if any(ends[0] > ends[-1] for ends in ranges):
+        raise argparse.ArgumentTypeError(f"{text!r} has a range that ends before it begins")
+    return [number for ends in ranges for number in range(ends[0], ends[-1] + 1)]
+
+
+@dataclass
+class _Comparison:
+    ours: list[judge.Run] = field(default_factory=list)
+    consuls: list[judge.Run] = field(default_factory=list)
+    faults: list[str] = field(default_factory=list)
+
+
+def main(options: Options) -> int:
+    if not (consul := options.consul):
+        raise UsageError("bad-minutes needs --consul PATH, because Consul is its judge")
+    histories = [generate(seed) for seed in options.seeds]
+    if options.faults:
+        histories = [history.only(options.faults) for history in histories]
+    checks, comparisons = Checks(), []
+    for history, comparison in side_by_side(
+        lambda history: _compare(history, options.binary, consul), histories, options.jobs, _STAGGER_SECONDS
+    ):
+        comparisons.append(comparison)
+        lines = [f"seed {history.seed}: {history}", *comparison.faults]
+        if not comparison.faults:
+            dismissed = judge.sightings(comparison.ours[:1], comparison.consuls[:1])
+            lines += [f"not repeated: {line}" for line in judge.summary({k: v[0] for k, v in dismissed.items()})]
+        checks.check(not comparison.faults, "\n       ".join(lines))
+    measured = [comparison for comparison in comparisons if comparison.ours]
+    print(f"In the first round of {len(measured)} seeds:")
+    print(_totals("proconsul", [comparison.ours[0] for comparison in measured]))
+    print(_totals("Consul", [comparison.consuls[0] for comparison in measured]))
+    return checks.exit_code()
+
+
+def _compare(history: History, binary: Path, consul: Path) -> _Comparison:
+    comparison, found = _Comparison(), None
+    try:
+        while found is None:
+            with ThreadPoolExecutor(1) as beside:
+                reference = beside.submit(_run, history, "consul", consul)
+                ours, consuls = _run(history, "proconsul", binary), reference.result()
+            comparison.ours.append(ours)
+            comparison.consuls.append(consuls)
+            found = judge.verdict(comparison.ours, comparison.consuls)
+        comparison.faults = judge.summary(found)
+    except Failure as failure:
+        comparison.faults = [f"not measured: {failure}"]
+    return comparison
+
+
+def _run(history: History, program: str, binary: Path, setups: int = _SETUPS_MAX) -> judge.Run:
+    faults = [fault.number for fault in history.faults]
+    try:
+        run: judge.Run = run_trial(f"{history.seed}-{program}", "faults.minutes.trial", binary, history.seed, *faults)
+    except Failure as failure:
+        if setups == 1 or "not within" not in str(failure):
+            raise
+        return _run(history, program, binary, setups - 1)
+    return run
+
+
+def _totals(program: str, runs: list[judge.Run]) -> str:
+    loads = [run["load"]["the history"] for run in runs]
+    errors = [(name.startswith("freshness"), error) for run in runs for name, error in run["calls"].items()]
+    return (
+        f"  {program}: {sum(bool(run['anomalies']) for run in runs)} seeds with an anomaly, "
+        f"{sum(load['calls'] for load in loads)} calls, "
+        f"{sum(bool(error) for is_view, error in errors if not is_view)} failures, "
+        f"{sum(bool(error) for is_view, error in errors if is_view)} outdated views, "
+        f"{sum(load['attempts'] for load in loads)} attempts, {sum(load['dials'] for load in loads)} dials"
+    )

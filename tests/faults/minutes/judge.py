@@ -1,0 +1,85 @@
+"""Where proconsul's runs of a history are worse than Consul's.
+
+Neither program is deterministic, and the machine may be busy. So a history with a difference is run again on both, and
+the difference counts if proconsul shows it `SIGHTINGS` times within `ROUNDS_MAX` rounds, and Consul never does.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import TypedDict
+
+SIGHTINGS, ROUNDS_MAX = 3, 4
+FACTOR = 2
+DIALS_MIN = 6
+"""Consul counts as having made this many dials: one for each agent and server. It often makes none at all."""
+
+
+class Load(TypedDict):
+    calls: int
+    """The callers' requests to the agents."""
+    dials: int
+    attempts: int
+    """The agents' requests to the servers."""
+
+
+class Run(TypedDict):
+    calls: dict[str, str]
+    """The error of each call that was made, or "" if it was served."""
+    anomalies: dict[str, str]
+    """The evidence for each kind of anomaly."""
+    load: dict[str, Load]
+    """During the whole history, and during each fault."""
+
+
+def differences(run: Run, references: Sequence[Run]) -> Iterator[tuple[str, str]]:
+    """Yields the name and the evidence of all that is worse in a run than in each of Consul's runs."""
+    for kind, evidence in run["anomalies"].items():
+        if not any(kind in reference["anomalies"] for reference in references):
+            yield kind, evidence
+    for name, error in run["calls"].items():
+        if error and {reference["calls"][name] for reference in references if name in reference["calls"]} == {""}:
+            yield name, error
+    for span, load in run["load"].items():
+        theirs = [reference["load"][span] for reference in references]
+        dials = max(other["dials"] for other in theirs)
+        if load["dials"] > FACTOR * max(dials, DIALS_MIN):
+            yield f"too many dials during {span}", f"{load['dials']}, and Consul {dials}"
+        attempts = max(_attempts_for(load["calls"], other) for other in theirs)
+        if load["attempts"] > FACTOR * attempts:
+            yield f"too many attempts during {span}", f"{load['attempts']}, and Consul {attempts:.0f} for as many calls"
+
+
+def _attempts_for(calls: int, load: Load) -> float:
+    """Callers that wait make fewer calls. So Consul's attempts are scaled up to the calls of the other run."""
+    return max(load["attempts"], load["calls"], 1) * max(1, calls / max(load["calls"], 1))
+
+
+def sightings(runs: Sequence[Run], references: Sequence[Run]) -> dict[str, list[str]]:
+    """The evidence for each difference, from each run that shows it."""
+    found: dict[str, list[str]] = {}
+    for run in runs:
+        for name, evidence in differences(run, references):
+            found.setdefault(name, []).append(evidence)
+    return found
+
+
+def verdict(runs: Sequence[Run], references: Sequence[Run]) -> dict[str, str] | None:
+    """The differences that count, with their evidence, or None if another round has to decide."""
+    found = sightings(runs, references)
+    # An exit is never noise.
+    counted = {name: seen[0] for name, seen in found.items() if len(seen) >= SIGHTINGS or name == "a process exits"}
+    is_open = any(len(seen) + ROUNDS_MAX - len(runs) >= SIGHTINGS for seen in found.values())
+    return None if is_open and not counted else counted
+
+
+def summary(found: dict[str, str]) -> list[str]:
+    """One line for each kind of difference, with the seconds of all its calls and the evidence of the first."""
+    kinds: dict[str, tuple[list[str], str]] = {}
+    for name, evidence in found.items():
+        call = re.fullmatch(r"(.*) at (\d+)", name)
+        seconds, _ = kinds.setdefault(call[1] if call else name, ([], evidence))
+        seconds += [call[2]] if call else []
+    return [
+        f"{kind}{' fails at ' if seconds else ''}{', '.join(seconds)}: {evidence}"
+        for kind, (seconds, evidence) in kinds.items()
+    ]

@@ -1,0 +1,1 @@
+"""The servers and clients on grpcio and grpc-java."""
