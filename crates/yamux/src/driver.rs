@@ -5,6 +5,7 @@
 
 mod batch;
 mod control;
+mod rest;
 mod shared;
 mod stream;
 
@@ -14,6 +15,7 @@ use crate::session::earliest;
 use crate::stall::Stall;
 use batch::Batch;
 pub use control::{Control, Incoming, PingError};
+use rest::{Order, Rest};
 use shared::{Inner, Shared, Status};
 use std::cell::Cell;
 use std::future::Future;
@@ -78,6 +80,7 @@ impl Connection {
             stall: Stall::default(),
             sleep: None,
             ending: None,
+            rest: Rest::of_current_runtime(),
         };
         (Control::new(shared.clone()), Incoming::new(shared), driver)
     }
@@ -94,6 +97,7 @@ pub struct Driver<IO> {
     stall: Stall,
     sleep: Option<(Instant, Pin<Box<Sleep>>)>,
     ending: Option<Ending>,
+    rest: Rest,
 }
 
 /// State after the session's end: the rest of the output is written, then the connection is closed.
@@ -133,21 +137,30 @@ type End = Option<ConnectionError>;
 impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
     /// Reads, writes and handles timeouts until the connection blocks. `Err` ends the session.
     fn run(&mut self, cx: &mut Context<'_>, mut status: Status) -> Result<(), End> {
+        let order = self.rest.order(status.begins_exchange, &self.shared);
+        if order == Order::Wait {
+            return Ok(());
+        }
         let mut total = 0;
-        for _ in 0..READS_PER_POLL {
+        for reads in 1..=READS_PER_POLL {
             let mut space = READ_BUFFER.take().unwrap_or_else(|| vec![0; READ_BYTES].into());
             let read = self.poll_input(cx, &mut space, &mut status);
             READ_BUFFER.set(Some(space));
             let read = read?;
-            if status.waiting > 0 || status.has_writers {
+            if let Poll::Ready(count) = read {
+                total += count;
+            }
+            let reads_on = read.is_ready() && total < READ_BYTES && reads < READS_PER_POLL;
+            if (status.waiting > 0 || status.has_writers) && !(reads_on && order == Order::ReadFirst) {
                 status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
             }
             if status.is_closing {
                 return Err(None);
             }
-            let Poll::Ready(count) = read else { return self.poll_timers(cx, status) };
-            total += count;
-            if total >= READ_BYTES {
+            if read.is_pending() {
+                return self.poll_timers(cx, status);
+            }
+            if !reads_on {
                 break;
             }
         }

@@ -41,6 +41,15 @@ impl Flags {
     /// Resets a stream, in both directions.
     pub const RST: Self = Self(8);
 
+    // The following flags are proconsul's. HashiCorp's implementation ignores them.
+
+    /// On a ping, offers the embedder's extension. On its pong, accepts it.
+    pub(crate) const EXTENSION: Self = Self(0x0100);
+    /// As a frame's only flag, resets a stream whose RST cannot be sent yet, because it would end the session of a Consul server.
+    pub(crate) const CANCEL: Self = Self(0x0200);
+    /// On a go-away: the sender has responded to every request that it has begun, and begins no other.
+    pub(crate) const DRAINED: Self = Self(0x0400);
+
     /// Returns true if all bits of `other` are set here.
     pub fn contains(self, other: Self) -> bool {
         self.0 & other.0 == other.0
@@ -73,6 +82,11 @@ pub struct Header {
 }
 
 impl Header {
+    /// Returns the number of bytes that follow the header.
+    pub(crate) fn payload_bytes(self) -> usize {
+        if self.kind == Kind::Data { self.length as usize } else { 0 }
+    }
+
     /// Decodes a header. Every flag, ID and length is accepted here; the session checks them.
     ///
     /// # Errors

@@ -1,8 +1,9 @@
 //! The protocol: one [`Session`] per connection.
 //!
 //! Parts: opening and accepting streams ([`open`]), received frames to events ([`receive`]), writes to frames ([`send`]),
-//! the pace of long transfers ([`pacing`]), keepalive and timeouts ([`timers`]).
+//! the pace of long transfers ([`pacing`]), keepalive and timeouts ([`timers`]), proconsul's own flags ([`additions`]).
 
+mod additions;
 mod open;
 mod pacing;
 mod receive;
@@ -88,6 +89,8 @@ pub struct Session<T> {
     partial_len: u8,
     local_gone: bool,
     remote_gone: bool,
+    remote_drained: bool,
+    extension: additions::Extension,
 }
 
 impl<T> Session<T> {
@@ -123,6 +126,8 @@ impl<T> Session<T> {
             partial_len: 0,
             local_gone: false,
             remote_gone: false,
+            remote_drained: false,
+            extension: additions::Extension::Off,
         }
     }
 
@@ -298,7 +303,7 @@ impl<T> Session<T> {
     fn send_ping(&mut self) -> PingId {
         let id = PingId(self.next_ping);
         self.next_ping = self.next_ping.wrapping_add(1);
-        self.control(Kind::Ping, Flags::SYN, 0, id.0);
+        self.control(Kind::Ping, Flags::SYN | self.extension.of_ping(), 0, id.0);
         id
     }
 

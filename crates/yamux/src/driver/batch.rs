@@ -1,5 +1,7 @@
 //! Output that the driver has taken from the session, until the connection has it.
 
+use crate::frame::{Flags, HEADER_BYTES, Header};
+use crate::stream::StreamId;
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -30,6 +32,27 @@ impl Parts {
         self.queue.push_back(part);
     }
 
+    /// Removes all frames of a stream from the parts, and from the `frames` behind them. Nothing of them may have been written. Returns true
+    /// if the stream's SYN was among those frames.
+    pub(super) fn withdraw(&mut self, frames: &mut Vec<u8>, stream: StreamId) -> bool {
+        let mut filter = FrameFilter { stream, payload_left: 0, keeps_frame: true, had_syn: false };
+        for part in std::mem::take(self).queue {
+            if filter.payload_left >= part.len() {
+                // A lent payload stays shared.
+                filter.payload_left -= part.len();
+                if filter.keeps_frame {
+                    self.push(part);
+                }
+            } else {
+                let mut kept = part.to_vec();
+                filter.retain(&mut kept);
+                self.push(kept.into());
+            }
+        }
+        filter.retain(frames);
+        filter.had_syn
+    }
+
     /// Removes up to `count` bytes from the front, and returns the rest of `count`.
     #[inline]
     fn advance(&mut self, mut count: usize) -> usize {
@@ -44,6 +67,38 @@ impl Parts {
             self.queue.pop_front();
         }
         count
+    }
+}
+
+/// Drops the frames of one stream from a sequence of buffers. A payload may go on in the next buffer, but a header is never split.
+struct FrameFilter {
+    stream: StreamId,
+    /// Bytes of the current frame that are in later buffers.
+    payload_left: usize,
+    keeps_frame: bool,
+    had_syn: bool,
+}
+
+impl FrameFilter {
+    fn retain(&mut self, frames: &mut Vec<u8>) {
+        let mut read = 0;
+        let mut kept = 0;
+        while let Some(header) = frames[read..].first_chunk::<HEADER_BYTES>()
+            && let Ok(header) = Header::decode(header)
+        {
+            let frame_end = read + HEADER_BYTES + header.payload_bytes();
+            let end = frame_end.min(frames.len());
+            self.payload_left = frame_end - end;
+            self.keeps_frame = header.stream != self.stream.0;
+            if self.keeps_frame {
+                frames.copy_within(read..end, kept);
+                kept += end - read;
+            } else {
+                self.had_syn |= header.flags.contains(Flags::SYN);
+            }
+            read = end;
+        }
+        frames.truncate(kept);
     }
 }
 

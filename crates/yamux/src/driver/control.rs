@@ -3,7 +3,9 @@
 use super::shared::Shared;
 use super::{now, stream::Stream};
 use crate::error::OpenError;
+use bytes::Bytes;
 use std::future::poll_fn;
+use std::io::{self, IoSlice};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -38,6 +40,34 @@ impl Control {
     pub async fn open(&self) -> Result<Stream, OpenError> {
         let id = poll_fn(|cx| self.shared.lock().poll_open(cx, now())).await?;
         Ok(Stream::new(self.shared.clone(), id))
+    }
+
+    /// Opens a stream together with its first write, which is that of [`Stream::poll_begin`]. `parts` must not be empty, and `lent` is for
+    /// [`Stream::lend`]. Returns the stream and the number of written bytes.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::NotConnected`], with an [`OpenError`].
+    #[doc(hidden)]
+    pub fn poll_open_exchange(
+        &self,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+        lent: Option<&Bytes>,
+    ) -> Poll<io::Result<(Stream, usize)>> {
+        let opened = self.shared.lock().poll_open_exchange(cx, parts, lent, now());
+        opened.map_ok(|(id, written)| (Stream::new(self.shared.clone(), id), written))
+    }
+
+    /// See [`Session::offer_extension`](crate::Session::offer_extension).
+    #[doc(hidden)]
+    pub fn offer_extension(&self) {
+        self.shared.lock().session.offer_extension();
+    }
+
+    /// See [`Session::has_extension`](crate::Session::has_extension).
+    #[doc(hidden)]
+    pub fn has_extension(&self) -> bool {
+        self.shared.lock().session.has_extension()
     }
 
     /// Pings the peer, and returns the round-trip time.

@@ -1,6 +1,7 @@
 //! State shared by the driver, the control and the streams of one connection.
 
 mod driving; // operations of the driver: input, timeouts, end
+mod exchanges; // requests that are withdrawn, cancelled, or known to be unread
 mod streams; // operations of a stream's handle: read, write, close
 
 use super::OUTPUT_WRITERS_MAX;
@@ -44,6 +45,7 @@ impl Shared {
             is_vectored,
             last_output_bytes: 0,
             writing: 0,
+            exchanges: exchanges::Exchanges::default(),
             phase: Phase::Running,
         })))
     }
@@ -75,6 +77,8 @@ pub(super) struct Status {
     /// Streams wait for room in the output.
     pub(super) has_writers: bool,
     pub(super) is_closing: bool,
+    /// The output has the beginning of an exchange.
+    pub(super) begins_exchange: bool,
     pub(super) timeout: Option<Instant>,
 }
 
@@ -94,6 +98,7 @@ struct Cell {
     is_finished: bool,
     /// The stream was reset by either side, or its session ended.
     is_reset: bool,
+    exchange: exchanges::Exchange,
     /// For a paced stream, the bytes that it may write even if other streams have taken all room.
     paced_share: Option<u32>,
     /// See [`super::Stream::lend`].
@@ -109,6 +114,7 @@ impl Cell {
             input: BytesMut::new(),
             is_finished: false,
             is_reset: false,
+            exchange: exchanges::Exchange::default(),
             paced_share: None,
             lent: None,
             reader: None,
@@ -154,6 +160,7 @@ pub(super) struct Inner {
     last_output_bytes: usize,
     /// Bytes that the driver took from the session's output and has not written yet.
     pub(super) writing: usize,
+    exchanges: exchanges::Exchanges,
     phase: Phase,
 }
 
@@ -165,6 +172,11 @@ fn wake(waker: &mut Option<Waker>) {
 
 fn over() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "the yamux session is over")
+}
+
+/// Error of an exchange whose request the peer has not read.
+pub(super) fn unread(cause: OpenError) -> io::Error {
+    io::Error::new(io::ErrorKind::NotConnected, cause)
 }
 
 fn was_reset() -> io::Error {

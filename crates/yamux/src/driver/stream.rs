@@ -2,7 +2,6 @@
 
 use super::now;
 use super::shared::{CellId, Shared};
-use crate::error::OpenError;
 use crate::stream::StreamId;
 use bytes::{Bytes, BytesMut};
 use std::io::{self, IoSlice};
@@ -37,7 +36,9 @@ impl Stream {
     /// exchange after another. What this has written was sent before the answer to any ping behind a go-away.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotConnected`]: nothing was written for that reason; otherwise as `poll_write`.
+    /// [`io::ErrorKind::NotConnected`]: nothing was written for that reason; otherwise as `poll_write`. Later reads and writes fail with
+    /// that kind too, if the peer has certainly not acted on this exchange: the session ended before the first byte had left, or a proconsul
+    /// server has finished a graceful stop without a response.
     pub fn poll_begin(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_begin_vectored(cx, &[IoSlice::new(bytes)])
     }
@@ -45,11 +46,7 @@ impl Stream {
     /// As [`poll_begin`](Self::poll_begin), for bytes in several parts.
     #[doc(hidden)]
     pub fn poll_begin_vectored(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        let mut inner = self.shared.lock();
-        if !inner.takes_streams() {
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::NotConnected, OpenError::RemoteGoAway)));
-        }
-        inner.poll_write(self.cell, cx, parts)
+        self.shared.lock().poll_begin(self.cell, cx, parts)
     }
 
     /// Appends all received bytes to `into`, and returns their number. An empty `into` is replaced by the stream's own buffer, which
@@ -77,6 +74,13 @@ impl Stream {
     #[doc(hidden)]
     pub fn pace(&mut self) {
         self.shared.lock().pace(self.cell);
+    }
+
+    /// As [`reset`](Self::reset), for an exchange whose caller has gone. Bytes that have not left are withdrawn, and a Consul server gets the
+    /// reset only when that cannot end its session.
+    #[doc(hidden)]
+    pub fn cancel(&mut self) {
+        self.shared.lock().cancel(self.cell, now());
     }
 
     /// Ends the stream in both directions at once.

@@ -58,6 +58,10 @@ impl Body {
     pub(super) fn is_empty(&self) -> bool {
         self.remaining == 0
     }
+
+    pub(super) fn remaining(&self) -> usize {
+        self.remaining as usize
+    }
 }
 
 /// Events of a frame's header, in the order of the fields; `finished` waits until the frame's data has been returned.
@@ -251,6 +255,7 @@ impl<T> Session<T> {
             Kind::GoAway => match Code::from_wire(header.length) {
                 Code::Normal => {
                     self.remote_gone = true;
+                    self.remote_drained |= header.flags.contains(Flags::DRAINED);
                     Ok(Some(Event::GoAway(Code::Normal)))
                 }
                 code => Err(self.end(SessionError::GoAway(code))),
@@ -260,11 +265,12 @@ impl<T> Session<T> {
 
     fn on_ping(&mut self, header: Header, now: Instant) -> Option<Event<'static>> {
         if header.flags.contains(Flags::SYN) {
-            self.control(Kind::Ping, Flags::ACK, 0, header.length);
+            self.control(Kind::Ping, Flags::ACK | self.extension.of_pong(header.flags), 0, header.length);
             self.expect_next_ping(now);
             return None;
         }
         let id = PingId(header.length);
+        self.extension.on_pong(header.flags);
         self.confirm_paced(id);
         self.on_keepalive_pong(id, now);
         let place = self.pings.iter().position(|(asked, _)| *asked == id)?;
@@ -272,7 +278,10 @@ impl<T> Session<T> {
         Some(Event::Pong { id, rtt: self.measure_round_trip(sent, now) })
     }
 
-    fn on_stream_frame(&mut self, header: Header, make: &mut impl FnMut() -> T) -> Result<(), SessionError> {
+    fn on_stream_frame(&mut self, mut header: Header, make: &mut impl FnMut() -> T) -> Result<(), SessionError> {
+        if header.flags == Flags::CANCEL {
+            header.flags = Flags::RST;
+        }
         let is_data = header.kind == Kind::Data;
         self.body = Body { remaining: if is_data { header.length } else { 0 }, stream: None };
         if header.flags.contains(Flags::SYN) && !self.accept(StreamId(header.stream), make)? {

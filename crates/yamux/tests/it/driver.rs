@@ -1,6 +1,7 @@
 //! The tokio driver: over in-memory pipes, against hand-written peers, and against another implementation.
 
 mod endings; // closes, failures, timeouts
+mod exchanges; // requests that are withdrawn, cancelled or unread
 mod flow; // data, half-close, windows, wake-ups
 mod oracle; // the `yamux` crate on the other end
 mod output; // gathered writes, lent buffers, a full connection

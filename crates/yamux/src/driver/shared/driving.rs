@@ -3,7 +3,7 @@
 use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, Phase, Status, wake};
 use crate::driver::{OUTPUT_WRITERS_MAX, batch::Batch};
 use crate::error::SessionError;
-use crate::session::{Event, StreamKey};
+use crate::session::{Event, StreamKey, earliest};
 use std::task::Waker;
 use std::time::Instant;
 
@@ -22,7 +22,8 @@ impl Inner {
             waiting: self.output_waiting(),
             has_writers: !self.output_waiters.is_empty(),
             is_closing: self.is_closing(),
-            timeout: self.session.poll_timeout(),
+            begins_exchange: self.exchanges.has_begun(),
+            timeout: earliest(self.session.poll_timeout(), self.exchanges.timeout()),
         }
     }
 
@@ -31,12 +32,18 @@ impl Inner {
         self.writing + self.parts.len() + self.session.output_len()
     }
 
+    /// Returns the number of bytes that streams may add to the output.
+    pub(super) fn room(&self) -> usize {
+        OUTPUT_WRITERS_MAX.saturating_sub(self.output_waiting())
+    }
+
     /// Moves all output into `batch`, which is empty.
     pub(in crate::driver) fn take_output(&mut self, batch: &mut Batch) {
         std::mem::swap(&mut self.parts, &mut batch.parts);
         self.session.swap_output(&mut batch.frames);
         self.last_output_bytes = batch.frames.len();
         self.writing = batch.len();
+        self.exchanges.end_batch();
     }
 
     pub(in crate::driver) fn is_closing(&self) -> bool {
@@ -51,8 +58,9 @@ impl Inner {
         readers: &mut Vec<Waker>,
     ) -> Result<(), SessionError> {
         while let Some(event) = self.session.receive(&mut input, now)? {
-            self.on_event(event, readers);
+            self.on_event(event, now, readers);
         }
+        self.reset_cancelled(now);
         self.wake_paced();
         Ok(())
     }
@@ -60,6 +68,7 @@ impl Inner {
     pub(in crate::driver) fn handle_timeout(&mut self, now: Instant) -> Result<(), SessionError> {
         let streams = self.session.streams();
         self.session.handle_timeout(now)?;
+        self.reset_cancelled(now);
         if self.session.streams() < streams {
             for (_, cell) in &mut self.cells {
                 if self.session.state(cell.key).is_none() {
@@ -71,13 +80,24 @@ impl Inner {
         Ok(())
     }
 
-    fn on_event(&mut self, event: Event<'_>, readers: &mut Vec<Waker>) {
+    fn on_event(&mut self, event: Event<'_>, now: Instant, readers: &mut Vec<Waker>) {
         match event {
             Event::Opened(key) => self.on_opened(key),
-            Event::Acked(_) | Event::GoAway(_) => self.wake_openers(),
+            Event::Acked(key) => {
+                self.on_accepted(key, now);
+                self.wake_openers();
+            }
+            Event::GoAway(_) => {
+                if self.session.is_remote_drained() {
+                    self.on_drained();
+                }
+                self.wake_openers();
+            }
             Event::Data { stream, bytes, more } => {
+                self.on_response(stream);
                 // Without a handle, the data is dropped and not granted anew: the window runs out, or the peer finishes first.
                 if let Some(cell) = self.cell_of(stream) {
+                    cell.exchange.on_data();
                     if more && cell.input.is_empty() {
                         // The rest of the frame often fits then, and this part is not copied again.
                         cell.input.reserve(2 * bytes.len());
@@ -94,6 +114,7 @@ impl Inner {
                 }
             }
             Event::Finished(stream) => {
+                self.on_response(stream);
                 if let Some(cell) = self.cell_of(stream) {
                     cell.finish_input();
                 }
@@ -101,6 +122,7 @@ impl Inner {
             }
             Event::Reset(stream) => {
                 if let Some(cell) = self.cell_of(stream) {
+                    cell.exchange.on_reset();
                     cell.mark_reset();
                 }
                 self.session.release(stream);
@@ -134,7 +156,7 @@ impl Inner {
         id
     }
 
-    fn cell_of(&mut self, stream: StreamKey) -> Option<&mut Cell> {
+    pub(super) fn cell_of(&mut self, stream: StreamKey) -> Option<&mut Cell> {
         let id = (*self.session.get(stream)?)?;
         self.cells.get_mut(id)
     }
@@ -145,7 +167,7 @@ impl Inner {
 
     /// Wakes all small writers, and as many large writers as the output has room for.
     pub(in crate::driver) fn wake_writers(&mut self) {
-        let mut room = OUTPUT_WRITERS_MAX.saturating_sub(self.output_waiting());
+        let mut room = self.room();
         if room == 0 {
             return;
         }
@@ -184,6 +206,7 @@ impl Inner {
             return;
         }
         self.phase = Phase::Over;
+        self.withdraw_queued();
         for (_, cell) in &mut self.cells {
             cell.mark_reset();
         }
@@ -204,7 +227,7 @@ impl Inner {
         self.phase == Phase::Running
     }
 
-    pub(super) fn wake_driver(&mut self) {
+    pub(in crate::driver) fn wake_driver(&mut self) {
         if let Some(driver) = &self.driver
             && !std::mem::replace(&mut self.is_driver_woken, true)
         {

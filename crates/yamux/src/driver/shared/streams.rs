@@ -1,6 +1,6 @@
 //! Operations of a stream's handle on the shared state: read, write, close.
 
-use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, over, was_reset};
+use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, over, unread, was_reset};
 use crate::driver::{OUTPUT_WRITERS_MAX, now};
 use crate::frame::HEADER_BYTES;
 use crate::session::StreamKey;
@@ -9,6 +9,17 @@ use std::io::{self, IoSlice};
 use std::task::{Context, Poll};
 use std::time::Instant;
 use tokio::io::ReadBuf;
+
+impl Cell {
+    /// Returns the error of a stream that was reset, or whose session is over.
+    fn error(&self, is_over: bool) -> io::Error {
+        match self.exchange.unread {
+            Some(cause) => unread(cause),
+            None if is_over => over(),
+            None => was_reset(),
+        }
+    }
+}
 
 impl Inner {
     pub(in crate::driver) fn stream_key(&self, id: CellId) -> Option<StreamKey> {
@@ -45,7 +56,7 @@ impl Inner {
             // A reset after the peer's FIN does not turn the end of the data into an error.
             return match cell {
                 Cell { is_finished: true, .. } => Poll::Ready(Ok(0)),
-                Cell { is_reset: true, .. } => Poll::Ready(Err(if is_over { over() } else { was_reset() })),
+                Cell { is_reset: true, .. } => Poll::Ready(Err(cell.error(is_over))),
                 Cell { reader, .. } => {
                     *reader = Some(cx.waker().clone());
                     Poll::Pending
@@ -77,40 +88,54 @@ impl Inner {
             Ok(key) => key,
             Err(error) => return Poll::Ready(Err(error)),
         };
-        let length = parts.iter().fold(0, |sum: usize, part| sum.saturating_add(part.len()));
+        let length = length_of(parts);
         if length == 0 {
             return Poll::Ready(Ok(0));
         }
-        let room = OUTPUT_WRITERS_MAX.saturating_sub(self.output_waiting());
-        let window = self.session.send_window(key) as usize;
-        let paced = self.cells[id].paced_share.map(|share| self.session.paced_room().max(share as usize));
-        let count = length.min(room).min(window).min(paced.unwrap_or(usize::MAX));
+        let room = self.room();
+        let count = self.write(id, parts, room);
         if count > 0 {
-            match self.lent_part(id, parts, count) {
-                Some(lent) => self.write_frame_with(key, &parts[..parts.len() - 1], lent),
-                None => self.write_frame(key, parts, count),
-            }
-            if count == length {
-                self.cells[id].lent = None;
-            }
-            if let Some(share) = &mut self.cells[id].paced_share {
-                *share = share.saturating_sub((HEADER_BYTES + count) as u32);
-                self.session.advance(now());
-                self.session.sent_paced(count);
-            }
-            self.wake_driver();
             return Poll::Ready(Ok(count));
         }
-        if let Some(cell) = self.cells.get_mut(id) {
-            cell.writer = Some(cx.waker().clone());
-        }
-        if paced == Some(0) && !self.paced_waiters.contains(&id) {
+        self.cells[id].writer = Some(cx.waker().clone());
+        if self.paced_room(id) == Some(0) && !self.paced_waiters.contains(&id) {
             self.paced_waiters.push(id);
         }
         if room == 0 && self.output_waiters.iter().all(|(waiting, _)| *waiting != id) {
-            self.output_waiters.push((id, length.min(window)));
+            self.output_waiters.push((id, length.min(self.session.send_window(key) as usize)));
         }
         Poll::Pending
+    }
+
+    /// Makes a frame of up to `room` bytes, as far as the window and the pace of a writable stream allow. Returns the number of bytes.
+    pub(super) fn write(&mut self, id: CellId, parts: &[IoSlice<'_>], room: usize) -> usize {
+        let key = self.cells[id].key;
+        let length = length_of(parts);
+        let window = self.session.send_window(key) as usize;
+        let count = length.min(room).min(window).min(self.paced_room(id).unwrap_or(usize::MAX));
+        if count == 0 {
+            return 0;
+        }
+        match self.lent_part(id, parts, count) {
+            Some(lent) => self.write_frame_with(key, &parts[..parts.len() - 1], lent),
+            None => self.write_frame(key, parts, count),
+        }
+        let cell = &mut self.cells[id];
+        self.exchanges.note_write(&mut cell.exchange);
+        if count == length {
+            cell.lent = None;
+        }
+        if let Some(share) = &mut cell.paced_share {
+            *share = share.saturating_sub((HEADER_BYTES + count) as u32);
+            self.session.advance(now());
+            self.session.sent_paced(count);
+        }
+        self.wake_driver();
+        count
+    }
+
+    fn paced_room(&self, id: CellId) -> Option<usize> {
+        self.cells[id].paced_share.map(|share| self.session.paced_room().max(share as usize))
     }
 
     pub(in crate::driver) fn pace(&mut self, id: CellId) {
@@ -168,11 +193,11 @@ impl Inner {
     }
 
     fn writable_key(&self, id: CellId) -> io::Result<StreamKey> {
-        let cell = self.cells.get(id).filter(|_| self.is_running()).ok_or_else(over)?;
-        if self.session.is_open_for_write(cell.key) {
+        let cell = self.cells.get(id).ok_or_else(over)?;
+        if cell.is_reset || !self.is_running() {
+            Err(cell.error(!self.is_running()))
+        } else if self.session.is_open_for_write(cell.key) {
             Ok(cell.key)
-        } else if cell.is_reset {
-            Err(was_reset())
         } else {
             Err(io::Error::new(io::ErrorKind::BrokenPipe, "the yamux stream was finished"))
         }
@@ -212,11 +237,15 @@ impl Inner {
         if let Some(place) = self.session.get_mut(cell.key) {
             *place = None;
         }
-        if self.is_running() {
+        if self.is_running() && !cell.is_reset {
             self.session.advance(now);
             self.session.finish(cell.key);
             self.wake_openers();
             self.wake_driver();
         }
     }
+}
+
+fn length_of(parts: &[IoSlice<'_>]) -> usize {
+    parts.iter().fold(0, |sum, part| sum.saturating_add(part.len()))
 }

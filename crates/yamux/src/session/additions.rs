@@ -1,0 +1,108 @@
+//! What proconsul adds to yamux, in flags that other implementations ignore: cancellation, the end of a drain, and one extension.
+
+use super::Session;
+use crate::config::Code;
+use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
+
+/// Whether both sides know an extension of the protocol on the streams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extension {
+    Off,
+    /// This side accepts the peer's offer.
+    Supported,
+    /// This side's pings make the offer.
+    Offered,
+    /// A pong has accepted this side's offer.
+    Accepted,
+}
+
+impl Extension {
+    pub(super) fn of_ping(self) -> Flags {
+        if self == Self::Offered { Flags::EXTENSION } else { Flags::NONE }
+    }
+
+    /// Returns the flag for the pong of a ping with these flags.
+    pub(super) fn of_pong(self, ping: Flags) -> Flags {
+        if self != Self::Off && ping.contains(Flags::EXTENSION) { Flags::EXTENSION } else { Flags::NONE }
+    }
+
+    pub(super) fn on_pong(&mut self, pong: Flags) {
+        match self {
+            Self::Offered if pong.contains(Flags::EXTENSION) => *self = Self::Accepted,
+            _ => {}
+        }
+    }
+}
+
+impl<T> Session<T> {
+    /// Accepts the extension if a ping of the peer offers it.
+    #[doc(hidden)]
+    pub fn support_extension(&mut self) {
+        self.extension = Extension::Supported;
+    }
+
+    /// Offers the extension in the following pings.
+    #[doc(hidden)]
+    pub fn offer_extension(&mut self) {
+        if self.extension != Extension::Accepted {
+            self.extension = Extension::Offered;
+        }
+    }
+
+    /// Returns true once the peer has accepted the [offer](Self::offer_extension).
+    #[doc(hidden)]
+    pub fn has_extension(&self) -> bool {
+        self.extension == Extension::Accepted
+    }
+
+    /// Sends the last frame of a graceful stop. It promises that every request without a response was not begun, and never will be.
+    #[doc(hidden)]
+    pub fn announce_drained(&mut self) {
+        self.control(Kind::GoAway, Flags::DRAINED, 0, Code::Normal.to_wire());
+    }
+
+    /// Returns true once the peer has [announced](Self::announce_drained) that it is drained.
+    #[doc(hidden)]
+    pub fn is_remote_drained(&self) -> bool {
+        self.remote_drained
+    }
+
+    /// Returns true if `input`, the next bytes for [`receive`](Self::receive), has a frame that resets a stream.
+    #[doc(hidden)]
+    pub fn has_reset(&self, input: &[u8]) -> bool {
+        if self.partial_len > 0 {
+            // A header in two pieces is rare, and the caller only takes more care.
+            return true;
+        }
+        let mut rest = input.get(self.body.remaining()..).unwrap_or_default();
+        while let Some((header, after)) = rest.split_first_chunk::<HEADER_BYTES>()
+            && let Ok(header) = Header::decode(header)
+        {
+            if header.flags.contains(Flags::RST) || header.flags == Flags::CANCEL {
+                return true;
+            }
+            rest = after.get(header.payload_bytes()..).unwrap_or_default();
+        }
+        false
+    }
+}
+
+#[cfg(feature = "tokio")]
+impl<T> Session<T> {
+    /// Tells a proconsul peer that a stream is given up. The stream stays until it is [reset](Self::reset).
+    pub(crate) fn announce_cancel(&mut self, stream: super::StreamKey) {
+        if let Some(id) = self.stream_id(stream) {
+            self.control(Kind::WindowUpdate, Flags::CANCEL, id.0, 0);
+        }
+    }
+
+    /// Frees a stream whose SYN was never sent.
+    pub(crate) fn forget(&mut self, stream: super::StreamKey) {
+        self.remove(stream);
+    }
+
+    /// Returns true while the peer has not acknowledged a stream that this side started.
+    pub(crate) fn is_unacknowledged(&self, stream: super::StreamKey) -> bool {
+        self.stream(stream).is_some_and(|stream| stream.unacked)
+    }
+}
