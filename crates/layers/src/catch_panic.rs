@@ -11,7 +11,8 @@ use proconsul_types::{Call, MethodRow, Rejected};
 use tower_layer::Layer;
 use tower_service::Service;
 
-/// Answers a call whose handler panics with [`Rejected::Panicked`], and logs the panic's message.
+/// Answers a call whose handler panics with [`Rejected::Panicked`], and logs the panic's message. It also catches a panic while a cancelled
+/// handler is dropped.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CatchPanicLayer;
 
@@ -86,9 +87,25 @@ where
         };
         catch_unwind(AssertUnwindSafe(|| Pin::new(future).poll(cx))).unwrap_or_else(|panic| {
             report(this.method, &*panic);
-            this.state = State::Panicked;
+            this.drop_handler();
             Poll::Ready(Err(Rejected::Panicked.into()))
         })
+    }
+}
+
+impl<F> CatchPanicFuture<F> {
+    #[inline]
+    fn drop_handler(&mut self) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.state = State::Panicked)) {
+            report(self.method, &*panic);
+        }
+    }
+}
+
+impl<F> Drop for CatchPanicFuture<F> {
+    #[inline]
+    fn drop(&mut self) {
+        self.drop_handler();
     }
 }
 

@@ -1,12 +1,15 @@
 //! Deadlines of calls: a call ends when its caller stops waiting.
 use std::{
     future::Future,
-    pin::Pin,
+    pin::{Pin, pin},
     task::{Context, Poll, ready},
 };
 
 use proconsul_types::{Call, MethodRow, Rejected};
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::{
+    task::coop::unconstrained,
+    time::{Instant, Sleep, sleep_until},
+};
 use tower_layer::Layer;
 use tower_service::Service;
 
@@ -88,7 +91,9 @@ where
                 if let Poll::Ready(result) = Pin::new(future).poll(cx) {
                     return Poll::Ready(result);
                 }
-                ready!(sleep.get_or_insert_with(|| Box::pin(sleep_until(*deadline))).as_mut().poll(cx));
+                // The handler may have used up tokio's budget for the task, and a timer without budget never fires.
+                let sleep = sleep.get_or_insert_with(|| Box::pin(sleep_until(*deadline)));
+                ready!(pin!(unconstrained(sleep)).poll(cx));
                 this.state = State::Late; // drops the handler's future: the call is cancelled
             }
             State::Late => {}
