@@ -1,23 +1,36 @@
 //! One request: header facts and body.
-use std::{
-    cell::{Cell, RefCell},
-    net::SocketAddr,
-};
+use std::{cell::RefCell, net::SocketAddr};
 
 use proconsul_msgpack::GoStr;
 use proconsul_types::CallInfo;
 
-use crate::Form;
+use crate::{Form, header::Additions};
 
 thread_local! {
-    /// The token of the call that a server is passing to its service. A released [`Call`] cannot get another field.
-    pub(crate) static TOKEN: RefCell<Option<GoStr>> = const { RefCell::new(None) };
-    /// The address of that call's connection, if its header names another caller.
-    pub(crate) static FORWARDER: Cell<Option<SocketAddr>> = const { Cell::new(None) };
-    /// The `Arguments` and `Streams` of that call.
-    pub(crate) static FORM: Cell<Option<Form>> = const { Cell::new(None) };
-    /// The `Metadata` of that call.
-    pub(crate) static METADATA: RefCell<Option<Vec<(String, String)>>> = const { RefCell::new(None) };
+    /// The context of the call that a server is passing to its service. A released [`Call`] cannot get another field.
+    static CONTEXT: RefCell<Option<CallContext>> = const { RefCell::new(None) };
+}
+
+/// What a call has beside its [`CallInfo`] and its body.
+pub(crate) struct CallContext {
+    pub(crate) additions: Box<Additions>,
+    /// The remote address of the call's connection.
+    pub(crate) peer: SocketAddr,
+}
+
+#[cfg(feature = "tokio")]
+impl CallContext {
+    /// Makes this the context of the [`Call`] that `pass` gives to a service, and then returns it.
+    #[inline]
+    pub(crate) fn lend<T>(self, pass: impl FnOnce() -> T) -> (T, Option<Self>) {
+        let _outer = proconsul_budget::Scoped::set(&CONTEXT, self);
+        (pass(), CONTEXT.take())
+    }
+}
+
+#[inline]
+fn with_context<T>(read: impl FnOnce(&mut CallContext) -> T) -> Option<T> {
+    CONTEXT.with_borrow_mut(|context| context.as_mut().map(read))
 }
 
 /// One request: the facts of its header, and its body, borrowed from the read buffer.
@@ -36,27 +49,27 @@ impl Call<'_> {
     /// service's `call`: its future no longer has it.
     #[inline]
     pub fn token(&self) -> Option<GoStr> {
-        TOKEN.with_borrow(Clone::clone)
+        with_context(|context| context.additions.token.clone())?
     }
 
     /// Returns the address of the connection, if the header says that the call is forwarded. [`CallInfo::peer`] is then only what that
     /// peer claims. Ask for it within the service's `call`.
     pub fn forwarder(&self) -> Option<SocketAddr> {
-        FORWARDER.get()
+        with_context(|context| context.additions.caller.map(|_| context.peer))?
     }
 
     /// Returns the method as the header describes it. Ask for it within the service's `call`.
     #[doc(hidden)]
     #[inline]
     pub fn form(&self) -> Form {
-        FORM.get().unwrap_or_default()
+        with_context(|context| context.additions.form).unwrap_or_default()
     }
 
     /// Takes the `Metadata` of the header. Ask for it within the service's `call`.
     #[doc(hidden)]
     #[inline]
     pub fn take_metadata(&self) -> Vec<(String, String)> {
-        METADATA.take().unwrap_or_default()
+        with_context(|context| std::mem::take(&mut context.additions.metadata)).unwrap_or_default()
     }
 }
 

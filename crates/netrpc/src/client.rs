@@ -11,14 +11,14 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, BytesMut};
-use proconsul_msgpack::{DecodeError, EncodeError, GoStr, Scan, Scanner};
+use proconsul_msgpack::{DecodeError, EncodeError, GoStr, Scan, Scanner, Value};
 use proconsul_types::{RequestSeq, Secret};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::{
-    Extras, HEADER_BYTES_MAX, ResponseHeader,
-    header::{HopsOfResponse, Written, read_usual_response, write_header_with_additions},
+    Extras, Form, HEADER_BYTES_MAX, Payload, ResponseHeader,
+    header::{ExtendedResponse, Written, read_usual_response, write_header_with_additions},
 };
 
 /// Largest reply that a client accepts.
@@ -58,6 +58,27 @@ pub struct Responded {
     pub error: GoStr,
     /// The reply, or the body of the error.
     pub body: Bytes,
+    /// The header says that no handler has run.
+    pub is_refusal: bool,
+}
+
+/// The body of a request, with its [`Form`].
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub enum RequestBody<'a> {
+    /// One encoded value, whose form is that of the [`Extras`].
+    Plain(&'a [u8]),
+    /// The same in two parts.
+    Payload(&'a Payload),
+}
+
+impl<'a> RequestBody<'a> {
+    fn parts(self, extras: Option<&Extras>) -> (&'a [u8], &'a [u8], Form) {
+        match self {
+            Self::Plain(body) => (body, &[], extras.map(|extras| extras.form).unwrap_or_default()),
+            Self::Payload(Payload { start, tail, form }) => (start, tail.as_deref().unwrap_or_default(), *form),
+        }
+    }
 }
 
 /// Reason why a call has no reply.
@@ -150,16 +171,29 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         timeout: Option<Duration>,
         caller: Option<SocketAddr>,
     ) -> Result<Bytes, CallError> {
-        let Responded { error, body } = self.exchange(method, body, timeout, caller, None).await?;
+        let Responded { error, body, .. } = self.exchange(method, body, timeout, caller, None).await?;
         if error.as_bytes().is_empty() { Ok(body) } else { Err(CallError::Answered(error)) }
     }
 
     /// As [`pass_on`](Self::pass_on), with more keys in the header. An error of the server is a response here.
     #[doc(hidden)]
-    pub async fn exchange(
+    pub fn exchange(
         &mut self,
         method: &str,
         body: &[u8],
+        timeout: Option<Duration>,
+        caller: Option<SocketAddr>,
+        extras: Option<&Extras>,
+    ) -> impl Future<Output = Result<Responded, CallError>> {
+        self.exchange_body(method, RequestBody::Plain(body), timeout, caller, extras)
+    }
+
+    /// As [`exchange`](Self::exchange), for any body.
+    #[doc(hidden)]
+    pub async fn exchange_body(
+        &mut self,
+        method: &str,
+        body: RequestBody<'_>,
         timeout: Option<Duration>,
         caller: Option<SocketAddr>,
         extras: Option<&Extras>,
@@ -171,18 +205,19 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         let seq = RequestSeq(self.seq);
         self.broken = true;
         {
-            let tail = extras.and_then(|extras| extras.tail.as_deref()).unwrap_or_default();
+            let (body, tail, form) = body.parts(extras);
             let length = body.len() + tail.len();
             let is_copied = length <= COPY_BYTES_MAX || !self.io.is_write_vectored();
-            let mut request = Vec::with_capacity(HEADER_ROOM_BYTES + if is_copied { length } else { 0 });
             let token = extras.and_then(|extras| extras.token.as_ref()).or(self.token.as_ref());
             let token = token.map(|token| token.reveal().as_bytes());
+            let header_bytes = HEADER_ROOM_BYTES + token.map_or(0, <[u8]>::len);
+            let mut request = Vec::with_capacity(header_bytes + if is_copied { length } else { 0 });
             write_header_with_additions(
                 &mut request,
                 method,
                 seq,
                 timeout,
-                additions(caller, token, extras, proconsul_trace::Context::current().as_ref()),
+                additions(caller, token, extras, form, proconsul_trace::Context::current().as_ref()),
             );
             if is_copied {
                 request.extend_from_slice(body);
@@ -198,10 +233,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         if self.input.is_empty() && self.read_more().await? == 0 {
             return Err(CallError::Lost(seq));
         }
-        let header = match read_usual_response(&self.input) {
+        let (header, is_refusal) = match read_usual_response(&self.input) {
             Some((RequestSeq(seq), length)) => {
                 self.input.advance(length);
-                ResponseHeader { seq, ..ResponseHeader::default() }
+                (ResponseHeader { seq, ..ResponseHeader::default() }, false)
             }
             None => decode_response_header(&self.value(seq, HEADER_BYTES_MAX * 4).await?)?,
         };
@@ -210,7 +245,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         }
         let reply = self.value(seq, REPLY_BYTES_MAX).await?;
         self.broken = false;
-        Ok(Responded { error: header.error, body: reply })
+        Ok(Responded { error: header.error, body: reply, is_refusal })
     }
 
     /// Returns the byte stream, for inspection or to close it early.
@@ -261,6 +296,7 @@ fn additions<'a>(
     caller: Option<SocketAddr>,
     token: Option<&'a [u8]>,
     extras: Option<&'a Extras>,
+    form: Form,
     trace: Option<&'a proconsul_trace::Context>,
 ) -> Written<'a> {
     let traceparent = trace.map(|trace| trace.parent().to_bytes());
@@ -271,18 +307,19 @@ fn additions<'a>(
         tracestate: trace.and_then(|trace| trace.state()),
         wants_hops: trace.is_some_and(|trace| trace.hops().is_some()),
         metadata: extras.map_or(&[], |extras| &extras.metadata),
-        form: extras.map(|extras| extras.form).unwrap_or_default(),
+        form,
     }
 }
 
-/// Decodes the header of a response, and passes its hops to the current trace if that has asked for them.
-fn decode_response_header(header: &[u8]) -> Result<ResponseHeader, DecodeError> {
-    if let Some(collector) = proconsul_trace::Context::current_hops()
-        && let Ok(HopsOfResponse { hops: Some(hops) }) = proconsul_msgpack::from_slice(header)
-    {
-        collector.receive(&hops);
+/// Decodes the header of a response, and says whether it marks a refusal. Its hops go to the current trace, if that has asked for them.
+fn decode_response_header(header: &[u8]) -> Result<(ResponseHeader, bool), DecodeError> {
+    let Ok(ExtendedResponse { usual, hops, not_run }) = proconsul_msgpack::from_slice(header) else {
+        return Ok((proconsul_msgpack::from_slice(header)?, false));
+    };
+    if let (Some(collector), Some(hops)) = (proconsul_trace::Context::current_hops(), hops.as_str()) {
+        collector.receive(hops.as_bytes());
     }
-    proconsul_msgpack::from_slice(header)
+    Ok((usual, matches!(not_run, Value::Bool(true))))
 }
 
 /// The [`Read`] of any byte stream.

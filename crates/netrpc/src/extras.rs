@@ -11,10 +11,48 @@ pub struct Extras {
     pub token: Option<Arc<Secret>>,
     /// `Metadata`, a map of strings.
     pub metadata: Vec<(String, String)>,
-    /// `Arguments` and `Streams`.
+    /// `Arguments` and `Streams`, for a body that is no [`Payload`].
     pub form: Form,
+}
+
+/// An encoded argument: `start`, and then `tail`.
+#[derive(Clone, Debug, Default)]
+pub struct Payload {
+    /// The beginning, or all of a small body.
+    pub start: Vec<u8>,
     /// The rest of a large body, which a stream may write without a copy.
     pub tail: Option<Bytes>,
+    /// `Arguments` and `Streams`.
+    pub form: Form,
+}
+
+impl Payload {
+    /// Returns the encoded size.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.start.len() + self.tail.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+/// An argument that each attempt gets in the form that its server understands.
+pub trait Payloads: Send + Sync {
+    /// Returns the argument for a server that has, or has not, agreed on the compact form of values.
+    ///
+    /// # Errors
+    /// The reason why such a server cannot be sent this value.
+    fn payload(&self, is_compact: bool) -> Result<&Payload, String>;
+}
+
+impl Payloads for Payload {
+    fn payload(&self, _is_compact: bool) -> Result<&Payload, String> {
+        Ok(self)
+    }
+}
+
+impl fmt::Debug for dyn Payloads {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Payloads")
+    }
 }
 
 /// The method as the caller knows it, which may be another version than the server has.

@@ -163,13 +163,19 @@ const TRACESTATE_KEY: &[u8] = b"\xaaTracestate";
 const TOKEN_KEY: &[u8] = b"\xa5Token";
 /// The key, and the head of its list.
 const ARGUMENTS_KEY: &[u8] = b"\xa9Arguments\x92";
+const STREAMS_KEY: &[u8] = b"\xa7Streams";
+/// The key, and the first byte of its map.
+const METADATA_KEY: &[u8] = b"\xa8Metadata\xdf";
 const HOPS_KEY: &[u8] = b"\xa4Hops";
+
+/// Entries of `Metadata` up to which it is read without a decoder.
+const USUAL_METADATA_MAX: u32 = 32;
 
 /// Reads the form that every Go client writes without a decoder, also with `Timeout` and the usual additions. `None`
 /// means another form, or an incomplete header.
 #[inline]
 fn read_usual(data: &[u8]) -> Option<Read<'_>> {
-    let (&keys @ 0x82..=0x87, rest) = data.split_first()? else { return None };
+    let (&keys @ 0x82..=0x89, rest) = data.split_first()? else { return None };
     let (seq, rest) = read_uint(rest.strip_prefix(SEQ_KEY)?)?;
     let (method, mut rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;
     let mut keys_left = keys - 0x82;
@@ -186,7 +192,7 @@ fn read_usual(data: &[u8]) -> Option<Read<'_>> {
     Some((header, additions, data.len() - rest.len()))
 }
 
-/// Reads the last `keys` keys of a header, if they are `Caller`, `Token`, `Traceparent` and `Arguments` in this order.
+/// Reads the last `keys` keys of a header, if they are `Caller`, `Token`, `Traceparent`, `Arguments`, `Streams` and `Metadata` in this order.
 fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
     let mut text_of = |key: &[u8]| {
         let (text, after) = read_raw(rest.strip_prefix(key).filter(|_| keys > 0)?)?;
@@ -205,7 +211,36 @@ fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
         *rest = after;
         keys -= 1;
     }
-    (keys == 0).then(|| Additions { caller, token, form, traceparent, ..Additions::default() })
+    if let Some(&[streams @ ..0x80, ref after @ ..]) = rest.strip_prefix(STREAMS_KEY).filter(|_| keys > 0) {
+        form.streams = streams;
+        *rest = after;
+        keys -= 1;
+    }
+    let mut metadata = Vec::new();
+    if let Some(entries) = rest.strip_prefix(METADATA_KEY).filter(|_| keys > 0) {
+        (metadata, *rest) = read_usual_metadata(entries)?;
+        keys -= 1;
+    }
+    (keys == 0).then(|| Additions { caller, token, form, traceparent, metadata, ..Additions::default() })
+}
+
+type Metadata = Vec<(String, String)>;
+
+/// Reads a short map of distinct texts, from its length on.
+fn read_usual_metadata(data: &[u8]) -> Option<(Metadata, &[u8])> {
+    let (length, mut rest) = data.split_first_chunk()?;
+    let length = Some(u32::from_be_bytes(*length)).filter(|length| *length <= USUAL_METADATA_MAX)?;
+    let mut next_text = || {
+        let text;
+        (text, rest) = read_raw(rest)?;
+        str::from_utf8(text).ok()
+    };
+    let mut metadata = Metadata::with_capacity(length as usize);
+    for _ in 0..length {
+        let key = next_text().filter(|key| metadata.iter().all(|(earlier, _)| earlier != key))?;
+        metadata.push((key.to_owned(), next_text()?.to_owned()));
+    }
+    Some((metadata, rest))
 }
 
 /// Reads the header that every server writes before a reply, without a decoder. Returns its number and its length; `None` means an
@@ -324,11 +359,11 @@ pub(crate) fn write_header_with_additions(
         write_uint(out, required.into());
     }
     if form.streams != 0 {
-        out.extend_from_slice(b"\xa7Streams");
+        out.extend_from_slice(STREAMS_KEY);
         write_uint(out, form.streams.into());
     }
     if !metadata.is_empty() {
-        out.extend_from_slice(b"\xa8Metadata\xdf");
+        out.extend_from_slice(METADATA_KEY);
         out.extend_from_slice(&(metadata.len() as u32).to_be_bytes());
         for (key, value) in metadata {
             write_raw(out, key.as_bytes());
@@ -358,21 +393,27 @@ pub fn write_response_header(out: &mut Vec<u8>, error: &[u8], seq: RequestSeq, m
     write_raw(out, method);
 }
 
-/// A response header with the key `Hops`, which only a caller that has asked for it gets.
+/// A response header with the keys that Go peers neither send nor read.
 #[cfg(feature = "tokio")]
 #[derive(Clone, Debug, Default, Wire)]
-pub(crate) struct HopsOfResponse {
-    pub(crate) hops: Option<GoStr>,
+pub(crate) struct ExtendedResponse {
+    #[wire(embed)]
+    pub(crate) usual: ResponseHeader,
+    /// Only a caller that has asked for its spans gets them.
+    pub(crate) hops: Value,
+    /// True if the server has refused the call before any handler. A handler writes only the text of an error, so it cannot claim this.
+    pub(crate) not_run: Value,
 }
 
-/// As [`write_response_header`], plus `Hops` if there are any.
+/// As [`write_response_header`], plus `Hops` if there are any, and `NotRun` for a refusal.
 #[cfg(feature = "tokio")]
-pub(crate) fn write_response_header_with_hops(
+pub(crate) fn write_extended_response(
     out: &mut Vec<u8>,
     error: &[u8],
     seq: RequestSeq,
     method: &[u8],
     hops: Option<&str>,
+    is_refusal: bool,
 ) {
     let map = out.len();
     write_response_header(out, error, seq, method);
@@ -380,6 +421,10 @@ pub(crate) fn write_response_header_with_hops(
         out[map] += 1;
         out.extend_from_slice(HOPS_KEY);
         write_raw(out, hops.as_bytes());
+    }
+    if is_refusal {
+        out[map] += 1;
+        out.extend_from_slice(b"\xa6NotRun\xc3");
     }
 }
 
@@ -426,120 +471,4 @@ fn write_raw(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(written: &[u8], method: &[u8], seq: u64) {
-        let (header, used) = read_request_header(written).expect("a header").expect("all of it");
-        assert_eq!((header.method.as_ref(), header.seq.0, used), (method, seq, written.len()));
-        for cut in 0..written.len() {
-            assert_eq!(read_request_header(&written[..cut]), Ok(None), "cut at {cut}");
-        }
-    }
-
-    #[test]
-    fn every_form_that_go_accepts_is_a_header() {
-        check(b"\x82\xa3Seq\x01\xadServiceMethod\xabStatus.Ping", b"Status.Ping", 1);
-        check(b"\x82\xadServiceMethod\xabStatus.Ping\xa3Seq\x01", b"Status.Ping", 1);
-        check(b"\x92\xabStatus.Ping\x01", b"Status.Ping", 1);
-        check(b"\x94\xabStatus.Ping\x01\x02\x91\x03", b"Status.Ping", 1);
-        check(b"\xde\x00\x02\xa3Seq\xcd\x01\x00\xadServiceMethod\xabStatus.Ping", b"Status.Ping", 256);
-        check(b"\x82\xd9\x03Seq\x01\xd9\x0dServiceMethod\xd9\x0bStatus.Ping", b"Status.Ping", 1);
-        check(b"\x82\xa3Seq\xcf\xff\xff\xff\xff\xff\xff\xff\xff\xadServiceMethod\xa1x", b"x", u64::MAX);
-        check(b"\x83\xa3Seq\x01\xa5Extra\x81\xa1a\x92\x01\x02\xadServiceMethod\xa1x", b"x", 1);
-        check(b"\xc0", b"", 0);
-    }
-
-    #[test]
-    fn a_third_value_in_a_list_is_no_timeout() {
-        let (header, _) = read_request_header(b"\x93\xa1x\x01\x02").expect("a header").expect("all of it");
-        assert_eq!(header.timeout, None);
-    }
-
-    #[test]
-    fn bytes_that_are_no_header_are_an_error() {
-        for bytes in
-            [&b"hello world"[..], b"\xff\xff", b"\x00", b"\xd4\x01\x00", b"\x82\xa3Seq\xff\xadServiceMethod\xa1x"]
-        {
-            assert!(read_request_header(bytes).is_err(), "{bytes:02x?}");
-        }
-    }
-
-    #[test]
-    fn written_headers_are_read_back() {
-        for seq in [0, 1, 127, 128, 255, 256, 65535, 65536, u64::from(u32::MAX), u64::from(u32::MAX) + 1, u64::MAX] {
-            for timeout in [None, Some(Duration::from_millis(1500))] {
-                let mut out = Vec::new();
-                write_request_header(&mut out, "KVS.Get", RequestSeq(seq), timeout);
-                let (header, used) = read_request_header(&out).expect("a header").expect("all of it");
-                assert_eq!((header.method.as_ref(), header.seq.0, header.timeout), (&b"KVS.Get"[..], seq, timeout));
-                assert_eq!(used, out.len());
-            }
-        }
-    }
-
-    #[test]
-    fn the_first_caller_is_told_and_read() {
-        for address in ["10.0.0.7:41000", "[fd00::1]:5"] {
-            let caller = address.parse().ok();
-            let mut out = Vec::new();
-            write_passed_on_header(&mut out, "KVS.Get", RequestSeq(1), Some(Duration::from_secs(1)), caller);
-            let (header, read, used) = read_header_and_additions(&out).expect("a header").expect("all of it");
-            assert_eq!((header.timeout, read.unwrap().caller, used), (Some(Duration::from_secs(1)), caller, out.len()));
-        }
-        let (_, additions, _) =
-            read_header_and_additions(b"\x83\xa3Seq\x01\xa6Caller\xa1x\xadServiceMethod\xa1x").unwrap().unwrap();
-        assert!(additions.is_none(), "no address");
-    }
-
-    #[test]
-    fn every_combination_of_additions_is_read_back_however_it_is_cut() {
-        let metadata = [("tenant".to_owned(), "a".to_owned())];
-        for bits in 0..512 {
-            let has = |bit: u8| bits >> bit & 1 == 1;
-            let timeout = has(0).then_some(Duration::from_secs(1));
-            let written = Written {
-                caller: has(1).then(|| ([10, 0, 0, 7], 9).into()),
-                token: has(2).then_some(b"t"),
-                traceparent: has(3).then_some([b'0'; TRACEPARENT_BYTES]),
-                tracestate: (has(3) && has(8)).then_some("a=1"),
-                wants_hops: has(3) && has(4),
-                metadata: if has(5) { &metadata } else { &[] },
-                form: Form { arguments: has(6).then_some(Arity { all: 2, required: 1 }), streams: has(7).into() },
-            };
-            let mut out = Vec::new();
-            write_header_with_additions(&mut out, "KVS.Get", RequestSeq(1), timeout, written);
-            check(&out, b"KVS.Get", 1);
-            // A body that begins like a key is not a part of the header.
-            out.extend_from_slice(b"\xa6Caller\xa71.1.1.1");
-            let (header, read, _) = read_header_and_additions(&out).unwrap().unwrap();
-            let Written { caller, token, traceparent, tracestate, wants_hops, metadata, form } = written;
-            let expected = Additions {
-                caller,
-                token: token.map(GoStr::from),
-                traceparent,
-                tracestate: tracestate.map(Box::from),
-                wants_hops,
-                metadata: metadata.to_vec(),
-                form,
-            };
-            assert_eq!((header.timeout, read), (timeout, expected.boxed_if_any()), "{bits:08b}");
-        }
-    }
-
-    #[test]
-    fn a_traceparent_of_another_type_or_length_is_ignored() {
-        for value in [&b"\x07"[..], b"\xc0", b"\xa1x", b"\x91\xc3", b"\x81\xa1a\x01"] {
-            let header = [b"\x84\xa3Seq\x01\xadServiceMethod\xa1x", TRACEPARENT_KEY, value, HOPS_KEY, value].concat();
-            let (_, additions, used) = read_header_and_additions(&header).unwrap().unwrap();
-            assert_eq!((additions, used), (None, header.len()), "{value:02x?}");
-        }
-    }
-
-    #[test]
-    fn an_error_has_the_bytes_that_consul_writes() {
-        let mut out = Vec::new();
-        write_error(&mut out, b"No path to datacenter", RequestSeq(2), b"Catalog.ListNodes");
-        assert_eq!(out, b"\x83\xa5Error\xb5No path to datacenter\xa3Seq\x02\xadServiceMethod\xb1Catalog.ListNodes\x80");
-    }
-}
+mod tests;

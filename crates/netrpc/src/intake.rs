@@ -272,8 +272,8 @@ impl Intake {
     }
 
     #[cfg(feature = "tokio")]
-    pub(crate) fn additions(&self) -> Option<&Additions> {
-        self.additions.as_deref()
+    pub(crate) fn additions(&mut self) -> &mut Option<Box<Additions>> {
+        &mut self.additions
     }
 
     /// Returns true while a call is being answered.

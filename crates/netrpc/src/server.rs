@@ -12,6 +12,7 @@ mod go_away; // go-away of a session, and the wait until its peer knows
 mod large_answers; // limits large answers, so that small calls are not delayed
 mod late_encoding; // encodes a long reply on the pool
 mod lingering_close; // lingering close: the peer can read all that was written to it
+mod lookahead; // reads on before requests begin, to find their cancellations
 mod output; // bytes that the peer has not taken yet
 mod reset; // reports of streams reset for the memory that they hold
 mod session; // many streams over yamux: type byte 4
@@ -23,7 +24,10 @@ mod turn; // decodes, dispatches and answers calls, for either kind
 
 use std::{
     fmt,
+    future::poll_fn,
+    pin::pin,
     sync::Arc,
+    task::{Context, Poll},
     time::{Duration, Instant},
 };
 
@@ -43,6 +47,7 @@ use reset::ResetObserver;
 pub use reset::{ResetCause, StreamReset};
 pub use session::{BACKLOG_BYTES_STOP_SERVING, HELD_BYTES_MAX, SessionServer};
 pub use single::SingleServer;
+use tokio::task::coop;
 use tower_service::Service;
 
 use crate::{Answer, Call, Fault, MethodTable, Registry};
@@ -50,6 +55,13 @@ use crate::{Answer, Call, Fault, MethodTable, Registry};
 /// Returns the time of tokio's clock, which tests can move.
 fn now() -> Instant {
     tokio::time::Instant::now().into_std()
+}
+
+/// Polls the connection's socket or timer whatever is left of tokio's budget for the task, which a handler in the turn may have used up.
+/// A turn has its own bounds.
+#[inline]
+fn unbudgeted<T>(cx: &mut Context<'_>, poll: impl FnMut(&mut Context<'_>) -> Poll<T>) -> Poll<T> {
+    pin!(coop::unconstrained(poll_fn(poll))).poll(cx)
 }
 
 /// A net/rpc server: service, method registry and limits, shared by all its connections.

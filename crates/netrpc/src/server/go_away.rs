@@ -12,6 +12,10 @@ pub const GO_AWAY_ANSWER_MAX: Duration = Duration::from_millis(500);
 /// after everything that it sent before it saw the `GoAway`, so the pong marks the peer's last request. Until the pong
 /// arrives, all calls are served, including calls on new streams. Otherwise a call that crossed the `GoAway` on the
 /// wire would fail.
+///
+/// A frozen peer must not hold up the stop, so the wait for the pong is short, and on a long link a request can arrive
+/// after it. The session's last frame therefore says that every request without a response was not begun. A proconsul
+/// client then sends even a write to another server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum GoAway {
     #[default]
@@ -21,6 +25,8 @@ pub(super) enum GoAway {
         until: Instant,
     },
     Acknowledged,
+    /// The last frame is in the output, and no request begins any more.
+    Drained,
 }
 
 impl GoAway {
@@ -32,7 +38,7 @@ impl GoAway {
                 *self = Self::Sent { ping: session.ping(now), until: now + GO_AWAY_ANSWER_MAX };
             }
             Self::Sent { until, .. } if until <= now => self.acknowledge(session),
-            Self::Sent { .. } | Self::Acknowledged => {}
+            Self::Sent { .. } | Self::Acknowledged | Self::Drained => {}
         }
     }
 
@@ -47,11 +53,17 @@ impl GoAway {
         *self = Self::Acknowledged;
     }
 
+    /// Sends the last frame, once every request has its response.
+    pub(super) fn finish<T>(&mut self, session: &mut Session<T>) {
+        session.announce_drained();
+        *self = Self::Drained;
+    }
+
     /// Returns the deadline for the pong.
     pub(super) fn deadline(self) -> Option<Instant> {
         match self {
             Self::Sent { until, .. } => Some(until),
-            Self::NotSent | Self::Acknowledged => None,
+            Self::NotSent | Self::Acknowledged | Self::Drained => None,
         }
     }
 }

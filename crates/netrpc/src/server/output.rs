@@ -12,6 +12,7 @@ use tokio::io::AsyncWrite;
 use super::{
     End,
     buffers::{fits, recycle, spare},
+    unbudgeted,
 };
 
 /// Unwritten bytes at which no further call is answered. Requests stay unacknowledged, so that the peer's window closes.
@@ -99,7 +100,7 @@ impl Unsent {
 
 /// Writes some bytes and returns their number. 0 means that the peer takes none now and the task will be woken.
 fn write_some<IO: AsyncWrite + Unpin>(io: &mut IO, bytes: &[u8], cx: &mut Context<'_>) -> io::Result<usize> {
-    match Pin::new(io).poll_write(cx, bytes) {
+    match unbudgeted(cx, |cx| Pin::new(&mut *io).poll_write(cx, bytes)) {
         Poll::Ready(Ok(0)) => Err(io::ErrorKind::WriteZero.into()),
         Poll::Ready(result) => result,
         Poll::Pending => Ok(0),

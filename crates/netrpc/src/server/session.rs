@@ -5,6 +5,7 @@
 //! `pressure` explains when a stream is queued, rejected or reset.
 mod describe; // description of a session
 mod duplex; // streams that calls have taken over
+mod gather; // one write for the replies of several tasks
 mod pressure; // back pressure: queues, rejects and resets streams
 
 use std::{
@@ -18,7 +19,6 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_budget::connection_turn_is_over;
-use proconsul_msgpack::GoStr;
 use proconsul_yamux::{Event, Session, Side, StreamKey, StreamState};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -66,8 +66,8 @@ pub struct SessionServer<IO, S, F> {
     timer: Timer,
     /// Request bytes that all streams together have buffered.
     held: usize,
-    /// Streams with buffered requests that wait until the socket accepts the output, or for the next turn. First in,
-    /// first out.
+    /// Streams with buffered requests that wait until the socket accepts the output, for the next turn, or for the
+    /// lookahead. First in, first out.
     blocked_on_peer: VecDeque<StreamKey>,
     /// Streams that calls have taken over, whose output waits for room on the link. They take turns, one chunk each.
     paced: VecDeque<StreamKey>,
@@ -85,6 +85,7 @@ pub struct SessionServer<IO, S, F> {
     /// The session closes once its output is written.
     closing: bool,
     go_away: GoAway,
+    gather: gather::Gather,
     lingering_close: LingeringClose,
 }
 
@@ -118,11 +119,15 @@ impl<S> Server<S> {
         S: RpcService<F>,
         F: Future<Output = Result<Answer, Fault>> + Unpin,
     {
-        let yamux = Arc::clone(&self.limits.yamux);
+        let turn = Turn::new(self.clone(), connection);
+        let mut session = Session::new(Side::Server, Arc::clone(&self.limits.yamux), super::now());
+        if turn.has_own_services() {
+            session.support_extension();
+        }
         SessionServer {
             io,
-            turn: Turn::new(self.clone(), connection),
-            session: Session::new(Side::Server, yamux, super::now()),
+            turn,
+            session,
             unsent: Unsent::default(),
             timer: Timer::default(),
             held: 0,
@@ -135,6 +140,7 @@ impl<S> Server<S> {
             slow: VecDeque::new(),
             closing: false,
             go_away: GoAway::default(),
+            gather: gather::Gather::default(),
             lingering_close: LingeringClose::default(),
         }
     }
@@ -188,6 +194,10 @@ where
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
+        if this.gather.yields() {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         this.turn.connection.listen(cx);
         let mut buffers = Buffers::borrow();
         this.session.swap_output(&mut buffers.output);
@@ -222,12 +232,14 @@ where
         }
         self.session.advance(now);
         self.turn.large_answers.begin_turn();
+        let pending = self.turn.calls.len();
         self.take_answers(now, cx);
+        let left = self.turn.calls.len();
         for read in 0.. {
             self.pump_paced();
             self.flush(now, cx)?;
             self.serve_blocked(now, cx);
-            if self.closing || self.unsent.len() >= OUTPUT_BYTES_STOP_READING {
+            if self.is_closing() || self.unsent.len() >= OUTPUT_BYTES_STOP_READING {
                 break;
             }
             // Every turn reads once, so that pings and window updates arrive while many calls wait.
@@ -236,7 +248,8 @@ where
                 break;
             }
             let mut buffer = ReadBuf::new(input);
-            match Pin::new(&mut self.io).poll_read(cx, &mut buffer) {
+            match super::unbudgeted(cx, |cx| Pin::new(&mut self.io).poll_read(cx, &mut buffer)) {
+                Poll::Pending if self.turn.lookahead.end() && !self.blocked_on_peer.is_empty() => continue,
                 Poll::Pending => break,
                 Poll::Ready(result) => result?,
             }
@@ -244,25 +257,39 @@ where
             if chunk.is_empty() {
                 return Poll::Ready(Ok(()));
             }
+            let may_cancel = buffer.remaining() == 0 || self.session.has_reset(chunk);
+            self.turn.lookahead.on_read(may_cancel, now.saturating_duration_since(self.session.last_input()));
             let held = self.held;
             if let Err(error) = self.receive(&mut chunk, now, cx) {
                 // Responses to earlier requests are still sent, if the peer reads them.
                 self.flush(now, cx)?;
                 return Poll::Ready(Err(error));
             }
+            self.turn.lookahead.end_if_spent();
             spend_on_buffering(held, self.held);
+        }
+        if self.turn.has_own_services() {
+            self.gather.count(pending.saturating_sub(left), self.turn.calls.len().saturating_sub(left));
         }
         self.serve_large_pending(now, cx);
         self.make_room_for_held_reads(now);
         self.pump_paced();
+        if self.go_away == GoAway::Acknowledged && !self.closing && self.is_drained() {
+            self.go_away.finish(&mut self.session);
+        }
         self.flush(now, cx)?;
-        if (self.closing || self.is_drained()) && self.unsent.len() == 0 {
+        if self.is_closing() && self.unsent.len() == 0 {
             // Pending calls are dropped: their responses could not be sent any more.
             self.turn.calls = Calls::default();
             return self.close_lingering(input, now, cx);
         }
         self.unsent.check(self.turn.server.limits.write_timeout, now)?;
         self.wait(now, cx)
+    }
+
+    /// Returns true once nothing more is read.
+    fn is_closing(&self) -> bool {
+        self.closing || self.go_away == GoAway::Drained
     }
 
     /// Closes a session that the peer has not closed: the server stops, or a stream ended before its first byte.
@@ -373,7 +400,7 @@ where
         if !entry.begun {
             // Without a first byte, Consul cannot tell the stream's protocol, and ends the session.
             self.close(key);
-            self.closing = true;
+            self.closing |= !self.turn.has_own_services();
         } else if entry.stream.pending().is_none() {
             self.serve(key, &[], now, cx);
         } else {
@@ -397,7 +424,6 @@ where
         if let Some(number) = entry.stream.pending() {
             self.turn.calls.cancel(number);
         }
-        self.closing |= !entry.begun;
     }
 
     /// Serves the requests that a stream has buffered, then those in `bytes`. While the peer does not read earlier
@@ -436,7 +462,7 @@ where
             entry.last_data_ms = self.millis(now);
         }
         // A stream that waits only for its window needs no queue: `Event::Writable` resumes it.
-        if after == After::BlockedOnPeer && (self.is_behind() || connection_turn_is_over()) && !entry.blocked_on_peer {
+        if after == After::BlockedOnPeer && self.holds_requests() && !entry.blocked_on_peer {
             entry.blocked_on_peer = true;
             self.forget_closed_streams();
             self.blocked_on_peer.push_back(key);
@@ -491,11 +517,9 @@ where
         }
     }
 
-    /// Returns true once the peer has acknowledged the `GoAway`, and every request that it sent before has its
-    /// response.
+    /// Returns true if every request that has arrived has its response.
     fn is_drained(&self) -> bool {
-        self.go_away == GoAway::Acknowledged
-            && self.turn.calls.len() == 0
+        self.turn.calls.len() == 0
             && self.blocked_on_peer.is_empty()
             && self.large_pending.is_empty()
             && self.session.backlog_bytes_total() == 0
@@ -514,10 +538,14 @@ where
         self.unsent.len() + self.session.output_len() >= OUTPUT_BYTES_STOP_SERVING
     }
 
+    /// Returns true while the streams of `blocked_on_peer` have to wait.
+    fn holds_requests(&self) -> bool {
+        self.is_behind() || connection_turn_is_over() || self.turn.lookahead.is_on()
+    }
+
     /// Serves the streams of `blocked_on_peer` until the socket is full again or the turn is over.
     fn serve_blocked(&mut self, now: Instant, cx: &mut Context<'_>) {
-        while !self.is_behind()
-            && !connection_turn_is_over()
+        while !self.holds_requests()
             && let Some(key) = self.blocked_on_peer.pop_front()
         {
             if let Some(entry) = self.session.get_mut(key) {
@@ -558,28 +586,5 @@ where
             cx.waker().wake_by_ref();
         }
         Poll::Pending
-    }
-
-    /// Rejects requests that are still incomplete `limit` after their first byte. Returns the next deadline.
-    fn refuse_slow(&mut self, limit: Duration, now: Instant) -> Option<Instant> {
-        while let Some((since, key)) = self.slow.front().copied() {
-            if since + limit > now {
-                return Some(since + limit);
-            }
-            self.slow.pop_front();
-            let Some(entry) = self.session.get_mut(key) else { continue };
-            entry.in_slow = false;
-            match entry.stream.since() {
-                None => {}
-                Some(began) if began + limit > now => {
-                    entry.in_slow = true;
-                    self.slow.push_back((began, key));
-                }
-                Some(_) => {
-                    self.refuse(key, GoStr::from(format!("rpc: request was not whole {limit:?} after its first byte")));
-                }
-            }
-        }
-        None
     }
 }

@@ -189,7 +189,7 @@ where
                 continue;
             }
             let mut buffer = ReadBuf::new(&mut buffers.input);
-            match Pin::new(&mut self.io).poll_read(cx, &mut buffer) {
+            match super::unbudgeted(cx, |cx| Pin::new(&mut self.io).poll_read(cx, &mut buffer)) {
                 Poll::Pending => break,
                 Poll::Ready(result) => result?,
             }

@@ -44,7 +44,7 @@ impl Timer {
             }
             (none, _) => none.insert(Box::pin(sleep_until(next.into()))),
         };
-        sleep.as_mut().poll(cx).is_ready()
+        super::unbudgeted(cx, |cx| sleep.as_mut().poll(cx)).is_ready()
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use proconsul_budget::{Account, LARGE_REQUEST_BYTES, Scoped, TURN, Work, connection_turn_is_over, within};
+use proconsul_budget::{Account, LARGE_REQUEST_BYTES, TURN, Work, connection_turn_is_over, within};
 use proconsul_msgpack::{DecodeError, GoStr};
 use proconsul_trace::{Entered, Hops, TraceParent};
 use proconsul_types::{CallInfo, MethodRow, Rejected, RequestSeq};
@@ -22,12 +22,13 @@ use super::{
     connection::Delivery,
     large_answers::{LARGE_ANSWER_BYTES, LargeAnswers},
     late_encoding::LateEncoding,
+    lookahead::Lookahead,
     spans,
 };
 use crate::{
     Answer, Call, Fault, Intake, Park, Reply, Step, Then,
-    call::{FORM, FORWARDER, METADATA, TOKEN},
-    header::{Additions, write_response_header_with_hops},
+    call::CallContext,
+    header::{Additions, write_extended_response},
     write_error,
 };
 
@@ -38,13 +39,18 @@ const PROBED_BYTES_MAX: usize = 2 * LARGE_REQUEST_BYTES;
 /// With the rest of the header, the text also has to fit the 64 KiB that a forwarding server reads.
 const ERROR_TEXT_BYTES_MAX: usize = 60 * 1024;
 
+/// The empty map, which stands in for the body of an error.
+const NO_BODY: &[u8] = &[0x80];
+
 /// Cuts the middle out of an overlong error text. Both ends stay, because clients match on them.
 fn shortened(text: &[u8]) -> Cow<'_, [u8]> {
     const HALF: usize = ERROR_TEXT_BYTES_MAX / 2;
     if text.len() <= ERROR_TEXT_BYTES_MAX {
         return Cow::Borrowed(text);
     }
-    Cow::Owned([&text[..HALF], b" [...] ", &text[text.len() - HALF..]].concat())
+    // A character of UTF-8 has up to three bytes after its first, and is not split.
+    let boundary = |near: usize| (near - 3..=near).rfind(|at| text[*at] & 0xc0 != 0x80).unwrap_or(near);
+    Cow::Owned([&text[..boundary(HALF)], b" [...] ", &text[boundary(text.len() - HALF)..]].concat())
 }
 
 /// Output of a connection, with or without yamux.
@@ -76,7 +82,7 @@ pub(super) trait AnswerSink {
 pub(super) enum After {
     /// More bytes are needed.
     Wait,
-    /// More calls are there, and wait until the peer reads what was written to it, or for the next turn.
+    /// More calls are there. They wait until the peer reads what was written to it, for the next turn, or for a [`Lookahead`].
     BlockedOnPeer,
     /// The next call may have a large answer, and there is no room for one, or this turn's share is used up.
     LargePending,
@@ -93,12 +99,20 @@ pub(super) struct Turn<S, F, K> {
     pub(super) calls: Calls<K, F>,
     pub(super) large_answers: LargeAnswers,
     pub(super) account: Account,
+    pub(super) lookahead: Lookahead,
     asked_hops: AskedHops,
     /// Number of whole requests so far, and of calls answered with an error.
     pub(super) served: u64,
     pub(super) errors: u64,
     /// A request was answered with an error that ended its stream.
     pub(super) refused: bool,
+}
+
+impl<S, F, K> Turn<S, F, K> {
+    /// Returns true for the server of services other than Consul's, whose responses need not equal a Consul server's.
+    pub(super) fn has_own_services(&self) -> bool {
+        self.server.registry.methods().own_body_bytes_max.is_some()
+    }
 }
 
 impl<S, F, K> Drop for Turn<S, F, K> {
@@ -120,6 +134,7 @@ where
             calls: Calls::default(),
             large_answers: LargeAnswers::default(),
             account: Account::default(),
+            lookahead: Lookahead::default(),
             asked_hops: AskedHops::default(),
             served: 0,
             errors: 0,
@@ -160,13 +175,15 @@ where
                     Err(_) => intake.ends_after(bytes.len()),
                 },
                 Step::Call { method, seq, timeout, body } => {
-                    if self.large_answers.is_large(method) && !sink.takes_large(self.large_answers.in_turn()) {
+                    let Some(row) = self.server.registry.methods().row(method) else { return After::Close };
+                    let waits_for_room =
+                        self.large_answers.is_large(method) && !sink.takes_large(self.large_answers.in_turn());
+                    if waits_for_room || self.lookahead.holds(row) {
                         *at -= body.len();
                         intake.postpone(method, seq, timeout, body.len());
-                        return After::LargePending;
+                        return if waits_for_room { After::LargePending } else { After::BlockedOnPeer };
                     }
                     self.served += 1;
-                    let Some(row) = self.server.registry.methods().row(method) else { return After::Close };
                     let info = CallInfo {
                         method: row,
                         method_index: method,
@@ -177,15 +194,16 @@ where
                     let to = To { stream, seq, method: row };
                     let waiting = sink.waiting();
                     let call = Call { info, body };
-                    let answered = match intake.additions() {
+                    let answered = match intake.additions().take() {
                         None => self.call(sink, to, call, cx),
-                        Some(additions @ Additions { token, caller, form, metadata, .. }) => {
-                            let _token = token.clone().map(|token| Scoped::set(&TOKEN, token));
-                            let _forwarder = caller.map(|_| Scoped::set(&FORWARDER, self.connection.peer()));
-                            let _form = Scoped::set(&FORM, *form);
-                            let _metadata = (!metadata.is_empty()).then(|| Scoped::set(&METADATA, metadata.clone()));
-                            let _trace = self.enter_trace(additions, sink.id(stream), seq);
-                            self.call(sink, to, call, cx)
+                        Some(additions) => {
+                            let _trace = self.enter_trace(&additions, sink.id(stream), seq);
+                            let context = CallContext { additions, peer: self.connection.peer() };
+                            let (answered, context) = context.lend(|| self.call(sink, to, call, cx));
+                            // Only a call that is passed again needs its header once more. An idle stream keeps no token.
+                            *intake.additions() =
+                                context.filter(|_| answered == Answered::ReadOn).map(|it| it.additions);
+                            answered
                         }
                     };
                     self.large_answers.answered(method, sink.waiting().saturating_sub(waiting));
@@ -341,7 +359,7 @@ where
     ) -> Answered {
         let (seq, name) = (to.seq, to.method.name.as_bytes());
         let hops = self.asked_hops.take(|| (sink.id(to.stream), seq));
-        let write_header = |out: &mut Vec<u8>| write_response_header_with_hops(out, b"", seq, name, hops.as_deref());
+        let write_header = |out: &mut Vec<u8>| write_extended_response(out, b"", seq, name, hops.as_deref(), false);
         match reply {
             Reply::Encoded(body) => {
                 sink.send_shared(to.stream, write_header, body);
@@ -385,8 +403,7 @@ where
     }
 
     fn fault<L: AnswerSink<Stream = K>>(&mut self, sink: &mut L, to: To<K>, fault: &Fault) -> Answered {
-        // The empty map stands in for a body.
-        self.fault_with(sink, to, fault, &[0x80])
+        self.fault_with(sink, to, fault, NO_BODY)
     }
 
     fn fault_with<L: AnswerSink<Stream = K>>(
@@ -403,8 +420,9 @@ where
         // Together they must fit the header that a forwarding server reads.
         let hops = self.asked_hops.take(|| (sink.id(to.stream), to.seq));
         let hops = hops.filter(|hops| hops.len() + text.len() <= ERROR_TEXT_BYTES_MAX);
+        let is_refusal = self.has_own_services() && text.starts_with(Fault::REFUSED.as_bytes());
         sink.send(to.stream, |out| {
-            write_response_header_with_hops(out, &text, to.seq, to.method.name.as_bytes(), hops.as_deref());
+            write_extended_response(out, &text, to.seq, to.method.name.as_bytes(), hops.as_deref(), is_refusal);
             out.extend_from_slice(body);
         });
         match fault.then {
@@ -484,7 +502,10 @@ where
         self.refused = true;
         tracing::trace!(stream = sink.id(stream), seq = seq.0, "refused a request");
         self.errors += 1;
-        sink.send(stream, |out| write_error(out, text.as_bytes(), seq, method.as_bytes()));
+        sink.send(stream, |out| {
+            write_extended_response(out, text.as_bytes(), seq, method.as_bytes(), None, self.has_own_services());
+            out.extend_from_slice(NO_BODY);
+        });
     }
 }
 

@@ -1,6 +1,7 @@
 //! Integration tests of the net/rpc server and client.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
+mod cancelled; // requests whose cancellation has arrived
 mod common; // test methods and connections
 mod describe; // descriptions of methods
 mod pressure; // back pressure

@@ -184,6 +184,29 @@ where
         }
     }
 
+    /// Rejects requests that are still incomplete `limit` after their first byte. Returns the next deadline.
+    pub(super) fn refuse_slow(&mut self, limit: Duration, now: Instant) -> Option<Instant> {
+        while let Some((since, key)) = self.slow.front().copied() {
+            if since + limit > now {
+                return Some(since + limit);
+            }
+            self.slow.pop_front();
+            let Some(entry) = self.session.get_mut(key) else { continue };
+            entry.in_slow = false;
+            match entry.stream.since() {
+                None => {}
+                Some(began) if began + limit > now => {
+                    entry.in_slow = true;
+                    self.slow.push_back((began, key));
+                }
+                Some(_) => {
+                    self.refuse(key, GoStr::from(format!("rpc: request was not whole {limit:?} after its first byte")));
+                }
+            }
+        }
+        None
+    }
+
     /// Responds to the stream's incomplete request with the error `text`, and closes the stream.
     pub(super) fn refuse(&mut self, key: StreamKey, text: GoStr) {
         let Some(slot) = self.session.get_mut(key) else { return };

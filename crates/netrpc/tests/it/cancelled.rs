@@ -1,0 +1,66 @@
+//! A server that wakes from a pause finds requests, and behind them their cancellations.
+use std::time::Duration;
+
+use proconsul_netrpc::server::Limits;
+use proconsul_types::RequestSeq;
+use proconsul_yamux::{Flags, Header, Kind};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, duplex},
+    time::sleep,
+};
+
+use crate::common::{connection, server};
+
+const PAUSE: Duration = Duration::from_secs(15);
+
+fn frame(kind: Kind, flags: Flags, stream: u32, payload: &[u8]) -> Vec<u8> {
+    [&Header { kind, flags, stream, length: payload.len() as u32 }.encode(), payload].concat()
+}
+
+/// Opens a stream with a call that the server counts.
+fn counted_call(stream: u32) -> Vec<u8> {
+    let mut request = Vec::new();
+    proconsul_netrpc::write_request_header(&mut request, "Test.Big", RequestSeq(1), None);
+    request.push(1);
+    frame(Kind::Data, Flags::SYN, stream, &request)
+}
+
+/// Returns the number of calls that begin, of all that a paused server finds in its socket.
+async fn begun_after_a_pause(arrived: &[u8], is_closed: bool) -> usize {
+    let (server, bench) = server(Limits::default());
+    let (mut client, socket) = duplex(arrived.len());
+    let serving = server.session(socket, connection());
+    client.write_all(arrived).await.unwrap();
+    if is_closed {
+        client.shutdown().await.unwrap();
+    }
+    sleep(PAUSE).await;
+    let serving = tokio::spawn(serving);
+    let _still_open = tokio::time::timeout(PAUSE, client.read_to_end(&mut Vec::new())).await;
+    assert_eq!(serving.is_finished(), is_closed);
+    bench.big()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_whose_reset_has_arrived_does_not_begin_however_much_lies_between() {
+    // The second flag takes the place of RST while a Consul server could not bear that.
+    for flags in [Flags::RST, Flags(0x0200)] {
+        for pings in [0, 21_840, 21_845, 40_000] {
+            let between = frame(Kind::Ping, Flags::ACK, 0, &[]).repeat(pings);
+            let arrived =
+                [counted_call(1), counted_call(3), between, frame(Kind::WindowUpdate, flags, 1, &[])].concat();
+            assert_eq!(begun_after_a_pause(&arrived, false).await, 1, "{pings}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_does_not_begin_after_its_connection_has_ended() {
+    assert_eq!(begun_after_a_pause(&counted_call(1), true).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_is_reset_before_its_first_byte_costs_nothing() {
+    let [open, reset] = [Flags::SYN, Flags::RST].map(|flags| frame(Kind::WindowUpdate, flags, 1, &[]));
+    assert_eq!(begun_after_a_pause(&[open, reset, counted_call(3)].concat(), false).await, 1);
+}
