@@ -16,13 +16,16 @@ pub enum Cause {
     /// The server answered with an error. Servers that forwarded the call have put their own text in front.
     #[error("it answered: {0}")]
     Answered(WireText),
+    /// The server has refused the call before any handler ran, and has said so in the header of its response.
+    #[error("{0}")]
+    Refused(WireText),
     /// No server could be connected to. Nothing was sent.
     #[error(transparent)]
     Unreachable(#[from] Arc<ConnectError>),
     /// The server could not be connected to. Nothing was sent.
     #[error(transparent)]
     Dial(#[from] Arc<DialError>),
-    /// The connection took no more streams. Nothing was sent.
+    /// The connection took no more calls. Nothing was sent, or the server has certainly not read it.
     #[error("no stream could be opened")]
     Open(#[source] OpenError),
     /// The stream closed before the answer.
@@ -149,6 +152,7 @@ impl Cause {
             | Self::NoInstance(_)
             | Self::Avoided => Fact::Unsent,
             Self::Answered(_) => Fact::Answered,
+            Self::Refused(_) => Fact::Refused,
             #[cfg(feature = "grpc")]
             Self::Grpc(fact, _) => *fact,
             _ => Fact::Lost,
@@ -215,7 +219,10 @@ impl From<client::CallError> for Cause {
         match error {
             client::CallError::Answered(text) => Self::Answered(WireText::other(text.to_string())),
             client::CallError::Lost(seq) => Self::Lost(seq),
-            client::CallError::Io(error) => Self::Stream(Arc::new(error)),
+            // yamux knows that the request was not read.
+            client::CallError::Io(error) => {
+                error.downcast().map_or_else(|error| Self::Stream(Arc::new(error)), Self::Open)
+            }
             client::CallError::Encode(error) => Self::Encode(Arc::new(error)),
             other => Self::Nonsense(Arc::new(other)),
         }

@@ -72,6 +72,8 @@ struct Servers {
     timeout: Option<Duration>,
     token: RwLock<Option<Arc<Secret>>>,
     message_bytes_max: usize,
+    /// The runtime that has built the client. The tasks and timers of streams and watches are there, whoever polls them.
+    runtime: tokio::runtime::Handle,
     #[cfg(feature = "grpc")]
     grpc: proconsul_router::grpc::GrpcChannel,
 }
@@ -118,7 +120,7 @@ impl Client {
 
     /// Follows the value that a method with `#[rpc(watch)]` returns for this argument.
     pub fn watch<A: Message, V: Message>(&self, method: &'static str, argument: A) -> Changes<V> {
-        Changes::new(self.clone(), Head::plain(method, true), argument)
+        Changes::new(self.clone(), Head::plain(method, true), Default::default(), argument)
     }
 
     /// Returns the known servers with their health.
@@ -167,10 +169,7 @@ impl Servers {
 fn call_error(method: &str, error: SendError) -> CallError {
     let may_have_run = error.may_have_run();
     let cause: BoxError = match error.cause {
-        Cause::Answered(text) => {
-            let last = error_texts::read(method, text.as_str());
-            return if error.attempts_sent > 1 { last.after_another_attempt() } else { last };
-        }
+        Cause::Answered(text) => return error_texts::read(method, text.as_str()),
         cause @ Cause::TimedOut(_) => cause.into(),
         cause if error.is_timeout => Expired(cause).into(),
         cause => cause.into(),

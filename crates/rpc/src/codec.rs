@@ -45,17 +45,6 @@ impl Codec {
         }
     }
 
-    /// Appends a value, or returns `None` and leaves `out` as it was if the value turns out to be long.
-    #[inline]
-    pub(crate) fn encode_briefly(self, out: &mut Vec<u8>, value: &impl Serialize) -> Option<Result<(), EncodeError>> {
-        match self {
-            Self::Consul => proconsul_msgpack::encode_briefly(out, value),
-            #[cfg(feature = "standard-msgpack")]
-            Self::Standard => Some(standard::encode(out, value, out.len() + proconsul_msgpack::BRIEF_BYTES_MAX))
-                .filter(|result| !matches!(result, Err(EncodeError::TooLong(_)))),
-        }
-    }
-
     /// Decodes what a server has sent.
     #[inline]
     pub fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T> {

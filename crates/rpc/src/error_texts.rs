@@ -1,4 +1,7 @@
-//! Errors on net/rpc's wire. An error there is only a text, so its beginning tells who made it.
+//! Errors on net/rpc's wire.
+//!
+//! An error there is a text, which a Go handler can choose freely. So only the key `NotRun` of a response's header proves a refusal. This
+//! server sets it for the texts of [`refused`], and no error of a handler or a layer begins as they do.
 use std::fmt::Display;
 
 use proconsul_netrpc::Fault;
@@ -9,22 +12,16 @@ use crate::{
     BoxError, CallError,
     error::DeadlinePassed,
     method::{Returns, Signature},
+    stream::ServerStops,
 };
 
 /// Beginning of every error of the RPC system itself, in Go's net/rpc too.
-const OF_THE_SYSTEM: &str = "rpc: ";
+const SYSTEM_PREFIX: &str = "rpc: ";
 
-const REFUSED: &str = "rpc: refused: ";
+const REFUSED: &str = Fault::REFUSED;
 
 /// Precedes the names of the arguments in a refusal.
 const DECLARED: &str = "; the server's method takes (";
-
-/// Beginnings of the errors that a server sends before any handler runs.
-const BEFORE_THE_HANDLER: [&str; 2] = [REFUSED, "rpc: request body "];
-
-/// The same, followed by the name of the method. A Go handler may pass on such an error about another method.
-const UNKNOWN_METHOD: [&str; 3] =
-    ["rpc: can't find method ", "rpc: can't find service ", "rpc: service/method request ill-formed: "];
 
 /// Returns the error of a call that has not reached its handler.
 pub(crate) fn refused(why: impl Display) -> Fault {
@@ -48,14 +45,14 @@ pub(crate) fn undecodable(signature: &Signature, why: impl Display) -> Fault {
 
 /// Returns true for the same refusal by a server of 0.1.3, which does not name its arguments.
 pub(crate) fn is_undecodable_in_0_1_3(method: &str, error: &CallError) -> bool {
-    let CallError::NotRun(cause) = error else { return false };
+    let CallError::MayHaveRun(cause) = error else { return false };
     let text = cause.to_string();
     text.starts_with(&format!("{REFUSED}the argument of {method} cannot be decoded")) && !text.contains(DECLARED)
 }
 
 /// Returns the error of a call that a layer has ended while or after its handler ran.
 pub(crate) fn aborted(why: impl Display) -> Fault {
-    Fault::answer(format!("{OF_THE_SYSTEM}aborted: {why}"))
+    Fault::answer(format!("{SYSTEM_PREFIX}aborted: {why}"))
 }
 
 /// Returns a handler's error for the wire.
@@ -63,19 +60,19 @@ pub(crate) fn aborted(why: impl Display) -> Fault {
 /// A handler may pass on the error of a call that it has made itself. Its own caller must not take that text for a refusal, and call again.
 /// An empty text would even mean success. Such texts get the method's name in front.
 pub(crate) fn of_handler(method: &str, error: &BoxError) -> Fault {
+    if error.is::<ServerStops>() {
+        return aborted(error);
+    }
     let text = ErrorChain(&**error).to_string();
     let is_misleading = text.is_empty() || text.starts_with("rpc") || text == WireText::NO_LEADER.as_str();
     Fault::answer(if is_misleading { format!("handler of {method}: {text}") } else { text })
 }
 
-/// Reads the error that a server has responded with.
+/// Reads an error that is not marked as a refusal.
 pub(crate) fn read(method: &str, text: &str) -> CallError {
-    let is_unknown = text.strip_suffix(method).is_some_and(|beginning| UNKNOWN_METHOD.contains(&beginning));
-    if is_unknown || BEFORE_THE_HANDLER.iter().any(|beginning| text.starts_with(beginning)) {
-        CallError::NotRun(text.into())
-    } else if text == format!("{OF_THE_SYSTEM}{method} was not answered before its deadline") {
+    if text == format!("{SYSTEM_PREFIX}{method} was not answered before its deadline") {
         CallError::MayHaveRun(DeadlinePassed.into())
-    } else if text.starts_with(OF_THE_SYSTEM) {
+    } else if text.starts_with(SYSTEM_PREFIX) {
         CallError::MayHaveRun(text.into())
     } else {
         CallError::Failed(text.to_owned())

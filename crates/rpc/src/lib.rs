@@ -18,6 +18,7 @@ mod method; // services as lists of methods
 mod schema; // methods with their types, and changes that break a peer
 mod server; // the server and its builder
 mod stream; // streams of requests and of replies
+mod task; // a task that is cancelled with its handle
 #[cfg(feature = "opentelemetry")]
 mod telemetry; // one trace with the spans of OpenTelemetry
 mod watched; // values that blocking queries wait for

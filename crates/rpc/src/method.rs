@@ -1,6 +1,5 @@
 //! A net/rpc service as a list of methods, each with its handler.
 pub(crate) mod arguments; // callers with fewer or more optional arguments
-mod coding; // keeps long decoding and encoding off a connection's task
 mod handler; // typed handlers as functions of bytes
 mod replies; // encodes a stream of replies
 mod signature; // what a server and a client both know about a method
@@ -15,14 +14,13 @@ use serde::{
     ser::SerializeMap,
 };
 
-pub(crate) use self::{
-    coding::Coding,
-    handler::{Failure, Handling, Invocation, Produced},
-    replies::{Encoded, Items},
-};
 pub use self::{
     handler::{ErrorBody, replying, streaming, typed_error, watching},
     signature::{Is, NotOption, Parameter, Returns, Signature},
+};
+pub(crate) use self::{
+    handler::{Failure, Invocation},
+    replies::Items,
 };
 use crate::{
     BoxError, Context, Result, Watched,
@@ -60,7 +58,11 @@ impl Service for Method {
 
 /// A net/rpc method and its handler.
 pub struct Method {
-    pub(crate) coding: Arc<Coding>,
+    pub(crate) signature: Signature,
+    /// Of the signature. Every call needs it.
+    pub(crate) arity: Arity,
+    /// Its calls run in their connection's task.
+    pub(crate) is_inline: bool,
     pub(crate) start: Box<handler::Start>,
     /// `None` for a method without a trait, which takes the body as it is.
     pub(crate) fits: Option<Fits>,
@@ -106,15 +108,26 @@ impl Method {
         Self { fits: None, ..watching(signature, move |context, argument, _| handler(context, argument)) }
     }
 
+    /// Runs the calls in their connection's task, which saves a task for each. While such a call decodes, computes or blocks, the other calls
+    /// and the pings of its connection wait. A call with a [`Streaming`](crate::Streaming) always has a task.
+    ///
+    /// ```
+    /// let price = proconsul_rpc::Method::once("Shop.Price", async |_, _item: String| Ok(3)).inline();
+    /// ```
+    #[must_use]
+    pub fn inline(self) -> Self {
+        Self { is_inline: true, ..self }
+    }
+
     pub(crate) fn name(&self) -> &'static str {
-        self.coding.signature.name
+        self.signature.name
     }
 
     /// Returns true if a body certainly has this method's number of arguments.
     #[inline]
     pub(crate) fn takes_as_it_is(&self, body: &[u8], sent: Option<Arity>) -> bool {
-        let is_within_query = self.coding.signature.returns == Returns::Watched && sent.is_none();
-        self.fits.is_none() || (!is_within_query && arguments::is_as_declared(body, sent, self.coding.arity))
+        let is_within_query = self.signature.returns == Returns::Watched && sent.is_none();
+        self.fits.is_none() || (!is_within_query && arguments::is_as_declared(body, sent, self.arity))
     }
 }
 

@@ -5,7 +5,12 @@ use std::{
     any::Any,
     fmt,
     future::{Future, poll_fn},
+    panic::resume_unwind,
     pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     task::{Context, Poll, ready},
 };
 
@@ -50,7 +55,10 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
         Self::new(stream::iter(items).map(Ok))
     }
 
-    /// Makes a stream of the items that a future sends. The future runs while the stream is read, and its result ends the stream.
+    /// Makes a stream of the items that a future sends. The future runs while the stream is read, and its error ends the stream.
+    ///
+    /// The future may move the sender into a task or a thread. The stream is complete once the future has succeeded and the sender is
+    /// dropped. If a panic drops the sender, the stream panics too, so that it does not look complete.
     ///
     /// ```
     /// # use proconsul_rpc::Streaming;
@@ -64,14 +72,20 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
         F: Future<Output = Result<(), E>> + Send + 'static,
     {
         let (sender, mut items) = mpsc::channel(1);
-        let mut producing = Box::pin(maybe_done(producer(ItemSender(sender))));
+        let has_panicked = Arc::new(AtomicBool::new(false));
+        let sender = ItemSender { _on_panic: NotePanic(Arc::clone(&has_panicked)), items: sender };
+        let mut producing = Box::pin(maybe_done(producer(sender)));
         Self::new(stream::poll_fn(move |cx| {
             let has_ended = producing.as_mut().poll(cx).is_ready();
-            if has_ended {
+            let has_failed = producing.as_mut().output_mut().is_some_and(|result| result.is_err());
+            if has_failed {
                 items.close();
             }
             match ready!(items.poll_recv(cx)) {
                 Some(item) => Poll::Ready(Some(Ok(item))),
+                None if !has_failed && has_panicked.load(SeqCst) => {
+                    resume_unwind(Box::new("the task that held the stream's sender has panicked"))
+                }
                 None if has_ended => Poll::Ready(producing.as_mut().take_output().and_then(Result::err).map(Err)),
                 None => Poll::Pending,
             }
@@ -98,6 +112,29 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await.transpose()
     }
 }
+
+impl<T: Send + 'static> Streaming<T> {
+    /// Ends the stream with an error when the server begins to [stop](crate::Server::stop), for a stream without an end of its own. The client
+    /// gets `MayHaveRun`, and so can tell this from a complete stream.
+    ///
+    /// ```
+    /// # use proconsul_rpc::{Context, Streaming};
+    /// fn ticks(context: &Context) -> Streaming<u64> {
+    ///     Streaming::of(0..).until_stop(context)
+    /// }
+    /// ```
+    pub fn until_stop(mut self, context: &crate::Context) -> Self {
+        let mut stopping = Box::pin(context.stopping());
+        Self::new(stream::poll_fn(move |cx| match stopping.as_mut().poll(cx) {
+            Poll::Ready(()) => Poll::Ready(Some(Err(ServerStops.into()))),
+            Poll::Pending => self.poll_next_unpin(cx),
+        }))
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the server stops")]
+pub(crate) struct ServerStops;
 
 /// Converts the error of a handler's replies. Most streams have a [`BoxError`] already, and their items need not pass an adapter.
 pub fn boxed_errors<T: Send + 'static, E: Send + 'static>(
@@ -132,13 +169,50 @@ impl<T, E> fmt::Debug for Streaming<T, E> {
 
 /// Sends the items of [`Streaming::produce`].
 #[derive(Debug)]
-pub struct ItemSender<T>(mpsc::Sender<T>);
+pub struct ItemSender<T> {
+    /// It is dropped first, so that the stream has the note when it sees the end of the items.
+    _on_panic: NotePanic,
+    items: mpsc::Sender<T>,
+}
 
 impl<T> ItemSender<T> {
-    /// Sends an item, and waits until it has been taken. An item that is sent after the producer's end is dropped.
+    /// Sends an item, and waits until it has been taken. The item is dropped if the stream [is closed](Self::is_closed).
     pub async fn send(&self, item: T) {
-        let _ended = self.0.send(item).await;
+        let _closed = self.items.send(item).await;
         // Otherwise a producer that goes on to compute, or panics, would hold back or lose this item.
-        let _taken = self.0.reserve().await;
+        let _taken = self.items.reserve().await;
+    }
+
+    /// Returns true once nobody reads the stream: its receiver has gone, or its producer has failed. A task or a thread that holds the sender
+    /// is not cancelled with the stream, so it should check this.
+    ///
+    /// ```
+    /// # use proconsul_rpc::Streaming;
+    /// let ones: Streaming<u8> = Streaming::produce(async |ones| {
+    ///     tokio::spawn(async move {
+    ///         while !ones.is_closed() {
+    ///             ones.send(1).await;
+    ///         }
+    ///     });
+    ///     Ok(())
+    /// });
+    /// ```
+    pub fn is_closed(&self) -> bool {
+        self.items.is_closed()
+    }
+
+    /// Waits until the stream [is closed](Self::is_closed).
+    pub async fn closed(&self) {
+        self.items.closed().await;
+    }
+}
+
+/// Sets its flag if a panic drops it.
+#[derive(Debug)]
+struct NotePanic(Arc<AtomicBool>);
+
+impl Drop for NotePanic {
+    fn drop(&mut self) {
+        self.0.store(std::thread::panicking(), SeqCst);
     }
 }

@@ -6,50 +6,65 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use proconsul_yamux::Stream;
+use proconsul_yamux::{Control, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A stream for calls. Its next call is not written if the server has gone away meanwhile.
-pub(super) struct CallStream {
-    stream: Stream,
-    /// The stream was used before, and the next write begins another call.
-    begins: bool,
+/// A stream for calls. A call whose request the server has certainly not read fails with an [`OpenError`](proconsul_yamux::OpenError).
+pub(super) enum CallStream {
+    /// The first write opens the stream, so that a call that is dropped earlier leaves no trace.
+    Unopened { session: Control, lent: Option<Box<Bytes>> },
+    /// `begins`: the next write begins another call.
+    Open { stream: Stream, begins: bool },
 }
 
 impl CallStream {
-    /// A stream that the server takes, and so its first call.
-    pub(super) fn new(stream: Stream) -> Self {
-        Self { stream, begins: false }
+    pub(super) fn new(session: Control) -> Self {
+        Self::Unopened { session, lent: None }
     }
 
     /// Notes that a call has ended.
     pub(super) fn ended(&mut self) {
-        self.begins = true;
+        if let Self::Open { begins, .. } = self {
+            *begins = true;
+        }
     }
 
     /// Returns whether the stream has neither bytes nor an end to read.
     pub(super) fn is_silent(&mut self) -> bool {
         let mut byte = [0];
         let mut buffer = ReadBuf::new(&mut byte);
-        Pin::new(&mut self.stream).poll_read(&mut Context::from_waker(Waker::noop()), &mut buffer).is_pending()
+        Pin::new(self).poll_read(&mut Context::from_waker(Waker::noop()), &mut buffer).is_pending()
     }
 
     pub(super) fn poll_read_all(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
-        self.stream.poll_read_all(cx, into)
+        self.stream()?.poll_read_all(cx, into)
     }
 
     pub(super) fn lend(&mut self, bytes: &Bytes) {
-        self.stream.lend(bytes);
+        match self {
+            Self::Unopened { lent, .. } => *lent = Some(Box::new(bytes.clone())),
+            Self::Open { stream, .. } => stream.lend(bytes),
+        }
     }
 
-    pub(super) fn reset(&mut self) {
-        self.stream.reset();
+    /// Cancels the call. What has not left of its request never leaves.
+    pub(super) fn cancel(&mut self) {
+        if let Self::Open { stream, .. } = self {
+            stream.cancel();
+        }
+    }
+
+    pub(super) fn stream(&mut self) -> io::Result<&mut Stream> {
+        match self {
+            Self::Unopened { .. } => Err(io::Error::other("no request was written to the stream")),
+            Self::Open { stream, .. } => Ok(stream),
+        }
     }
 }
 
 impl AsyncRead for CallStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, into)
+        Pin::new(self.stream()?).poll_read(cx, into)
     }
 }
 
@@ -67,19 +82,27 @@ impl AsyncWrite for CallStream {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if !self.begins {
-            return Pin::new(&mut self.stream).poll_write_vectored(cx, parts);
+        match &mut *self {
+            Self::Open { stream, begins: false } => Pin::new(stream).poll_write_vectored(cx, parts),
+            Self::Open { stream, begins } => {
+                let written = ready!(stream.poll_begin_vectored(cx, parts))?;
+                *begins = false;
+                Poll::Ready(Ok(written))
+            }
+            Self::Unopened { session, lent } => {
+                let (stream, written) = ready!(session.poll_open_exchange(cx, parts, lent.as_deref()))?;
+                *self = Self::Open { stream, begins: false };
+                Poll::Ready(Ok(written))
+            }
         }
-        let written = ready!(self.stream.poll_begin_vectored(cx, parts))?;
-        self.begins = false;
-        Poll::Ready(Ok(written))
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+    /// The connection's task writes all output by itself.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        Pin::new(self.stream()?).poll_shutdown(cx)
     }
 }

@@ -14,7 +14,7 @@ pub(super) struct Calls {
     pub(super) liveness: Arc<Liveness>,
 }
 
-/// A call in progress. Dropping it resets its stream, which tells the server at once.
+/// A call in progress. Dropping it cancels the call, which tells the server at once.
 pub(super) struct InProgress<'c> {
     calls: &'c Calls,
     in_flight: InFlight,
@@ -64,7 +64,7 @@ impl InProgress<'_> {
 impl Drop for InProgress<'_> {
     fn drop(&mut self) {
         if let Some(stream) = &mut self.stream {
-            stream.get_mut().reset();
+            stream.get_mut().cancel();
         }
     }
 }

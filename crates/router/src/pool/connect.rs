@@ -6,9 +6,10 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_mux::{Route, driver::dial::DialError};
 use proconsul_netrpc::{
-    Extras,
-    client::{CallError, Responded},
+    Extras, Payloads,
+    client::{CallError, RequestBody, Responded},
 };
+use proconsul_types::WireText;
 
 use crate::{Cause, Io, Peer, RpcSession};
 
@@ -72,25 +73,40 @@ pub struct Call<'a> {
 pub struct RequestExtras {
     /// Its token takes the place of the session's.
     pub header: Extras,
+    /// Takes the place of the call's body.
+    pub payloads: Option<Arc<dyn Payloads>>,
     /// The last response with an error.
     pub failed: Mutex<Option<Responded>>,
 }
 
 impl RequestExtras {
+    /// Returns the body for one attempt: `plain`, unless there are payloads.
+    ///
+    /// # Errors
+    /// [`Cause::Refused`]: this server cannot be sent the argument.
+    #[inline]
+    pub fn body<'a>(&'a self, plain: &'a [u8], is_compact: bool) -> Result<RequestBody<'a>, Cause> {
+        let Some(payloads) = &self.payloads else { return Ok(RequestBody::Plain(plain)) };
+        payloads.payload(is_compact).map(RequestBody::Payload).map_err(|why| Cause::Refused(WireText::other(why)))
+    }
+
     /// Returns the reply of a response, or keeps the body of its error.
     ///
     /// # Errors
-    /// [`Cause::Answered`].
+    /// [`Cause::Refused`] if the response's header says so, and otherwise [`Cause::Answered`].
     pub fn reply_of(&self, response: Responded) -> Result<Bytes, Cause> {
         if response.error.is_empty() {
             return Ok(response.body);
+        }
+        if response.is_refusal {
+            return Err(Cause::Refused(WireText::other(response.error.to_string())));
         }
         Err(CallError::Answered(self.failed.lock().insert(response).error.clone()).into())
     }
 
     /// Returns the body of the response that `cause` stands for.
     pub fn body_of(&self, cause: &Cause) -> Option<Bytes> {
-        let Responded { error, body } = self.failed.lock().take()?;
-        matches!(cause, Cause::Answered(text) if error == *text.as_str()).then_some(body)
+        let Responded { error, body, .. } = self.failed.lock().take()?;
+        matches!(cause, Cause::Answered(text) if error.to_string() == text.as_str()).then_some(body)
     }
 }

@@ -1,18 +1,22 @@
 //! A stream of a pooled session that outlives the attempt which opened it.
 use std::{
-    fmt, io,
-    ops::{Deref, DerefMut},
+    fmt,
+    io::{self, IoSlice},
+    pin::Pin,
     sync::Arc,
+    task::{Context, Poll},
 };
 
-use proconsul_yamux::Stream;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::table::Pooled;
+use super::{call_stream::CallStream, table::Pooled};
 use crate::{Cause, liveness::InFlight};
 
-/// A yamux stream for one long call. Its session stays open, and its server watched, until it is dropped.
+/// A yamux stream for one long call, which its first write opens. Its session stays open, and its server watched, until it is dropped.
+/// Dropping it cancels the call.
 pub struct RpcStream {
-    stream: Stream,
+    stream: CallStream,
+    is_compact: bool,
     _in_flight: InFlight,
     _session: Arc<Pooled>,
 }
@@ -22,27 +26,67 @@ impl RpcStream {
         let unsupported = || Cause::Stream(Arc::new(io::ErrorKind::Unsupported.into()));
         let session = pooled.session.as_rpc_session().ok_or_else(unsupported)?;
         let in_flight = session.liveness().begin();
-        let stream = session.open().await?;
-        Ok(Self { stream, _in_flight: in_flight, _session: pooled })
+        Ok(Self {
+            stream: session.new_stream(),
+            is_compact: session.is_compact(),
+            _in_flight: in_flight,
+            _session: pooled,
+        })
+    }
+
+    /// See [`RpcSession::is_compact`](crate::RpcSession::is_compact).
+    pub fn is_compact(&self) -> bool {
+        self.is_compact
+    }
+
+    /// Writes only as fast as the link delivers from now on, so that other calls do not wait behind this one.
+    pub fn pace(&mut self) {
+        if let Ok(stream) = self.stream.stream() {
+            stream.pace();
+        }
     }
 }
 
-impl Deref for RpcStream {
-    type Target = Stream;
-
-    fn deref(&self) -> &Stream {
-        &self.stream
+impl Drop for RpcStream {
+    fn drop(&mut self) {
+        self.stream.cancel();
     }
 }
 
-impl DerefMut for RpcStream {
-    fn deref_mut(&mut self) -> &mut Stream {
-        &mut self.stream
+impl AsyncRead for RpcStream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, into)
+    }
+}
+
+impl AsyncWrite for RpcStream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
 
 impl fmt::Debug for RpcStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RpcStream").field("id", &self.stream.id()).finish_non_exhaustive()
+        f.debug_struct("RpcStream").finish_non_exhaustive()
     }
 }

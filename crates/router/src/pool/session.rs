@@ -13,9 +13,9 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proconsul_netrpc::client::{self, Client};
+use proconsul_netrpc::client::{self, Client, RequestBody};
 use proconsul_types::Secret;
-use proconsul_yamux::{Config, Connection, ConnectionError, Control, OpenError, PingError, Side, Stream};
+use proconsul_yamux::{Config, Connection, ConnectionError, Control, OpenError, PingError, SessionError, Side};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, timeout},
@@ -73,6 +73,7 @@ pub struct RpcSession {
     calls: Calls,
     /// A caller outside a router has given the server up.
     is_given_up: AtomicBool,
+    is_compact: AtomicBool,
     idle_streams_max: usize,
     token: Option<Arc<Secret>>,
     end: watch::Receiver<End>,
@@ -110,6 +111,7 @@ impl RpcSession {
             control,
             calls,
             is_given_up: AtomicBool::new(false),
+            is_compact: AtomicBool::new(false),
             idle_streams_max: options.idle_streams_max,
             token: None,
             end,
@@ -139,7 +141,7 @@ impl RpcSession {
         Ok(Self::after_handshake(io, options, began.elapsed()))
     }
 
-    /// Makes a call. Dropping the future resets its stream, which tells the server at once.
+    /// Makes a call. Dropping the future cancels it: a request that has not left never leaves, and otherwise the server is told.
     ///
     /// # Errors
     /// [`Cause`].
@@ -174,14 +176,21 @@ impl RpcSession {
         !self.control.takes_streams() && self.end.borrow().is_none()
     }
 
-    pub(super) async fn open(&self) -> Result<Stream, Cause> {
-        self.control.open().await.map_err(Cause::Open)
+    pub(super) fn new_stream(&self) -> CallStream {
+        CallStream::new(self.control.clone())
+    }
+
+    /// Returns true if the server has agreed on the compact form of values, in the pong of its greeting.
+    #[doc(hidden)]
+    pub fn is_compact(&self) -> bool {
+        self.is_compact.load(Relaxed)
     }
 
     /// Waits for a pong, which shows that a server reads the connection and speaks yamux.
     pub(super) async fn greet(&self) -> Result<(), Cause> {
         // As a call in flight, the greeting also makes the watch measure a slow link.
         let mut in_flight = self.liveness().begin();
+        self.control.offer_extension();
         loop {
             match self.control.ping().await {
                 Ok(_) => break,
@@ -191,36 +200,37 @@ impl RpcSession {
                 }
             }
         }
+        self.is_compact.store(self.control.has_extension(), Relaxed);
         in_flight.answered();
         Ok(())
     }
 
     async fn send(&self, call: Call<'_>, extras: Option<&RequestExtras>) -> Result<Bytes, Cause> {
+        let body =
+            extras.map_or(Ok(RequestBody::Plain(call.body)), |extras| extras.body(call.body, self.is_compact()))?;
         let mut progress = self.calls.begin();
-        let tail = extras.and_then(|extras| extras.header.tail.as_ref());
-        self.liveness().sending(call.body.len() + tail.map_or(0, Bytes::len));
-        let client = match &mut progress.stream {
-            Some(idle) => idle,
-            none => none.insert(
-                Client::new(CallStream::new(self.open().await?))
-                    .reading_with(CallStream::poll_read_all)
-                    .with_token(self.token.clone()),
-            ),
-        };
-        if let Some(tail) = tail {
-            client.get_mut().lend(tail);
+        let client = progress.stream.get_or_insert_with(|| {
+            Client::new(self.new_stream()).reading_with(CallStream::poll_read_all).with_token(self.token.clone())
+        });
+        match body {
+            RequestBody::Plain(body) => self.liveness().sending(body.len()),
+            RequestBody::Payload(payload) => {
+                self.liveness().sending(payload.bytes());
+                payload.tail.iter().for_each(|tail| client.get_mut().lend(tail));
+            }
         }
-        match client
-            .exchange(call.method, call.body, call.timeout, call.caller, extras.map(|extras| &extras.header))
-            .await
-        {
+        let header = extras.map(|extras| &extras.header);
+        match client.exchange_body(call.method, body, call.timeout, call.caller, header).await {
             Ok(response) if response.error.is_empty() => {
                 progress.keep(self.idle_streams_max);
                 Ok(response.body)
             }
             Ok(response) => {
                 progress.finish();
-                extras.unwrap_or(&RequestExtras::default()).reply_of(response)
+                match extras {
+                    Some(extras) => extras.reply_of(response),
+                    None => Err(client::CallError::Answered(response.error).into()),
+                }
             }
             Err(error) => {
                 drop(progress);
@@ -231,26 +241,23 @@ impl RpcSession {
 
     /// Returns the cause of a stream's failure: the connection's error where it has one.
     async fn cause_of(&self, error: client::CallError) -> Cause {
-        let of_the_connection = match &error {
-            // The server had gone away before the call was written.
-            client::CallError::Io(error) if error.kind() == io::ErrorKind::NotConnected => {
-                return Cause::Open(OpenError::RemoteGoAway);
-            }
-            client::CallError::Lost(_) => true,
-            client::CallError::Io(error) => error.kind() == io::ErrorKind::ConnectionAborted,
+        let cause = Cause::from(error);
+        let has_ended = match &cause {
+            Cause::Lost(_) | Cause::Open(OpenError::Over) => true,
+            Cause::Stream(error) => error.kind() == io::ErrorKind::ConnectionAborted,
             _ => false,
         };
-        if of_the_connection {
-            let mut end = self.end.clone();
-            // Its task tells how it ended, or is gone with the runtime.
-            if let Ok(Ok(ended)) = timeout(END_MAX, end.wait_for(Option::is_some)).await {
-                match &*ended {
-                    Some(Err(below)) => return Cause::Connection(Arc::clone(below)),
-                    _ => return Cause::ClosedByPeer,
-                }
-            }
+        if !has_ended {
+            return cause;
         }
-        error.into()
+        let mut end = self.end.clone();
+        // Its task tells how it ended, or is gone with the runtime.
+        let Ok(Ok(ended)) = timeout(END_MAX, end.wait_for(Option::is_some)).await else { return cause };
+        match &*ended {
+            Some(Err(below)) if !cause.is_unsent() || is_misconfigured(below) => Cause::Connection(Arc::clone(below)),
+            _ if cause.is_unsent() => cause,
+            _ => Cause::ClosedByPeer,
+        }
     }
 
     /// See [`Session::is_over`].
@@ -266,6 +273,15 @@ impl RpcSession {
     /// Closes the session, and waits until it is closed. Calls in progress fail.
     pub async fn close(&self) {
         self.control.close().await;
+    }
+}
+
+/// Returns true if the server speaks another protocol, or has sent a TLS alert. Another attempt would fail alike, so the caller needs this
+/// error more than the fact that its call was not sent.
+fn is_misconfigured(error: &ConnectionError) -> bool {
+    match error {
+        ConnectionError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
+        _ => matches!(error, ConnectionError::Session(SessionError::Frame(_))),
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn attempt(to: &Peer, method: &str) -> Span {
 impl ErrorType for Cause {
     fn error_type(&self) -> &'static str {
         match self {
-            Self::Answered(text) => error_type(text.as_str().as_bytes()),
+            Self::Answered(text) | Self::Refused(text) => error_type(text.as_str().as_bytes()),
             Self::Unreachable(_) | Self::Dial(_) => "unreachable",
             Self::Open(_) | Self::Lost(_) | Self::Stream(_) | Self::Connection(_) | Self::ClosedByPeer => {
                 "connection_lost"

@@ -2,14 +2,16 @@
 //!
 //! serde only lends a byte string to an encoder or a visitor, so a `Bytes` inside a message is always copied. A `Bytes` that is the whole
 //! message is recognized by its type.
-use std::{any::Any, cell::Cell};
+use std::{any::Any, cell::Cell, sync::Arc};
 
 use bytes::Bytes;
 use proconsul_msgpack::EncodeError;
+use proconsul_netrpc::{Form, Payload, Payloads};
 
 use crate::{
     Message,
     codec::{Codec, MESSAGE_BYTES},
+    method::{Returns, Signature, arguments},
 };
 
 /// Size from which sharing a buffer is cheaper than copying it.
@@ -23,57 +25,50 @@ thread_local! {
     static EXPECTED_BYTES: Cell<usize> = const { Cell::new(MESSAGE_BYTES) };
 }
 
-/// An encoded argument: `start`, and then `tail`.
-pub(super) struct Body {
-    pub(super) start: Vec<u8>,
-    /// The connection writes this from where it is.
-    pub(super) tail: Option<Bytes>,
+/// The encoded argument of a call, which its layers and its attempts share.
+pub(super) type Body = Arc<dyn Payloads>;
+
+/// Encodes the argument of a generated client's call.
+pub(super) fn encode(signature: &Signature, argument: &impl Message) -> Result<Payload, EncodeError> {
+    let mut payload = match (argument as &dyn Any).downcast_ref::<Bytes>() {
+        Some(bytes) if bytes.len() >= SHARED_BYTES_MIN && signature.codec == Codec::Consul => Payload {
+            start: proconsul_msgpack::long_raw_header(bytes.len())?,
+            tail: Some(bytes.clone()),
+            form: Form::default(),
+        },
+        _ => {
+            let mut encoded = Vec::with_capacity(EXPECTED_BYTES.get());
+            signature.codec.encode_into(&mut encoded, argument)?;
+            EXPECTED_BYTES.set(encoded.len().clamp(MESSAGE_BYTES, EXPECTED_BYTES_MAX).next_power_of_two());
+            payload_of(encoded, Form::default())
+        }
+    };
+    let first_part = payload.tail.as_deref().filter(|_| payload.start.is_empty()).unwrap_or(&payload.start);
+    payload.form = form_of(signature, first_part);
+    Ok(payload)
 }
 
-impl Body {
-    pub(super) fn encode(codec: Codec, argument: &impl Message) -> Result<Self, EncodeError> {
-        match (argument as &dyn Any).downcast_ref::<Bytes>() {
-            Some(bytes) if bytes.len() >= SHARED_BYTES_MIN && codec == Codec::Consul => {
-                Ok(Self { start: proconsul_msgpack::long_raw_header(bytes.len())?, tail: Some(bytes.clone()) })
-            }
-            _ => {
-                let mut encoded = Vec::with_capacity(EXPECTED_BYTES.get());
-                codec.encode_into(&mut encoded, argument)?;
-                EXPECTED_BYTES.set(encoded.len().clamp(MESSAGE_BYTES, EXPECTED_BYTES_MAX).next_power_of_two());
-                Ok(encoded.into())
-            }
-        }
-    }
+/// Returns the form of a generated client's call. It has the number of arguments, unless `body` shows that there is one.
+#[inline]
+pub(super) fn form_of(signature: &Signature, body: &[u8]) -> Form {
+    let is_evident =
+        signature.parameters.len() == 1 && signature.returns != Returns::Watched && !arguments::is_ambiguous(body);
+    Form { arguments: (!is_evident).then(|| signature.arity()), streams: signature.streams() }
+}
 
-    #[inline]
-    pub(super) fn len(&self) -> usize {
-        self.start.len() + self.tail.as_ref().map_or(0, Bytes::len)
-    }
-
-    /// Returns the first part, which has at least the head of the value.
-    #[inline]
-    pub(super) fn first_part(&self) -> &[u8] {
-        self.tail.as_deref().filter(|_| self.start.is_empty()).unwrap_or(&self.start)
-    }
-
-    pub(super) fn into_vec(self) -> Vec<u8> {
-        match self.tail {
-            None => self.start,
-            Some(tail) if self.start.is_empty() => tail.into(),
-            Some(tail) => [&self.start[..], &tail].concat(),
-        }
+/// Returns the payload of an encoded argument. The connection writes a large one from where it is.
+#[inline]
+pub(super) fn payload_of(encoded: Vec<u8>, form: Form) -> Payload {
+    if encoded.len() < SHARED_BYTES_MIN {
+        Payload { start: encoded, tail: None, form }
+    } else {
+        Payload { start: Vec::new(), tail: Some(encoded.into()), form }
     }
 }
 
-impl From<Vec<u8>> for Body {
-    #[inline]
-    fn from(encoded: Vec<u8>) -> Self {
-        if encoded.len() < SHARED_BYTES_MIN {
-            Self { start: encoded, tail: None }
-        } else {
-            Self { start: Vec::new(), tail: Some(encoded.into()) }
-        }
-    }
+/// Returns a payload in one piece.
+pub(super) fn joined(payload: &Payload) -> Vec<u8> {
+    [&payload.start[..], payload.tail.as_deref().unwrap_or_default()].concat()
 }
 
 /// Returns a large reply as a part of its own buffer, if `R` is `Bytes`.
@@ -96,9 +91,9 @@ mod tests {
             let is_large = length >= SHARED_BYTES_MIN;
             let bytes = Bytes::from(vec![7; length]);
             let encoded = Bytes::from(Codec::Consul.encode(&bytes).unwrap());
-            let body = Body::encode(Codec::Consul, &bytes).unwrap();
+            let body = encode(&Signature::plain::<Bytes, ()>("A.B", false, Returns::Reply), &bytes).unwrap();
             assert_eq!(body.tail.as_deref().map(<[u8]>::as_ptr), is_large.then_some(bytes.as_ptr()));
-            assert!(body.len() == encoded.len() && body.into_vec() == encoded);
+            assert!(body.bytes() == encoded.len() && joined(&body) == encoded);
 
             let reply = share_reply::<Bytes>(Codec::Consul, &encoded);
             assert!(reply == is_large.then_some(bytes));

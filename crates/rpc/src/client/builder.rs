@@ -212,9 +212,20 @@ impl ClientBuilder {
     }
 
     /// Lets `open` make the connections, for tunnels and for servers with other type bytes. It returns a stream on which the server
-    /// expects yamux for [`Route::RpcMulti`], or HTTP/2 for [`Route::InternalGrpc`].
+    /// expects yamux for [`Route::RpcMulti`], or HTTP/2 for [`Route::InternalGrpc`]. The client writes no type byte, so for a server of this
+    /// crate or of Consul, `open` must write the byte 4 before yamux.
     ///
     /// ```
+    /// use proconsul_rpc::{Client, Route};
+    /// use tokio::{io::AsyncWriteExt, net::TcpStream};
+    ///
+    /// let builder = Client::builder().connect_with(async |address, route| {
+    ///     let mut tunnel = TcpStream::connect(address).await?;
+    ///     if route == Route::RpcMulti {
+    ///         tunnel.write_u8(4).await?;
+    ///     }
+    ///     Ok(tunnel)
+    /// });
     /// // These servers speak only gRPC, and expect no type byte.
     /// let builder = proconsul_rpc::Client::builder().connect_with(|address, _route| tokio::net::TcpStream::connect(address));
     /// ```
@@ -361,6 +372,7 @@ impl ClientBuilder {
             timeout: self.timeout,
             token: self.token.into(),
             message_bytes_max: self.message_bytes_max,
+            runtime: tokio::runtime::Handle::current(),
         });
         let dispatching = Arc::clone(&servers);
         let layers = self.layers.around(move |call: Outgoing| call.dispatch(Arc::clone(&dispatching)));

@@ -7,17 +7,21 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt, stream::BoxStream};
+use proconsul_netrpc::Form;
 use proconsul_router::CALL_BACKOFF;
+use proconsul_trace::Span;
 use tokio::time::sleep;
 
 use super::{
     Client,
+    body::{form_of, payload_of},
     netrpc::{Head, QueryKind},
 };
 use crate::{
     CallError, Message,
     error::FromFailure,
     method::Signature,
+    task::OwnedTask,
     watched::{Current, Query, Version},
 };
 
@@ -37,22 +41,27 @@ pub fn watch<A: Message, V: Message, E: FromFailure>(
     signature: &Signature,
     argument: A,
 ) -> Changes<V, E> {
-    Changes::new(client.clone(), Head::of(signature, &[]), argument)
+    Changes::new(client.clone(), Head::of(signature), form_of(signature, &[]), argument)
 }
 
 impl<V: Message, E: From<CallError>> Changes<V, E> {
-    pub(super) fn new<A: Message>(client: Client, head: Head, argument: A) -> Self
+    pub(super) fn new<A: Message>(client: Client, head: Head, form: Form, argument: A) -> Self
     where
         E: FromFailure,
     {
         let query = Query { argument, index: 0, digest: 0, max_query_time: 0 };
-        let follower = Follower { client, head, query, failures: 0 };
-        let changes = futures_util::stream::unfold(follower, |mut follower| async move {
-            let change = follower.next_change().await;
-            follower.failures = if change.is_ok() { 0 } else { follower.failures.saturating_add(1) };
-            Some((change, follower))
+        let follower = Follower { client, head, form, query, failures: 0 };
+        // Each change is fetched by a task. A reader that stops polling, as in `select!`, would otherwise leave its query inside the
+        // client's layers, with their permits.
+        let changes = futures_util::stream::unfold(follower, |mut follower| {
+            let runtime = follower.client.0.servers.runtime.clone();
+            OwnedTask(runtime.spawn(Span::current().instrument(async move {
+                let change = follower.next_change().await;
+                follower.failures = if change.is_ok() { 0 } else { follower.failures.saturating_add(1) };
+                (change, follower)
+            })))
         });
-        Self(changes.boxed())
+        Self(changes.fuse().boxed())
     }
 
     /// Waits for the next value. If the future is dropped, the query goes on, and a later call gets its result.
@@ -60,13 +69,17 @@ impl<V: Message, E: From<CallError>> Changes<V, E> {
     /// # Errors
     /// No server was reached, the handler or a layer has returned an error, or the server is behind the value that was seen last.
     pub async fn changed(&mut self) -> Result<V, E> {
-        self.0.next().await.unwrap_or_else(|| Err(CallError::NotRun("the stream has ended".into()).into()))
+        self.0
+            .next()
+            .await
+            .unwrap_or_else(|| Err(CallError::NotRun("the client's runtime has shut down".into()).into()))
     }
 }
 
 struct Follower<A> {
     client: Client,
     head: Head,
+    form: Form,
     query: Query<A>,
     /// Number of errors since the last value.
     failures: u32,
@@ -100,8 +113,8 @@ impl<A: Message> Follower<A> {
 
     async fn ask<V: Message, E: FromFailure>(&mut self) -> Result<Current<V>, E> {
         let kind = if self.query.seen() == Version::default() { QueryKind::First } else { QueryKind::Waiting };
-        let body = self.head.codec.encode(&self.query);
-        self.client.call_encoded(Head { query: Some(kind), ..self.head }, body).await
+        let body = self.client.body(self.head.codec.encode(&self.query).map(|query| payload_of(query, self.form)));
+        self.client.call_with(Head { query: Some(kind), ..self.head }, body, |head, reply| head.decode(reply)).await
     }
 }
 

@@ -1,15 +1,16 @@
 //! A net/rpc call, from its encoded argument to the router.
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use proconsul_msgpack::EncodeError;
-use proconsul_netrpc::{Arity, Extras, Form};
-use proconsul_router::{Destination, INSECURE_METHODS, RequestExtras, SendError, SendOptions, TimeLimits};
+use proconsul_netrpc::{Extras, Form, Payload};
+use proconsul_router::{Destination, INSECURE_METHODS, RequestExtras, SendOptions, TimeLimits};
 use serde::de::DeserializeOwned;
 
 use super::{
     CallOptions, Client, Outgoing, Servers,
-    body::{Body, share_reply},
+    body::{self, Body, payload_of, share_reply},
     call_error,
     streams::Opened,
 };
@@ -19,7 +20,7 @@ use crate::{
     error::{Failure, FromFailure},
     error_texts,
     layers::FOREIGN_RESPONSE,
-    method::{Returns, Signature, arguments},
+    method::{Signature, arguments},
     watched::JITTER_PART,
 };
 
@@ -29,7 +30,7 @@ pub(super) struct Head {
     pub(super) method: &'static str,
     pub(super) codec: Codec,
     pub(super) is_repeatable: bool,
-    pub(super) form: Form,
+    pub(super) has_streams: bool,
     pub(super) query: Option<QueryKind>,
 }
 
@@ -49,16 +50,14 @@ pub(super) enum Returned {
 impl Head {
     /// Returns the head of a call by name.
     pub(super) fn plain(method: &'static str, is_repeatable: bool) -> Self {
-        Self { method, codec: Codec::Consul, is_repeatable, form: Form::default(), query: None }
+        Self { method, codec: Codec::Consul, is_repeatable, has_streams: false, query: None }
     }
 
-    /// Returns the head of a generated client's call. It has the number of arguments, unless `body` shows that there is one.
+    /// Returns the head of a generated client's call.
     #[inline]
-    pub(super) fn of(signature: &Signature, body: &[u8]) -> Self {
-        let is_evident =
-            signature.parameters.len() == 1 && signature.returns != Returns::Watched && !arguments::is_ambiguous(body);
-        let form = Form { arguments: (!is_evident).then(|| signature.arity()), streams: signature.streams() };
-        Self { codec: signature.codec, form, ..Self::plain(signature.name, signature.is_repeatable) }
+    pub(super) fn of(signature: &Signature) -> Self {
+        let plain = Self::plain(signature.name, signature.is_repeatable);
+        Self { codec: signature.codec, has_streams: signature.streams() != 0, ..plain }
     }
 
     pub(super) fn decode<R: DeserializeOwned>(&self, reply: &[u8]) -> Result<R, Failure> {
@@ -67,49 +66,17 @@ impl Head {
             .map_err(|error| Failure::unknown(format!("the reply of {} cannot be decoded: {error}", self.method)))
     }
 
-    /// Returns true if the call is no query of a watch, is never [shortened](Self::shortened), and uses a session, which sends [`Extras`].
-    #[inline]
-    fn is_plain(&self) -> bool {
-        self.query.is_none()
-            && !self.form.arguments.is_some_and(can_be_shortened)
-            && !INSECURE_METHODS.contains(&self.method)
-    }
-
-    /// Returns the call as the router takes it. A blocking query stays with one server.
-    #[inline]
-    fn for_router<'a>(
-        &self,
-        body: &'a [u8],
-        timeout: Option<Duration>,
-        key: Option<u64>,
-        extras: &'a RequestExtras,
-    ) -> (proconsul_router::Outgoing<'a>, SendOptions<'a>) {
-        let Self { method, is_repeatable: repeatable, query, .. } = *self;
-        let waits = query.is_some();
-        let mut sending = SendOptions::default();
-        sending.key = key;
-        sending.is_sticky = waits;
-        sending.extras = Some(extras);
-        (proconsul_router::Outgoing { method, body, repeatable, waits, timeout, caller: None }, sending)
-    }
-
-    fn failure(&self, extras: &RequestExtras, error: SendError) -> Failure {
-        Failure { value: extras.body_of(&error.cause), error: call_error(self.method, error) }
-    }
-
-    /// Returns the call without its last argument, if that is optional and not the only one.
-    fn shortened(mut self, body: &[u8]) -> Option<(Self, Vec<u8>)> {
-        let Arity { all, .. } = self.form.arguments.as_mut().filter(|arity| can_be_shortened(**arity))?;
+    /// Returns the body without its last argument, if that is optional and not the only one.
+    fn shortened(&self, payload: &Payload) -> Option<Payload> {
+        let mut form = payload.form;
+        let arity = form.arguments.as_mut().filter(|arity| arity.all > arity.required.max(1))?;
+        let body = body::joined(payload);
         let [before, argument, after] =
-            if self.query.is_some() { arguments::split_query(body)? } else { [&[], body, &[]] };
-        let argument = arguments::join(&arguments::split(argument, *all)?, *all - 1);
-        *all -= 1;
-        Some((self, [before, &argument, after].concat()))
+            if self.query.is_some() { arguments::split_query(&body)? } else { [&[], &body[..], &[]] };
+        let argument = arguments::join(&arguments::split(argument, arity.all)?, arity.all - 1);
+        arity.all -= 1;
+        Some(payload_of([before, &argument, after].concat(), form))
     }
-}
-
-fn can_be_shortened(arity: Arity) -> bool {
-    arity.all > arity.required.max(1)
 }
 
 /// Makes the call of a generated client.
@@ -118,69 +85,58 @@ pub fn call<'c, A: Message, R: Message, E: FromFailure>(
     signature: &Signature,
     argument: A,
 ) -> impl Future<Output = Result<R, E>> + Send + use<'c, A, R, E> {
-    let body = Body::encode(signature.codec, &argument);
-    let head = Head::of(signature, body.as_ref().map_or(&[], Body::first_part));
-    client.call_with(head, body, |head, reply| share_reply(head.codec, reply).map_or_else(|| head.decode(reply), Ok))
+    let decode = |head: &Head, reply: &Bytes| share_reply(head.codec, reply).map_or_else(|| head.decode(reply), Ok);
+    client.call_with(Head::of(signature), client.body(body::encode(signature, &argument)), decode)
 }
 
 impl Client {
-    /// Makes a call with one reply.
+    /// Makes a call by name.
     pub(super) fn call_encoded<R: DeserializeOwned, E: FromFailure>(
         &self,
         head: Head,
         body: Result<Vec<u8>, EncodeError>,
     ) -> impl Future<Output = Result<R, E>> {
-        self.call_with(head, body.map(Body::from), |head, reply| head.decode(reply))
+        let body = self.body(body.map(|body| payload_of(body, Form::default())));
+        self.call_with(head, body, |head, reply| head.decode(reply))
     }
 
-    async fn call_with<R, E: FromFailure>(
+    /// Checks an encoded argument.
+    pub(super) fn body(&self, encoded: Result<Payload, EncodeError>) -> Result<Body, CallError> {
+        let max = self.0.servers.message_bytes_max;
+        let why = match encoded {
+            Ok(payload) if payload.bytes() <= max => return Ok(Arc::new(payload)),
+            Ok(payload) => format!(
+                "the argument has {} bytes, and the limit is {max}: send it in parts, or raise netrpc_message_bytes_max on both sides",
+                payload.bytes()
+            ),
+            Err(error) => format!("the argument cannot be encoded: {error}"),
+        };
+        Err(CallError::NotRun(why.into()))
+    }
+
+    /// Makes a call with one reply.
+    pub(super) async fn call_with<R, E: FromFailure>(
         &self,
         head: Head,
-        body: Result<Body, EncodeError>,
+        body: Result<Body, CallError>,
         decode: fn(&Head, &Bytes) -> Result<R, Failure>,
     ) -> Result<R, E> {
-        let servers = &*self.0.servers;
-        let reply = match body {
-            // Most calls have nothing for `send` to do, and its future is much larger than the router's.
-            Ok(ref body) if self.has_defaults() && head.is_plain() && body.len() <= servers.message_bytes_max => {
-                let token = servers.token.read().clone();
-                let header = Extras { token, metadata: Vec::new(), form: head.form, tail: body.tail.clone() };
-                let extras = RequestExtras { header, ..RequestExtras::default() };
-                let (call, sending) = head.for_router(&body.start, servers.timeout, None, &extras);
-                match servers.router.send(Destination::Datacenter(&servers.datacenter), call, sending).await {
-                    Ok(reply) => decode(&head, &reply),
-                    Err(error) => Err(head.failure(&extras, error)),
-                }
-            }
-            _ => Box::pin(self.send(head, body.map(Body::into_vec))).await.and_then(|returned| match returned {
-                Returned::Reply(reply) => decode(&head, &reply),
-                Returned::Stream(_) => Err(Failure::unknown(FOREIGN_RESPONSE)),
-            }),
+        let reply = match self.send(head, body?).await {
+            Ok(Returned::Reply(reply)) => decode(&head, &reply),
+            Ok(Returned::Stream(_)) => Err(Failure::unknown(FOREIGN_RESPONSE)),
+            Err(failure) => Err(failure),
         };
         reply.map_err(|failure| E::from_failure(head.codec, failure))
     }
 
-    /// Returns true if a call that begins now has no layers, no options and no inherited deadline.
-    #[inline]
-    fn has_defaults(&self) -> bool {
-        self.0.layers.is_none() && self.1.is_none() && crate::inherited::deadline().is_none()
-    }
-
-    pub(super) async fn send(&self, head: Head, body: Result<Vec<u8>, EncodeError>) -> Result<Returned, Failure> {
-        let body =
-            body.map_err(|error| CallError::NotRun(format!("the argument cannot be encoded: {error}").into()))?;
-        let max = self.0.servers.message_bytes_max;
-        if body.len() > max {
-            let text = format!(
-                "the argument has {} bytes, and the limit is {max}: send it in parts, or raise netrpc_message_bytes_max on both sides",
-                body.len()
-            );
-            return Err(CallError::NotRun(text.into()).into());
-        }
+    /// Sends a call through the layers, if there are any, to the router.
+    pub(super) fn send(&self, head: Head, body: Body) -> impl Future<Output = Result<Returned, Failure>> {
         let options = if head.query.is_some() { self.options().without_time_limits() } else { self.options() };
         match &self.0.layers {
-            None => self.0.servers.call(head, &body, &options).await,
-            Some(layers) => Box::pin(Outgoing::call(layers.clone(), &self.0.servers, head, body.into(), options)).await,
+            None => self.0.servers.call(head, body, options).left_future(),
+            Some(layers) => {
+                Box::pin(Outgoing::call(layers.clone(), &self.0.servers, head, body, options)).right_future()
+            }
         }
     }
 }
@@ -188,39 +144,45 @@ impl Client {
 impl Servers {
     /// Makes a call that has passed the layers. A server of 0.1.3 refuses arguments that it does not know, so it is called again without
     /// the optional ones.
-    pub(super) async fn call(&self, head: Head, body: &[u8], options: &CallOptions) -> Result<Returned, Failure> {
-        let is_too_long = |result: &Result<_, Failure>| {
-            result.as_ref().is_err_and(|failure| error_texts::is_undecodable_in_0_1_3(head.method, &failure.error))
-        };
-        let result = self.route(head, body, options).await;
-        let mut shortened = is_too_long(&result).then(|| head.shortened(body)).flatten();
-        while let Some((head, body)) = shortened {
-            let again = Box::pin(self.route(head, &body, options)).await;
-            if !is_too_long(&again) {
-                return again;
-            }
-            shortened = head.shortened(&body);
+    pub(super) async fn call(&self, head: Head, mut body: Body, mut options: CallOptions) -> Result<Returned, Failure> {
+        let Head { method, is_repeatable: repeatable, query, .. } = head;
+        let waits = query.is_some();
+        let mut extras = RequestExtras::default();
+        let timeout =
+            options.check(if waits { Some(query_timeout()) } else { self.timeout }).map_err(CallError::NotRun)?;
+        extras.header =
+            Extras { token: self.token(&options), metadata: std::mem::take(&mut options.metadata), ..extras.header };
+        loop {
+            extras.payloads = Some(Arc::clone(&body));
+            // These methods have no session, which would take the payloads.
+            let plain = INSECURE_METHODS.contains(&method).then(|| body.payload(false).ok().map(body::joined));
+            let plain = plain.flatten().unwrap_or_default();
+            let call = proconsul_router::Outgoing { method, body: &plain, repeatable, waits, timeout, caller: None };
+            let mut sending = SendOptions::default();
+            sending.key = options.key;
+            // A blocking query stays with one server.
+            sending.is_sticky = waits;
+            sending.extras = Some(&extras);
+            let to = Destination::Datacenter(&self.datacenter);
+            let result = if head.has_streams {
+                let begin = |stream, _| Opened::begin(stream, method, &extras, options.own_deadline());
+                Box::pin(self.router.open_stream(to, call, sending, begin)).await.map(Returned::Stream)
+            } else {
+                self.router.send(to, call, sending).await.map(Returned::Reply)
+            };
+            let failure = match result {
+                Ok(returned) => return Ok(returned),
+                Err(error) => Failure { value: extras.body_of(&error.cause), error: call_error(method, error) },
+            };
+            let is_too_long = error_texts::is_undecodable_in_0_1_3(method, &failure.error);
+            let shortened = is_too_long.then(|| head.shortened(body.payload(false).ok()?));
+            body = Arc::new(shortened.flatten().ok_or(failure)?);
         }
-        result
     }
+}
 
-    async fn route(&self, head: Head, body: &[u8], options: &CallOptions) -> Result<Returned, Failure> {
-        let waits = head.query.is_some();
-        let TimeLimits { default_query_time: wait, hold, .. } = TimeLimits::default();
-        let timeout = options
-            .check(if waits { Some(wait + wait / JITTER_PART + hold) } else { self.timeout })
-            .map_err(CallError::NotRun)?;
-        let header =
-            Extras { token: self.token(options), metadata: options.metadata.clone(), form: head.form, tail: None };
-        let extras = RequestExtras { header, ..RequestExtras::default() };
-        let (call, sending) = head.for_router(body, timeout, options.key, &extras);
-        let to = Destination::Datacenter(&self.datacenter);
-        let result = if head.form.streams == 0 {
-            self.router.send(to, call, sending).await.map(Returned::Reply)
-        } else {
-            let begin = |stream, _| Opened::begin(stream, head.method, body, &extras, options.ends_at());
-            Box::pin(self.router.open_stream(to, call, sending, begin)).await.map(Returned::Stream)
-        };
-        result.map_err(|error| head.failure(&extras, error))
-    }
+/// Returns the time limit of a watch's query: the server's wait with its jitter, and the time for a failover.
+fn query_timeout() -> Duration {
+    let TimeLimits { default_query_time: wait, hold, .. } = TimeLimits::default();
+    wait + wait / JITTER_PART + hold
 }

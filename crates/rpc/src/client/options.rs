@@ -109,6 +109,12 @@ impl CallOptions {
         Self { timeout: None, deadline: None, inherited: None, ..self }
     }
 
+    /// Returns the deadline without the inherited one. It limits a stream after its opening: a stream that the handler still holds at its own
+    /// deadline is dropped with that handler, and one that has outlived it goes on.
+    pub(super) fn own_deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
     pub(super) fn ends_at(&self) -> Option<Instant> {
         earlier(self.deadline, self.inherited)
     }

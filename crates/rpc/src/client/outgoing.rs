@@ -14,6 +14,7 @@ use tokio::time::timeout_at;
 
 use super::{
     CallOptions, Servers,
+    body::Body,
     netrpc::{Head, QueryKind, Returned},
     streams::Opened,
 };
@@ -61,7 +62,7 @@ pub(super) enum Aside {
 }
 
 pub(super) enum Request {
-    NetRpc(Head, Bytes, Arc<Mutex<Option<Aside>>>),
+    NetRpc(Head, Body, Arc<Mutex<Option<Aside>>>),
     #[cfg(feature = "grpc")]
     Grpc(Box<http::Request<tonic::body::Body>>),
 }
@@ -134,7 +135,7 @@ impl Outgoing {
         layers: Next<Self>,
         servers: &Servers,
         head: Head,
-        body: Bytes,
+        body: Body,
         options: CallOptions,
     ) -> Result<Returned, Failure> {
         let not_run = NotRunPasses::default();
@@ -151,7 +152,7 @@ impl Outgoing {
         match (result, aside) {
             (Ok(_), Some(Aside::Stream(opened))) => Ok(Returned::Stream(opened)),
             (Ok(_), Some(Aside::Query(options))) => {
-                Box::pin(servers.call(head, &body, &options.without_time_limits())).await
+                Box::pin(servers.call(head, body, options.without_time_limits())).await
             }
             (Ok(Response(Reply::NetRpc(reply))), _) => Ok(Returned::Reply(reply)),
             (Ok(_), _) => Err(Failure::unknown(FOREIGN_RESPONSE)),
@@ -178,7 +179,7 @@ impl Outgoing {
             self.passes.count()?;
             Ok(Response(match self.request {
                 Request::NetRpc(head, body, aside) => {
-                    let result = send_netrpc(&servers, head, &body, self.options, &aside).await;
+                    let result = send_netrpc(&servers, head, body, self.options, &aside).await;
                     Reply::NetRpc(result.inspect_err(|error| self.not_run.record(error.may_have_run()))?)
                 }
                 #[cfg(feature = "grpc")]
@@ -198,14 +199,14 @@ impl Outgoing {
 async fn send_netrpc(
     servers: &Servers,
     head: Head,
-    body: &[u8],
+    body: Body,
     options: CallOptions,
     aside: &Mutex<Option<Aside>>,
 ) -> Result<Bytes, CallError> {
     let (result, left) = if head.query == Some(QueryKind::Waiting) {
         (Ok(Bytes::new()), Some(Aside::Query(options)))
     } else {
-        match servers.call(head, body, &options).await {
+        match servers.call(head, body, options).await {
             Ok(Returned::Reply(reply)) => (Ok(reply), None),
             Ok(Returned::Stream(opened)) => (Ok(Bytes::new()), Some(Aside::Stream(opened))),
             Err(Failure { error, value }) => {

@@ -1,6 +1,7 @@
 //! The client's side of a call with streams.
 use std::{
-    io::{self, IoSlice},
+    fmt,
+    future::pending,
     panic::AssertUnwindSafe,
     pin::{Pin, pin},
     task::{Context, Poll, ready},
@@ -13,17 +14,19 @@ use proconsul_netrpc::client::Client as BareClient;
 use proconsul_router::{Cause, ErrorChain, RequestExtras, RpcStream};
 use proconsul_trace::Span;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf, ReadHalf, WriteHalf},
-    task::{JoinSet, coop},
+    io::{ReadHalf, WriteHalf},
+    sync::oneshot,
+    task::coop,
     time::{Instant, Sleep, sleep_until},
 };
 
 use super::{
-    Client,
+    Client, body,
     netrpc::{Head, Returned},
 };
 use crate::{
     Message, Result, Streaming,
+    codec::Codec,
     error::{DeadlinePassed, Failure, FromFailure},
     error_texts,
     method::Signature,
@@ -32,7 +35,7 @@ use crate::{
 
 /// A stream whose server has responded without an error.
 pub(super) struct Opened {
-    io: Cancelling,
+    io: RpcStream,
     reply: Bytes,
     read_ahead: BytesMut,
     deadline: Option<Instant>,
@@ -43,31 +46,37 @@ impl Opened {
     pub(super) async fn begin(
         stream: RpcStream,
         method: &str,
-        body: &[u8],
         extras: &RequestExtras,
         deadline: Option<Instant>,
     ) -> Result<Box<Self>, Cause> {
         // On the wire, zero is no limit.
         let timeout = deadline.map(|end| end.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
-        let mut client = BareClient::new(Cancelling(stream));
-        let reply = extras.reply_of(client.exchange(method, body, timeout, None, Some(&extras.header)).await?)?;
+        let body = extras.body(&[], stream.is_compact())?;
+        let mut client = BareClient::new(stream);
+        let reply = extras.reply_of(client.exchange_body(method, body, timeout, None, Some(&extras.header)).await?)?;
         let (io, read_ahead) = client.into_parts();
         Ok(Box::new(Self { io, reply, read_ahead, deadline }))
     }
 }
 
-/// The encoded requests of a call, if it has a stream of them.
-#[derive(Debug)]
-pub struct Upload(Option<Streaming<Bytes>>);
+/// The requests of a call, if it has a stream of them.
+pub struct Upload(Option<EncodeRequests>);
+
+type EncodeRequests = Box<dyn FnOnce(Codec) -> Streaming<Bytes> + Send + Sync>;
 
 impl Upload {
     /// For a method without a stream of requests.
     pub const NONE: Self = Self(None);
 
     /// Encodes each request when its turn comes.
-    pub fn of<T: Message>(signature: &Signature, requests: Streaming<T>) -> Self {
-        let codec = signature.codec;
-        Self(Some(Streaming::new(requests.map(move |request| Ok(codec.encode(&request?)?.into())))))
+    pub fn of<T: Message>(_signature: &Signature, requests: Streaming<T>) -> Self {
+        Self(Some(Box::new(|codec| Streaming::new(requests.map(move |request| Ok(codec.encode(&request?)?.into()))))))
+    }
+}
+
+impl fmt::Debug for Upload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Upload").finish_non_exhaustive()
     }
 }
 
@@ -98,14 +107,17 @@ pub async fn upload<A: Message, R: Message, E: FromFailure>(
     }
 }
 
+type Reader = Frames<ReadHalf<RpcStream>>;
+
 struct Replies {
     head: Head,
-    frames: Frames<ReadHalf<Cancelling>>,
+    /// `None` after a complete end.
+    frames: Option<Reader>,
     deadline: Option<Pin<Box<Sleep>>>,
     /// The body of the typed error whose text is the next frame.
     error_value: Option<Bytes>,
-    /// Sends the requests, also while no reply is read. It is cancelled when it is dropped.
-    _uploading: JoinSet<()>,
+    /// Gives the task that sends the requests the rest of the call, after a complete end. Dropping it cancels that task.
+    uploading: Option<oneshot::Sender<Reader>>,
     _client: Client,
 }
 
@@ -116,25 +128,29 @@ impl Replies {
         argument: impl Message,
         upload: Upload,
     ) -> Result<Self, Failure> {
-        let body = signature.codec.encode(&argument);
-        let head = Head::of(signature, body.as_deref().unwrap_or_default());
+        let head = Head::of(signature);
+        let body = client.body(body::encode(signature, &argument))?;
         let Opened { mut io, read_ahead, deadline, .. } = match client.send(head, body).await? {
             Returned::Stream(opened) if opened.reply == OPENED => *opened,
             _ => return Err(Failure::unknown(format!("the server's version of {} has no stream", head.method))),
         };
         let max = client.0.servers.message_bytes_max;
-        io.0.pace();
+        io.pace();
         let (reader, writer) = tokio::io::split(io);
-        let mut uploading = JoinSet::new();
-        if let Some(requests) = upload.0 {
-            uploading.spawn(Span::current().instrument(send_requests(requests, writer, max)));
-        }
+        let _runtime = client.0.servers.runtime.enter();
+        let uploading = upload.0.map(|encode| {
+            let (sender, replies_ended) = oneshot::channel();
+            let uploading =
+                keep_uploading(send_requests(encode(head.codec), writer, max), replies_ended, client.clone());
+            tokio::spawn(Span::current().instrument(uploading));
+            sender
+        });
         Ok(Self {
             head,
-            frames: Frames::new(reader, read_ahead, max),
+            frames: Some(Frames::new(reader, read_ahead, max)),
             deadline: deadline.map(|deadline| Box::pin(sleep_until(deadline))),
             error_value: None,
-            _uploading: uploading,
+            uploading,
             _client: client.clone(),
         })
     }
@@ -142,7 +158,7 @@ impl Replies {
     #[inline]
     fn poll_next<R: Message, E: FromFailure>(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<R, E>>> {
         let budget = ready!(coop::poll_proceed(cx));
-        let reply = match self.frames.buffered_item(|item| self.head.decode(item)) {
+        let reply = match self.frames.as_mut().and_then(|frames| frames.buffered_item(|item| self.head.decode(item))) {
             Some(reply) => Some(reply),
             None => ready!(self.poll_item(cx)).transpose().map(|item| self.head.decode(&item?)),
         };
@@ -162,24 +178,42 @@ impl Replies {
 
     /// Dropping the future loses nothing.
     async fn next_item(&mut self) -> Result<Option<Bytes>, Failure> {
-        loop {
-            match self.frames.next().await.map_err(Failure::unknown)? {
+        while let Some(frames) = &mut self.frames {
+            match frames.next().await.map_err(Failure::unknown)? {
                 Frame::Item(item) => return Ok(Some(item)),
-                Frame::End => return Ok(None),
+                Frame::End => {
+                    if let (Some(frames), Some(uploading)) = (self.frames.take(), self.uploading.take()) {
+                        let _runtime_has_ended = uploading.send(frames);
+                    }
+                }
                 Frame::ErrorValue(body) => self.error_value = Some(body),
                 Frame::Error(text) => {
-                    // The handler has begun, so no text is a refusal.
-                    let error =
-                        error_texts::read(self.head.method, &String::from_utf8_lossy(&text)).after_another_attempt();
+                    let error = error_texts::read(self.head.method, &String::from_utf8_lossy(&text));
                     return Err(Failure { error, value: self.error_value.take() });
                 }
             }
         }
+        Ok(None)
+    }
+}
+
+/// Sends the requests, also while no reply is read. A handler may reply early and read on in a task, so after a complete end of the replies
+/// the call stays until the server closes its stream. Any other end of the replies cancels the call.
+async fn keep_uploading(sending: impl Future<Output = ()>, replies_ended: oneshot::Receiver<Reader>, _client: Client) {
+    let closed = async {
+        if let Ok(mut frames) = replies_ended.await {
+            let _no_frame_follows = frames.next().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = closed => {}
+        () = sending.then(|()| pending()) => {}
     }
 }
 
 /// Sends the requests and their last frame. After an error the server ends the call with that cause.
-async fn send_requests(mut requests: Streaming<Bytes>, mut writer: WriteHalf<Cancelling>, max: usize) {
+async fn send_requests(mut requests: Streaming<Bytes>, mut writer: WriteHalf<RpcStream>, max: usize) {
     let sending = async {
         while let Some(request) = requests.message().await? {
             Frame::item(request, max)?.write(&mut writer).await?;
@@ -190,45 +224,4 @@ async fn send_requests(mut requests: Streaming<Bytes>, mut writer: WriteHalf<Can
     let sent = AssertUnwindSafe(sending).catch_unwind().await.unwrap_or_else(|_| Err("it has panicked".into()));
     let last = sent.unwrap_or_else(|error| Frame::error(ErrorChain(&*error).to_string().as_bytes()));
     let _the_reader_reports_a_cut = last.write(&mut writer).await;
-}
-
-/// A stream that is reset when it is dropped, which cancels its handler.
-struct Cancelling(RpcStream);
-
-impl Drop for Cancelling {
-    fn drop(&mut self) {
-        self.0.reset();
-    }
-}
-
-impl AsyncRead for Cancelling {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0).poll_read(cx, into)
-    }
-}
-
-impl AsyncWrite for Cancelling {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0).poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        parts: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0).poll_write_vectored(cx, parts)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0).poll_shutdown(cx)
-    }
 }

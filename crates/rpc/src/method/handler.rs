@@ -1,39 +1,83 @@
 //! Turns the user's typed handlers into functions of bytes.
-use std::{fmt::Display, future::Future, pin::pin, sync::Arc};
+use std::{
+    fmt::Display,
+    future::Future,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proconsul_netrpc::{Encode, Fault};
-use serde::de::DeserializeOwned;
+use proconsul_netrpc::Fault;
+use serde::{Serialize, de::DeserializeOwned};
 
-use super::{
-    Method, Signature,
-    coding::{Coding, DirectReply},
-};
+use super::{Method, Signature};
 use crate::{
-    BoxError, Context, Message, Result, Streaming, Watched, codec::Codec, error_texts, inherited::Scope, layers::Reply,
-    server::Requests, watched::Query,
+    BoxError, Context, Message, Result, Streaming, Watched,
+    codec::{Codec, MESSAGE_BYTES},
+    error_texts,
+    inherited::Scope,
+    layers::Reply,
+    server::Requests,
+    watched::Query,
 };
+
+/// Greatest capacity with which the encoding of a reply begins.
+const EXPECTED_BYTES_MAX: usize = 64 * 1024;
 
 /// Decodes an argument, and starts a handler. Its error is a refusal.
 pub(crate) type Start = dyn Fn(Invocation, &[u8]) -> Result<Handling, Fault> + Send + Sync;
 
-pub(crate) type Handling = BoxFuture<'static, Result<Produced, Failure>>;
+pub(crate) type Handling = BoxFuture<'static, Result<Reply, Failure>>;
 
 /// What a handler is started with, beside its argument.
 pub(crate) struct Invocation {
     pub(crate) context: Context,
     pub(crate) requests: Requests,
     pub(crate) message_bytes_max: usize,
-    /// Nothing stands between the handler and its connection.
-    pub(crate) is_direct: bool,
 }
 
-pub(crate) enum Produced {
-    /// Only for a direct invocation.
-    Direct(Box<dyn Encode + Send>),
-    Reply(Reply),
+/// Encodes what one call sends back: its reply, its items and its error.
+#[derive(Clone, Copy)]
+pub(super) struct Responder {
+    method: &'static str,
+    pub(super) codec: Codec,
+}
+
+impl Responder {
+    pub(super) fn failure(self, error: &BoxError) -> Failure {
+        let value = error.downcast_ref::<Declared>().and_then(|declared| declared.value.clone());
+        Failure { fault: error_texts::of_handler(self.method, error), value }
+    }
+
+    /// Appends a value.
+    #[inline]
+    pub(super) fn encode(self, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), Fault> {
+        self.codec.encode_into(out, value).map_err(|error| {
+            tracing::error!(method = self.method, %error, "a reply cannot be encoded");
+            Fault::unencodable(&error)
+        })
+    }
+}
+
+/// The size of a method's last reply, rounded up. The next one is often as long, and each step of growth would copy it.
+struct ReplyCapacity(AtomicUsize);
+
+impl ReplyCapacity {
+    fn encode(&self, responder: Responder, reply: &impl Serialize) -> Result<Bytes, Fault> {
+        let expected = self.0.load(Relaxed);
+        let mut encoded = Vec::with_capacity(expected);
+        responder.encode(&mut encoded, reply)?;
+        let capacity = encoded.len().clamp(MESSAGE_BYTES, EXPECTED_BYTES_MAX).next_power_of_two();
+        if capacity != expected {
+            self.0.store(capacity, Relaxed);
+        }
+        Ok(encoded.into())
+    }
 }
 
 /// The error of a call, with the encoded value of a typed error.
@@ -45,13 +89,6 @@ pub(crate) struct Failure {
 impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
         Self { fault, value: None }
-    }
-}
-
-impl Failure {
-    pub(super) fn of_handler(signature: &Signature, error: &BoxError) -> Self {
-        let value = error.downcast_ref::<Declared>().and_then(|declared| declared.value.clone());
-        Self { fault: error_texts::of_handler(signature.name, error), value }
     }
 }
 
@@ -88,16 +125,14 @@ pub fn replying<A: Message, R: Message, F>(
 where
     F: Future<Output = Result<R>> + Send + 'static,
 {
-    method::<A, A>(signature, move |coding, Invocation { context, requests, is_direct, .. }, argument| {
+    let capacity = Arc::new(ReplyCapacity(MESSAGE_BYTES.into()));
+    method::<A, A>(signature, move |responder, Invocation { context, requests, .. }, argument| {
         let mut scope = Scope::new(context.deadline);
+        let capacity = Arc::clone(&capacity);
         let handling = handler(context, argument, requests);
         Box::pin(async move {
-            let reply =
-                scope.around(pin!(handling)).await.map_err(|error| Failure::of_handler(&coding.signature, &error))?;
-            if is_direct && coding.encoding.is_quick(0) {
-                return Ok(Produced::Direct(Box::new(DirectReply::new(reply, coding))));
-            }
-            Ok(Produced::Reply(Reply::NetRpc(coding.encode(reply).await?)))
+            let reply = scope.around(pin!(handling)).await.map_err(|error| responder.failure(&error))?;
+            Ok(Reply::NetRpc(capacity.encode(responder, &reply)?))
         })
     })
 }
@@ -110,15 +145,14 @@ pub fn watching<A: Message, V: Message, F>(
 where
     F: Future<Output = Result<Watched<V>>> + Send + 'static,
 {
-    method::<A, Query<A>>(signature, move |coding, Invocation { context, requests, .. }, query| {
+    method::<A, Query<A>>(signature, move |responder, Invocation { context, requests, .. }, query| {
         let seen = query.seen();
         let wait = query.wait();
         let mut scope = Scope::new(context.deadline);
         let handling = handler(context, query.argument, requests);
         Box::pin(async move {
-            let watched =
-                scope.around(pin!(handling)).await.map_err(|error| Failure::of_handler(&coding.signature, &error))?;
-            Ok(Produced::Reply(Reply::Watched(watched.subscribe(coding.signature.codec, seen, wait))))
+            let watched = scope.around(pin!(handling)).await.map_err(|error| responder.failure(&error))?;
+            Ok(Reply::Watched(watched.subscribe(responder.codec, seen, wait)))
         })
     })
 }
@@ -131,14 +165,12 @@ pub fn streaming<A: Message, R: Message, F>(
 where
     F: Future<Output = Result<Streaming<R>>> + Send + 'static,
 {
-    method::<A, A>(signature, move |coding, Invocation { context, requests, message_bytes_max, .. }, argument| {
+    method::<A, A>(signature, move |responder, Invocation { context, requests, message_bytes_max }, argument| {
         let mut scope = Scope::new(context.deadline);
         let handling = handler(context, argument, requests);
         Box::pin(async move {
-            let replies =
-                scope.around(pin!(handling)).await.map_err(|error| Failure::of_handler(&coding.signature, &error))?;
-            let items = super::replies::encode(replies, scope, coding, message_bytes_max);
-            Ok(Produced::Reply(Reply::Items(Mutex::new(items))))
+            let replies = scope.around(pin!(handling)).await.map_err(|error| responder.failure(&error))?;
+            Ok(Reply::Items(Mutex::new(super::replies::encode(replies, scope, responder, message_bytes_max))))
         })
     })
 }
@@ -146,16 +178,15 @@ where
 /// Makes a method whose arguments are an `A`, within a body that is a `B`.
 fn method<A: Message, B: DeserializeOwned>(
     signature: Signature,
-    handle: impl Fn(Arc<Coding>, Invocation, B) -> Handling + Send + Sync + 'static,
+    handle: impl Fn(Responder, Invocation, B) -> Handling + Send + Sync + 'static,
 ) -> Method {
-    let coding = Coding::new(signature);
-    let shared = Arc::clone(&coding);
     let start = move |invocation: Invocation, body: &[u8]| {
+        let responder = Responder { method: signature.name, codec: signature.codec };
         let decoded = signature.codec.decode_request(body, invocation.message_bytes_max);
         let body = decoded.map_err(|error| error_texts::undecodable(&signature, error))?;
-        Ok(handle(Arc::clone(&shared), invocation, body))
+        Ok(handle(responder, invocation, body))
     };
-    Method { coding, start: Box::new(start), fits: Some(fits::<A>) }
+    Method { signature, arity: signature.arity(), is_inline: false, start: Box::new(start), fits: Some(fits::<A>) }
 }
 
 /// Returns true if `body` is an `A`. Consul's dialect reads an empty map as an empty list too, but here it stands for no argument.

@@ -2,22 +2,19 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll},
     thread,
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures_util::{
     Stream,
     future::poll_fn,
     stream::{self, BoxStream},
 };
-use proconsul_netrpc::Fault;
 use tokio::time::Instant;
 
-use super::{Coding, Failure};
+use super::{Failure, handler::Responder};
 use crate::{
     Message, Streaming, error_texts,
     inherited::Scope,
@@ -31,62 +28,53 @@ const BATCH_BYTES: usize = 16 * 1024;
 /// has grown fourfold.
 const BATCH_TIME: Duration = Duration::from_micros(200);
 
-pub(crate) type Items = BoxStream<'static, Result<Encoded, Failure>>;
-
-pub(crate) enum Encoded {
-    /// Whole frames.
-    Batch(Vec<u8>),
-    /// The payload of one frame.
-    Item(Bytes),
-}
+/// Batches of whole frames.
+pub(crate) type Items = BoxStream<'static, Result<Vec<u8>, Failure>>;
 
 /// What has ended a batch.
-enum Next<R> {
+enum Next {
     Batch,
     /// The producer computes.
     Yield,
-    /// This item is large or slow to encode.
-    Alone(R),
     End(Option<Failure>),
 }
 
 struct Encoder<R> {
     replies: Streaming<R>,
     scope: Scope,
-    coding: Arc<Coding>,
+    responder: Responder,
     item_bytes_max: usize,
     /// An error is a panic, which is resumed after the earlier items have been sent.
-    next: thread::Result<Next<R>>,
+    next: thread::Result<Next>,
 }
 
 pub(super) fn encode<R: Message>(
     replies: Streaming<R>,
     scope: Scope,
-    coding: Arc<Coding>,
+    responder: Responder,
     item_bytes_max: usize,
 ) -> Items {
-    let encoder = Encoder { replies, scope, coding, item_bytes_max, next: Ok(Next::Batch) };
+    let encoder = Encoder { replies, scope, responder, item_bytes_max, next: Ok(Next::Batch) };
     Box::pin(stream::try_unfold(encoder, |mut encoder| async move {
         Ok(encoder.next().await?.map(|encoded| (encoded, encoder)))
     }))
 }
 
 impl<R: Message> Encoder<R> {
-    async fn next(&mut self) -> Result<Option<Encoded>, Failure> {
+    async fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         match std::mem::replace(&mut self.next, Ok(Next::Batch)).unwrap_or_else(|panic| resume_unwind(panic)) {
             Next::Batch => {}
             Next::Yield => tokio::task::yield_now().await,
-            Next::Alone(reply) => return Ok(Some(Encoded::Item(self.coding.encode(reply).await?))),
             Next::End(failure) => return failure.map_or(Ok(None), Err),
         }
-        Ok(Some(Encoded::Batch(poll_fn(|cx| self.poll_batch(cx)).await)))
+        Ok(Some(poll_fn(|cx| self.poll_batch(cx)).await))
     }
 
     fn poll_batch(&mut self, cx: &mut Context<'_>) -> Poll<Vec<u8>> {
-        let Self { replies, scope, coding, item_bytes_max, next } = self;
+        let Self { replies, scope, responder, item_bytes_max, next } = self;
         let mut batch = Batch { frames: Vec::new(), complete: 0 };
         let filled =
-            scope.enter(|| catch_unwind(AssertUnwindSafe(|| batch.fill(replies, coding, *item_bytes_max, cx))));
+            scope.enter(|| catch_unwind(AssertUnwindSafe(|| batch.fill(replies, *responder, *item_bytes_max, cx))));
         *next = filled.map(|result| result.unwrap_or_else(|failure| Next::End(Some(failure))));
         batch.frames.truncate(batch.complete);
         if batch.complete == 0 && matches!(next, Ok(Next::Batch)) { Poll::Pending } else { Poll::Ready(batch.frames) }
@@ -103,10 +91,10 @@ impl Batch {
     fn fill<R: Message>(
         &mut self,
         replies: &mut Streaming<R>,
-        coding: &Coding,
+        responder: Responder,
         item_bytes_max: usize,
         cx: &mut Context<'_>,
-    ) -> Result<Next<R>, Failure> {
+    ) -> Result<Next, Failure> {
         let began = Instant::now();
         let mut items = 0;
         let mut next_look = 1;
@@ -114,11 +102,10 @@ impl Batch {
             let reply = match Pin::new(&mut *replies).poll_next(cx) {
                 Poll::Pending => break,
                 Poll::Ready(None) => return Ok(Next::End(None)),
-                Poll::Ready(Some(reply)) => reply.map_err(|error| Failure::of_handler(&coding.signature, &error))?,
+                Poll::Ready(Some(reply)) => reply.map_err(|error| responder.failure(&error))?,
             };
             begin_item(&mut self.frames);
-            let Some(encoded) = coding.encode_quickly(&mut self.frames, &reply) else { return Ok(Next::Alone(reply)) };
-            encoded.map_err(|error| Fault::unencodable(&error))?;
+            responder.encode(&mut self.frames, &reply)?;
             end_item(&mut self.frames[self.complete..], item_bytes_max).map_err(error_texts::aborted)?;
             self.complete = self.frames.len();
             items += 1;

@@ -63,13 +63,15 @@ impl Context {
     }
 
     /// Returns a future that is ready when the server begins to [stop](crate::Server::stop). A stream without an end of its own should end
-    /// then, or the stop takes its whole grace period.
+    /// then, or the stop takes its whole grace period. End it with an error, as [`Streaming::until_stop`](crate::Streaming::until_stop) does,
+    /// because a client takes every other end for a complete stream.
     ///
     /// ```
-    /// use futures_util::{Stream, StreamExt};
-    ///
-    /// fn until_the_stop(context: &proconsul_rpc::Context, events: impl Stream) -> impl Stream {
-    ///     events.take_until(context.stopping())
+    /// async fn next_event(context: &proconsul_rpc::Context, event: impl Future<Output = u8>) -> proconsul_rpc::Result<u8> {
+    ///     tokio::select! {
+    ///         event = event => Ok(event),
+    ///         () = context.stopping() => Err("the server stops".into()),
+    ///     }
     /// }
     /// ```
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {

@@ -1,4 +1,12 @@
 //! net/rpc calls, from their connection through the user's layers to their handlers.
+//!
+//! ```text
+//! the connection's task:  header ─▶ trace, panic, metrics, deadline ─▶ guard ─┐                      ┌─▶ one write for many replies
+//! the call's task:                                                            └▶ layers ─▶ decode ─▶ handler ─▶ encode
+//! ```
+//!
+//! The second line is one future. An inline method leaves it to the connection to poll, and every other method spawns it. The deadline and
+//! the caller's cancellation act in the connection's task, so they do not wait for a handler that computes.
 mod request; // a request on its way through the layers
 mod streams; // calls with streams
 
@@ -7,7 +15,7 @@ use std::{
     future::ready,
     pin::Pin,
     sync::{Arc, LazyLock},
-    task::{self, Poll},
+    task::{self, Poll, ready},
 };
 
 use bytes::Bytes;
@@ -28,8 +36,10 @@ use crate::{
     context::Caller,
     error_texts,
     layers::{FOREIGN_RESPONSE, Reply},
-    method::{Failure, Handling, Invocation, NoArgument, Produced, Returns},
+    method::{Failure, NoArgument, Returns},
     schema::SCHEMA_METHOD,
+    stream::ServerStops,
+    task::OwnedTask,
 };
 
 /// Default of [`ServerBuilder::netrpc_streams_max`](crate::ServerBuilder::netrpc_streams_max).
@@ -93,12 +103,21 @@ impl NetRpc {
             if !method.name().contains('.') {
                 return Err(BuildError::MethodName(method.name()));
             }
+            if method.name() == PING {
+                tracing::warn!(
+                    "clients call {PING} to test a server, about once a second, and so run this handler: rename it if it has another purpose"
+                );
+            }
             if methods[..position].iter().any(|earlier| earlier.name() == method.name()) {
                 return Err(BuildError::DuplicateMethod(method.name()));
             }
         }
         if settings.has_schema && methods.iter().all(|method| method.name() != SCHEMA_METHOD) {
             methods.push(schema_of(&methods));
+        }
+        for method in &mut methods {
+            let (service, name) = method.name().rsplit_once('.').unwrap_or_default();
+            method.is_inline |= settings.inline.contains(service, name);
         }
         let rows = rows(&methods);
         let handlers = methods.into_iter().map(Arc::new).collect();
@@ -119,7 +138,7 @@ impl NetRpc {
 
 /// Returns the built-in method that describes `methods`. Their types are traced at its first call.
 fn schema_of(methods: &[Method]) -> Method {
-    let signatures: Vec<_> = methods.iter().map(|method| method.coding.signature).collect();
+    let signatures: Vec<_> = methods.iter().map(|method| method.signature).collect();
     let text = LazyLock::new(move || Schema::of_methods(&signatures).to_string());
     Method::repeatable(SCHEMA_METHOD, move |_, _: NoArgument| ready(Ok(String::clone(&text))))
 }
@@ -128,7 +147,7 @@ fn schema_of(methods: &[Method]) -> Method {
 fn rows(methods: &[Method]) -> &'static [MethodRow] {
     type Key = Vec<(&'static str, bool)>;
     static TABLES: Mutex<BTreeMap<Key, &[MethodRow]>> = Mutex::new(BTreeMap::new());
-    let mut key: Key = methods.iter().map(|method| (method.name(), method.coding.signature.is_repeatable)).collect();
+    let mut key: Key = methods.iter().map(|method| (method.name(), method.signature.is_repeatable)).collect();
     if key.iter().all(|(name, _)| *name != PING) {
         key.push((PING, true));
     }
@@ -150,10 +169,10 @@ pub(super) struct Dispatch {
     allowance: Option<Arc<Allowance>>,
 }
 
-/// A call that goes straight to its handler, or any other. Each built-in layer moves it, so it is small.
+/// The response of a call, by who polls the call. Each built-in layer moves it, so it is small.
 pub(super) enum Dispatched {
-    Direct(Handling),
-    Other(BoxFuture<'static, Result<Answer, Fault>>),
+    InTask(OwnedTask<Result<Answer, Fault>>),
+    Inline(BoxFuture<'static, Result<Answer, Fault>>),
 }
 
 impl Future for Dispatched {
@@ -162,8 +181,10 @@ impl Future for Dispatched {
     #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Self::Output> {
         match &mut *self {
-            Self::Direct(handling) => handling.poll_unpin(cx).map(answer),
-            Self::Other(responding) => responding.poll_unpin(cx),
+            Self::InTask(task) => {
+                Poll::Ready(ready!(task.poll_unpin(cx)).unwrap_or_else(|| Err(error_texts::aborted(ServerStops))))
+            }
+            Self::Inline(responding) => responding.poll_unpin(cx),
         }
     }
 }
@@ -179,18 +200,17 @@ impl tower_service::Service<Call<'_>> for Dispatch {
     }
 
     fn call(&mut self, call: Call<'_>) -> Dispatched {
-        self.start(call).unwrap_or_else(|fault| Dispatched::Other(ready(Err(fault)).boxed()))
+        self.start(call).unwrap_or_else(|fault| Dispatched::Inline(ready(Err(fault)).boxed()))
     }
 }
 
 impl Dispatch {
     fn start(&mut self, call: Call<'_>) -> Result<Dispatched, Fault> {
         let Some(method) = self.methods.handlers.get(usize::from(call.info.method_index)) else {
-            return Ok(Dispatched::Other(ready(self.methods.ping()).boxed()));
+            return Ok(Dispatched::Inline(ready(self.methods.ping()).boxed()));
         };
-        let coding = &method.coding;
         let Form { arguments, streams } = call.form();
-        if streams != coding.signature.streams() {
+        if streams != method.signature.streams() {
             return Err(other_streams(method, streams));
         }
         let context = Context {
@@ -204,29 +224,24 @@ impl Dispatch {
         };
         context.authorize().map_err(error_texts::refused)?;
         let message_bytes_max = self.methods.settings.message_bytes_max;
-        let requests = Requests::default();
-        let is_direct = self.methods.layers.is_none()
-            && (streams, coding.signature.returns) == (0, Returns::Reply)
-            && method.takes_as_it_is(call.body, arguments)
-            && coding.decoding.is_quick(call.body.len());
-        if is_direct {
-            let invocation = Invocation { context, requests, message_bytes_max, is_direct };
-            let handling = coding.decoding.timed(|| (method.start)(invocation, call.body))?;
-            return Ok(Dispatched::Direct(handling));
-        }
-
+        let body = call.body_to_keep();
         let mut request =
-            NetRpcRequest { method: Arc::clone(method), body: call.body_to_keep(), requests, message_bytes_max };
+            NetRpcRequest { method: Arc::clone(method), body, requests: Requests::default(), message_bytes_max };
         let methods = Arc::clone(&self.methods);
-        if streams == 0 {
-            let responding = methods.respond(request, arguments, context);
-            return Ok(Dispatched::Other(Box::pin(responding.map(|reply| answer(reply.map(Produced::Reply))))));
+        if streams != 0 {
+            let allowance = self.allowance.get_or_insert_with(|| Allowance::new(&methods.settings));
+            let stream;
+            (stream, request.requests) = StreamCall::admit(allowance, method, call.info.method, context.deadline)?;
+            let opening = stream.start(context.revoked(), methods.respond(request, arguments, context).boxed());
+            return Ok(Dispatched::Inline(Box::pin(
+                opening.map(|opened| opened.or_else(|failure| answer(Err(failure)))),
+            )));
         }
-        let allowance = self.allowance.get_or_insert_with(|| Allowance::new(methods.settings.clone()));
-        let stream = StreamCall::admit(Arc::clone(allowance), Arc::clone(coding), call.info.method, context.deadline)?;
-        request.requests = stream.requests();
-        let opening = stream.open(context.revoked().boxed(), methods.respond(request, arguments, context).boxed());
-        Ok(Dispatched::Other(Box::pin(opening.map(|opened| opened.or_else(|failure| answer(Err(failure)))))))
+        let responding = methods.respond(request, arguments, context).map(answer);
+        Ok(match method.is_inline {
+            true => Dispatched::Inline(Box::pin(responding)),
+            false => Dispatched::InTask(OwnedTask(tokio::spawn(Span::current().instrument(responding)))),
+        })
     }
 }
 
@@ -251,7 +266,14 @@ impl Methods {
         arguments: Option<Arity>,
         context: Context,
     ) -> Result<Reply, Failure> {
-        request.adapt(arguments).await?;
+        request.adapt(arguments)?;
+        if request.method.signature.returns == Returns::Watched {
+            return Box::pin(self.watch(request, context)).await;
+        }
+        request.run(self.layers.clone(), context).await
+    }
+
+    async fn watch(&self, request: NetRpcRequest, context: Context) -> Result<Reply, Failure> {
         // Boxed, because this future would otherwise be most of the memory of a waiting query.
         let run = || Box::pin(request.clone().run(self.layers.clone(), context.clone()));
         let subscription = match run().await? {
@@ -286,7 +308,7 @@ fn other_streams(method: &Method, expected: u8) -> Fault {
         Form::REQUESTS => "a stream of requests",
         _ => "streams of requests and of replies",
     };
-    let own = method.coding.signature.streams();
+    let own = method.signature.streams();
     error_texts::refused(format_args!(
         "{} has {} (Streams: {own}), but the caller expects {} (Streams: {expected})",
         method.name(),
@@ -297,13 +319,12 @@ fn other_streams(method: &Method, expected: u8) -> Fault {
 
 /// Returns the response of a call without streams.
 #[inline]
-fn answer(result: Result<Produced, Failure>) -> Result<Answer, Fault> {
-    use proconsul_netrpc::Reply::{Encoded, Value};
+fn answer(result: Result<Reply, Failure>) -> Result<Answer, Fault> {
+    use proconsul_netrpc::Reply::Encoded;
     match result {
-        Ok(Produced::Direct(reply)) => Ok(Answer::Now(Value(reply))),
-        Ok(Produced::Reply(Reply::NetRpc(reply))) => Ok(Answer::Now(Encoded(reply))),
-        Ok(Produced::Reply(Reply::Watched(subscription))) => Ok(Answer::Now(Encoded(subscription.reply()?))),
-        Ok(Produced::Reply(_)) => Err(error_texts::aborted(FOREIGN_RESPONSE)),
+        Ok(Reply::NetRpc(reply)) => Ok(Answer::Now(Encoded(reply))),
+        Ok(Reply::Watched(subscription)) => Ok(Answer::Now(Encoded(subscription.reply()?))),
+        Ok(_) => Err(error_texts::aborted(FOREIGN_RESPONSE)),
         Err(Failure { fault, value: None }) => Err(fault),
         Err(Failure { fault, value: Some(value) }) => Ok(Answer::Later(Box::new(TypedFailure(fault, value)))),
     }

@@ -16,7 +16,7 @@ use proconsul_tls::create::{self, CaRequest, CertRequest, Kind};
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use crate::fixture::{ANY_PORT, MINUTE, assert_not_run};
+use crate::fixture::{ANY_PORT, MINUTE, assert_unknown};
 
 /// Environment variable in which `cargo xtask interop` names the binary.
 const GREETER_VAR: &str = "PROCONSUL_GO_GREETER";
@@ -160,9 +160,49 @@ async fn errors_of_a_server_say_whether_the_handler_has_run() {
     let Some((_server, client)) = go_server().await else { return };
     let error = GreeterClient::new(&client).hello(String::new()).await.unwrap_err();
     assert!(matches!(&error, CallError::Failed(text) if text == "the name is empty"), "{error:?}");
-    assert_not_run(client.call::<()>("Greeter.Wave", &"Rust").await, "can't find method Greeter.Wave");
-    assert_not_run(client.call::<()>("Waver.Wave", &"Rust").await, "can't find service Waver.Wave");
+    assert_unknown(client.call::<()>("Greeter.Wave", &"Rust").await, "can't find method Greeter.Wave");
     client.call::<()>("Status.Ping", &()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_handler_that_relays_a_refusal_has_run() {
+    let Some((_server, client)) = go_server().await else { return };
+    let rust = Client::mock(GreeterServer::new(Polite::default())).await.unwrap();
+    // The first is a wrong argument. The second names the Go handler's own method, which the Rust server lacks.
+    for method in ["Greeter.Hello", "Greeter.Relay"] {
+        let Err(CallError::NotRun(refusal)) = rust.call::<()>(method, &7).await else { panic!("no refusal") };
+        let text = refusal.to_string();
+        assert_unknown(client.call::<()>("Greeter.Relay", &text).await, &text);
+    }
+}
+
+/// The server closes its connection if a stream is reset before it has read the first byte, as Consul does.
+#[tokio::test]
+async fn calls_that_are_dropped_at_any_poll_spare_a_waiting_call() {
+    let Some((_server, client)) = go_server().await else { return };
+    let greeter = GreeterClient::new(&client);
+    greeter.hello("first".into()).await.unwrap();
+    let dropping = async {
+        for round in 0..600 {
+            let yields = async {
+                for _ in 0..round % 6 {
+                    tokio::task::yield_now().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                reply = greeter.repeat("x".repeat(round * 97 % 30_000), 0) => assert_eq!(reply.unwrap(), ""),
+                () = yields => {}
+            }
+        }
+    };
+    // A query that is not repeatable fails with its connection.
+    let waiting = client.call::<serde::de::IgnoredAny>("Greeter.Last", &BTreeMap::from([("Index", 1000)]));
+    tokio::select! {
+        result = waiting => panic!("the waiting call has ended: {result:?}"),
+        () = dropping => {}
+    }
+    greeter.hello("last".into()).await.unwrap();
 }
 
 #[tokio::test]

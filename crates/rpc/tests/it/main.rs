@@ -3,6 +3,7 @@
 
 mod builders; // mistakes that the builders reject
 mod calls; // net/rpc calls, and what their errors say
+mod cancelling; // dropped calls, and calls that cross the end of their connection
 mod coding; // large and slow messages
 mod compile_errors; // mistakes in a service's declaration
 mod engine; // balancing, suspicion and retries, over simulated links
@@ -16,7 +17,9 @@ mod layers; // tower on both sides
 mod options; // options of one call, and inherited deadlines
 mod schema; // schemas, and breaking changes
 mod standard; // standard MessagePack, and Python
+mod stream_ends; // when a stream is complete, and how long its halves live
 mod streams; // streams and typed errors
+mod tasks; // handlers that compute, block or panic
 mod tls; // certificates, and protocols of the user's own
 mod versions; // old and new programs together
 mod watches; // blocking queries

@@ -30,6 +30,8 @@ enum Trouble {
     Full(u32),
     #[error("a newer trouble")]
     Newer,
+    #[error("{0}")]
+    Long(String),
 }
 
 #[proconsul_rpc::service]
@@ -138,6 +140,10 @@ async fn a_typed_error_arrives_as_its_value_with_and_without_layers() {
             assert_eq!(pipes.fail_to_watch(full.clone()).changed().await.unwrap_err().declared(), Some(&full));
             let items: Vec<_> = pipes.fail_later(full).await.unwrap().collect().await;
             assert!(matches!(items[..], [Ok(1), Err(TypedError::Declared(Trouble::Full(3)))]), "{items:?}");
+        }
+        for padding in ["", "x", "xx"] {
+            let long = Trouble::Long(format!("{padding}{}", "€".repeat(30_000)));
+            assert!(PipesClient::new(&layered).fail(long.clone()).await.unwrap_err().declared() == Some(&long));
         }
         let unknown = MistakenClient::new(&layered).fail(Trouble::Newer).await;
         assert!(matches!(unknown, Err(TypedError::Call(CallError::Failed(text))) if text == "a newer trouble"));

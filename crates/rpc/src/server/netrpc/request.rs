@@ -1,4 +1,4 @@
-//! A net/rpc request that is kept beyond its connection's turn: for the layers, for a blocking thread, or for a wait.
+//! A net/rpc request on its way through the layers to its handler.
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use super::Requests;
 use crate::{
     Context, Incoming, Method, Next, Response, Result, error_texts,
-    layers::{FOREIGN_RESPONSE, Reply, Stopped},
-    method::{Failure, Invocation, Produced, Returns, arguments},
+    layers::{Reply, Stopped},
+    method::{Failure, Invocation, Returns, arguments},
     server::incoming::Request,
 };
 
@@ -28,31 +28,26 @@ pub(crate) type OwnFailure = Arc<Mutex<Option<Failure>>>;
 
 impl NetRpcRequest {
     /// Gives the body the number of arguments that the method has here.
-    pub(super) async fn adapt(&mut self, sent: Option<Arity>) -> Result<(), Fault> {
+    pub(super) fn adapt(&mut self, sent: Option<Arity>) -> Result<(), Fault> {
         let Some(fits) = self.method.fits.filter(|_| !self.method.takes_as_it_is(&self.body, sent)) else {
             return Ok(());
         };
-        let signature = self.method.coding.signature;
-        let body = self.body.clone();
-        let max = self.message_bytes_max;
-        let adapt = move || {
-            let parts = match signature.returns {
-                Returns::Watched => arguments::split_query(&body),
-                Returns::Reply | Returns::Replies => Some([&[], &body[..], &[]]),
-            };
-            let Some([before, argument, after]) = parts else { return Ok(None) };
-            let adapted = arguments::adapt(argument, sent, signature.arity(), &|body| fits(signature.codec, body, max));
-            adapted.map(|adapted| adapted.map(|argument| [before, &argument, after].concat()))
+        let Method { signature, arity, .. } = &*self.method;
+        let parts = match signature.returns {
+            Returns::Watched => arguments::split_query(&self.body),
+            Returns::Reply | Returns::Replies => Some([&[], &self.body[..], &[]]),
         };
-        let adapted = Box::pin(self.method.coding.decoding.run(self.body.len(), adapt)).await;
-        if let Some(body) = adapted.map_err(|why| error_texts::undecodable(&self.method.coding.signature, why))? {
-            self.body = body.into();
+        let Some([before, argument, after]) = parts else { return Ok(()) };
+        let adapted =
+            arguments::adapt(argument, sent, *arity, &|body| fits(signature.codec, body, self.message_bytes_max));
+        if let Some(argument) = adapted.map_err(|why| error_texts::undecodable(signature, why))? {
+            self.body = [before, &argument, after].concat().into();
         }
         Ok(())
     }
 
     pub(crate) fn argument<T: DeserializeOwned>(&self) -> Option<T> {
-        self.method.coding.signature.codec.decode_request(&self.body, self.message_bytes_max).ok()
+        self.method.signature.codec.decode_request(&self.body, self.message_bytes_max).ok()
     }
 
     /// Sends the request through the layers to its handler.
@@ -80,12 +75,8 @@ impl NetRpcRequest {
 
     async fn handle(self, context: Context) -> Result<Reply, Failure> {
         let Self { method, body, requests, message_bytes_max } = self;
-        let invocation = Invocation { context, requests, message_bytes_max, is_direct: false };
-        let pace = Arc::clone(&method.coding.decoding);
-        let handling = pace.run(body.len(), move || (method.start)(invocation, &body)).await?;
-        match handling.await? {
-            Produced::Reply(reply) => Ok(reply),
-            Produced::Direct(_) => Err(error_texts::aborted(FOREIGN_RESPONSE).into()),
-        }
+        let handling = (method.start)(Invocation { context, requests, message_bytes_max }, &body)?;
+        drop(body);
+        handling.await
     }
 }

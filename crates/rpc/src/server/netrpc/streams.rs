@@ -1,12 +1,13 @@
 //! The server's side of a call with streams.
 //!
 //! The call begins as any other, so layers and limits refuse it with an ordinary response, and the client can still go to another server.
-//! Its stream opens when the handler returns or first reads a request, whichever comes first. From then on the call has a task of its own,
-//! which writes frames until the end, an error or the deadline.
+//! Its stream opens when the handler returns or first reads a request, whichever comes first. The call's task then writes frames until the
+//! end, an error or the deadline. After a complete end the stream stays open for as long as somebody holds the requests.
 use std::{
     fmt,
     future::{pending, ready},
     panic::AssertUnwindSafe,
+    pin::pin,
     sync::{Arc, OnceLock},
 };
 
@@ -20,17 +21,22 @@ use proconsul_trace::Span;
 use proconsul_types::{MethodRow, Rejected};
 use tokio::{
     io::AsyncWriteExt,
-    sync::{Notify, OwnedSemaphorePermit, Semaphore, watch},
-    task::AbortHandle,
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch},
     time::{Instant, sleep_until},
 };
 
 use super::Settings;
 use crate::{
-    Denied, Message, Result, Streaming, error_texts,
+    Denied, Message, Method, Result, Streaming,
+    codec::Codec,
+    error_texts,
     layers::{FOREIGN_RESPONSE, Reply},
-    method::{Coding, Encoded, Failure},
-    stream::frames::{Frame, Frames, OPENED},
+    method::Failure,
+    stream::{
+        ServerStops,
+        frames::{Frame, Frames, OPENED},
+    },
+    task::OwnedTask,
 };
 
 /// Size up to which an incoming item does not count towards [`Allowance::large_items`]. The number of streams bounds these.
@@ -45,15 +51,15 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
-    pub(super) fn new(settings: Settings) -> Arc<Self> {
+    pub(super) fn new(settings: &Settings) -> Arc<Self> {
         let streams = Arc::new(Semaphore::new(settings.streams_max.min(Semaphore::MAX_PERMITS)));
-        Arc::new(Self { streams, large_items: Semaphore::new(HELD_BYTES_MAX), settings })
+        Arc::new(Self { streams, large_items: Semaphore::new(HELD_BYTES_MAX), settings: Settings::clone(settings) })
     }
 }
 
 /// What a call shares with the reader of its requests.
 struct Link {
-    coding: Arc<Coding>,
+    codec: Codec,
     allowance: Arc<Allowance>,
     /// Has the stream once it is open. Its sender is dropped with the call.
     duplex: watch::Receiver<Option<Duplex>>,
@@ -66,13 +72,19 @@ struct Link {
 
 /// The requests of a call, before their type is known.
 #[derive(Clone, Default)]
-pub struct Requests(Option<Arc<Link>>);
+pub struct Requests(Option<Arc<Reader>>);
+
+struct Reader {
+    link: Arc<Link>,
+    /// Tells the call when the requests are read to their end, or dropped.
+    _held: oneshot::Sender<()>,
+}
 
 impl Requests {
-    /// Returns the stream for the handler. It fails if the handler has passed it to a task that outlives the call.
+    /// Returns the stream for the handler. It may outlive the handler, and fails if the call is cancelled or has failed.
     pub fn typed<T: Message>(self) -> Streaming<T> {
         Streaming::new(stream::try_unfold((self, None), |(requests, mut frames)| async move {
-            let link = requests.0.as_ref().ok_or("the method has no stream of requests")?;
+            let link = &requests.0.as_ref().ok_or("the method has no stream of requests")?.link;
             let mut call = link.duplex.clone();
             let item = tokio::select! {
                 biased;
@@ -96,8 +108,7 @@ impl Link {
             Some(frames) => frames,
             None => {
                 self.wanted.notify_one();
-                let duplex = self.duplex.clone().wait_for(Option::is_some).await.ok().and_then(|duplex| duplex.clone());
-                let Some(duplex) = duplex else { return pending().await };
+                let Some(duplex) = self.opened().await else { return pending().await };
                 frames.insert(Frames::new(duplex, BytesMut::new(), max))
             }
         };
@@ -108,8 +119,7 @@ impl Link {
         })?;
         match frames.next().await? {
             Frame::Item(item) => {
-                let codec = self.coding.signature.codec;
-                let decoded = self.coding.decoding.run(bytes, move || codec.decode_request(&item, max)).await;
+                let decoded = self.codec.decode_request(&item, max);
                 Ok(Some(decoded.map_err(|error| format!("a request of the stream cannot be decoded: {error}"))?))
             }
             Frame::End => Ok(None),
@@ -120,6 +130,11 @@ impl Link {
         }
     }
 
+    /// Waits for the stream. `None`: the call was cancelled before.
+    async fn opened(&self) -> Option<Duplex> {
+        self.duplex.clone().wait_for(Option::is_some).await.ok().and_then(|duplex| duplex.clone())
+    }
+
     fn check(&self) -> Result<(), Failure> {
         self.failure.get().map_or(Ok(()), |cause| Err(error_texts::aborted(cause).into()))
     }
@@ -127,28 +142,32 @@ impl Link {
 
 /// A call with streams, from its admission on.
 pub(super) struct StreamCall {
-    link: Arc<Link>,
+    writing: Writing,
     duplex: watch::Sender<Option<Duplex>>,
+    place: OwnedSemaphorePermit,
+}
+
+/// The part of a call that its task has.
+struct Writing {
+    link: Arc<Link>,
+    /// Resolves when nobody holds the requests any more.
+    released: oneshot::Receiver<()>,
     method: &'static MethodRow,
     deadline: Option<Instant>,
-    place: OwnedSemaphorePermit,
 }
 
 /// The layers and the handler.
 type Running = BoxFuture<'static, Result<Reply, Failure>>;
 
-/// Is ready when the caller loses its permission for the call.
-type Revoked = BoxFuture<'static, Denied>;
-
 impl StreamCall {
     /// # Errors
     /// The connection has its number of streams.
     pub(super) fn admit(
-        allowance: Arc<Allowance>,
-        coding: Arc<Coding>,
+        allowance: &Arc<Allowance>,
+        handler: &Method,
         method: &'static MethodRow,
         deadline: Option<Instant>,
-    ) -> Result<Self, Fault> {
+    ) -> Result<(Self, Requests), Fault> {
         let place = Arc::clone(&allowance.streams).try_acquire_owned().map_err(|_| {
             error_texts::refused(format_args!(
                 "the connection has {} open streams: close some, or raise the server's netrpc_streams_max",
@@ -156,66 +175,84 @@ impl StreamCall {
             ))
         })?;
         let (duplex, receiver) = watch::channel(None);
-        let link = Link {
-            coding,
-            allowance,
+        let link = Arc::new(Link {
+            codec: handler.signature.codec,
+            allowance: Arc::clone(allowance),
             duplex: receiver,
             wanted: Notify::new(),
             failure: OnceLock::new(),
             failed: Notify::new(),
-        };
-        Ok(Self { link: Arc::new(link), duplex, method, deadline, place })
+        });
+        let (held, released) = oneshot::channel();
+        let reader = handler.signature.requests.map(|_| Arc::new(Reader { link: Arc::clone(&link), _held: held }));
+        Ok((Self { writing: Writing { link, released, method, deadline }, duplex, place }, Requests(reader)))
     }
 
-    pub(super) fn requests(&self) -> Requests {
-        Requests(Some(Arc::clone(&self.link)))
+    /// Starts the call's task, and waits until the stream is to open. `revoked` is ready when the caller loses its permission.
+    pub(super) fn start(
+        self,
+        revoked: impl Future<Output = Denied> + Send + Unpin + 'static,
+        running: Running,
+    ) -> impl Future<Output = Result<Answer, Failure>> {
+        let Self { writing, duplex, place } = self;
+        let (opens, opening) = oneshot::channel();
+        let mut task = OwnedTask(tokio::spawn(Span::current().instrument(writing.run(revoked, running, opens))));
+        async move {
+            if opening.await.is_ok() {
+                return Ok(Answer::Later(Box::new(OpenStream { duplex, _task: task, _place: place })));
+            }
+            Err((&mut task).await.and_then(Result::err).unwrap_or_else(|| error_texts::aborted(ServerStops).into()))
+        }
     }
+}
 
-    /// Waits until the stream is to open.
-    pub(super) async fn open(self, mut revoked: Revoked, mut running: Running) -> Result<Answer, Failure> {
+impl Writing {
+    /// Runs the call to its end.
+    ///
+    /// # Errors
+    /// The call has failed before its stream opened.
+    async fn run(
+        self,
+        mut revoked: impl Future<Output = Denied> + Unpin,
+        mut running: Running,
+        opens: oneshot::Sender<()>,
+    ) -> Result<(), Failure> {
+        let Self { link, released, method, deadline } = self;
         tokio::select! {
             biased;
             denied = &mut revoked => return Err(error_texts::aborted(denied).into()),
             result = &mut running => running = ready(Ok(result?)).boxed(),
-            () = self.link.wanted.notified() => {}
+            () = link.wanted.notified() => {}
         }
-        Ok(Answer::Later(Box::new(Opening { call: self, revoked, running, span: Span::current() })))
-    }
-}
-
-struct Opening {
-    call: StreamCall,
-    revoked: Revoked,
-    running: Running,
-    span: Span,
-}
-
-impl Park for Opening {
-    fn park(self: Box<Self>, to: ReplyTo) -> Box<dyn Parked> {
-        let Self { call: StreamCall { link, duplex: opened, method, deadline, place }, revoked, running, span } = *self;
-        let duplex = to.into_duplex(Bytes::from_static(OPENED));
-        opened.send_replace(Some(duplex.clone()));
-        let task = tokio::spawn(span.instrument(async move {
-            let _opened = opened;
-            let mut writer = Writer { duplex, is_within_frame: false };
-            let ended = tokio::select! {
-                biased;
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => Err(Rejected::Late { method }.into()),
-                denied = revoked => Err(error_texts::aborted(denied)),
-                ended = AssertUnwindSafe(writer.write_all(running, &link)).catch_unwind() => ended.map_err(|_| Rejected::Panicked.into()),
-            };
-            match ended {
-                Ok(is_complete) => writer.duplex.finish(is_complete),
-                Err(fault) => writer.abort(&fault),
+        let _call_is_cancelled = opens.send(());
+        let Some(duplex) = link.opened().await else { return Ok(()) };
+        let mut writer = Writer { duplex, is_within_frame: false, has_ended: false };
+        let writing = async {
+            let is_complete = writer.write_all(running, &link).await;
+            if is_complete {
+                let _never_sent = released.await;
             }
-        }));
-        Box::new(OpenStream { task: task.abort_handle(), _place: place })
+            is_complete
+        };
+        let ended = tokio::select! {
+            biased;
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => Err(Rejected::Late { method }.into()),
+            denied = revoked => Err(error_texts::aborted(denied)),
+            ended = AssertUnwindSafe(writing).catch_unwind() => ended.map_err(|_| Rejected::Panicked.into()),
+        };
+        match ended {
+            Ok(is_complete) => writer.duplex.finish(is_complete),
+            Err(fault) => writer.abort(&fault),
+        }
+        Ok(())
     }
 }
 
 struct Writer {
     duplex: Duplex,
     is_within_frame: bool,
+    /// The frame that ends the replies is written.
+    has_ended: bool,
 }
 
 impl Writer {
@@ -225,6 +262,7 @@ impl Writer {
         let written = self.write_replies(running, link, max).await;
         let Err(Failure { fault, value }) = link.check().and(written) else {
             self.write(Frame::End).await;
+            self.has_ended = true;
             return true;
         };
         if let Some(value) = value.filter(|value| value.len() <= max) {
@@ -236,18 +274,22 @@ impl Writer {
 
     /// Writes the replies until their end, or until the requests fail.
     async fn write_replies(&mut self, running: Running, link: &Link, max: usize) -> Result<(), Failure> {
-        let items = stream::once(running).map(|reply| match reply? {
-            Reply::Items(items) => Ok(items.into_inner()),
-            Reply::NetRpc(reply) => Ok(stream::iter([Ok(Encoded::Item(reply))]).boxed()),
-            _ => Err(Failure::from(error_texts::aborted(FOREIGN_RESPONSE))),
-        });
-        let mut items = std::pin::pin!(items.try_flatten().take_until(link.failed.notified()));
-        while let Some(item) = items.try_next().await? {
-            match item {
-                Encoded::Item(item) => self.write(Frame::item(item, max).map_err(error_texts::aborted)?).await,
-                Encoded::Batch(frames) => self.write_batch(&frames).await,
+        let mut failed = pin!(link.failed.notified());
+        let reply = tokio::select! {
+            biased;
+            () = &mut failed => return Ok(()),
+            reply = running => reply?,
+        };
+        match reply {
+            Reply::NetRpc(reply) => self.write(Frame::item(reply, max).map_err(error_texts::aborted)?).await,
+            Reply::Items(batches) => {
+                let mut batches = batches.into_inner().take_until(failed);
+                while let Some(frames) = batches.try_next().await? {
+                    self.write_batch(&frames).await;
+                    tokio::task::consume_budget().await;
+                }
             }
-            tokio::task::consume_budget().await;
+            _ => return Err(error_texts::aborted(FOREIGN_RESPONSE).into()),
         }
         Ok(())
     }
@@ -266,7 +308,9 @@ impl Writer {
 
     /// Ends the call without waiting for its client: with the cause if there is room for it, and otherwise by a cut.
     fn abort(&mut self, fault: &Fault) {
-        if self.is_within_frame || self.write(Frame::error(fault.text.as_bytes())).now_or_never().is_none() {
+        if self.has_ended {
+            self.duplex.finish(false);
+        } else if self.is_within_frame || self.write(Frame::error(fault.text.as_bytes())).now_or_never().is_none() {
             self.duplex.cut();
         } else {
             self.duplex.finish(false);
@@ -274,20 +318,22 @@ impl Writer {
     }
 }
 
-/// The connection's handle of a stream. It is dropped after the last frame, or when the client goes.
+/// The connection's handle of a stream. It is dropped after the last frame, or when the client goes, which cancels the call's task.
 struct OpenStream {
-    task: AbortHandle,
+    duplex: watch::Sender<Option<Duplex>>,
+    _task: OwnedTask<Result<(), Failure>>,
     _place: OwnedSemaphorePermit,
+}
+
+impl Park for OpenStream {
+    fn park(self: Box<Self>, to: ReplyTo) -> Box<dyn Parked> {
+        self.duplex.send_replace(Some(to.into_duplex(Bytes::from_static(OPENED))));
+        self
+    }
 }
 
 impl Parked for OpenStream {
     fn done(self: Box<Self>, _ok: bool) {}
-}
-
-impl Drop for OpenStream {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 impl fmt::Debug for Requests {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -35,9 +36,21 @@ func serveConn(conn net.Conn) {
 		if err != nil {
 			return
 		}
-		go msgpackrpc.ServeConn(stream)
+		// A Consul server closes the connection too, if it cannot read the first byte of a stream.
+		reader := bufio.NewReader(stream)
+		if _, err := reader.Peek(1); err != nil {
+			return
+		}
+		go msgpackrpc.ServeConn(bufferedConn{stream, reader})
 	}
 }
+
+type bufferedConn struct {
+	net.Conn
+	reader *bufio.Reader
+}
+
+func (c bufferedConn) Read(into []byte) (int, error) { return c.reader.Read(into) }
 
 // Status has the method with which a client tests a server.
 type Status struct{}
@@ -73,6 +86,11 @@ func (g *Greeter) Stamp(card Card, reply *Card) error {
 func (g *Greeter) Forget(struct{}, *struct{}) error {
 	g.remember("")
 	return nil
+}
+
+// Relay fails with the given text, as a handler does that returns the error of a call that it has made.
+func (g *Greeter) Relay(text string, _ *struct{}) error {
+	return errors.New(text)
 }
 
 // Last is a blocking query. A server that numbers its changes from 1 needs no digest. For brevity, it waits without a time limit.
