@@ -100,7 +100,7 @@ impl<'a> Session<'a> {
     /// # Errors
     /// [`CallError::Answered`], after which the session may be unusable, or [`NoAnswer`], after which it is.
     pub(crate) async fn call(&mut self, request: &[u8]) -> Result<Bytes> {
-        let Responded { error, body } = self.exchange(request, None, &Extras::default()).await?;
+        let Responded { error, body, .. } = self.exchange(request, None, &Extras::default()).await?;
         if error.as_bytes().is_empty() { Ok(body) } else { Err(CallError::Answered(error).into()) }
     }
 
