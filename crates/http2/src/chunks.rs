@@ -20,6 +20,8 @@ impl Chunks {
     #[inline]
     pub fn push(&mut self, bytes: &[u8]) {
         if self.last.len() >= FULL_BYTES && !bytes.is_empty() {
+            // Spare capacity would be memory beyond the stream's window.
+            self.last.shrink_to_fit();
             self.full.push_back(take(&mut self.last));
         }
         self.last.extend_from_slice(bytes);

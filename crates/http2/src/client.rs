@@ -9,10 +9,12 @@
 //! | a head or trailers | [`Config::header_bytes_max`]; beyond [`HEADER_EXCESS_BYTES_MAX`] more, the connection closes |
 //! | unwritten acknowledgements and window updates | [`REPLY_BYTES_MAX`] |
 //! | unwritten requests | [`BACKLOG_BYTES_STOP_DATA`] and [`BACKLOG_BYTES_STOP_OPENING`] |
+//! | held resets | one for each stream that the server allows |
 //! | work without a pause | [`WORK_BYTES_PER_RECEIVE`] |
 //! | streams | none, because push is off |
 mod error; // why a stream has failed
 mod receive; // frames of the server
+mod resets; // cancellations, at a pace that servers bear
 mod response; // responses, as callers read them
 mod send; // requests
 
@@ -22,6 +24,7 @@ use bytes::Bytes;
 use foldhash::HashMap;
 use http::{HeaderMap, StatusCode};
 
+use self::resets::Resets;
 pub use self::{
     error::{Failure, GoAway, StreamError},
     response::Piece,
@@ -29,7 +32,7 @@ pub use self::{
 use crate::{
     Chunks, Output,
     flow::{self, INITIAL_WINDOW_BYTES, ReceiveWindow, SendFlow, SendWindow},
-    frame::{self, BlockStart, ErrorCode, PREFACE, U31_MAX, kind, setting},
+    frame::{self, BlockStart, ErrorCode, PREFACE, U31_MAX, setting},
     hpack,
 };
 
@@ -51,16 +54,24 @@ const IDLE_CAPACITY: usize = 128;
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     pub stream_window: u32,
+    /// Limits the unread data of all streams together. The largest value is no limit, so that an unread stream stops no other.
     pub connection_window: u32,
     pub frame_bytes_max: u32,
     pub header_bytes_max: u32,
+}
+
+impl Config {
+    /// Returns how many of these bytes occupy the connection's window until they are read.
+    fn shared_part(&self, bytes: usize) -> u32 {
+        if self.connection_window < U31_MAX { bytes as u32 } else { 0 }
+    }
 }
 
 /// The client's side of one HTTP/2 connection.
 ///
 /// A driver passes the server's bytes to [`receive`](Self::receive), writes [`take_output`](Self::take_output), and wakes
 /// [`woken`](Self::woken). Callers [`open`](Self::open) streams. A stream has a reader and a writer, and is cancelled and forgotten when
-/// both are released.
+/// both are released. Its headers wait until the driver takes them, so a stream that is cancelled before that never leaves.
 #[derive(Debug)]
 pub struct Session {
     config: Config,
@@ -81,13 +92,12 @@ pub struct Session {
     /// Streams with [`Stream::pools_turns`], oldest first. Some may have sent everything, or closed, since.
     pooled: VecDeque<u32>,
     next_stream: u32,
-    /// Highest stream whose headers have been put into the output.
-    last_opened: u32,
     /// Highest stream whose headers the driver has taken. The server cannot know of a later stream.
     last_taken: u32,
     /// Streams that count towards the server's limit.
     open_streams: u32,
     streams_max: u32,
+    resets: Resets,
     request_header_bytes_max: u32,
     send_flow: SendFlow,
     receive_window: ReceiveWindow,
@@ -110,6 +120,8 @@ struct Stream {
     request: Sending,
     /// The request is complete and of medium size, so its turns go to the oldest such request.
     pools_turns: bool,
+    /// The server has reopened the stream's window.
+    is_being_read: bool,
     receive_window: ReceiveWindow,
     response: Receiving,
     head: Option<(StatusCode, HeaderMap)>,
@@ -123,7 +135,7 @@ struct Stream {
 
 #[derive(Debug, PartialEq, Eq)]
 enum State {
-    /// This header block waits for the server's limit of streams, or for room in the output.
+    /// This header block waits for the driver, or for the server's limit of streams.
     Queued(Vec<u8>),
     Open,
     Closed,
@@ -184,10 +196,10 @@ impl Session {
             queued: VecDeque::new(),
             pooled: VecDeque::new(),
             next_stream: 1,
-            last_opened: 0,
             last_taken: 0,
             open_streams: 0,
             streams_max: U31_MAX,
+            resets: Resets::default(),
             request_header_bytes_max: u32::MAX,
             send_flow: SendFlow::default(),
             receive_window,
@@ -258,11 +270,10 @@ impl Session {
         self.abort(&Failure::Disconnected { go_away: self.go_away.clone(), cause });
     }
 
-    /// Closes the connection, and fails all streams. The output is dropped, so the requests that began in it are unsent.
+    /// Closes the connection, and fails all streams. The output is dropped.
     pub fn abort(&mut self, failure: &Failure) {
         self.is_closed = true;
         self.refuse_streams(failure);
-        self.fail_streams_after(self.last_taken, failure, true);
         self.fail_streams_after(0, failure, false);
         self.output = Output::default();
     }
@@ -295,10 +306,15 @@ impl Session {
         self.woken.extend(stream.reader.take().into_iter().chain(stream.writer.take()));
     }
 
+    /// Ends both directions of a stream.
+    pub fn cancel(&mut self, id: u32) {
+        self.reset(id, ErrorCode::Cancel, Failure::Cancelled);
+    }
+
     /// Fails a stream, and tells the server if it is open.
     fn reset(&mut self, id: u32, code: ErrorCode, failure: Failure) {
         if self.streams.get(&id).is_some_and(|stream| stream.state == State::Open) {
-            frame::put(&mut self.output.frames, kind::RST_STREAM, 0, id, &(code as u32).to_be_bytes());
+            self.resets.put(id, code, &mut self.output.frames);
         }
         self.fail(id, failure, false);
     }
@@ -307,7 +323,7 @@ impl Session {
     fn forget(&mut self, id: u32) {
         if self.streams.remove(&id).is_some_and(|stream| stream.state == State::Open) {
             self.open_streams -= 1;
-            frame::put(&mut self.output.frames, kind::RST_STREAM, 0, id, &(ErrorCode::Cancel as u32).to_be_bytes());
+            self.resets.put(id, ErrorCode::Cancel, &mut self.output.frames);
         }
         flow::purge(&mut self.pooled, &self.streams);
         flow::purge(&mut self.queued, &self.streams);

@@ -32,5 +32,5 @@ pub use settings::{Http2Settings, Origin};
 #[doc(hidden)]
 pub use {
     answer::{may_have_run, with_outcome},
-    health::HealthReports,
+    health::{HealthCall, HealthCaller, HealthReports},
 };

@@ -21,7 +21,7 @@ use futures_util::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified};
 
-use self::silence::{Look, Silence};
+use self::silence::{Backlog, Look, Silence};
 pub use self::silence::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE, SILENCE_TIMEOUT};
 pub(crate) use self::silence::{Standing, Timing};
 
@@ -46,6 +46,7 @@ pub(crate) struct Liveness {
 #[derive(Debug, Default)]
 struct State {
     standing: Standing,
+    needs_successor: bool,
     in_flight: usize,
     /// The next look at the server's silence is too late for a call that begins now.
     is_late: bool,
@@ -55,8 +56,7 @@ struct State {
     unanswered: usize,
     /// Time at which a caller last gave up. Calls with short deadlines would otherwise never reveal a frozen server.
     abandoned: Option<Instant>,
-    /// Time by which even a narrow link has delivered the uploads.
-    uploaded: Option<Instant>,
+    backlog: Backlog,
 }
 
 /// A call or stream on the connection, until it is dropped.
@@ -80,19 +80,39 @@ impl Liveness {
         InFlight { liveness: Arc::clone(self), round: Some(state.round) }
     }
 
+    /// Begins a stream that expects no response.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn begin_answered(self: &Arc<Self>) -> InFlight {
+        let mut in_flight = self.begin();
+        in_flight.answered();
+        in_flight
+    }
+
     /// Counts the bytes of a request.
     pub(crate) fn sending(&self, bytes: usize) {
         if bytes >= UPLOAD_BYTES_MIN {
             let now = now();
             let mut state = self.state.lock();
-            let start = state.uploaded.map_or(now, |earlier| earlier.max(now));
+            let start = state.backlog.uploaded.map_or(now, |earlier| earlier.max(now));
             let end = start + Duration::from_secs_f64(bytes as f64 / UPLOAD_RATE_MIN);
-            state.uploaded = Some(end.min(now + UPLOAD_TIME_MAX));
+            state.backlog.uploaded = Some(end.min(now + UPLOAD_TIME_MAX));
         }
+    }
+
+    /// Notes that a full socket has taken more bytes. The keepalive does not close a connection whose peer reads.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn draining(&self) {
+        self.state.lock().backlog.drained = Some(now());
     }
 
     pub(crate) fn standing(&self) -> Standing {
         if self.is_suspected.load(SeqCst) { self.state.lock().standing } else { Standing::Responsive }
+    }
+
+    /// Returns true while the connection has passed nothing for so long that new calls need another one. Its own calls go on.
+    #[cfg_attr(not(feature = "grpc"), allow(dead_code))]
+    pub(crate) fn needs_successor(&self) -> bool {
+        self.is_suspected.load(SeqCst) && self.state.lock().needs_successor
     }
 
     /// Resolves at the first change of the standing after this call.
@@ -160,11 +180,11 @@ impl Liveness {
 
     async fn time_ping(&self, ping: impl Future<Output = bool>) -> Option<Duration> {
         let sent = now();
-        let uploaded = self.state.lock().uploaded;
+        let uploaded = self.state.lock().backlog.uploaded;
         ping.await.then(|| {
             // A prompt pong shows that nothing is queued. A late one may have overtaken data that was waiting for its window.
             let sample = now() - sent;
-            self.state.lock().uploaded.take_if(|latest| Some(*latest) == uploaded && sample < SILENCE);
+            self.state.lock().backlog.uploaded.take_if(|latest| Some(*latest) == uploaded && sample < SILENCE);
             sample
         })
     }
@@ -176,8 +196,9 @@ impl Liveness {
             silence.new_calls_answered();
         }
         let is_owed = state.in_flight > 0 || state.abandoned.is_some_and(|abandoned| last_input < abandoned);
-        state.uploaded.take_if(|_| !is_owed);
-        let look = silence.look(now, last_input, is_owed, state.uploaded);
+        state.backlog.uploaded.take_if(|_| !is_owed);
+        let look = silence.look(now, last_input, is_owed, state.backlog);
+        state.needs_successor = silence.needs_successor;
         state.is_late = silence.is_late(look, now);
         if std::mem::replace(&mut state.standing, silence.standing) != silence.standing {
             self.is_suspected.store(silence.standing != Standing::Responsive, SeqCst);

@@ -83,10 +83,11 @@ impl Session {
                 self.fail(stream, Failure::Reset(code), code == ErrorCode::RefusedStream as u32);
             }
             Frame::WindowUpdate { stream: id, increment } => {
-                if let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state == State::Open)
-                    && let Err(code) = self.send_flow.update_stream(id, &mut stream.send_window, increment)
-                {
-                    self.reset(id, code, Failure::Malformed("a window update is zero or too large"));
+                if let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state == State::Open) {
+                    stream.is_being_read = true;
+                    if let Err(code) = self.send_flow.update_stream(id, &mut stream.send_window, increment) {
+                        self.reset(id, code, Failure::Malformed("a window update is zero or too large"));
+                    }
                 }
             }
             Frame::Ping(payload) => frame::put(&mut self.output.frames, kind::PING, flag::ACK, 0, &payload),
@@ -157,6 +158,7 @@ impl Session {
             if list_bytes > block_bytes_max { Err(Violation::BLOCK_TOO_LARGE) } else { Ok(()) }
         })?;
         self.work_bytes += list_bytes;
+        self.accepted(start.stream);
         if list_bytes > list_bytes_max as usize {
             self.reset(start.stream, ErrorCode::Cancel, Failure::HeadersTooLarge(list_bytes_max));
         } else if let Err(reason) = self.header_list(start, list) {
@@ -201,7 +203,7 @@ impl Session {
         if stream.has_reader {
             stream.data.push(bytes);
             stream.receive_window.unread += bytes.len() as u32;
-            self.receive_window.unread += bytes.len() as u32;
+            self.receive_window.unread += self.config.shared_part(bytes.len());
         }
         if ends_stream {
             stream.response = Receiving::Complete;

@@ -79,7 +79,7 @@ impl Session {
             stream.receive_window.unread -= bytes as u32;
             stream.receive_window.reopen(id, stream_window, stream_window, frames);
         }
-        self.receive_window.unread -= bytes as u32;
+        self.receive_window.unread -= self.config.shared_part(bytes);
         self.receive_window.reopen(0, connection_window, connection_window, frames);
         self.reply_bytes += frames.len() - before;
     }

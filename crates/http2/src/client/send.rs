@@ -27,11 +27,11 @@ const MEDIUM_BYTES_MAX: usize = 65 * 1024;
 const BACKLOG_BYTES_STOP_WHOLE: usize = BACKLOG_BYTES_STOP_OPENING / 2;
 
 impl Session {
-    /// Opens a stream with the header block that `encode` appends, and returns its identifier.
+    /// Opens a stream with a header block, and returns its identifier. The encoder has no state, so the block may never be sent.
     ///
     /// # Errors
     /// The connection takes no more streams, and nothing was sent.
-    pub fn open(&mut self, encode: impl FnOnce(&mut Vec<u8>)) -> Result<u32, Failure> {
+    pub fn open(&mut self, block: Vec<u8>) -> Result<u32, Failure> {
         if self.next_stream > U31_MAX {
             self.shut_down();
         }
@@ -40,22 +40,14 @@ impl Session {
         }
         let id = self.next_stream;
         self.next_stream += 2;
-        let state = if self.queued.is_empty() && self.can_open() {
-            self.put_headers(id, encode);
-            State::Open
-        } else {
-            // The encoder has no state, so a block can be made now and be sent later, or never.
-            let mut block = Vec::new();
-            encode(&mut block);
-            self.queued.push_back(id);
-            State::Queued(block)
-        };
+        self.queued.push_back(id);
         let stream = Stream {
-            state,
+            state: State::Queued(block),
             send_window: self.send_flow.open(),
             unsent: Bytes::new(),
             request: Sending::FirstPiece,
             pools_turns: false,
+            is_being_read: false,
             receive_window: ReceiveWindow::new(self.config.stream_window),
             response: Receiving::Head,
             head: None,
@@ -81,18 +73,21 @@ impl Session {
         }
         stream.unsent = take(piece);
         stream.writer = None;
-        let goes_whole = stream.request == Sending::FirstPiece
-            && is_medium(&stream.unsent)
-            && self.send_flow.senders.is_empty()
-            && self.output.len() < BACKLOG_BYTES_STOP_WHOLE;
-        // A request's first frame goes with its headers, so a small call does not queue behind uploads.
-        let has_turn = match replace(&mut stream.request, Sending::Body) {
-            Sending::FirstPiece => self.output.len() < BACKLOG_BYTES_STOP_OPENING,
-            _ => self.output.len() < BACKLOG_BYTES_STOP_DATA && self.send_flow.senders.is_empty(),
-        };
-        self.send_frame(id, has_turn);
-        self.give_turns(if goes_whole { BACKLOG_BYTES_STOP_OPENING } else { BACKLOG_BYTES_STOP_DATA });
+        let is_first = replace(&mut stream.request, Sending::Body) == Sending::FirstPiece;
+        match stream.state {
+            State::Open if is_first => self.send_first_piece(id),
+            State::Open => {
+                self.send_frame(id, self.output.len() < BACKLOG_BYTES_STOP_DATA && self.send_flow.senders.is_empty());
+                self.give_turns(BACKLOG_BYTES_STOP_DATA);
+            }
+            State::Queued(_) | State::Closed => {}
+        }
         Poll::Ready(true)
+    }
+
+    /// Returns true if the server has reopened the stream's window, and so has begun to read the request.
+    pub fn is_being_read(&self, id: u32) -> bool {
+        self.streams.get(&id).is_some_and(|stream| stream.is_being_read)
     }
 
     /// Is ready when the stream has closed, so that a writer need not wait for its next piece.
@@ -118,7 +113,7 @@ impl Session {
             }
             self.send_frame(id, false);
         } else {
-            self.reset(id, ErrorCode::Cancel, Failure::Cancelled);
+            self.cancel(id);
         }
         if !has_reader {
             self.forget(id);
@@ -134,6 +129,11 @@ impl Session {
             || self.is_drained()
     }
 
+    /// Returns true if a stream waits for its headers to be sent.
+    pub fn has_queued(&self) -> bool {
+        !self.queued.is_empty()
+    }
+
     /// Takes the bytes for the server. The driver writes all of them before it takes more.
     pub fn take_output(&mut self) -> Output {
         while self.can_open()
@@ -144,8 +144,8 @@ impl Session {
             {
                 let block = take(block);
                 stream.state = State::Open;
-                self.put_headers(id, |frames| frames.extend_from_slice(&block));
-                self.send_frame(id, true);
+                self.put_headers(id, &block);
+                self.send_first_piece(id);
             }
         }
         self.give_turns(BACKLOG_BYTES_STOP_DATA);
@@ -153,7 +153,6 @@ impl Session {
             self.is_closed = true;
             frame::put_go_away(&mut self.output.frames, 0, ErrorCode::NoError, "");
         }
-        self.last_taken = self.last_opened;
         self.last_data = None;
         self.reply_bytes = 0;
         take(&mut self.output)
@@ -164,17 +163,29 @@ impl Session {
     }
 
     fn can_open(&self) -> bool {
-        self.open_streams < self.streams_max && self.output.len() < BACKLOG_BYTES_STOP_OPENING
+        self.open_streams as usize + self.resets.held() < self.streams_max as usize
+            && self.output.len() < BACKLOG_BYTES_STOP_OPENING
     }
 
-    fn put_headers(&mut self, id: u32, encode: impl FnOnce(&mut Vec<u8>)) {
+    fn put_headers(&mut self, id: u32, fields: &[u8]) {
         self.open_streams += 1;
-        self.last_opened = id;
+        self.last_taken = id;
         self.output.frames.reserve(SMALL_REQUEST_BYTES);
         frame::put_block(&mut self.output.frames, id, false, |block| {
             self.encoder_table.begin_block(block);
-            encode(block);
+            block.extend_from_slice(fields);
         });
+    }
+
+    /// Sends a request's first frame without waiting for a turn, so that a small call does not queue behind uploads.
+    fn send_first_piece(&mut self, id: u32) {
+        let goes_whole = self.send_flow.senders.is_empty()
+            && self.output.len() < BACKLOG_BYTES_STOP_WHOLE
+            && self.streams.get(&id).is_some_and(|stream| is_medium(&stream.unsent));
+        self.send_frame(id, self.output.len() < BACKLOG_BYTES_STOP_OPENING);
+        if goes_whole {
+            self.give_turns(BACKLOG_BYTES_STOP_OPENING);
+        }
     }
 
     /// Lets the waiting streams send, one frame each in turn, until the output has `backlog_bytes` or the connection's window is full.

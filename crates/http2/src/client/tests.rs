@@ -49,7 +49,9 @@ impl Session {
     }
 
     fn call(&mut self, bytes: usize) -> u32 {
-        let id = self.open(|block| hpack::put_request(block, "POST", "http", "a", "/b")).unwrap();
+        let mut block = Vec::new();
+        hpack::put_request(&mut block, "POST", "http", "a", "/b");
+        let id = self.open(block).unwrap();
         assert_eq!(self.poll_send(id, &mut vec![0; bytes].into(), &mut cx()), Poll::Ready(true));
         self.release_writer(id, true);
         id
@@ -124,7 +126,7 @@ fn a_request_is_unprocessed_only_if_that_is_proven() {
         assert_eq!(session.error(3).map(|error| error.is_unprocessed), expected, "{frames:?}");
         assert_eq!(session.error(1), None);
     }
-    // The first call is written, the second is in the output, and the third waits for a stream.
+    // The first call is written, the second waits for the driver, and the third waits for a stream.
     let mut session = Session::with_calls(&[(MAX_CONCURRENT_STREAMS, 2)], 1);
     let ids = [1, session.call(5), session.call(5)];
     session.disconnect(None);
@@ -149,10 +151,11 @@ fn calls_wait_for_the_servers_limit_and_a_cancelled_one_is_never_sent() {
 fn an_incomplete_request_is_reset_and_not_ended() {
     let mut session = Session::with_calls(&[], 0);
     session.next_stream = U31_MAX;
-    let id = session.open(|_| ()).unwrap();
-    assert_eq!(session.open(|_| ()), Err(Failure::Retired), "that was the last identifier");
+    let id = session.open(Vec::new()).unwrap();
+    assert_eq!(session.written(), [(HEADERS, END_HEADERS, id)]);
+    assert_eq!(session.open(Vec::new()), Err(Failure::Retired), "that was the last identifier");
     session.release_writer(id, false);
-    assert_eq!(session.written(), [(HEADERS, END_HEADERS, id), (RST_STREAM, 0, id), (GOAWAY, 0, 0)]);
+    assert_eq!(session.written(), [(RST_STREAM, 0, id), (GOAWAY, 0, 0)]);
 }
 
 #[test]
@@ -160,7 +163,7 @@ fn uploads_take_turns_and_a_small_call_passes_them() {
     let mut session = Session::with_calls(&[(INITIAL_WINDOW_SIZE, 1 << 30)], 0);
     session.feed(&frame(WINDOW_UPDATE, 0, 0, &[1, 0, 0, 0]));
     let [first, second, small] = [1 << 20, 1 << 20, 5].map(|bytes| session.call(bytes));
-    assert_eq!(session.written().last(), Some(&(DATA, END_STREAM, small)));
+    assert!(session.written()[..6].ends_with(&[(DATA, END_STREAM, small)]));
     assert_eq!(session.written(), [(DATA, 0, first), (DATA, 0, second)].repeat(4));
 }
 
@@ -189,6 +192,7 @@ fn medium_requests_pool_their_turns_and_take_none_from_others() {
 fn a_medium_request_that_is_cancelled_or_has_no_window_holds_up_no_other() {
     let mut session = Session::with_calls(&[(INITIAL_WINDOW_SIZE, 0)], 0);
     let [cancelled, _blocked, last] = [32 << 10; 3].map(|bytes| session.call(bytes));
+    session.written();
     session.release_reader(cancelled);
     session.written();
     session.feed(&frame(WINDOW_UPDATE, 0, last, &[1, 0, 0, 0]));
@@ -199,11 +203,46 @@ fn a_medium_request_that_is_cancelled_or_has_no_window_holds_up_no_other() {
 fn cancelled_calls_to_a_server_that_does_not_read_take_limited_memory() {
     let mut session = Session::with_calls(&[], 1);
     for _ in 0..1000 {
-        let id = session.open(|block| block.extend_from_slice(&[0; 1000])).unwrap();
+        let id = session.open(vec![0; 1000]).unwrap();
         session.release_reader(id);
         session.release_writer(id, false);
     }
-    assert!(session.output.len() < BACKLOG_BYTES_STOP_OPENING + 2000 && session.queued.len() < 100);
+    assert!(session.queued.len() < 100 && session.written().is_empty());
+}
+
+#[test]
+fn a_call_that_is_cancelled_before_the_driver_takes_it_never_leaves() {
+    let mut session = Session::with_calls(&[], 0);
+    let [dropped, kept] = [5; 2].map(|bytes| session.call(bytes));
+    session.release_reader(dropped);
+    assert_eq!(session.written(), [(HEADERS, END_HEADERS, kept), (DATA, END_STREAM, kept)]);
+}
+
+#[test]
+fn many_resets_wait_until_the_server_has_accepted_their_streams() {
+    let mut session = Session::with_calls(&[(MAX_CONCURRENT_STREAMS, 100)], 100);
+    session.pace_resets();
+    (0..100).for_each(|number| session.release_reader(2 * number + 1));
+    assert_eq!((session.written().len(), session.unaccepted()), (16, Some(199)));
+    (0..20).for_each(|_| _ = session.call(5));
+    assert_eq!(session.written().len(), 2 * 16, "the server still counts the other streams");
+    session.feed(&head(59));
+    let resets = session.written().into_iter().filter(|(kind, ..)| *kind == RST_STREAM);
+    assert_eq!(resets.count(), 14 + 16);
+    session.accepted(199);
+    assert_eq!((session.written().len(), session.unaccepted()), (54, None));
+}
+
+#[test]
+fn unread_data_occupies_the_connections_window_unless_that_is_the_largest() {
+    for (connection_window, unread) in [(U31_MAX - 1, 1000), (U31_MAX, 0)] {
+        let mut session = Session::with_calls(&[], 1);
+        session.config.connection_window = connection_window;
+        session.feed(&[head(1), frame(DATA, 0, 1, &[0; 1000])].concat());
+        assert_eq!(session.receive_window.unread, unread);
+        session.release_reader(1);
+        assert_eq!(session.receive_window.unread, 0);
+    }
 }
 
 #[test]

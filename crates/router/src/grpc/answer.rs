@@ -7,11 +7,12 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use http::HeaderMap;
+use http::{HeaderMap, StatusCode};
 use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
 use proconsul_http2::{
@@ -24,10 +25,10 @@ use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, Sleep, sleep_until},
 };
-use tonic::{Code, Status};
+use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{
-    connection::{Connection, OwnedTask, ResponseReader},
+    connection::{Connection, ResponseReader},
     overload::Overload,
     replay::REPEATABLE_BYTES_MAX,
 };
@@ -46,6 +47,9 @@ pub(super) const PREFIX_BYTES: usize = 5;
 /// Most frames of a first message that are read before the caller gets the response.
 const READ_AHEAD_FRAMES_MAX: usize = 4096;
 
+/// Time by which a peer's timer may be early, because proxies round a deadline down to milliseconds.
+const DEADLINE_SLACK: Duration = Duration::from_millis(1);
+
 /// Body of a channel's response. The call counts as in progress until it is dropped.
 pub struct AnswerBody {
     /// `None`: the response has ended.
@@ -55,40 +59,38 @@ pub struct AnswerBody {
     pub(super) permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Dropping this cancels the call at the server.
+/// Dropping this cancels the call at the server, once the request has been sent to its end.
 struct OpenStream {
     stream: ResponseReader,
     /// What was read before the caller got the response.
     read_ahead: VecDeque<Piece>,
     /// The caller has taken data.
     has_begun: bool,
-    _connection: Arc<Connection>,
-    deadline: Option<Pin<Box<Sleep>>>,
+    deadline: Option<Instant>,
+    /// The timer of the deadline. A response that came whole with its head needs none.
+    timer: Option<Pin<Box<Sleep>>>,
     /// The mutex only makes the body `Sync`.
     failure: Mutex<Option<BoxFuture<'static, Cause>>>,
-    upload: Option<OwnedTask>,
-    _in_flight: InFlight,
+    _call: Option<(Arc<Connection>, InFlight)>,
 }
 
 impl AnswerBody {
+    /// `call` is `None` for a health watch, which neither keeps its connection open nor causes probes.
     pub(super) fn new(
         stream: ResponseReader,
-        connection: Arc<Connection>,
-        in_flight: InFlight,
-        upload: Option<OwnedTask>,
+        call: Option<(Arc<Connection>, InFlight)>,
         deadline: Option<Instant>,
     ) -> Self {
-        let liveness = Arc::clone(&connection.shared.liveness);
-        let deadline = deadline.filter(|_| !stream.is_read()).map(|at| Box::pin(sleep_until(at)));
+        let liveness = Arc::clone(&stream.shared.liveness);
+        let timer = deadline.filter(|_| !stream.is_read()).map(|at| Box::pin(sleep_until(at)));
         let open = OpenStream {
             stream,
             read_ahead: VecDeque::new(),
             has_begun: false,
-            _connection: connection,
             deadline,
+            timer,
             failure: Mutex::new(None),
-            upload,
-            _in_flight: in_flight,
+            _call: call,
         };
         Self { open: Some(Box::new(open)), liveness, overload: None, permit: None }
     }
@@ -102,6 +104,8 @@ impl AnswerBody {
     pub(super) async fn complete_first_message(&mut self) -> Result<(), Cause> {
         let Some(open) = &mut self.open else { return Ok(()) };
         let mut missing = None;
+        // A caller that leaves now has not got the response, and so gives up the whole call.
+        let cancels_request = std::mem::replace(&mut open.stream.cancels_request, true);
         poll_fn(|cx| {
             while missing != Some(0) && open.read_ahead.len() < READ_AHEAD_FRAMES_MAX {
                 let data = match open.stream.poll_body(cx) {
@@ -112,7 +116,7 @@ impl AnswerBody {
                         break;
                     }
                     Poll::Ready(Err(error)) if error.failure.is_of_connection() => {
-                        return Poll::Ready(Err(Cause::Grpc(Fact::Lost, status(&error.failure))));
+                        return Poll::Ready(Err(Cause::Grpc(Fact::Lost, status(&error.failure, open.deadline))));
                     }
                     // The next poll reports the end or the reset again.
                     _ => break,
@@ -128,7 +132,9 @@ impl AnswerBody {
             }
             Poll::Ready(Ok(()))
         })
-        .await
+        .await?;
+        open.stream.cancels_request = cancels_request;
+        Ok(())
     }
 
     /// Makes the body fail with `UNAVAILABLE` when `failure` resolves.
@@ -140,8 +146,8 @@ impl AnswerBody {
 
     /// Lets the request's stream go on when this body is dropped, so that its last messages still arrive.
     pub(super) fn detach_upload(&mut self) {
-        if let Some(upload) = self.open.as_mut().and_then(|open| open.upload.as_mut()) {
-            upload.0 = None;
+        if let Some(open) = &mut self.open {
+            open.stream.cancels_request = false;
         }
     }
 }
@@ -149,7 +155,7 @@ impl AnswerBody {
 impl OpenStream {
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         // The deadline comes first, because a busy stream always has a frame ready.
-        if self.deadline.as_mut().is_some_and(|deadline| deadline.poll_unpin(cx).is_ready()) {
+        if self.timer.as_mut().is_some_and(|timer| timer.poll_unpin(cx).is_ready()) {
             return Poll::Ready(Some(Err(deadline_exceeded(false))));
         }
         let piece =
@@ -163,11 +169,15 @@ impl OpenStream {
                 }
                 Some(Ok(Frame::data(data)))
             }
+            // A proxy may end the stream at the deadline without a status, also in the middle of a message.
+            Poll::Ready(Ok(Piece::End(None))) if self.timer.is_some() && is_due(self.deadline) => {
+                Some(Err(deadline_exceeded(false)))
+            }
             Poll::Ready(Ok(Piece::End(trailers))) => trailers.map(|mut trailers| {
                 take_not_run_mark(&mut trailers);
                 Ok(Frame::trailers(trailers))
             }),
-            Poll::Ready(Err(error)) => Some(Err(status(&error.failure))),
+            Poll::Ready(Err(error)) => Some(Err(status(&error.failure, self.deadline))),
             Poll::Pending => {
                 let Some(failure) = self.failure.get_mut() else { return Poll::Pending };
                 Some(Err(no_answer(Code::Unavailable, ready!(failure.poll_unpin(cx)).to_string())))
@@ -183,6 +193,7 @@ impl HttpBody for AnswerBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let Some(open) = &mut self.open else { return Poll::Ready(None) };
         let frame = ready!(open.poll_frame(cx));
+        open.stream.cancels_request |= matches!(frame, Some(Err(_)));
         if !matches!(&frame, Some(Ok(frame)) if frame.is_data()) {
             self.open = None;
         }
@@ -285,10 +296,44 @@ pub(super) fn status_of_cause(cause: Cause, may_have_run: bool) -> Status {
     status
 }
 
+fn is_due(deadline: Option<Instant>) -> bool {
+    deadline.is_some_and(|deadline| deadline <= Instant::now() + DEADLINE_SLACK)
+}
+
+/// Returns the status for the head of a response that is no gRPC server's, such as the error page of a proxy.
+///
+/// Source: gRPC's `http-grpc-status-mapping.md`.
+pub(super) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Option<Status> {
+    let content_type = fields::find(headers, "content-type").and_then(|value| value.to_str().ok());
+    if http_status == StatusCode::OK && !content_type.is_some_and(|kind| kind.starts_with("text/")) {
+        return None;
+    }
+    let is_of_gateway = matches!(http_status.as_u16(), 502..=504);
+    if let Some(status) = Status::from_header_map(headers) {
+        // A proxy that has lost its server does not know whether a handler has run, whichever status it sends.
+        return (is_of_gateway && status.code() != Code::Ok).then(|| with_outcome(status, true));
+    }
+    let code = match http_status.as_u16() {
+        400 => Code::Internal,
+        401 => Code::Unauthenticated,
+        403 => Code::PermissionDenied,
+        404 => Code::Unimplemented,
+        429 | 502..=504 => Code::Unavailable,
+        _ => Code::Unknown,
+    };
+    let content_type = content_type.map_or(String::new(), |kind| format!(" and the content type {kind:.80}"));
+    let text = format!(
+        "the response has the HTTP status {http_status}{content_type}, and no gRPC status: it may be a proxy's"
+    );
+    Some(with_outcome(Status::with_metadata(code, text, MetadataMap::from_headers(headers.clone())), true))
+}
+
 /// Status that Go's library gives this failure of HTTP/2. A lost connection is `UNAVAILABLE`, so that a retry may help.
-pub(super) fn status(failure: &Failure) -> Status {
+pub(super) fn status(failure: &Failure, deadline: Option<Instant>) -> Status {
     let code = match *failure {
         Failure::Reset(code) if code == ErrorCode::RefusedStream as u32 => Code::Unavailable,
+        // The server has the same deadline, and its reset can beat the client's timer.
+        Failure::Reset(_) if is_due(deadline) => return deadline_exceeded(false),
         Failure::Reset(code) if code == ErrorCode::Cancel as u32 => Code::Cancelled,
         Failure::Reset(code) if code == ErrorCode::EnhanceYourCalm as u32 => Code::ResourceExhausted,
         Failure::Reset(code) if code == ErrorCode::InadequateSecurity as u32 => Code::PermissionDenied,

@@ -14,14 +14,13 @@ use std::{
 
 use parking_lot::Mutex;
 use proconsul_http2::client::Session;
-use tokio::task::AbortHandle;
 
 use self::driver::Driver;
 pub(super) use self::stream::{RequestWriter, ResponseReader};
 use super::{Http2Settings, health::HealthWatches};
 use crate::{
     Cause, Io,
-    liveness::{Liveness, Standing, now},
+    liveness::{Liveness, now},
     pool::no_greeting,
 };
 
@@ -30,7 +29,7 @@ pub(super) struct Connection {
     pub(super) shared: Arc<Shared>,
     /// Duration of the dial and the handshake.
     pub(super) handshake: Duration,
-    /// No handler of this server can mark a call as not run.
+    /// The server has announced itself as `proconsul-rpc`'s. No handler of such a server can mark a call as not run.
     pub(super) marks_refusals: bool,
 }
 
@@ -43,6 +42,8 @@ pub(super) struct Shared {
     is_over: AtomicBool,
     /// The session's value, for the pool.
     streams_max: AtomicU32,
+    /// The session holds resets back.
+    holds_resets: AtomicBool,
     /// The session's value, for calls.
     pub(super) request_header_bytes_max: AtomicU32,
 }
@@ -54,22 +55,6 @@ struct State {
     task: Option<Waker>,
     /// The [`Connection`] has been dropped.
     is_abandoned: bool,
-}
-
-/// A task that is cancelled with this handle. `None`: it was detached.
-#[derive(Debug)]
-pub(super) struct OwnedTask(pub(super) Option<AbortHandle>);
-
-impl OwnedTask {
-    pub(super) fn spawn(task: impl Future<Output: Send> + Send + 'static) -> Self {
-        Self(Some(tokio::spawn(task).abort_handle()))
-    }
-}
-
-impl Drop for OwnedTask {
-    fn drop(&mut self) {
-        self.0.iter().for_each(AbortHandle::abort);
-    }
 }
 
 impl Connection {
@@ -89,6 +74,7 @@ impl Connection {
             health: HealthWatches::default(),
             is_over: AtomicBool::new(false),
             streams_max: AtomicU32::new(0),
+            holds_resets: AtomicBool::new(false),
             request_header_bytes_max: AtomicU32::new(u32::MAX),
         });
         let mut driver = Box::new(Driver::new(io, Arc::clone(&shared)));
@@ -97,7 +83,11 @@ impl Connection {
             .map_err(|failure| no_greeting(server.to_owned(), "HTTP/2", Some(&failure)))?;
         let handshake = now() - began;
         let marks_refusals = shared.state.lock().session.marks_refusals();
-        tokio::spawn(driver.run(settings.timing(), handshake, settings.keepalive_while_idle));
+        let is_known = marks_refusals || settings.is_consul_port;
+        if !is_known {
+            shared.state.lock().session.pace_resets();
+        }
+        tokio::spawn(driver.run(settings.timing(is_known), handshake, settings.keepalive_while_idle));
         Ok(Self { shared, handshake, marks_refusals })
     }
 
@@ -106,8 +96,14 @@ impl Connection {
         self.shared.streams_max.load(Relaxed) as usize
     }
 
+    /// Returns true if the connection will never take a call again.
+    pub(super) fn is_over(&self) -> bool {
+        self.shared.is_over.load(Relaxed)
+    }
+
+    /// Returns false if the connection is over, or for as long as it is silent.
     pub(super) fn takes_calls(&self) -> bool {
-        !self.shared.is_over.load(Relaxed) && !matches!(self.shared.liveness.standing(), Standing::Silent(_))
+        !self.is_over() && !self.shared.liveness.needs_successor()
     }
 }
 
@@ -128,7 +124,8 @@ impl Shared {
     fn update<T>(&self, change: impl FnOnce(&mut Session) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state.session);
-        let task = if state.session.has_output() { state.task.take() } else { None };
+        let holds_first_reset = state.session.unaccepted().is_some() && !self.holds_resets.swap(true, Relaxed);
+        let task = if holds_first_reset || state.session.has_output() { state.task.take() } else { None };
         let callers = Some(state.session.woken()).filter(|woken| !woken.is_empty()).map(std::mem::take);
         drop(state);
         if let Some(callers) = callers {

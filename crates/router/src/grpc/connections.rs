@@ -1,4 +1,4 @@
-//! The HTTP/2 connections to one server: one is dialled at the first call, and another whenever all are full.
+//! The HTTP/2 connections to one server: one is dialled at the first call, and another whenever all are full or silent.
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -20,9 +20,14 @@ use tokio::{sync::oneshot, time::timeout};
 use super::{GrpcOptions, Http2Settings, connection::Connection};
 use crate::{
     Cause, Io,
-    liveness::now,
+    liveness::{Standing, now},
     pool::{Progress, no_greeting},
 };
+
+/// Time after which a call that waits for a dial looks at the existing connections again.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Pause after a failed dial before full connections lead to another dial.
+const EXTRA_DIAL_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) type Open = Box<dyn Fn() -> BoxFuture<'static, Result<Box<dyn Io>, Cause>> + Send + Sync>;
 
@@ -43,55 +48,85 @@ pub(super) struct Connections {
 
 #[derive(Default)]
 pub(super) struct State {
-    /// Each call holds a reference to its connection.
-    ready: Vec<Arc<Connection>>,
+    /// Each call holds a reference to its connection. A silent connection stays here until it has a successor.
+    open: Vec<Arc<Connection>>,
     dial: Option<(Instant, Dial)>,
     failures: u32,
     failed: Option<(Instant, Cause)>,
+    /// Time at which the latest dial has failed. Until a dial succeeds, no call waits for an extra connection.
+    failed_at: Option<Instant>,
     /// Time since which the reaper has seen no call.
     idle_since: Option<Instant>,
 }
 
+impl State {
+    fn usable(&self) -> impl Iterator<Item = &Arc<Connection>> {
+        self.open.iter().filter(|connection| connection.takes_calls())
+    }
+}
+
 impl Connections {
-    /// Returns a connection with room for a call.
+    /// Returns a connection with room for a call. If all are full and no other can be had, the call queues on one of them.
     pub(super) async fn get(self: &Arc<Self>, progress: &dyn Progress) -> Result<Arc<Connection>, Cause> {
         let mut has_dialled = false;
         loop {
-            let (began, dial) = {
+            let (began, dial, is_extra, is_responsive, has_others) = {
                 let mut state = self.state.lock();
                 state.idle_since = None;
-                state.ready.retain(|connection| connection.takes_calls());
-                if let Some(connection) = self.choose(&state.ready) {
-                    return Ok(Arc::clone(connection));
+                state.open.retain(|connection| !connection.is_over());
+                if let Some(connection) = self.choose(&mut state) {
+                    return Ok(connection);
                 }
-                if let Some((_, cause)) = state.failed.as_ref().filter(|(until, _)| now() < *until) {
+                let is_extra = state.usable().next().is_some();
+                if let Some((_, cause)) = state.failed.as_ref().filter(|(until, _)| !is_extra && now() < *until) {
                     return Err(cause.clone());
                 }
-                if has_dialled && state.ready.is_empty() {
+                if has_dialled && state.open.is_empty() {
                     return Err(
                         self.failure(std::io::Error::other("the server takes no calls on a new connection").into())
                     );
                 }
-                // A dial that is still listed although it has a result has lost its task.
-                state.dial.take_if(|(_, dial)| dial.peek().is_some());
-                state.dial.get_or_insert_with(|| (now(), self.dial())).clone()
+                let (began, dial) = self.shared_dial(&mut state);
+                let is_responsive = state.usable().any(|it| it.shared.liveness.standing() == Standing::Responsive);
+                (began, dial, is_extra, is_responsive, !state.open.is_empty())
             };
-            progress.connecting(began)?;
-            dial.await.unwrap_or(Err(Cause::Closed))?;
-            has_dialled = true;
+            // A slow dial says nothing against a server that responds on another connection.
+            if !is_responsive {
+                progress.connecting(began)?;
+            }
+            // While the dial lasts, a full connection may get room, and a silent connection may recover.
+            let dialled = if has_others { Box::pin(timeout(RECHECK_INTERVAL, dial)).await } else { Ok(dial.await) };
+            match dialled {
+                Ok(Ok(Ok(()))) => has_dialled = true,
+                Ok(Ok(Err(cause))) if !is_extra => return Err(cause),
+                Ok(Err(_runtime_is_gone)) => return Err(Cause::Closed),
+                Ok(Ok(Err(_))) | Err(_) => {}
+            }
         }
     }
 
-    fn choose<'c>(&self, ready: &'c [Arc<Connection>]) -> Option<&'c Arc<Connection>> {
+    /// Returns the connection for a call, unless the call has to wait for a dial.
+    fn choose(self: &Arc<Self>, state: &mut State) -> Option<Arc<Connection>> {
         let has_room = |connection: &&Arc<Connection>| {
             let allowed = connection.streams_max().saturating_sub(connection.shared.health.count());
             Arc::strong_count(connection) <= allowed.min(self.settings.streams_max).max(1)
         };
-        if ready.len() >= self.settings.connections_max {
-            // The connection queues a call until the server allows another stream.
-            return ready.iter().min_by_key(|connection| Arc::strong_count(connection));
+        if let Some(connection) = state.usable().find(has_room) {
+            return Some(Arc::clone(connection));
         }
-        ready.iter().find(has_room)
+        // The connection queues a call until the server allows another stream.
+        let least_busy = Arc::clone(state.usable().min_by_key(|connection| Arc::strong_count(connection))?);
+        if state.usable().count() < self.settings.connections_max && state.failed_at? + EXTRA_DIAL_PAUSE <= now() {
+            drop(self.shared_dial(state));
+        }
+        Some(least_busy)
+    }
+
+    /// Returns the dial in progress with the time of its start, or starts one.
+    fn shared_dial(self: &Arc<Self>, state: &mut State) -> (Instant, Dial) {
+        // A dial that is still listed although it has a result has lost its task.
+        state.dial.take_if(|(_, dial)| dial.peek().is_some());
+        state.dial.get_or_insert_with(|| (now(), self.dial())).clone()
     }
 
     /// Dials in a separate task, because the call that needs the connection first may leave.
@@ -111,11 +146,15 @@ impl Connections {
             };
             let mut state = this.state.lock();
             state.dial = None;
+            state.failed_at = result.is_err().then(now);
             state.failures = if result.is_ok() { 0 } else { state.failures.saturating_add(1) };
             if let (Err(cause), Some(GrpcOptions { redial, random, .. })) = (&result, &this.redial) {
                 state.failed = Some((now() + redial.pause(state.failures, random()), cause.clone()));
             }
-            let _nobody_waits = tell.send(result.map(|connection| state.ready.push(Arc::new(connection))));
+            let _nobody_waits = tell.send(result.map(|successor| {
+                state.open.retain(|connection| connection.takes_calls());
+                state.open.push(Arc::new(successor));
+            }));
         });
         told.shared()
     }
@@ -124,21 +163,20 @@ impl Connections {
         Cause::Dial(Arc::new(DialError { server: self.server.to_string(), step: Step::Connect, cause }))
     }
 
-    /// Drops the connections that take no calls, and all of them after `idle_max` without a call.
+    /// Drops the connections that are over, and all of them after `idle_max` without a call.
     pub(super) fn reap(&self, idle_max: Duration) {
         let mut state = self.state.lock();
-        state.ready.retain(|connection| connection.takes_calls());
-        if self.settings.keepalive_while_idle || state.ready.iter().any(|connection| Arc::strong_count(connection) > 1)
-        {
+        state.open.retain(|connection| !connection.is_over());
+        if self.settings.keepalive_while_idle || state.open.iter().any(|connection| Arc::strong_count(connection) > 1) {
             state.idle_since = None;
         } else if now().saturating_duration_since(*state.idle_since.get_or_insert_with(now)) >= idle_max {
-            state.ready.clear();
+            state.open.clear();
         }
     }
 
-    /// Appends the pseudo-header fields of a request to this server. An authority that the caller has set stays.
+    /// Appends the pseudo-header fields of a request to this server.
     pub(super) fn put_target(&self, block: &mut Vec<u8>, method: &Method, uri: &Uri) {
-        let authority = uri.authority().unwrap_or(&self.origin.1);
+        let authority = uri.authority().filter(|_| self.settings.keeps_request_authority).unwrap_or(&self.origin.1);
         let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
         hpack::put_request(block, method.as_str(), self.origin.0.as_str(), authority.as_str(), path);
     }

@@ -1,19 +1,38 @@
 //! Follows a server's `grpc.health.v1.Health/Watch`, for the server as a whole and for each service that is called.
-use std::{future::poll_fn, sync::Arc, time::Instant};
+//!
+//! Source: gRFC A17.
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    sync::{Arc, Weak},
+    time::{Duration, Instant},
+};
 
-use bytes::Bytes;
-use http::{HeaderValue, Method, Uri, header};
+use futures_util::future::BoxFuture;
+use http::{Request, Response, header};
+use http_body::Body as _;
 use parking_lot::Mutex;
-use proconsul_http2::{client::Piece, hpack};
-use tokio::{sync::watch, time::timeout_at};
+use tokio::{
+    sync::watch,
+    task::AbortHandle,
+    time::{sleep, sleep_until, timeout, timeout_at},
+};
+use tonic::{Code, Status, body::Body};
 
 use super::{
-    answer::PREFIX_BYTES,
-    connection::{Connection, OwnedTask, Shared},
+    Http2Settings,
+    answer::{self, AnswerBody, PREFIX_BYTES},
+    connection::{Connection, Shared},
     connections::Connections,
+    transport::GrpcRequest,
 };
-use crate::liveness::{SILENCE, now};
+use crate::{
+    Backoff, Cause,
+    liveness::{SILENCE, now},
+};
 
+/// Pauses before a watch that has failed is started again.
+const RESTART: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(120) };
 /// Most watches on a connection. Further services have the health of their server.
 const WATCHES_MAX: usize = 16;
 /// A connection spends at most one in so many of its streams on watches.
@@ -40,7 +59,13 @@ struct HealthWatch {
     is_serving: watch::Receiver<Option<bool>>,
     /// Calls wait until then for the first report.
     expected: Instant,
-    _task: OwnedTask,
+    task: AbortHandle,
+}
+
+impl Drop for HealthWatch {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
 }
 
 impl HealthWatches {
@@ -53,7 +78,7 @@ impl HealthWatches {
     }
 
     /// Returns false if the server or this service reports `NOT_SERVING`. A server without a health service is serving.
-    pub(super) async fn is_serving(&self, service: &str, connection: &Connection, server: &Connections) -> bool {
+    pub(super) async fn is_serving(&self, service: &str, connection: &Connection, server: &Arc<Connections>) -> bool {
         let mut is_serving = true;
         let mut unreported = Vec::new();
         for name in ["", service] {
@@ -74,7 +99,12 @@ impl HealthWatches {
 }
 
 impl Watches {
-    fn find_or_start(&mut self, service: &str, connection: &Connection, server: &Connections) -> Option<&HealthWatch> {
+    fn find_or_start(
+        &mut self,
+        service: &str,
+        connection: &Connection,
+        server: &Arc<Connections>,
+    ) -> Option<&HealthWatch> {
         if let Some(at) = self.running.iter().position(|watch| *watch.service == *service) {
             return self.running.get(at);
         }
@@ -82,40 +112,114 @@ impl Watches {
         if self.is_stopped || self.running.len() >= limit {
             return None;
         }
-        // A length below 128 is one byte in protobuf.
-        let length = u8::try_from(service.len()).ok().filter(|length| *length < 128)?;
-        let message = [&[0, 0, 0, 0, length + 2, 0x0a, length], service.as_bytes()].concat();
-        let mut block = Vec::new();
-        server.put_target(&mut block, &Method::POST, &Uri::from_static("/grpc.health.v1.Health/Watch"));
-        hpack::put_field(&mut block, &header::CONTENT_TYPE, &HeaderValue::from_static("application/grpc"));
+        // A length below 128 is one byte in protobuf, and a character of a string.
+        let length = u8::try_from(service.len()).ok().filter(|length| *length < 126)?;
+        let message = [0, 0, 0, 0, length + 2, 0x0a, length].into_iter().map(char::from).chain(service.chars());
         let (reports, is_serving) = watch::channel(None);
-        let shared = Arc::clone(&connection.shared);
-        let task = OwnedTask::spawn(async move {
-            follow(shared, block, message.into(), &reports).await;
-            reports.send_replace(Some(true));
-        });
+        let watcher = Watcher {
+            call: HealthCall { shared: Arc::clone(&connection.shared), server: Arc::downgrade(server) },
+            settings: Arc::clone(&server.settings),
+            message: message.collect(),
+            reports,
+        };
+        let task = tokio::spawn(watcher.run()).abort_handle();
         let expected = now() + SILENCE + connection.handshake * 2;
-        self.running.push(HealthWatch { service: service.into(), is_serving, expected, _task: task });
+        self.running.push(HealthWatch { service: service.into(), is_serving, expected, task });
         self.running.last()
     }
 }
 
-/// Publishes each report until the stream ends or fails.
-async fn follow(
+/// Gives the request of a health watch what a client's calls have, such as a token, and passes it to the [`HealthCall`] in its extensions.
+pub type HealthCaller = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, Result<Response<Body>, Status>> + Send + Sync>;
+
+/// Extension of a health watch's request: the connection that is watched.
+#[derive(Clone)]
+pub struct HealthCall {
     shared: Arc<Shared>,
-    block: Vec<u8>,
-    mut message: Bytes,
-    reports: &watch::Sender<Option<bool>>,
-) -> Option<()> {
-    let (mut writer, mut reader) = shared.open(|frames| frames.extend(block)).ok()?;
-    writer.is_complete = poll_fn(|cx| writer.poll_send(&mut message, cx)).await;
-    drop(writer);
-    reader.head().await.ok()?;
-    let mut decoder = HealthReports::default();
-    loop {
-        let Ok(Piece::Data(data)) = poll_fn(|cx| reader.poll_body(cx)).await else { return None };
-        decoder.feed(&data)?;
-        reports.send_replace(decoder.is_serving);
+    server: Weak<Connections>,
+}
+
+impl HealthCall {
+    /// Sends the request on that connection, once.
+    ///
+    /// # Errors
+    /// There is no response, or it is not gRPC's.
+    pub async fn send(self, request: Request<Body>) -> Result<Response<Body>, Status> {
+        let failed = |cause: Cause| answer::status_of_cause(cause, true);
+        let (parts, body) = request.into_parts();
+        let request = GrpcRequest::new(parts, body);
+        let block =
+            request.encode_head(&self.shared, &*self.server.upgrade().ok_or(Cause::Closed).map_err(failed)?, 0)?;
+        let (head, reader) = request.exchange(&self.shared, block, || ()).await.map_err(failed)?;
+        request.reject_page(&head).map_err(failed)?;
+        Ok(head.map(|()| Body::new(AnswerBody::new(reader, None, request.deadline))))
+    }
+}
+
+impl std::fmt::Debug for HealthCall {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("HealthCall").finish_non_exhaustive()
+    }
+}
+
+/// The task of one watch.
+struct Watcher {
+    call: HealthCall,
+    settings: Arc<Http2Settings>,
+    /// The request with its prefix.
+    message: String,
+    reports: watch::Sender<Option<bool>>,
+}
+
+impl Watcher {
+    /// Starts the watch again whenever it ends, as a proxy's time limit makes it do. Meanwhile the last report holds.
+    async fn run(self) {
+        let mut failures = 0_u32;
+        loop {
+            let began = now();
+            let mut decoder = HealthReports::default();
+            let status = self.follow(&mut decoder).await.err();
+            if status.as_ref().is_some_and(|status| status.code() == Code::Unimplemented) {
+                self.reports.send_replace(Some(true));
+                return;
+            }
+            if decoder.is_serving.is_some() {
+                failures = 0;
+                sleep_until((began + RESTART.first).into()).await;
+            } else {
+                tracing::debug!(?status, "a health watch has ended without a report");
+                // A watch that the user has not asked for must not take calls from a server.
+                self.reports.send_replace(Some(!self.settings.watches_health_of_all_servers));
+                failures = failures.saturating_add(1);
+                sleep(RESTART.pause(failures, fastrand::u64(..))).await;
+            }
+        }
+    }
+
+    /// Makes one call, and publishes each report until its stream ends.
+    async fn follow(&self, decoder: &mut HealthReports) -> Result<(), Status> {
+        let request = Request::post("/grpc.health.v1.Health/Watch")
+            .header(header::CONTENT_TYPE, "application/grpc")
+            .extension(self.call.clone())
+            .body(Body::new(self.message.clone()))
+            .map_err(|error| Status::internal(error.to_string()))?;
+        let response = match &self.settings.health_caller {
+            Some(caller) => caller(request),
+            None => Box::pin(self.call.clone().send(request)),
+        };
+        let response = timeout(self.settings.connect_timeout, response).await;
+        let (head, mut body) = response.map_err(|_| answer::deadline_exceeded(false))??.into_parts();
+        let mut status = Status::from_header_map(&head.headers);
+        while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await.transpose()? {
+            if let Some(data) = frame.data_ref() {
+                decoder.feed(data).ok_or_else(|| Status::internal("a health report is compressed or too large"))?;
+                if decoder.is_serving.is_some() {
+                    self.reports.send_replace(decoder.is_serving);
+                }
+            }
+            status = frame.trailers_ref().and_then(Status::from_header_map).or(status);
+        }
+        status.map_or(Ok(()), Err)
     }
 }
 

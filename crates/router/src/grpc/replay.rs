@@ -10,10 +10,13 @@ use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
 use tonic::{Status, body::Body};
 
-/// Bytes of a request that are kept for another attempt. A larger request has one attempt. As in Go's library.
+use super::answer::PREFIX_BYTES;
+
+/// Bytes of a stream of requests that are kept for another attempt once the server has begun to read it, as in Go's library. Until then,
+/// and for a request that is declared repeatable, up to 16 MiB are kept.
 pub const REPLAY_BYTES_MAX: usize = 256 * 1024;
 
-/// The same for a request that is declared repeatable. It is the limit of a net/rpc request.
+/// Size of the largest message that is sent again. It is the limit of a net/rpc request.
 pub(super) const REPEATABLE_BYTES_MAX: usize = 16 << 20;
 
 /// A request body that every attempt sends from its beginning.
@@ -26,6 +29,7 @@ struct Source {
     kept: Vec<Bytes>,
     bytes: usize,
     bytes_max: usize,
+    is_repeatable: bool,
     error: Option<Status>,
     /// There is no other attempt after this one.
     settled: bool,
@@ -42,14 +46,15 @@ pub(super) struct Attempt {
 }
 
 impl Replay {
-    pub(super) fn new(body: Body, bytes_max: usize) -> Self {
+    pub(super) fn new(body: Body, is_repeatable: bool) -> Self {
         let ended = body.is_end_stream();
         Self(Arc::new(Mutex::new(Source {
             body,
             ended,
             kept: Vec::new(),
             bytes: 0,
-            bytes_max,
+            bytes_max: REPEATABLE_BYTES_MAX + PREFIX_BYTES,
+            is_repeatable,
             error: None,
             settled: false,
             turn: 0,
@@ -84,6 +89,16 @@ impl Replay {
     /// Rules out another attempt: kept pieces are dropped as soon as they are sent.
     pub(super) fn settle(&self) {
         self.0.lock().settled = true;
+    }
+}
+
+impl Attempt {
+    /// Notes that the server reads this attempt, and so will hardly refuse it. A long upload then holds no copy of itself.
+    pub(super) fn server_reads(&self) {
+        let mut source = self.source.lock();
+        if !source.is_repeatable {
+            source.bytes_max = REPLAY_BYTES_MAX;
+        }
     }
 }
 
@@ -162,7 +177,7 @@ mod tests {
     }
 
     fn replay(pieces: &[&'static [u8]]) -> Replay {
-        Replay::new(Body::new(Pieces(pieces.iter().map(|piece| Bytes::from_static(piece)).collect())), REPLAY_BYTES_MAX)
+        Replay::new(Body::new(Pieces(pieces.iter().map(|piece| Bytes::from_static(piece)).collect())), false)
     }
 
     fn next(attempt: &mut Attempt) -> Option<Bytes> {
@@ -185,11 +200,13 @@ mod tests {
     }
 
     #[test]
-    fn a_request_larger_than_the_bound_is_sent_once() {
+    fn a_long_upload_that_the_server_reads_is_sent_once() {
         static LARGE: [u8; REPLAY_BYTES_MAX] = [7; REPLAY_BYTES_MAX];
-        let replay = replay(&[&LARGE, b"more", b"end"]);
+        let replay = replay(&[&LARGE, &LARGE, b"more", b"end"]);
         let mut only = replay.attempt();
         next(&mut only);
+        next(&mut only);
+        only.server_reads();
         assert!(replay.is_whole());
         next(&mut only);
         assert!(!replay.is_whole());

@@ -7,6 +7,7 @@ use http::{
 };
 use proconsul_http2::client::Config;
 
+use super::HealthCaller;
 use crate::{
     Peer,
     liveness::{PING_INTERVAL_MAX, SILENCE, Timing},
@@ -17,6 +18,12 @@ const WINDOW_BYTES_MAX: u32 = (1 << 31) - 1;
 /// Longest time of the keepalive. It stands for "never", and keeps sums of times from overflowing.
 const KEEPALIVE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
+/// The default of [`Http2Settings::keepalive_timeout`].
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(40);
+/// Longest silence before one of the quick probes of another gRPC server. So a call causes three: after 250, 750 and 1,750 ms. Tomcat
+/// closes a connection after about ten `SETTINGS` frames without data between them.
+const QUICK_PROBE_SILENCE_MAX: Duration = Duration::from_secs(1);
+
 /// Returns `:scheme` and `:authority` of the requests to a server.
 pub type Origin = Arc<dyn Fn(&Peer) -> (Scheme, Authority) + Send + Sync>;
 
@@ -24,9 +31,9 @@ pub type Origin = Arc<dyn Fn(&Peer) -> (Scheme, Authority) + Send + Sync>;
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Http2Settings {
-    /// Bytes of a response that may arrive before they are read. The default is 1 MiB.
+    /// Bytes of a response that may arrive before they are read. The default is 2 MiB.
     pub stream_window_bytes: u32,
-    /// The same for a whole connection. The default, 2 GiB, exceeds the sum of its streams' windows, so an unread stream stops no other.
+    /// The same for a whole connection. The default, HTTP/2's largest window, is no limit, so an unread stream stops no other.
     pub connection_window_bytes: u32,
     /// Calls on one connection, unless the server allows fewer. A further call opens another connection. The default is 2,000.
     pub streams_max: usize,
@@ -43,8 +50,20 @@ pub struct Http2Settings {
     pub keepalive_timeout: Duration,
     /// A connection without calls is probed too, and stays open.
     pub keepalive_while_idle: bool,
-    /// With several servers, calls avoid those whose `grpc.health.v1` service reports `NOT_SERVING`. This is the default.
+    /// The keepalive applies to every server, as it also does if one of its three settings is changed. By default it applies only to the
+    /// servers of `proconsul-rpc`. Any other server gets three probes after each call, and its silence closes no connection.
+    pub keepalive_for_all_servers: bool,
+    /// With several servers of `proconsul-rpc`, calls avoid those whose `grpc.health.v1` service reports `NOT_SERVING`. This is the default.
     pub watches_health: bool,
+    /// With `watches_health`, every other gRPC server is watched too, and a server whose watch fails is avoided (gRFC A17).
+    pub watches_health_of_all_servers: bool,
+    /// Makes the calls of health watches.
+    #[doc(hidden)]
+    pub health_caller: Option<HealthCaller>,
+    /// Dropping a response cancels the rest of its request. By default a stream of requests goes on until it ends.
+    pub cancels_upload_with_response: bool,
+    /// A request whose URI has an authority is sent with it, in place of the authority of [`origin`](Self::origin).
+    pub keeps_request_authority: bool,
     /// Time limit of a new connection, up to the server's first frame. The default is 15 s.
     pub connect_timeout: Duration,
     /// Text in front of this library's own `user-agent`.
@@ -53,38 +72,47 @@ pub struct Http2Settings {
     pub origin: Option<Origin>,
     /// Silence after a new call before the first probe.
     pub(super) first_probe: Duration,
+    /// The servers are Consul's, or stand in for them. They bear any number of probes and resets, and send frames as they receive data.
+    pub(super) is_consul_port: bool,
 }
 
 impl Default for Http2Settings {
     fn default() -> Self {
         Self {
-            stream_window_bytes: 1 << 20,
+            stream_window_bytes: 2 << 20,
             connection_window_bytes: WINDOW_BYTES_MAX,
             streams_max: 2000,
             connections_max: 32,
             frame_bytes_max: 16 << 10,
             header_list_bytes_max: 1 << 20,
             keepalive_interval: PING_INTERVAL_MAX,
-            keepalive_timeout: Duration::from_secs(40),
+            keepalive_timeout: KEEPALIVE_TIMEOUT,
             keepalive_while_idle: false,
+            keepalive_for_all_servers: false,
             watches_health: true,
+            watches_health_of_all_servers: false,
+            health_caller: None,
+            cancels_upload_with_response: false,
+            keeps_request_authority: false,
             connect_timeout: crate::pool::CONNECT_TIMEOUT,
             user_agent: None,
             origin: None,
             first_probe: SILENCE,
+            is_consul_port: false,
         }
     }
 }
 
 impl Http2Settings {
-    /// Returns the settings for Consul's servers: one connection, whose small window limits the memory of forwarded subscriptions.
+    /// Returns the settings for Consul's servers: one connection, on which each forwarded stream has its own back pressure.
     pub(super) fn for_consul() -> Self {
         Self {
-            stream_window_bytes: 2 << 20,
-            connection_window_bytes: 5 << 20,
             connections_max: 1,
             keepalive_interval: Duration::from_secs(5),
             watches_health: false,
+            cancels_upload_with_response: true,
+            keeps_request_authority: true,
+            is_consul_port: true,
             ..Self::default()
         }
     }
@@ -98,11 +126,22 @@ impl Http2Settings {
         }
     }
 
-    pub(super) fn timing(&self) -> Timing {
+    /// Returns the times of the probes. `is_known`: the server is Consul's or has announced itself as `proconsul-rpc`'s.
+    pub(super) fn timing(&self, is_known: bool) -> Timing {
+        let has_keepalive = is_known
+            || self.keepalive_for_all_servers
+            || self.keepalive_while_idle
+            || (self.keepalive_interval, self.keepalive_timeout) != (PING_INTERVAL_MAX, KEEPALIVE_TIMEOUT);
         Timing {
             first_ping: self.first_probe,
-            interval_max: self.keepalive_interval.clamp(SILENCE, KEEPALIVE_MAX),
-            keepalive_timeout: Some(self.keepalive_timeout.min(KEEPALIVE_MAX)),
+            doubles_up_to: if is_known { Duration::MAX } else { QUICK_PROBE_SILENCE_MAX },
+            interval_max: if has_keepalive {
+                self.keepalive_interval.clamp(SILENCE, KEEPALIVE_MAX)
+            } else {
+                KEEPALIVE_MAX
+            },
+            keepalive_timeout: has_keepalive.then(|| self.keepalive_timeout.min(KEEPALIVE_MAX)),
+            allows_for_uploads: !self.is_consul_port,
             ..Timing::DEFAULT
         }
     }

@@ -13,10 +13,10 @@ use tonic::{Status, body::Body};
 use super::{
     Repeatable,
     answer::{self, AnswerBody},
-    connection::Connection,
+    connection::{Connection, ResponseReader, Shared},
     connections::Connections,
     deadline,
-    replay::{REPEATABLE_BYTES_MAX, REPLAY_BYTES_MAX, Replay},
+    replay::Replay,
     upload,
 };
 use crate::{Cause, engine::Fact, pool::Progress};
@@ -42,7 +42,7 @@ impl GrpcRequest {
     pub(super) fn new(parts: Parts, body: Body) -> Self {
         let is_repeatable = parts.extensions.get::<Repeatable>().is_some();
         let deadline = deadline::read(&parts.headers).and_then(|limit| Instant::now().checked_add(limit));
-        let body = Replay::new(body, if is_repeatable { REPEATABLE_BYTES_MAX } else { REPLAY_BYTES_MAX });
+        let body = Replay::new(body, is_repeatable);
         Self { parts, body, deadline, is_repeatable, sent: AtomicU32::new(0) }
     }
 
@@ -71,12 +71,15 @@ impl GrpcRequest {
     async fn send(
         &self,
         connection: Arc<Connection>,
-        server: &Connections,
+        server: &Arc<Connections>,
         progress: &dyn Progress,
     ) -> Result<Response<AnswerBody>, Cause> {
         let shared = &connection.shared;
         let mut in_flight = shared.liveness.begin();
-        if server.settings.watches_health && progress.has_choice() {
+        let settings = &server.settings;
+        let is_watched =
+            settings.watches_health && (connection.marks_refusals || settings.watches_health_of_all_servers);
+        if is_watched && progress.has_choice() {
             let service = self.parts.uri.path().split('/').nth(1).unwrap_or_default();
             if !shared.health.is_serving(service, &connection, server).await {
                 progress.not_serving().inspect_err(|_| in_flight.answered())?;
@@ -84,45 +87,71 @@ impl GrpcRequest {
         }
         progress.sending(Some(&shared.liveness))?;
         let attempts_before = self.sent.fetch_add(1, Relaxed);
-        let head = self.encode_head(&connection, server, attempts_before).map_err(|status| {
+        let block = self.encode_head(shared, server, attempts_before).map_err(|status| {
             in_flight.answered();
             Cause::Grpc(Fact::Refused, status)
         })?;
-        let (writer, mut reader) = shared
-            .open(move |block| block.extend_from_slice(&head))
-            .map_err(|failure| Cause::Grpc(Fact::Unsent, Status::unavailable(failure.to_string())))?;
-        let upload = upload::start(writer, self.body.attempt(), &connection);
-        let (http_status, mut headers) = reader.head().await.map_err(|error| match self.body.error() {
-            Some(status) => Cause::Grpc(Fact::Lost, status),
-            None if error.is_unprocessed => Cause::Grpc(Fact::Unsent, answer::status(&error.failure)),
-            None => Cause::Grpc(Fact::Lost, answer::status(&error.failure)),
-        })?;
+        // An upload that outlasts its response keeps the connection open, and watched.
+        let hold = || (Arc::clone(&connection), shared.liveness.begin_answered());
+        let (mut head, mut reader) = self.exchange(shared, block, hold).await?;
         in_flight.answered();
         // The mark becomes a fact of this attempt, and is no longer in the metadata that a handler may forward.
-        if answer::take_not_run_mark(&mut headers)
+        if answer::take_not_run_mark(head.headers_mut())
             && connection.marks_refusals
-            && let Some(status) = Status::from_header_map(&headers).filter(|status| status.code() != tonic::Code::Ok)
+            && let Some(status) =
+                Status::from_header_map(head.headers()).filter(|status| status.code() != tonic::Code::Ok)
         {
             return Err(Cause::Grpc(Fact::Refused, status));
         }
-        let mut response = Response::new(AnswerBody::new(reader, connection, in_flight, upload, self.deadline));
-        *response.status_mut() = http_status;
-        *response.version_mut() = Version::HTTP_2;
-        *response.headers_mut() = headers;
-        Ok(response)
+        self.reject_page(&head)?;
+        reader.cancels_request = settings.cancels_upload_with_response;
+        Ok(head.map(|()| AnswerBody::new(reader, Some((connection, in_flight)), self.deadline)))
+    }
+
+    /// Opens a stream, starts the upload, and waits for the head of the response. Dropping the future cancels the stream at once.
+    pub(super) async fn exchange<T: Send + 'static>(
+        &self,
+        shared: &Arc<Shared>,
+        block: Vec<u8>,
+        hold: impl FnOnce() -> T,
+    ) -> Result<(Response<()>, ResponseReader), Cause> {
+        let (writer, mut reader) = shared
+            .open(block)
+            .map_err(|failure| Cause::Grpc(Fact::Unsent, Status::unavailable(failure.to_string())))?;
+        upload::start(writer, self.body.attempt(), hold);
+        let (http_status, headers) = reader.head().await.map_err(|error| match self.body.error() {
+            Some(status) => Cause::Grpc(Fact::Lost, status),
+            None if error.is_unprocessed => Cause::Grpc(Fact::Unsent, answer::status(&error.failure, None)),
+            None => Cause::Grpc(Fact::Lost, answer::status(&error.failure, self.deadline)),
+        })?;
+        let mut head = Response::new(());
+        *head.status_mut() = http_status;
+        *head.version_mut() = Version::HTTP_2;
+        *head.headers_mut() = headers;
+        Ok((head, reader))
+    }
+
+    /// Fails for a response that is not gRPC's, so that its body does not reach the decoder. A request of plain HTTP takes any response.
+    pub(super) fn reject_page(&self, head: &Response<()>) -> Result<(), Cause> {
+        let is_grpc = |_: &Status| {
+            let content_type = self.parts.headers.get(header::CONTENT_TYPE);
+            content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+        };
+        let status = answer::status_of_page(head.status(), head.headers()).filter(is_grpc);
+        status.map_or(Ok(()), |status| Err(Cause::Grpc(Fact::Lost, status)))
     }
 
     /// Returns the header block of an attempt, unless the server has announced that it would refuse it. A block far beyond that limit would
     /// close the connection, with all its calls. The status has grpc-go's code.
-    fn encode_head(
+    pub(super) fn encode_head(
         &self,
-        connection: &Connection,
+        shared: &Shared,
         server: &Connections,
         attempts_before: u32,
     ) -> Result<Vec<u8>, Status> {
         let mut block = Vec::with_capacity(USUAL_HEAD_BYTES);
         self.put_head(&mut block, server, attempts_before);
-        let limit = connection.shared.request_header_bytes_max.load(Relaxed);
+        let limit = shared.request_header_bytes_max.load(Relaxed);
         if hpack::exceeds(&block, limit) {
             let text = format!("the request's metadata exceeds the server's `max_header_list_size` of {limit} bytes");
             return Err(Status::internal(text));

@@ -2,7 +2,6 @@
 use std::{
     future::poll_fn,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll, Waker, ready},
 };
 
@@ -10,23 +9,24 @@ use bytes::Bytes;
 use http_body::Body as _;
 
 use super::{
-    connection::{Connection, OwnedTask, RequestWriter},
-    replay::Attempt,
+    connection::RequestWriter,
+    replay::{Attempt, REPLAY_BYTES_MAX},
 };
 
 /// Pieces of a body after which its task yields to others.
 const PIECES_PER_POLL: usize = 64;
 
-/// Sends what is ready, which for a unary call is everything. The rest gets a task, because it may outlast the response's head.
-pub(super) fn start(writer: RequestWriter, body: Attempt, connection: &Arc<Connection>) -> Option<OwnedTask> {
-    let mut upload = Upload { writer, body, next: Bytes::new() };
-    if upload.poll(connection, &mut Context::from_waker(Waker::noop())).is_ready() {
-        return None;
+/// Sends what is ready, which for a unary call is everything. The rest gets a task, because it may outlast the response. That task ends
+/// with the body or with the stream, and holds the result of `hold` until then.
+pub(super) fn start<T: Send + 'static>(writer: RequestWriter, body: Attempt, hold: impl FnOnce() -> T) {
+    let mut upload = Upload { writer, body, next: Bytes::new(), sent_bytes: 0 };
+    if upload.poll(&mut Context::from_waker(Waker::noop())).is_ready() {
+        return;
     }
-    let connection = Arc::clone(connection);
-    Some(OwnedTask::spawn(async move {
+    let held = hold();
+    tokio::spawn(async move {
         poll_fn(|cx| {
-            let mut polled = upload.poll(&connection, cx);
+            let mut polled = if upload.writer.is_complete { Poll::Ready(()) } else { upload.poll(cx) };
             // Without a reader, the stream goes with its writer. So the writer stays until its last piece is on its way.
             if upload.writer.is_complete {
                 polled = upload.writer.poll_send(&mut Bytes::new(), cx).map(drop);
@@ -36,7 +36,8 @@ pub(super) fn start(writer: RequestWriter, body: Attempt, connection: &Arc<Conne
         })
         .await;
         drop(upload);
-    }))
+        drop(held);
+    });
 }
 
 struct Upload {
@@ -44,17 +45,22 @@ struct Upload {
     body: Attempt,
     /// A piece that waits for the previous one.
     next: Bytes,
+    sent_bytes: usize,
 }
 
 impl Upload {
     /// The response reports a failure of the stream, so errors only end the upload.
-    fn poll(&mut self, connection: &Connection, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         for _ in 0..PIECES_PER_POLL {
             if let length @ 1.. = self.next.len() {
                 if !ready!(self.writer.poll_send(&mut self.next, cx)) {
                     return Poll::Ready(());
                 }
-                connection.shared.liveness.sending(length);
+                self.writer.shared.liveness.sending(length);
+                self.sent_bytes = self.sent_bytes.saturating_add(length);
+                if self.sent_bytes > REPLAY_BYTES_MAX && self.writer.is_being_read() {
+                    self.body.server_reads();
+                }
             }
             match Pin::new(&mut self.body).poll_frame(cx) {
                 Poll::Pending => return self.writer.poll_closed(cx),

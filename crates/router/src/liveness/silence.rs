@@ -1,6 +1,8 @@
 //! Decides when a quiet server is pinged, when it is suspected, and when its connection is given up. Pure.
 use std::time::{Duration, Instant};
 
+use proconsul_types::backoff::doubled;
+
 use super::round_trip::RoundTrip;
 
 /// Silence of a server that owes responses after which it is pinged.
@@ -10,7 +12,7 @@ pub const SILENCE: Duration = Duration::from_millis(250);
 pub const PING_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Least time after a ping from which a silent connection gets no more calls. It outlasts a sudden round trip of 5 s, and grows with the
-/// measured round trip and with the size of the requests in flight.
+/// measured round trip.
 pub const SILENCE_TIMEOUT: Duration = Duration::from_millis(5250);
 
 /// Longest time between two pings. A query may wait for minutes, so the pings become rarer until another call begins.
@@ -23,7 +25,7 @@ pub(crate) enum Standing {
     Responsive,
     /// A pong is overdue, after a silence of this length. The link may merely have become slow.
     Suspected(Duration),
-    /// [`SILENCE_TIMEOUT`] has passed, after a silence of this length.
+    /// [`SILENCE_TIMEOUT`] has passed since even a narrow link would have delivered the ping, after a silence of this length.
     Silent(Duration),
 }
 
@@ -42,18 +44,24 @@ impl Standing {
 pub(crate) struct Timing {
     /// Silence after a new call that leads to a ping.
     pub(crate) first_ping: Duration,
+    /// That silence doubles with each pong until it reaches this length, and then becomes `interval_max`.
+    pub(crate) doubles_up_to: Duration,
     pub(crate) interval_max: Duration,
     pub(crate) ping_timeout: Duration,
-    /// Time after a ping at which the connection is closed. `None`: its protocol has a keepalive.
+    /// Time after a ping at which the connection is closed. `None`: silence does not close it.
     pub(crate) keepalive_timeout: Option<Duration>,
+    /// A ping may wait behind uploads. A server that sends frames as it receives data needs no such allowance.
+    pub(crate) allows_for_uploads: bool,
 }
 
 impl Timing {
     pub(crate) const DEFAULT: Self = Self {
         first_ping: SILENCE,
+        doubles_up_to: Duration::MAX,
         interval_max: PING_INTERVAL_MAX,
         ping_timeout: PING_TIMEOUT,
         keepalive_timeout: None,
+        allows_for_uploads: true,
     };
 }
 
@@ -63,6 +71,8 @@ pub(super) struct Silence {
     timing: Timing,
     pub(super) round_trip: RoundTrip,
     pub(super) standing: Standing,
+    /// [`SILENCE_TIMEOUT`] has passed since the ping, whatever was uploaded.
+    pub(super) needs_successor: bool,
     /// Begin of the silence.
     since: Instant,
     /// Length of the silence that leads to the next ping.
@@ -71,8 +81,19 @@ pub(super) struct Silence {
     allowed_before: Duration,
     /// Time of the ping that is not answered yet.
     pinged: Option<Instant>,
+    /// Time until which that ping may be stuck behind uploads. What is written after a ping cannot delay it.
+    stuck_until: Option<Instant>,
     /// Time of the next look at that ping.
     due: Option<Instant>,
+}
+
+/// What is known about the bytes on their way to the server.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Backlog {
+    /// Time by which even a narrow link has delivered the uploads so far.
+    pub(super) uploaded: Option<Instant>,
+    /// Time at which a full socket last took more bytes.
+    pub(super) drained: Option<Instant>,
 }
 
 /// Next step.
@@ -94,10 +115,12 @@ impl Silence {
             timing,
             round_trip: RoundTrip::default(),
             standing: Standing::Responsive,
+            needs_successor: false,
             since: now,
             allowed: timing.first_ping,
             allowed_before: timing.first_ping,
             pinged: None,
+            stuck_until: None,
             due: None,
         }
     }
@@ -117,22 +140,25 @@ impl Silence {
         self.allowed = self.allowed.max(self.allowed_before);
     }
 
-    /// Decides at `now`. Any input counts as the response to a ping. `uploaded`: the time until which a ping may be stuck behind uploads.
-    pub(super) fn look(&mut self, now: Instant, last_input: Instant, is_owed: bool, uploaded: Option<Instant>) -> Look {
+    /// Decides at `now`. Any input counts as the response to a ping.
+    pub(super) fn look(&mut self, now: Instant, last_input: Instant, is_owed: bool, backlog: Backlog) -> Look {
         if let Some(pinged) = self.pinged {
             if last_input < pinged {
-                return self.judge(pinged, now, uploaded);
+                return self.judge(pinged, now, backlog);
             }
             self.pinged = None;
             self.standing = Standing::Responsive;
-            self.allowed = proconsul_types::backoff::doubled(self.allowed, self.timing.interval_max);
+            self.needs_successor = false;
+            let Timing { doubles_up_to, interval_max, .. } = self.timing;
+            self.allowed =
+                if self.allowed < doubles_up_to { doubled(self.allowed, interval_max) } else { interval_max };
         }
         if !is_owed {
             return Look::Rest;
         }
         self.since = self.since.max(last_input);
         let due = self.since + self.allowed;
-        if now < due { Look::At(due) } else { self.ping(now) }
+        if now < due { Look::At(due) } else { self.ping(now, backlog) }
     }
 
     /// Returns whether a call that begins now has to ask for an earlier look.
@@ -140,15 +166,19 @@ impl Silence {
         self.pinged.is_none() && !matches!(look, Look::At(next) if next <= now + self.timing.first_ping)
     }
 
-    fn judge(&mut self, pinged: Instant, now: Instant, uploaded: Option<Instant>) -> Look {
+    fn judge(&mut self, pinged: Instant, now: Instant, backlog: Backlog) -> Look {
         // This process was suspended, and may have read nothing for that reason.
         if self.due.is_some_and(|due| due + PING_TIMEOUT <= now) {
-            return self.ping(now);
+            return self.ping(now, backlog);
         }
         let suspected_at = pinged + self.ping_timeout();
-        let start = uploaded.map_or(pinged, |uploaded| uploaded.max(pinged)) + self.round_trip.timeout();
-        let silent_at = suspected_at.max(start + SILENCE_TIMEOUT);
-        let closed_at = self.timing.keepalive_timeout.map(|timeout| start + timeout);
+        // A successor does no harm to a connection that is merely busy. A verdict on the server does, so it waits for the uploads.
+        let successor_at = suspected_at.max(pinged + self.round_trip.timeout() + SILENCE_TIMEOUT);
+        let delivered = self.stuck_until.map_or(pinged, |stuck_until| stuck_until.max(pinged));
+        let silent_at = successor_at.max(delivered + self.round_trip.timeout() + SILENCE_TIMEOUT);
+        let last_read = backlog.drained.map_or(delivered, |drained| drained.max(delivered));
+        let closed_at = self.timing.keepalive_timeout.map(|timeout| last_read + self.round_trip.timeout() + timeout);
+        self.needs_successor |= successor_at <= now;
         if closed_at.is_some_and(|closed_at| closed_at <= now) {
             return Look::Close;
         }
@@ -157,7 +187,8 @@ impl Silence {
             Standing::Responsive if suspected_at <= now => Standing::Suspected(now - self.since),
             unchanged => unchanged,
         };
-        self.due = [suspected_at, silent_at].into_iter().chain(closed_at).filter(|time| now < *time).min();
+        self.due =
+            [suspected_at, successor_at, silent_at].into_iter().chain(closed_at).filter(|time| now < *time).min();
         self.due.map_or(Look::Rest, Look::At)
     }
 
@@ -165,8 +196,9 @@ impl Silence {
         self.timing.ping_timeout.max(self.round_trip.timeout())
     }
 
-    fn ping(&mut self, now: Instant) -> Look {
+    fn ping(&mut self, now: Instant, backlog: Backlog) -> Look {
         self.pinged = Some(now);
+        self.stuck_until = backlog.uploaded.filter(|_| self.timing.allows_for_uploads);
         Look::Ping(*self.due.insert(now + self.ping_timeout()))
     }
 }
@@ -176,16 +208,18 @@ mod tests {
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
+    const NONE: Backlog = Backlog { uploaded: None, drained: None };
 
     /// Returns the milliseconds of all looks at a server that sends nothing, after these samples of its round trip: the ping, the
-    /// suspicion, the silence, and the keepalive's timeout.
+    /// suspicion, the silence, and the keepalive's timeout. At each look, the uploads need `upload` from then on.
     fn stages(samples: &[u32], upload: Option<Duration>) -> Vec<u128> {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing { keepalive_timeout: Some(MS * 30_000), ..Timing::DEFAULT }, begin);
         samples.iter().for_each(|sample| silence.round_trip.measured(MS * *sample, begin));
         let mut now = begin;
         let mut times = Vec::new();
-        while let Look::At(next) | Look::Ping(next) = silence.look(now, begin, true, upload.map(|time| begin + time)) {
+        let backlog = |now| Backlog { uploaded: upload.map(|time| now + time), drained: None };
+        while let Look::At(next) | Look::Ping(next) = silence.look(now, begin, true, backlog(now)) {
             assert_eq!(silence.standing == Standing::Responsive, times.len() < 2);
             now = next;
             times.push((now - begin).as_millis());
@@ -194,11 +228,23 @@ mod tests {
     }
 
     #[test]
-    fn the_stages_of_a_silence_follow_the_round_trip_and_the_uploads() {
+    fn the_stages_of_a_silence_follow_the_round_trip_and_the_uploads_before_the_ping() {
         assert_eq!(stages(&[], None), [250, 750, 5500, 30_250]);
         assert_eq!(stages(&[0, 2000], None), [250, 6250, 11_500, 36_250]);
         assert_eq!(stages(&[0, 4000, 0], None), stages(&[], None), "one pause of the server is forgotten");
-        assert_eq!(stages(&[], Some(MS * 10_000)), [250, 750, 15_250, 40_000]);
+        assert_eq!(stages(&[], Some(MS * 10_000)), [250, 750, 5500, 15_500, 40_250]);
+    }
+
+    #[test]
+    fn a_connection_stays_open_while_its_full_socket_drains() {
+        let begin = Instant::now();
+        let mut silence = Silence::new(Timing { keepalive_timeout: Some(MS * 30_000), ..Timing::DEFAULT }, begin);
+        let backlog = |now: Instant| Backlog { uploaded: None, drained: Some(now.min(begin + MS * 100_000)) };
+        let mut now = begin;
+        while let Look::At(next) | Look::Ping(next) = silence.look(now, begin, true, backlog(now)) {
+            now = next;
+        }
+        assert_eq!(now - begin, MS * 130_000);
     }
 
     #[test]
@@ -208,11 +254,11 @@ mod tests {
         let mut last_input = begin;
         for expected in [250, 750, 1750, 3750, 7750, 15_750, 23_750] {
             let due = begin + MS * expected;
-            assert_eq!(silence.look(last_input, last_input, true, None), Look::At(due));
-            assert_eq!(silence.look(due, last_input, true, None), Look::Ping(due + PING_TIMEOUT));
+            assert_eq!(silence.look(last_input, last_input, true, NONE), Look::At(due));
+            assert_eq!(silence.look(due, last_input, true, NONE), Look::Ping(due + PING_TIMEOUT));
             last_input = due;
         }
-        assert_eq!(silence.look(last_input, last_input, false, None), Look::Rest, "it owes nothing");
+        assert_eq!(silence.look(last_input, last_input, false, NONE), Look::Rest, "it owes nothing");
     }
 
     #[test]
@@ -220,23 +266,23 @@ mod tests {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing::DEFAULT, begin);
         silence.allowed = PING_INTERVAL_MAX;
-        let look = silence.look(begin, begin, true, None);
+        let look = silence.look(begin, begin, true, NONE);
         assert!(silence.is_late(look, begin));
         silence.call_began(begin);
-        assert_eq!(silence.look(begin, begin, true, None), Look::At(begin + SILENCE));
+        assert_eq!(silence.look(begin, begin, true, NONE), Look::At(begin + SILENCE));
         silence.new_calls_answered();
-        assert_eq!(silence.look(begin + SILENCE, begin + MS, true, None), Look::At(begin + MS + PING_INTERVAL_MAX));
+        assert_eq!(silence.look(begin + SILENCE, begin + MS, true, NONE), Look::At(begin + MS + PING_INTERVAL_MAX));
     }
 
     #[test]
     fn a_look_that_comes_much_too_late_suspects_nobody() {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing::DEFAULT, begin);
-        silence.look(begin + SILENCE, begin, true, None);
+        silence.look(begin + SILENCE, begin, true, NONE);
         let late = begin + MS * 60_000;
-        assert_eq!(silence.look(late, begin, true, None), Look::Ping(late + PING_TIMEOUT));
+        assert_eq!(silence.look(late, begin, true, NONE), Look::Ping(late + PING_TIMEOUT));
         assert_eq!(silence.standing, Standing::Responsive);
-        silence.look(late + PING_TIMEOUT, begin, true, None);
+        silence.look(late + PING_TIMEOUT, begin, true, NONE);
         assert!(matches!(silence.standing, Standing::Suspected(_)));
     }
 }

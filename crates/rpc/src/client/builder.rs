@@ -355,7 +355,9 @@ impl ClientBuilder {
             .with_service_name(self.service_name);
         self.options.pool.connections_max = CONNECTIONS_MAX;
         #[cfg(feature = "grpc")]
-        let http2 = self.grpc.into_http2(self.dialler.has_tls(), self.options.pool.connect_timeout);
+        let health = super::channel::HealthClient::default();
+        #[cfg(feature = "grpc")]
+        let http2 = self.grpc.into_http2(self.dialler.has_tls(), self.options.pool.connect_timeout, &health);
         #[cfg(feature = "tls")]
         let tls = self.dialler.tls.as_ref().and_then(crate::certificates::ClientTls::reloadable);
         let connector = Connector { open: self.open, dialler: Arc::new(self.dialler) };
@@ -384,7 +386,10 @@ impl ClientBuilder {
             // Discovery is boxed, so that a client with fixed addresses gets its memory back.
             tokio::join!(router.run(), Box::pin(async move { discovery.follow(self.lists).await }), files);
         });
-        Ok(Client(Arc::new(Shared { servers, layers, maintenance, mock: Default::default() }), None))
+        let client = Client(Arc::new(Shared { servers, layers, maintenance, mock: Default::default() }), None);
+        #[cfg(feature = "grpc")]
+        health.set(&client);
+        Ok(client)
     }
 
     /// Connects to the servers in memory, by the addresses of [`Discovery::add_in_memory`].

@@ -1,17 +1,20 @@
 //! The channel for tonic's generated clients.
-use std::task::{Context, Poll};
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    task::{Context, Poll},
+};
 
 use futures_util::future::BoxFuture;
 use http::HeaderValue;
 use proconsul_router::{
-    grpc::{BalanceKey, Repeatable, limit_time, may_have_run, with_outcome},
+    grpc::{BalanceKey, HealthCall, HealthCaller, Repeatable, limit_time, may_have_run, with_outcome},
     key_of,
 };
 use tonic::{Status, body::Body};
 use tower_service::Service;
 
 use super::{
-    CallOptions, Client, Outgoing, Servers,
+    CallOptions, Client, Outgoing, Servers, Shared,
     outgoing::{NotRunPasses, Request},
 };
 use crate::{
@@ -113,6 +116,32 @@ impl Service<http::Request<Body>> for Channel {
     }
 }
 
+/// The client that makes the calls of health watches. Its connections exist before it, and must not keep it alive.
+#[derive(Default)]
+pub(super) struct HealthClient(Arc<OnceLock<Weak<Shared>>>);
+
+impl HealthClient {
+    pub(super) fn set(&self, client: &Client) {
+        self.0.get_or_init(|| Arc::downgrade(&client.0));
+    }
+
+    /// Returns the function that sends a watch with the client's token. Only watches that the user has asked for pass the layers, which
+    /// may count or limit calls.
+    pub(super) fn caller(&self, passes_layers: bool) -> HealthCaller {
+        let shared = Arc::clone(&self.0);
+        Arc::new(move |request| {
+            let client = shared.get().and_then(Weak::upgrade).map(|shared| Client(shared, None));
+            Box::pin(async move {
+                let client = client.ok_or_else(|| Status::cancelled("the client was dropped"))?;
+                if passes_layers {
+                    return client.channel().send(request).await;
+                }
+                client.0.servers.send_grpc(request, false, &CallOptions::new()).await
+            })
+        })
+    }
+}
+
 /// Judges the status of a call on a [`Channel`], by the facts that the channel has attached to it.
 impl From<Status> for CallError {
     fn from(status: Status) -> Self {
@@ -139,6 +168,9 @@ impl Servers {
     ) -> Result<http::Response<Body>, Status> {
         let invalid = |error: BoxError| Status::invalid_argument(error.to_string());
         self.apply(options, &mut request).map_err(|error| with_outcome(status_with_deadline(error, invalid), false))?;
+        if let Some(watch) = request.extensions_mut().remove::<HealthCall>() {
+            return Box::pin(watch.send(request)).await;
+        }
         if is_repeatable {
             request.extensions_mut().insert(Repeatable::default());
         }

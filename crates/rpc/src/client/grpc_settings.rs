@@ -7,7 +7,10 @@ use http::{
 };
 use proconsul_router::{Peer, grpc::Http2Settings};
 
-use super::target::{Scheme, Target};
+use super::{
+    channel::HealthClient,
+    target::{Scheme, Target},
+};
 
 /// Most connections to one server that can be set.
 const CONNECTIONS_PER_SERVER_MAX: usize = 1024;
@@ -31,8 +34,11 @@ pub struct GrpcClientSettings {
 
 impl GrpcClientSettings {
     /// Probes a server with calls in flight after at most `interval` of silence, and closes the connection if it stays silent for
-    /// `timeout`, or longer on a slow link. The defaults are 8 s and 40 s, and the interval is at least 250 ms. A probe is a `SETTINGS`
-    /// frame, which no server's limit on pings counts.
+    /// `timeout`, or longer on a slow link. The interval is at least 250 ms. A probe is a `SETTINGS` frame, which gRPC's limit on pings
+    /// does not count.
+    ///
+    /// By default only the servers of this crate have a keepalive, of 8 s and 40 s. Any other server or proxy gets at most three probes
+    /// after each call, and its silence closes no connection.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -42,10 +48,11 @@ impl GrpcClientSettings {
     pub fn keepalive(mut self, interval: Duration, timeout: Duration) -> Self {
         self.http2.keepalive_interval = interval;
         self.http2.keepalive_timeout = timeout;
+        self.http2.keepalive_for_all_servers = true;
         self
     }
 
-    /// With `true`, a connection without calls is probed too, and stays open.
+    /// With `true`, a connection without calls is probed too, and stays open. That turns the keepalive on for every server.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -56,7 +63,7 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the bytes of a response that may arrive before they are read. The default is 1 MiB.
+    /// Sets the bytes of a response that may arrive before they are read. The default is 2 MiB.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -67,7 +74,7 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the same for a whole connection. The default is 2 GiB. With less than the sum of its calls' windows, unread streams can stop
+    /// Sets the same for a whole connection. By default there is no limit. With less than the sum of its calls' windows, unread streams can stop
     /// the other calls.
     ///
     /// ```
@@ -124,7 +131,11 @@ impl GrpcClientSettings {
         self
     }
 
-    /// With `false`, a client with several servers does not watch their health service, and also calls those that are `NOT_SERVING`.
+    /// Sets whether a client with several servers watches their health service, and avoids those that are `NOT_SERVING`. By default it
+    /// watches only the servers of this crate. A watch has the client's token, and is started again when it ends.
+    ///
+    /// With `true`, every server is watched, as gRFC A17 has it: the watches also pass the client's layers, and a server whose watch fails
+    /// with another status than `UNIMPLEMENTED` is avoided. Each connection has one watch, and one more for each service that it calls.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -132,6 +143,30 @@ impl GrpcClientSettings {
     /// ```
     pub fn watch_health(mut self, enabled: bool) -> Self {
         self.http2.watches_health = enabled;
+        self.http2.watches_health_of_all_servers = enabled;
+        self
+    }
+
+    /// With `true`, dropping a stream of responses also cancels the stream of requests. By default that goes on until it ends, as on tonic.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().cancel_upload_with_response(true);
+    /// ```
+    pub fn cancel_upload_with_response(mut self, enabled: bool) -> Self {
+        self.http2.cancels_upload_with_response = enabled;
+        self
+    }
+
+    /// With `true`, a request whose URI has an authority, as a forwarded one does, keeps it. By default it gets the
+    /// [channel's](Self::authority), as on tonic.
+    ///
+    /// ```
+    /// # use proconsul_rpc::GrpcClientSettings;
+    /// let settings = GrpcClientSettings::default().keep_request_authority(true);
+    /// ```
+    pub fn keep_request_authority(mut self, enabled: bool) -> Self {
+        self.http2.keeps_request_authority = enabled;
         self
     }
 
@@ -157,10 +192,11 @@ impl GrpcClientSettings {
         self
     }
 
-    pub(super) fn into_http2(self, has_tls: bool, connect_timeout: Duration) -> Http2Settings {
+    pub(super) fn into_http2(self, has_tls: bool, connect_timeout: Duration, health: &HealthClient) -> Http2Settings {
         let Self { mut http2, authority } = self;
         let scheme = if has_tls { uri::Scheme::HTTPS } else { uri::Scheme::HTTP };
         http2.connect_timeout = connect_timeout;
+        http2.health_caller = Some(health.caller(http2.watches_health_of_all_servers));
         http2.origin =
             Some(Arc::new(move |server| (scheme.clone(), authority.clone().unwrap_or_else(|| authority_of(server)))));
         http2

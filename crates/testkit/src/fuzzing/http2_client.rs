@@ -43,7 +43,7 @@ fn converse(bytes: &[u8], seed: Option<u8>) -> (Vec<String>, Vec<u8>) {
     let mut calls = Vec::new();
     let mut log = Vec::new();
     for round in bytes.chunks(ROUND_BYTES) {
-        if let Ok(id) = session.open(|block| block.push(0x83)) {
+        if let Ok(id) = session.open(vec![0x83]) {
             assert!(session.poll_send(id, &mut REQUEST[..].into(), cx).is_ready());
             session.release_writer(id, true);
             calls.push(id);

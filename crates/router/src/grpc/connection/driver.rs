@@ -2,15 +2,17 @@
 //!
 //! Callers encode their requests in their own tasks. No system call is made, and no task is woken, under the session's lock.
 use std::{
+    convert::Infallible,
     future::poll_fn,
     io,
-    mem::{swap, take},
-    pin::Pin,
+    mem::{replace, swap, take},
+    pin::{Pin, pin},
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, Waker, ready},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
+use futures_util::FutureExt;
 use parking_lot::MutexGuard;
 use proconsul_http2::{
     Output,
@@ -19,7 +21,9 @@ use proconsul_http2::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::timeout,
+    runtime::{Handle, RuntimeFlavor},
+    task::yield_now,
+    time::{sleep, timeout},
 };
 
 use super::{Shared, State};
@@ -32,6 +36,10 @@ use crate::{
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Reads, each with a write, after which the task yields to others.
 const ROUNDS_MAX: usize = 16;
+/// Time that a server has to accept the streams that it has read.
+const ACCEPT_TIME: Duration = Duration::from_millis(100);
+/// Time without a turn after which the task's runtime may have been at rest.
+const REST_MIN: Duration = Duration::from_millis(1);
 
 pub(super) struct Driver {
     io: Box<dyn Io>,
@@ -42,6 +50,12 @@ pub(super) struct Driver {
     writer: Writer,
     /// Changes places with the session's list, so that neither is allocated again.
     woken: Vec<Waker>,
+    /// The last write has left bytes in `unwritten`.
+    is_socket_full: bool,
+    /// Time of the last turn. `None`: the runtime has threads of its own, and so never rests.
+    last_turn: Option<Instant>,
+    /// The last turn has only yielded to the runtime.
+    has_yielded: bool,
     /// The last turn has put off its write.
     owes_write: bool,
     /// The connection has closed, or has lost all its users.
@@ -58,6 +72,9 @@ impl Driver {
             unwritten,
             writer: Writer::default(),
             woken: Vec::new(),
+            is_socket_full: false,
+            last_turn: None,
+            has_yielded: false,
             owes_write: false,
             is_closing: false,
         }
@@ -83,13 +100,15 @@ impl Driver {
     pub(super) async fn run(mut self: Box<Self>, timing: Timing, handshake: Duration, probes_while_idle: bool) {
         let shared = Arc::clone(&self.shared);
         let _idle = probes_while_idle.then(|| shared.liveness.begin());
+        self.last_turn = (Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread).then(now);
         let probe = || {
             shared.update(Session::probe);
-            poll_fn(|_| if shared.state.lock().session.is_probing() { Poll::Pending } else { Poll::Ready(true) })
+            acknowledged(&shared).map(|()| true)
         };
         tokio::select! {
             biased;
             () = poll_fn(|cx| self.poll_turn(cx)) => {}
+            never = release_resets(&shared) => match never {},
             () = shared.liveness.watch(timing, handshake, || shared.state.lock().last_input, probe) => {
                 return self.end(|session| session.abort(&Failure::Silent));
             }
@@ -99,6 +118,7 @@ impl Driver {
 
     /// Runs one turn. It is ready when the connection is to be closed.
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        ready!(self.poll_after_rest(cx));
         let mut is_readable = true;
         for _ in 0..ROUNDS_MAX {
             let mut callers = 0;
@@ -127,6 +147,15 @@ impl Driver {
         }
         cx.waker().wake_by_ref();
         Poll::Pending
+    }
+
+    /// Lets the runtime look at its sockets before a new call is written. A runtime that runs only inside `block_on` has not seen that the
+    /// server has closed the connection meanwhile. The call would be written and lost; this way it is unsent, and gets a new connection.
+    fn poll_after_rest(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(last_turn) = &mut self.last_turn else { return Poll::Ready(()) };
+        let has_rested = replace(last_turn, now()) + REST_MIN <= *last_turn;
+        self.has_yielded = has_rested && !self.has_yielded && self.shared.state.lock().session.has_queued();
+        if self.has_yielded { pin!(yield_now()).poll(cx) } else { Poll::Ready(()) }
     }
 
     /// Passes the next bytes of the server to the session, and returns the number of callers that they have woken.
@@ -163,7 +192,12 @@ impl Driver {
             state.task = Some(cx.waker().clone());
         }
         wake_callers(&self.shared, state, &mut self.woken);
-        match self.writer.poll_write(&mut self.io, &mut self.unwritten, cx) {
+        let unwritten = self.unwritten.len();
+        let written = self.writer.poll_write(&mut self.io, &mut self.unwritten, cx);
+        if replace(&mut self.is_socket_full, written.is_pending()) && self.unwritten.len() < unwritten {
+            self.shared.liveness.draining();
+        }
+        match written {
             Poll::Pending => false,
             Poll::Ready(Ok(())) => {
                 self.unwritten = Output::default();
@@ -213,6 +247,29 @@ impl Drop for Driver {
         self.end(|session| session.abort(&Failure::Retired));
         let reason = self.shared.state.lock().session.refusal().cloned();
         tracing::debug!(?reason, "a gRPC connection has closed");
+    }
+}
+
+/// Waits until no probe is under way. Nothing wakes this future, so the task has to poll it after each turn.
+fn acknowledged(shared: &Shared) -> impl Future<Output = ()> {
+    poll_fn(|_| if shared.state.lock().session.is_probing() { Poll::Pending } else { Poll::Ready(()) })
+}
+
+/// Finds out when the server has accepted the streams whose resets the session holds. The task polls this after each turn.
+async fn release_resets(shared: &Shared) -> Infallible {
+    loop {
+        poll_fn(|_| if shared.holds_resets.load(Relaxed) { Poll::Ready(()) } else { Poll::Pending }).await;
+        // Only the acknowledgement of a probe behind those streams shows that the server has read them.
+        acknowledged(shared).await;
+        let unaccepted = shared.update(|session| session.unaccepted().inspect(|_| session.probe()));
+        if unaccepted.is_some() {
+            acknowledged(shared).await;
+            Box::pin(sleep(ACCEPT_TIME)).await;
+        }
+        shared.update(|session| {
+            session.accepted(unaccepted.unwrap_or(0));
+            shared.holds_resets.store(false, Relaxed);
+        });
     }
 }
 

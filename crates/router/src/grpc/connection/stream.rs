@@ -12,21 +12,18 @@ use proconsul_http2::client::{Failure, Piece, StreamError};
 use super::Shared;
 
 impl Shared {
-    /// Opens a stream with the header block that `encode` appends. The stream is cancelled when both halves are dropped.
-    pub(crate) fn open(
-        self: &Arc<Self>,
-        encode: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<(RequestWriter, ResponseReader), Failure> {
-        let opened = self.state.lock().session.open(encode);
+    /// Opens a stream with this header block. The stream is cancelled when both halves are dropped, at the latest.
+    pub(crate) fn open(self: &Arc<Self>, block: Vec<u8>) -> Result<(RequestWriter, ResponseReader), Failure> {
+        let opened = self.state.lock().session.open(block);
         let id = opened.inspect_err(|_| self.retire())?;
         let writer = RequestWriter { shared: Arc::clone(self), id, is_complete: false };
-        Ok((writer, ResponseReader { shared: Arc::clone(self), id }))
+        Ok((writer, ResponseReader { shared: Arc::clone(self), id, cancels_request: true }))
     }
 }
 
 /// Sends a request. The connection's task is woken only by [`flush`](Self::flush) and by the drop, so a unary call is one write.
 pub(crate) struct RequestWriter {
-    shared: Arc<Shared>,
+    pub(in crate::grpc) shared: Arc<Shared>,
     id: u32,
     /// The drop ends the request if this is true, and cancels it otherwise.
     pub(crate) is_complete: bool,
@@ -42,6 +39,11 @@ impl RequestWriter {
         self.shared.state.lock().session.poll_closed(self.id, cx)
     }
 
+    /// Returns true if the server has begun to read the request.
+    pub(crate) fn is_being_read(&self) -> bool {
+        self.shared.state.lock().session.is_being_read(self.id)
+    }
+
     pub(crate) fn flush(&self) {
         self.shared.update(|_| ());
     }
@@ -55,8 +57,10 @@ impl Drop for RequestWriter {
 
 /// Reads a response.
 pub(crate) struct ResponseReader {
-    shared: Arc<Shared>,
+    pub(in crate::grpc) shared: Arc<Shared>,
     id: u32,
+    /// The drop cancels the stream, even if its request is still being written.
+    pub(crate) cancels_request: bool,
 }
 
 impl ResponseReader {
@@ -75,6 +79,11 @@ impl ResponseReader {
 
 impl Drop for ResponseReader {
     fn drop(&mut self) {
-        self.shared.update(|session| session.release_reader(self.id));
+        self.shared.update(|session| {
+            if self.cancels_request {
+                session.cancel(self.id);
+            }
+            session.release_reader(self.id);
+        });
     }
 }

@@ -51,11 +51,10 @@ async fn echo(request: Request<RecvStream>, mut respond: SendResponse<Bytes>) ->
 }
 
 fn open(connection: &Connection, metadata: &HeaderMap) -> (RequestWriter, ResponseReader) {
-    let encode = |block: &mut Vec<u8>| {
-        hpack::put_request(block, "POST", "https", "a:1", "/b/c");
-        hpack::put_fields(block, metadata);
-    };
-    connection.shared.open(encode).unwrap()
+    let mut block = Vec::new();
+    hpack::put_request(&mut block, "POST", "https", "a:1", "/b/c");
+    hpack::put_fields(&mut block, metadata);
+    connection.shared.open(block).unwrap()
 }
 
 async fn check(connection: &Connection, call: &Call) {
@@ -75,6 +74,7 @@ async fn check(connection: &Connection, call: &Call) {
     };
     let download = async move {
         assert_eq!(reader.head().await.unwrap().1, metadata);
+        reader.cancels_request = false;
         if call.is_cancelled {
             return;
         }

@@ -62,7 +62,8 @@ async fn a_read_succeeds_beside_an_upload_on_a_narrow_link() {
         let client = world.client().await;
         let upload = Job { padding: "x".repeat(400_000), ..Job::write(0) }.send(&client, system);
         meanwhile(upload, SECOND, async || assert!(Job::read(0).send(&client, system).await.is_ok())).await.unwrap();
-        assert_eq!((world.runs().len(), world.machines[0].state.lock().dials), (2, 1));
+        // The busy connection may get one successor, and keeps its calls.
+        assert!(world.runs().len() == 2 && world.machines[0].state.lock().dials <= 2);
     }
 }
 
