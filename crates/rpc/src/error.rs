@@ -208,7 +208,7 @@ pub enum BuildError {
     Token,
     /// A client has two ways to connect.
     #[error(
-        "`connect_with` and `in_memory` make the connections themselves: use only one of them, and not `tls`, https:// or unix://"
+        "`connect_with`, `connect_with_name`, `in_memory` and unix:// each make the connections: use only one of them, and no TLS with `in_memory`"
     )]
     TwoTransports,
 }

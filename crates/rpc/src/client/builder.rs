@@ -213,7 +213,8 @@ impl ClientBuilder {
 
     /// Lets `open` make the connections, for tunnels and for servers with other type bytes. It returns a stream on which the server
     /// expects yamux for [`Route::RpcMulti`], or HTTP/2 for [`Route::InternalGrpc`]. The client writes no type byte, so for a server of this
-    /// crate or of Consul, `open` must write the byte 4 before yamux.
+    /// crate or of Consul, `open` must write the byte 4 before yamux. That does not hold for a client with TLS, which sends the type
+    /// bytes and makes the handshake on that stream as it does over TCP.
     ///
     /// ```
     /// use proconsul_rpc::{Client, Route};
@@ -237,6 +238,23 @@ impl ClientBuilder {
         let open: Open =
             Box::new(move |address, route| open(address, route).map_ok(|io| Box::new(io) as Box<dyn Io>).boxed());
         Self { open: Some(open), ..self }
+    }
+
+    /// Lets `open` make the connections by name, for a proxy or a tunnel that resolves names itself. No name is looked up here, so each is
+    /// one server. `open` gets `host:port`, and returns a stream that the client uses as it would a TCP connection, also for TLS.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().servers(["shop.internal:7000"]).connect_with_name(tokio::net::TcpStream::connect);
+    /// ```
+    pub fn connect_with_name<IO, F>(mut self, open: impl Fn(String) -> F + Send + Sync + 'static) -> Self
+    where
+        IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        F: Future<Output = io::Result<IO>> + Send + 'static,
+    {
+        self.dialler.tunnel = Some(Box::new(move |target, _, _| {
+            open(target.host_and_port()).map_ok(|io| Box::new(io) as Box<dyn Io>).boxed()
+        }));
+        self
     }
 
     /// Sends a token with every call of both RPC systems, for [`Context::token`](crate::Context::token).
@@ -339,10 +357,8 @@ impl ClientBuilder {
             return Err(BuildError::Token);
         }
         self.load_certificates()?;
-        let needs_dialler = self.dialler.has_tls() || self.first_with(Scheme::Unix).is_some();
-        if usize::from(needs_dialler) + usize::from(self.open.is_some()) + self.in_memory.len().min(1) > 1 {
-            return Err(BuildError::TwoTransports);
-        }
+        let looks_up = self.dialler.tunnel.is_none();
+        self.choose_transport()?;
         let in_memory = self.in_memory.len();
         self.join_in_memory();
         if self.starts_empty {
@@ -362,7 +378,7 @@ impl ClientBuilder {
         let tls = self.dialler.tls.as_ref().and_then(crate::certificates::ClientTls::reloadable);
         let connector = Connector { open: self.open, dialler: Arc::new(self.dialler) };
         let router = Router::with_policy(directory, connector, self.options, Policy::SERVICE);
-        let discovery = Discovery::new(router.clone(), Arc::clone(&datacenter), self.names);
+        let discovery = Discovery::new(router.clone(), Arc::clone(&datacenter), self.names, looks_up);
         discovery.add_in_memory(in_memory);
         discovery.start(self.lists.as_mut()).await?;
 
@@ -390,6 +406,20 @@ impl ClientBuilder {
         #[cfg(feature = "grpc")]
         health.set(&client);
         Ok(client)
+    }
+
+    /// Checks that there is only one way to connect, and puts the function of `connect_with` beneath TLS.
+    fn choose_transport(&mut self) -> Result<(), BuildError> {
+        let is_in_memory = !self.in_memory.is_empty();
+        let ways =
+            [is_in_memory, self.open.is_some(), self.dialler.tunnel.is_some(), self.first_with(Scheme::Unix).is_some()];
+        if ways.into_iter().filter(|is_used| *is_used).count() > 1 || is_in_memory && self.dialler.has_tls() {
+            return Err(BuildError::TwoTransports);
+        }
+        if let Some(open) = self.open.take_if(|_| self.dialler.has_tls()) {
+            self.dialler.tunnel = Some(Box::new(move |_, address, route| open(address, route)));
+        }
+        Ok(())
     }
 
     /// Connects to the servers in memory, by the addresses of [`Discovery::add_in_memory`].

@@ -1,4 +1,7 @@
 //! The channel for tonic's generated clients.
+#[cfg(feature = "tonic-channel")]
+mod bridge; // the same channel as tonic's own type
+
 use std::{
     sync::{Arc, OnceLock, Weak},
     task::{Context, Poll},

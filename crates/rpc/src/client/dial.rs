@@ -1,10 +1,16 @@
-//! Connections to servers: over TCP or a Unix socket, in clear or with TLS.
+//! Connections to servers: over TCP, a Unix socket or the user's tunnel, in clear or with TLS.
 //!
 //! net/rpc is chosen by Consul's type bytes. gRPC is dialled as every gRPC client does, so that any server can be called.
 mod consul_port; // gRPC in clear on the server port of HashiCorp's Consul
 
-use std::{io, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
+use futures_util::future::BoxFuture;
 use proconsul_mux::{
     Route,
     driver::dial::{Cause, DialError, Step, Via, connect_from, dial_from},
@@ -25,8 +31,14 @@ use {
 use self::consul_port::{ConsulFallback, FailedProbes};
 use super::target::{Scheme, Target};
 
+/// Returns a byte stream to a server, on which nothing has been written.
+pub(super) type Tunnel =
+    Box<dyn Fn(Target<'_>, SocketAddr, Route) -> BoxFuture<'static, io::Result<Box<dyn Io>>> + Send + Sync>;
+
 /// Makes the connections of a client.
 pub(super) struct Dialler {
+    /// Takes the place of TCP.
+    pub(super) tunnel: Option<Tunnel>,
     #[cfg(feature = "tls")]
     pub(super) tls: Option<crate::certificates::ClientTls>,
     pub(super) source: Option<IpAddr>,
@@ -37,6 +49,7 @@ pub(super) struct Dialler {
 impl Default for Dialler {
     fn default() -> Self {
         Self {
+            tunnel: None,
             #[cfg(feature = "tls")]
             tls: None,
             source: None,
@@ -66,8 +79,9 @@ impl Dialler {
     async fn connect(self: &Arc<Self>, to: &Peer, route: Route, step: &mut Step) -> Result<Box<dyn Io>, Cause> {
         let target = Target::of_name(&to.name)?;
         let is_grpc = route == Route::InternalGrpc;
-        let mut io = match target.scheme {
-            Scheme::Unix => connect_unix(target.place).await?,
+        let mut io = match (&self.tunnel, target.scheme) {
+            (Some(tunnel), _) => tunnel(target, to.address, route).await?,
+            (None, Scheme::Unix) => connect_unix(target.place).await?,
             _ if is_grpc => Box::new(self.connect_tcp(to.address).await?),
             _ => return self.netrpc_over_tcp(to, target, route, step).await,
         };
@@ -84,13 +98,13 @@ impl Dialler {
         if !is_grpc {
             *step = Step::Preamble;
             io.write_all(preamble(route).as_slice()).await?;
-        } else if target.scheme == Scheme::None && !self.has_tls() {
+        } else if target.scheme == Scheme::None && !self.has_tls() && self.tunnel.is_none() {
             io = Box::new(ConsulFallback::new(io, Arc::clone(self), to.address));
         }
         Ok(io)
     }
 
-    async fn connect_tcp(&self, address: std::net::SocketAddr) -> io::Result<tokio::net::TcpStream> {
+    async fn connect_tcp(&self, address: SocketAddr) -> io::Result<tokio::net::TcpStream> {
         let tcp = connect_from(self.source, address).await?;
         proconsul_mux::driver::configure_tcp(&tcp)?;
         Ok(tcp)

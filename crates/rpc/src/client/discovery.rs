@@ -30,13 +30,15 @@ pub(super) struct Discovery {
     router: Router,
     datacenter: Arc<str>,
     names: Vec<String>,
+    /// False if the user's function connects by name.
+    looks_up: bool,
     /// The addresses and weights by source: each name, the stream, and the servers in memory.
     found: Mutex<Vec<Vec<(SocketAddr, u32)>>>,
 }
 
 impl Discovery {
-    pub(super) fn new(router: Router, datacenter: Arc<str>, names: Vec<String>) -> Self {
-        Self { found: Mutex::new(vec![Vec::new(); names.len() + 2]), router, datacenter, names }
+    pub(super) fn new(router: Router, datacenter: Arc<str>, names: Vec<String>, looks_up: bool) -> Self {
+        Self { found: Mutex::new(vec![Vec::new(); names.len() + 2]), router, datacenter, names, looks_up }
     }
 
     /// Gives each server in memory an address whose port is its position, from 1.
@@ -72,7 +74,7 @@ impl Discovery {
     /// Follows the sources for as long as they can change. A name that cannot be found, and a stream that has ended, keep their last addresses.
     pub(super) async fn follow(&self, lists: Option<Lists>) {
         let names = async {
-            while self.names.iter().any(|name| Target::parse(name).is_ok_and(Target::is_looked_up)) {
+            while self.looks_up && self.names.iter().any(|name| Target::parse(name).is_ok_and(Target::is_looked_up)) {
                 sleep(LOOKUP_INTERVAL).await;
                 for (name, error) in self.look_up().await {
                     tracing::warn!(name, %error, "the name of a server cannot be looked up");
@@ -91,7 +93,7 @@ impl Discovery {
     /// Looks up all names at the same time, and returns those that fail.
     async fn look_up(&self) -> Vec<(String, io::Error)> {
         let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
-            addresses_of(name, source)
+            addresses_of(name, source, self.looks_up)
                 .await
                 .map(|addresses| self.replace(source, unweighted(addresses)))
                 .err()
@@ -147,9 +149,9 @@ pub(super) fn subset(mut list: Vec<(SocketAddr, u32)>, of_client: &RandomState) 
 }
 
 /// Returns the addresses of the name at `position` in the list.
-async fn addresses_of(name: &str, position: usize) -> io::Result<Vec<SocketAddr>> {
+async fn addresses_of(name: &str, position: usize, looks_up: bool) -> io::Result<Vec<SocketAddr>> {
     let target = Target::parse(name)?;
-    if target.scheme == Scheme::Unix {
+    if target.scheme == Scheme::Unix || !looks_up && target.is_looked_up() {
         // The router tells servers apart by their addresses. This one is never dialled, and errors show the name in its place.
         let port = u16::try_from(position + 1).map_err(io::Error::other)?;
         return Ok(vec![([0, 0, 0, 0], port).into()]);

@@ -172,7 +172,7 @@ async fn settings_that_would_weaken_tls_silently_are_rejected() {
     for (client, remedy) in [
         (to("http://127.0.0.1:1").tls(own.clone()), "write https://"),
         (to("http://127.0.0.1:1").servers(["https://127.0.0.1:2"]), "write https://"),
-        (to("https://127.0.0.1:1").connect_with(async |_, _| Ok(tokio::io::empty())), "`connect_with`"),
+        (to("unix://echo.sock").connect_with(async |_, _| Ok(tokio::io::empty())), "`connect_with`"),
         (to("127.0.0.1:1").tls(Certificates::ca_pem("ca.pem")), "pass PEM"),
         (to("127.0.0.1:1").tls(server_only(&pki)), "they are a server's"),
         (to("127.0.0.1:1").tls(own.clone().identity_pem("", "")), "set them there"),
