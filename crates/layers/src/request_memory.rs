@@ -62,6 +62,11 @@ impl RequestMemory {
         MemoryCharge { memory: Arc::clone(self), bytes: 0, room: Room::None }
     }
 
+    /// Returns the bound.
+    pub fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
     /// Returns the sum of all charges.
     pub fn charged(&self) -> usize {
         self.charged.load(Relaxed)

@@ -13,7 +13,10 @@ thread_local! {
 
 /// What a call has beside its [`CallInfo`] and its body.
 pub(crate) struct CallContext {
-    pub(crate) additions: Box<Additions>,
+    pub(crate) additions: Option<Box<Additions>>,
+    /// The permit with which the request has arrived while its server's memory was tight.
+    #[cfg(feature = "tokio")]
+    pub(crate) admission: Option<tokio::sync::OwnedSemaphorePermit>,
     /// The remote address of the call's connection.
     pub(crate) peer: SocketAddr,
 }
@@ -29,8 +32,8 @@ impl CallContext {
 }
 
 #[inline]
-fn with_context<T>(read: impl FnOnce(&mut CallContext) -> T) -> Option<T> {
-    CONTEXT.with_borrow_mut(|context| context.as_mut().map(read))
+fn with_context<T>(read: impl FnOnce(&mut CallContext) -> Option<T>) -> Option<T> {
+    CONTEXT.with_borrow_mut(|context| context.as_mut().and_then(read))
 }
 
 /// One request: the facts of its header, and its body, borrowed from the read buffer.
@@ -49,27 +52,35 @@ impl Call<'_> {
     /// service's `call`: its future no longer has it.
     #[inline]
     pub fn token(&self) -> Option<GoStr> {
-        with_context(|context| context.additions.token.clone())?
+        with_context(|context| context.additions.as_ref()?.token.clone())
     }
 
     /// Returns the address of the connection, if the header says that the call is forwarded. [`CallInfo::peer`] is then only what that
     /// peer claims. Ask for it within the service's `call`.
     pub fn forwarder(&self) -> Option<SocketAddr> {
-        with_context(|context| context.additions.caller.map(|_| context.peer))?
+        with_context(|context| context.additions.as_ref()?.caller.map(|_| context.peer))
     }
 
     /// Returns the method as the header describes it. Ask for it within the service's `call`.
     #[doc(hidden)]
     #[inline]
     pub fn form(&self) -> Form {
-        with_context(|context| context.additions.form).unwrap_or_default()
+        with_context(|context| Some(context.additions.as_ref()?.form)).unwrap_or_default()
     }
 
     /// Takes the `Metadata` of the header. Ask for it within the service's `call`.
     #[doc(hidden)]
     #[inline]
     pub fn take_metadata(&self) -> Vec<(String, String)> {
-        with_context(|context| std::mem::take(&mut context.additions.metadata)).unwrap_or_default()
+        with_context(|context| Some(std::mem::take(&mut context.additions.as_mut()?.metadata))).unwrap_or_default()
+    }
+
+    /// Takes the request's permit of [`MemoryBound::admissions`](crate::server::MemoryBound). Ask for it within the service's `call`.
+    #[cfg(feature = "tokio")]
+    #[doc(hidden)]
+    #[inline]
+    pub fn take_admission(&self) -> Option<tokio::sync::OwnedSemaphorePermit> {
+        with_context(|context| context.admission.take())
     }
 }
 

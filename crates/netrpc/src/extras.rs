@@ -86,3 +86,10 @@ impl fmt::Debug for Extras {
         f.debug_struct("Extras").field("form", &self.form).finish_non_exhaustive()
     }
 }
+
+/// Returns the memory that metadata takes, with the allocator's least size of a block for each text.
+#[inline]
+pub fn metadata_memory_bytes(metadata: &[(String, String)]) -> usize {
+    const ENTRY_BYTES: usize = size_of::<(String, String)>() + 2 * 32;
+    metadata.iter().map(|(key, value)| ENTRY_BYTES + key.len() + value.len()).sum()
+}

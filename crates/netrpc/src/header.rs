@@ -75,6 +75,13 @@ pub(crate) struct Additions {
 }
 
 impl Additions {
+    /// Returns the memory that these keys take. An entry of the metadata can be many times as large as on the wire.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let texts = self.token.as_ref().map_or(0, |token| token.len()) + self.tracestate.as_deref().map_or(0, str::len);
+        size_of::<Self>() + texts + crate::metadata_memory_bytes(&self.metadata)
+    }
+
     fn boxed_if_any(self) -> Option<Box<Self>> {
         let has_extras = self.token.is_some() || !self.metadata.is_empty() || self.form != Form::default();
         (self.caller.is_some() || self.traceparent.is_some() || has_extras).then(|| Box::new(self))

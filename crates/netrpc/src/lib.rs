@@ -26,7 +26,7 @@ pub mod server;
 pub use answer::{Answer, Encode, HandlerFuture, Park, Parked, Reply, ReplyTo, SendAnswer, encoded};
 pub use call::Call;
 #[doc(hidden)]
-pub use extras::{Arity, Extras, Form, Payload, Payloads};
+pub use extras::{Arity, Extras, Form, Payload, Payloads, metadata_memory_bytes};
 pub use fault::{Fault, Then};
 pub use header::{
     HEADER_BYTES_MAX, RequestHeader, ResponseHeader, read_request_header, write_error, write_passed_on_header,

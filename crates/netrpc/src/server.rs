@@ -13,6 +13,7 @@ mod large_answers; // limits large answers, so that small calls are not delayed
 mod late_encoding; // encodes a long reply on the pool
 mod lingering_close; // lingering close: the peer can read all that was written to it
 mod lookahead; // reads on before requests begin, to find their cancellations
+mod memory; // the bound on the request bytes of a whole server
 mod output; // bytes that the peer has not taken yet
 mod reset; // reports of streams reset for the memory that they hold
 mod session; // many streams over yamux: type byte 4
@@ -40,6 +41,8 @@ pub use duplex::Duplex;
 pub use go_away::GO_AWAY_ANSWER_MAX;
 pub use large_answers::LARGE_BYTES_PER_TURN;
 pub use lingering_close::LINGERING_CLOSE_MAX;
+#[doc(hidden)]
+pub use memory::{MemoryAccount, MemoryBound};
 pub use output::{OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING};
 use proconsul_types::MethodRow;
 pub use proconsul_types::Stop;
@@ -71,6 +74,7 @@ pub struct Server<S> {
     registry: Arc<Registry>,
     limits: Arc<Limits>,
     resets: ResetObserver,
+    memory: Option<Arc<MemoryBound>>,
 }
 
 /// Bounds and timeouts of a connection. See `docs/configuration.md`.
@@ -110,13 +114,26 @@ impl Default for Limits {
 impl<S> Server<S> {
     /// Creates a server whose calls go to `service`, which leads to the handlers of `registry`, perhaps through layers.
     pub fn new(service: S, registry: Arc<Registry>, limits: Limits) -> Self {
-        Self { service, registry, limits: Arc::new(limits), resets: ResetObserver::default() }
+        Self { service, registry, limits: Arc::new(limits), resets: ResetObserver::default(), memory: None }
     }
 
     /// Returns a server with the same methods and limits whose calls go to `service`, for a service that belongs to one connection.
     pub fn with_service<T>(&self, service: T) -> Server<T> {
-        let Self { registry, limits, resets, .. } = self;
-        Server { service, registry: Arc::clone(registry), limits: Arc::clone(limits), resets: resets.clone() }
+        let Self { registry, limits, resets, memory, .. } = self;
+        Server {
+            service,
+            registry: Arc::clone(registry),
+            limits: Arc::clone(limits),
+            resets: resets.clone(),
+            memory: memory.clone(),
+        }
+    }
+
+    /// Bounds the request bytes that all connections together hold.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_memory(self, bound: MemoryBound) -> Self {
+        Self { memory: Some(Arc::new(bound)), ..self }
     }
 
     /// Calls `observe` with every stream that a session resets to free memory for its others. `observe` runs within the

@@ -6,7 +6,9 @@
 mod describe; // description of a session
 mod duplex; // streams that calls have taken over
 mod gather; // one write for the replies of several tasks
+mod memory; // the session's part in the server's bound on memory
 mod pressure; // back pressure: queues, rejects and resets streams
+mod sink; // writes responses into frames
 
 use std::{
     collections::VecDeque,
@@ -17,14 +19,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
 use proconsul_budget::connection_turn_is_over;
 use proconsul_yamux::{Event, Session, Side, StreamKey, StreamState};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
-    Connection, End, LARGE_BYTES_PER_TURN, OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, ResetCause,
-    RpcService, Server, Stop,
+    Connection, End, OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, ResetCause, RpcService, Server, Stop,
     buffers::Buffers,
     calls::Calls,
     go_away::GoAway,
@@ -32,7 +32,7 @@ use super::{
     output::Unsent,
     stream::{Stream, spend_on_buffering},
     timer::Timer,
-    turn::{After, AnswerSink, Answered, Turn},
+    turn::{After, Answered, Turn},
 };
 use crate::{Answer, Fault};
 
@@ -44,9 +44,6 @@ pub const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Limit on the response bytes that wait for their streams' windows. At this limit, calls with large responses wait,
 /// and streams that the client has abandoned are reset. All other calls continue.
 pub const BACKLOG_BYTES_STOP_SERVING: usize = 64 * 1024 * 1024;
-
-/// Size up to which a shared response is copied behind its header. A larger response is sent in a separate frame.
-const COPY_BYTES_MAX: usize = 4 * 1024;
 
 /// Length up to which the queues may keep entries of closed streams.
 const FORGET_FROM: usize = 64;
@@ -66,6 +63,8 @@ pub struct SessionServer<IO, S, F> {
     timer: Timer,
     /// Request bytes that all streams together have buffered.
     held: usize,
+    /// Input that the calls which have taken over their streams have not read.
+    piped: usize,
     /// Streams with buffered requests that wait until the socket accepts the output, for the next turn, or for the
     /// lookahead. First in, first out.
     blocked_on_peer: VecDeque<StreamKey>,
@@ -95,6 +94,8 @@ struct StreamEntry {
     stream: Stream,
     /// Received bytes that are still buffered, and so have not been credited to the peer's window.
     uncredited: u32,
+    /// This stream's part of [`SessionServer::piped`].
+    piped: u32,
     /// The first byte has come: the stream is net/rpc.
     begun: bool,
     /// The peer will send no more.
@@ -131,6 +132,7 @@ impl<S> Server<S> {
             unsent: Unsent::default(),
             timer: Timer::default(),
             held: 0,
+            piped: 0,
             blocked_on_peer: VecDeque::new(),
             paced: VecDeque::new(),
             holds_reads: false,
@@ -142,44 +144,6 @@ impl<S> Server<S> {
             go_away: GoAway::default(),
             gather: gather::Gather::default(),
             lingering_close: LingeringClose::default(),
-        }
-    }
-}
-
-impl AnswerSink for Session<StreamEntry> {
-    type Stream = StreamKey;
-
-    fn id(&self, stream: StreamKey) -> Option<u32> {
-        self.stream_id(stream).map(|id| id.0)
-    }
-
-    fn takes_more(&self, stream: StreamKey) -> bool {
-        self.output_len() < OUTPUT_BYTES_STOP_SERVING && self.backlog_bytes(stream) == 0
-    }
-
-    fn waiting(&self) -> usize {
-        self.output_len() + self.backlog_bytes_total()
-    }
-
-    fn takes_large(&self, in_turn: usize) -> bool {
-        in_turn < LARGE_BYTES_PER_TURN && self.backlog_bytes_total() < BACKLOG_BYTES_STOP_SERVING
-    }
-
-    fn send(&mut self, stream: StreamKey, write: impl FnOnce(&mut Vec<u8>)) {
-        let frame = self.begin_data(stream);
-        write(self.output_mut());
-        self.end_data(frame);
-    }
-
-    fn send_shared(&mut self, stream: StreamKey, write: impl FnOnce(&mut Vec<u8>), shared: Bytes) {
-        let frame = self.begin_data(stream);
-        write(self.output_mut());
-        if shared.len() <= COPY_BYTES_MAX {
-            self.output_mut().extend_from_slice(&shared);
-            self.end_data(frame);
-        } else {
-            self.end_data(frame);
-            self.write_shared(stream, shared);
         }
     }
 }
@@ -239,7 +203,11 @@ where
             self.pump_paced();
             self.flush(now, cx)?;
             self.serve_blocked(now, cx);
-            if self.is_closing() || self.unsent.len() >= OUTPUT_BYTES_STOP_READING {
+            if self.unsent.len() >= OUTPUT_BYTES_STOP_READING {
+                break;
+            }
+            if self.is_closing() || self.pauses_reading() {
+                self.turn.lookahead.end();
                 break;
             }
             // Every turn reads once, so that pings and window updates arrive while many calls wait.
@@ -273,6 +241,7 @@ where
         }
         self.serve_large_pending(now, cx);
         self.make_room_for_held_reads(now);
+        self.settle_memory(now, cx);
         self.pump_paced();
         if self.go_away == GoAway::Acknowledged && !self.closing && self.is_drained() {
             self.go_away.finish(&mut self.session);
@@ -421,6 +390,7 @@ where
     fn reset(&mut self, key: StreamKey) {
         let Some(entry) = self.session.release(key) else { return };
         self.held -= entry.stream.held();
+        self.release_memory(key, entry.piped);
         if let Some(number) = entry.stream.pending() {
             self.turn.calls.cancel(number);
         }
@@ -439,21 +409,17 @@ where
         // The entry is moved out while it is served, because serving borrows the whole session to write the response.
         let mut entry = std::mem::take(slot);
         self.held -= entry.stream.held();
-        let credit = bytes.len() as u32;
+        entry.uncredited = entry.uncredited.saturating_add(bytes.len() as u32);
         let unread = self.is_behind() || self.session.backlog_bytes(key) > 0;
         let after = if unread && entry.stream.held() + bytes.len() > 0 {
             entry.stream.hold(bytes);
-            entry.uncredited = entry.uncredited.saturating_add(credit);
             After::BlockedOnPeer
         } else {
             let waits = entry.stream.pending().is_some();
             let after = entry.stream.serve(&mut self.turn, &mut self.session, key, bytes, now, cx);
             // Buffered bytes are not credited to the window, so the window limits the memory that a stream can occupy.
-            if waits || matches!(after, After::BlockedOnPeer | After::LargePending) {
-                entry.uncredited = entry.uncredited.saturating_add(credit);
-            } else {
-                let used = std::mem::take(&mut entry.uncredited).saturating_add(credit);
-                self.session.consumed(key, used as usize);
+            if !waits && !matches!(after, After::BlockedOnPeer | After::LargePending) {
+                self.credit(key, &mut entry);
             }
             after
         };
@@ -474,10 +440,12 @@ where
             self.forget_closed_streams();
             self.slow.push_back((since, key));
         }
+        let has_begun_request = entry.stream.is_in_first_window();
         if let Some(slot) = self.session.get_mut(key) {
             *slot = entry;
         }
         match after {
+            After::Wait if has_begun_request => self.refuse_if_full(key),
             After::Close => self.close(key),
             After::LargePending => self.queue_large(key),
             After::Wait | After::BlockedOnPeer | After::Pending(_) => {}
@@ -566,7 +534,9 @@ where
             }
             entry.stream.close();
             let dropped = std::mem::take(&mut entry.uncredited);
+            let piped = std::mem::take(&mut entry.piped);
             self.session.consumed(key, dropped as usize);
+            self.release_memory(key, piped);
         }
         self.session.finish(key);
     }
@@ -581,7 +551,9 @@ where
             self.flush(now, cx)?;
         }
         let unsent = self.unsent.deadline(self.turn.server.limits.write_timeout);
-        let next = [slow, unsent, self.session.poll_timeout(), self.waiting_until(now), self.go_away.deadline()];
+        let memory = self.turn.memory.as_ref().and_then(|gate| gate.next_check());
+        let next =
+            [slow, unsent, memory, self.session.poll_timeout(), self.waiting_until(now), self.go_away.deadline()];
         if self.timer.poll(next.into_iter().flatten().min(), cx) {
             cx.waker().wake_by_ref();
         }

@@ -9,12 +9,14 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_budget::connection_turn_is_over;
+use proconsul_msgpack::GoStr;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
     Connection, Description, End, OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, RpcService, Server, Stop,
     buffers::Buffers,
     lingering_close::LingeringClose,
+    memory::HALF_WINDOW_BYTES,
     output::Unsent,
     stream::{Stream, spend_on_buffering},
     timer::Timer,
@@ -153,6 +155,7 @@ where
         }
         self.turn.large_answers.begin_turn();
         self.take_answers(&mut buffers.output, now, cx);
+        self.refuse_stalled(&mut buffers.output, now);
         for read in 0.. {
             self.unsent.write(&mut self.io, &mut buffers.output, now, cx)?;
             if self.pump(&mut buffers.output).is_some() {
@@ -172,6 +175,9 @@ where
                     self.long_reply = Bytes::new();
                 }
                 continue;
+            }
+            if self.waits_for_memory(now, cx) {
+                break;
             }
             let deferred = self.stream.is_deferred();
             let may_go_on = if deferred { self.unsent.len() < OUTPUT_BYTES_STOP_SERVING } else { self.may_read() };
@@ -246,6 +252,35 @@ where
         Some(())
     }
 
+    /// Charges the held bytes to the server's memory, and returns true if the rest of a large request has to wait in the socket.
+    fn waits_for_memory(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
+        let Some(gate) = &mut self.turn.memory else { return false };
+        gate.charge(self.stream.held());
+        gate.is_check_due(self.stream.held() > 0, now);
+        let is_large = self.stream.unfinished().is_some_and(|(_, bytes)| bytes >= HALF_WINDOW_BYTES);
+        if is_large {
+            gate.holds_back(());
+        } else if self.stream.is_closed() {
+            gate.leave(());
+        }
+        gate.admit(cx);
+        gate.is_waiting(())
+    }
+
+    /// Refuses a request that does not move while the server's memory is tight.
+    fn refuse_stalled(&mut self, output: &mut Vec<u8>, now: Instant) {
+        let Some(gate) = &mut self.turn.memory else { return };
+        if gate.is_waiting(()) {
+            self.stream.restart_timeout(now);
+        }
+        let sending = self.stream.unfinished().map(|request| ((), request));
+        if gate.is_check_due(sending.is_some(), now) && !gate.stalled(sending.into_iter(), now).is_empty() {
+            let text = GoStr::from(gate.bound.stalled_text.as_str());
+            let mut sink = Output { bytes: output, unsent: self.unsent.len(), long_reply: &mut self.long_reply };
+            self.stream.give_up(&mut self.turn, &mut sink, (), text);
+        }
+    }
+
     /// A call that has taken over the stream has no limit: without yamux, a full socket is its back pressure.
     fn write_timeout(&self) -> Option<std::time::Duration> {
         (!self.turn.calls.has_pipes()).then_some(self.turn.server.limits.write_timeout)
@@ -304,8 +339,11 @@ where
         if request.is_some_and(|deadline| deadline <= now) {
             return Poll::Ready(Err(End::SlowRequest { limit }));
         }
-        let next =
-            [request, self.write_timeout().and_then(|limit| self.unsent.deadline(limit))].into_iter().flatten().min();
+        let memory = self.turn.memory.as_ref().and_then(|gate| gate.next_check());
+        let next = [request, memory, self.write_timeout().and_then(|limit| self.unsent.deadline(limit))]
+            .into_iter()
+            .flatten()
+            .min();
         if self.timer.poll(next, cx) {
             cx.waker().wake_by_ref();
         }

@@ -8,6 +8,7 @@ use proconsul_msgpack::GoStr;
 use super::{
     RpcService, StreamDescription,
     calls::Calls,
+    memory::Unfinished,
     turn::{After, AnswerSink, Turn},
 };
 use crate::{Answer, BODY_BYTES_MAX, Fault, Intake, lending};
@@ -18,6 +19,8 @@ pub(super) struct Stream {
     intake: Intake,
     /// Bytes that have arrived and are not used yet: the beginning of a request, or requests behind the pending one.
     held: Vec<u8>,
+    /// Memory of the header that `intake` keeps until its body is complete.
+    header_bytes: u32,
     /// Length of the incomplete body when it was last checked for errors.
     probed: u32,
     /// Number of calls so far, and of those answered with an error.
@@ -61,9 +64,24 @@ pub(super) fn spend_on_buffering(held_before: usize, held: usize) {
 }
 
 impl Stream {
-    /// Returns the number of held bytes.
+    /// Returns the number of held bytes, with what the header of an incomplete request takes in memory.
     pub(super) fn held(&self) -> usize {
-        self.held.len()
+        self.held.len() + self.header_bytes as usize
+    }
+
+    /// Returns the incomplete request.
+    pub(super) fn unfinished(&self) -> Option<Unfinished> {
+        self.since.map(|since| (since, self.held()))
+    }
+
+    /// Returns true if a request has its header, and so little of its body that it may not have needed a window update yet.
+    pub(super) fn is_in_first_window(&self) -> bool {
+        self.intake.method_in_body().is_some() && self.held.len() <= proconsul_yamux::INITIAL_WINDOW_BYTES as usize
+    }
+
+    /// Lets the read timeout of the incomplete request begin again.
+    pub(super) fn restart_timeout(&mut self, now: Instant) {
+        self.since = self.since.map(|_| now);
     }
 
     /// Returns the start of the incomplete request.
@@ -89,6 +107,8 @@ impl Stream {
     /// Ends reading and answering, and frees the held bytes.
     pub(super) fn close(&mut self) {
         self.intake.closed();
+        *self.intake.additions() = None;
+        self.header_bytes = 0;
         (self.held, self.since, self.pending, self.deferred) = (Vec::new(), None, None, false);
     }
 
@@ -234,6 +254,7 @@ impl Stream {
                 self.held = held;
             }
         }
+        self.header_bytes = self.intake.additions().as_ref().map_or(0, |additions| additions.memory_bytes() as u32);
         self.deferred = matches!(after, After::BlockedOnPeer | After::LargePending);
         // The read timeout does not run for a request that the server put off.
         let timed = self.intake.is_partial(self.held.len()) && !self.deferred;

@@ -2,6 +2,7 @@
 use std::{
     borrow::Cow,
     future::Future,
+    hash::Hash,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     sync::Arc,
@@ -23,6 +24,7 @@ use super::{
     large_answers::{LARGE_ANSWER_BYTES, LargeAnswers},
     late_encoding::LateEncoding,
     lookahead::Lookahead,
+    memory::MemoryGate,
     spans,
 };
 use crate::{
@@ -56,7 +58,7 @@ fn shortened(text: &[u8]) -> Cow<'_, [u8]> {
 /// Output of a connection, with or without yamux.
 pub(super) trait AnswerSink {
     /// Key of a stream of the connection.
-    type Stream: Copy;
+    type Stream: Copy + Eq + Hash;
 
     /// Returns the stream's ID on the wire, if streams have one.
     fn id(&self, stream: Self::Stream) -> Option<u32>;
@@ -100,6 +102,7 @@ pub(super) struct Turn<S, F, K> {
     pub(super) large_answers: LargeAnswers,
     pub(super) account: Account,
     pub(super) lookahead: Lookahead,
+    pub(super) memory: Option<Box<MemoryGate<K>>>,
     asked_hops: AskedHops,
     /// Number of whole requests so far, and of calls answered with an error.
     pub(super) served: u64,
@@ -125,10 +128,11 @@ impl<S, F, K> Turn<S, F, K>
 where
     S: RpcService<F>,
     F: Future<Output = Result<Answer, Fault>> + Unpin,
-    K: Copy,
+    K: Copy + Eq + Hash,
 {
     pub(super) fn new(server: Server<S>, connection: Arc<Connection>) -> Self {
         Self {
+            memory: server.memory.as_ref().map(MemoryGate::new),
             server,
             connection,
             calls: Calls::default(),
@@ -194,18 +198,7 @@ where
                     let to = To { stream, seq, method: row };
                     let waiting = sink.waiting();
                     let call = Call { info, body };
-                    let answered = match intake.additions().take() {
-                        None => self.call(sink, to, call, cx),
-                        Some(additions) => {
-                            let _trace = self.enter_trace(&additions, sink.id(stream), seq);
-                            let context = CallContext { additions, peer: self.connection.peer() };
-                            let (answered, context) = context.lend(|| self.call(sink, to, call, cx));
-                            // Only a call that is passed again needs its header once more. An idle stream keeps no token.
-                            *intake.additions() =
-                                context.filter(|_| answered == Answered::ReadOn).map(|it| it.additions);
-                            answered
-                        }
-                    };
+                    let answered = self.call_in_context(sink, to, call, intake.additions(), cx);
                     self.large_answers.answered(method, sink.waiting().saturating_sub(waiting));
                     match answered {
                         Answered::Open => intake.answered(),
@@ -223,6 +216,28 @@ where
                 }
             }
         }
+    }
+
+    /// Makes a call with its [`CallContext`]. Most of Consul's calls have none.
+    #[inline]
+    fn call_in_context<L: AnswerSink<Stream = K>>(
+        &mut self,
+        sink: &mut L,
+        to: To<K>,
+        call: Call<'_>,
+        additions: &mut Option<Box<Additions>>,
+        cx: &mut Context<'_>,
+    ) -> Answered {
+        let admission = self.memory.as_mut().and_then(|gate| gate.leave(to.stream));
+        if additions.is_none() && admission.is_none() {
+            return self.call(sink, to, call, cx);
+        }
+        let _trace = additions.as_ref().and_then(|additions| self.enter_trace(additions, sink.id(to.stream), to.seq));
+        let context = CallContext { additions: additions.take(), admission, peer: self.connection.peer() };
+        let (answered, context) = context.lend(|| self.call(sink, to, call, cx));
+        // Only a call that is passed again needs its header once more. An idle stream keeps no token.
+        *additions = context.filter(|_| answered == Answered::ReadOn).and_then(|context| context.additions);
+        answered
     }
 
     /// Makes the caller's trace the current one, if its header names a valid one.

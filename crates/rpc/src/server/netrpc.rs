@@ -7,6 +7,7 @@
 //!
 //! The second line is one future. An inline method leaves it to the connection to poll, and every other method spawns it. The deadline and
 //! the caller's cancellation act in the connection's task, so they do not wait for a handler that computes.
+mod memory; // charges calls to the server's bound on memory
 mod request; // a request on its way through the layers
 mod streams; // calls with streams
 
@@ -30,7 +31,10 @@ use tower_layer::Layer;
 
 pub(super) use self::request::{NetRpcRequest, OwnFailure};
 pub use self::streams::Requests;
-use self::streams::{Allowance, StreamCall};
+use self::{
+    memory::{AllowanceWhenFull, CallCharge},
+    streams::{Allowance, StreamCall},
+};
 use crate::{
     BuildError, Context, Incoming, Limits, MESSAGE_BYTES_MAX, Method, Next, Schema,
     context::Caller,
@@ -123,7 +127,7 @@ impl NetRpc {
         let handlers = methods.into_iter().map(Arc::new).collect();
         let registry = Registry::new(rows, Listener::Rpc).for_own_services(settings.message_bytes_max);
         Ok(Self {
-            server: Server::new((), Arc::new(registry), limits),
+            server: Server::new((), Arc::new(registry), limits).with_memory(memory::bound(&settings)),
             stack: StackLayer::new(rows.len(), RpcType::NetRpc, Arc::default(), Arc::default()),
             methods: Arc::new(Methods { handlers, settings, is_serving, layers, stop }),
         })
@@ -131,7 +135,12 @@ impl NetRpc {
 
     /// Returns the server for the connection of `caller`.
     pub(super) fn server_for(&self, caller: Caller) -> Server<Trace<Stack<Dispatch>>> {
-        let stack = self.stack.layer(Dispatch { methods: Arc::clone(&self.methods), caller, allowance: None });
+        let stack = self.stack.layer(Dispatch {
+            methods: Arc::clone(&self.methods),
+            caller,
+            allowance: None,
+            when_full: Default::default(),
+        });
         self.server.with_service(TraceLayer::new(RpcType::NetRpc).layer(stack))
     }
 }
@@ -167,6 +176,7 @@ pub(super) struct Dispatch {
     caller: Caller,
     /// Made at the connection's first stream.
     allowance: Option<Arc<Allowance>>,
+    when_full: AllowanceWhenFull,
 }
 
 /// The response of a call, by who polls the call. Each built-in layer moves it, so it is small.
@@ -224,9 +234,15 @@ impl Dispatch {
         };
         context.authorize().map_err(error_texts::refused)?;
         let message_bytes_max = self.methods.settings.message_bytes_max;
+        let charge = Some(CallCharge::new(&self.methods.settings.memory, &mut self.when_full, &call, &context)?);
         let body = call.body_to_keep();
-        let mut request =
-            NetRpcRequest { method: Arc::clone(method), body, requests: Requests::default(), message_bytes_max };
+        let mut request = NetRpcRequest {
+            method: Arc::clone(method),
+            body,
+            requests: Requests::default(),
+            message_bytes_max,
+            charge,
+        };
         let methods = Arc::clone(&self.methods);
         if streams != 0 {
             let allowance = self.allowance.get_or_insert_with(|| Allowance::new(&methods.settings));
@@ -273,9 +289,11 @@ impl Methods {
         request.run(self.layers.clone(), context).await
     }
 
-    async fn watch(&self, request: NetRpcRequest, context: Context) -> Result<Reply, Failure> {
+    async fn watch(&self, mut request: NetRpcRequest, context: Context) -> Result<Reply, Failure> {
+        // The body stays, and is charged, for as long as the query waits.
+        request.charge.iter_mut().for_each(CallCharge::end_admission);
         // Boxed, because this future would otherwise be most of the memory of a waiting query.
-        let run = || Box::pin(request.clone().run(self.layers.clone(), context.clone()));
+        let run = || Box::pin(request.again().run(self.layers.clone(), context.clone()));
         let subscription = match run().await? {
             Reply::Watched(subscription) if !subscription.has_news() => subscription,
             reply => return Ok(reply),

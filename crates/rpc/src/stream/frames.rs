@@ -124,6 +124,16 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
     }
 
+    /// Returns the bytes that have arrived behind the [announced](Self::announced) head.
+    pub(crate) fn arrived(&self) -> usize {
+        self.buffer.len().saturating_sub(HEAD_BYTES)
+    }
+
+    /// Waits until so many bytes have [arrived](Self::arrived).
+    pub(crate) async fn wait_for_payload(&mut self, bytes: usize) -> Result<(), FrameError> {
+        self.fill(HEAD_BYTES + bytes).await
+    }
+
     /// Waits for the next frame. Dropping the future loses nothing.
     pub async fn next(&mut self) -> Result<Frame, FrameError> {
         let bytes = self.announced().await?;

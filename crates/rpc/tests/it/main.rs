@@ -14,6 +14,7 @@ mod grpc; // tonic's services, health and reflection
 #[path = "../../examples/jobs.rs"]
 mod jobs; // the example
 mod layers; // tower on both sides
+mod netrpc_memory; // the bound on request bytes, on net/rpc
 mod options; // options of one call, and inherited deadlines
 mod schema; // schemas, and breaking changes
 mod standard; // standard MessagePack, and Python

@@ -55,8 +55,10 @@ where
             early.extend_from_slice(input);
             pipe.pump(&early, room)
         };
-        let credit = (entry.uncredited as usize).saturating_sub(pipe.unread());
+        let unread = pipe.unread();
         drop(pipe);
+        self.piped = self.piped + unread - std::mem::replace(&mut entry.piped, unread as u32) as usize;
+        let credit = (entry.uncredited as usize).saturating_sub(unread);
         entry.uncredited -= credit as u32;
         // A stream that waits only for its window needs no queue: `Event::Writable` resumes it.
         if pumped.has_more && is_behind && !std::mem::replace(&mut entry.blocked_on_peer, true) {

@@ -7,7 +7,7 @@ use proconsul_netrpc::{Arity, Fault};
 use proconsul_router::ErrorChain;
 use serde::de::DeserializeOwned;
 
-use super::Requests;
+use super::{Requests, memory::CallCharge};
 use crate::{
     Context, Incoming, Method, Next, Response, Result, error_texts,
     layers::{Reply, Stopped},
@@ -15,18 +15,29 @@ use crate::{
     server::incoming::Request,
 };
 
-#[derive(Clone)]
 pub(crate) struct NetRpcRequest {
     pub(super) method: Arc<Method>,
     pub(super) body: Bytes,
     pub(super) requests: Requests,
     pub(super) message_bytes_max: usize,
+    pub(super) charge: Option<CallCharge>,
 }
 
 /// The error with which a request has returned into the layers. Only this error passes them unchanged.
 pub(crate) type OwnFailure = Arc<Mutex<Option<Failure>>>;
 
 impl NetRpcRequest {
+    /// Returns the request for one run of a watch's handler. It shares the body, so it has no charge of its own.
+    pub(super) fn again(&self) -> Self {
+        Self {
+            method: Arc::clone(&self.method),
+            body: self.body.clone(),
+            requests: self.requests.clone(),
+            charge: None,
+            ..*self
+        }
+    }
+
     /// Gives the body the number of arguments that the method has here.
     pub(super) fn adapt(&mut self, sent: Option<Arity>) -> Result<(), Fault> {
         let Some(fits) = self.method.fits.filter(|_| !self.method.takes_as_it_is(&self.body, sent)) else {
@@ -74,9 +85,10 @@ impl NetRpcRequest {
     }
 
     async fn handle(self, context: Context) -> Result<Reply, Failure> {
-        let Self { method, body, requests, message_bytes_max } = self;
+        let Self { method, body, requests, message_bytes_max, mut charge } = self;
         let handling = (method.start)(Invocation { context, requests, message_bytes_max }, &body)?;
         drop(body);
+        charge.iter_mut().for_each(CallCharge::end_body);
         handling.await
     }
 }

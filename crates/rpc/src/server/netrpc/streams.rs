@@ -5,7 +5,7 @@
 //! end, an error or the deadline. After a complete end the stream stays open for as long as somebody holds the requests.
 use std::{
     fmt,
-    future::{pending, ready},
+    future::{pending, poll_fn, ready},
     panic::AssertUnwindSafe,
     pin::pin,
     sync::{Arc, OnceLock},
@@ -13,16 +13,15 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream};
-use proconsul_netrpc::{
-    Answer, Fault, Park, Parked, ReplyTo,
-    server::{Duplex, HELD_BYTES_MAX},
-};
+use proconsul_layers::RequestMemory;
+use proconsul_netrpc::{Answer, Fault, Park, Parked, ReplyTo, server::Duplex};
 use proconsul_trace::Span;
 use proconsul_types::{MethodRow, Rejected};
 use tokio::{
     io::AsyncWriteExt,
+    runtime::Handle,
     sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::Settings;
@@ -39,21 +38,18 @@ use crate::{
     task::OwnedTask,
 };
 
-/// Size up to which an incoming item does not count towards [`Allowance::large_items`]. The number of streams bounds these.
-const SMALL_ITEM_BYTES: usize = proconsul_yamux::INITIAL_WINDOW_BYTES as usize;
-
 /// What the streams of one connection share.
 pub(super) struct Allowance {
     streams: Arc<Semaphore>,
-    /// Bytes of the large items that are arriving.
-    large_items: Semaphore,
+    /// A handler may read its requests on a thread that has no timers.
+    runtime: Handle,
     settings: Settings,
 }
 
 impl Allowance {
     pub(super) fn new(settings: &Settings) -> Arc<Self> {
         let streams = Arc::new(Semaphore::new(settings.streams_max.min(Semaphore::MAX_PERMITS)));
-        Arc::new(Self { streams, large_items: Semaphore::new(HELD_BYTES_MAX), settings: Settings::clone(settings) })
+        Arc::new(Self { streams, runtime: Handle::current(), settings: Settings::clone(settings) })
     }
 }
 
@@ -113,10 +109,9 @@ impl Link {
             }
         };
         let bytes = frames.announced().await?;
-        let counted = if bytes > SMALL_ITEM_BYTES { u32::try_from(bytes)? } else { 0 };
-        let _room = self.allowance.large_items.try_acquire_many(counted).map_err(|_| {
-            format!("the connection receives {HELD_BYTES_MAX} bytes of large items already: send smaller items")
-        })?;
+        if bytes > RequestMemory::PROGRESS_BYTES {
+            Box::pin(self.receive_large(frames, bytes)).await?;
+        }
         match frames.next().await? {
             Frame::Item(item) => {
                 let decoded = self.codec.decode_request(&item, max);
@@ -128,6 +123,28 @@ impl Link {
             }
             Frame::ErrorValue(_) => Err("a stream of requests has no typed error".into()),
         }
+    }
+
+    /// Receives the payload of a large frame, which counts towards the server's memory until it is whole.
+    async fn receive_large(&self, frames: &mut Frames<Duplex>, bytes: usize) -> Result<()> {
+        let Allowance { settings: Settings { memory, .. }, runtime, .. } = &*self.allowance;
+        let mut charge = memory.charge();
+        while frames.arrived() < bytes {
+            let arrived = frames.arrived();
+            charge.set(arrived);
+            poll_fn(|cx| charge.poll_room(cx, bytes - arrived)).await;
+            let step = frames.wait_for_payload(bytes.min(arrived + RequestMemory::PROGRESS_BYTES));
+            let step = {
+                let _timers = runtime.enter();
+                timeout(RequestMemory::STALL, step)
+            };
+            match step.await {
+                Ok(result) => result?,
+                Err(_) if memory.is_tight() => return Err(RequestMemory::STALLED.into()),
+                Err(_) => {}
+            }
+        }
+        Ok(())
     }
 
     /// Waits for the stream. `None`: the call was cancelled before.

@@ -1,0 +1,210 @@
+//! The bound on the request bytes of a whole server, on net/rpc.
+use std::{
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{future::join_all, stream};
+use proconsul_rpc::{CallOptions, Client, Listener, Result, Server, Streaming};
+use proconsul_types::RequestSeq;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf},
+    sync::{Semaphore, mpsc},
+    time::{Instant, sleep, timeout},
+};
+use tower::limit::ConcurrencyLimitLayer;
+
+use crate::fixture::*;
+
+const MIB: usize = 1 << 20;
+const BOUND: usize = 16 * MIB;
+const SECOND: Duration = Duration::from_secs(1);
+
+#[proconsul_rpc::service]
+trait Vault {
+    async fn put(&self, content: Bytes) -> Result<usize>;
+    async fn upload(&self, parts: Streaming<Bytes>) -> Result<Streaming<usize>>;
+}
+
+/// The handlers wait until it is closed.
+impl Vault for Semaphore {
+    async fn put(&self, content: Bytes) -> Result<usize> {
+        let _closed = self.acquire().await;
+        Ok(content.len())
+    }
+
+    async fn upload(&self, mut parts: Streaming<Bytes>) -> Result<Streaming<usize>> {
+        let is_open = self.is_closed();
+        Ok(Streaming::produce(async move |lengths| {
+            if !is_open {
+                std::future::pending::<()>().await;
+            }
+            while let Some(part) = parts.message().await? {
+                lengths.send(part.len()).await;
+            }
+            Ok(())
+        }))
+    }
+}
+
+/// Counts the bytes that the server reads.
+struct Counted(DuplexStream, Arc<AtomicUsize>);
+
+impl AsyncRead for Counted {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
+        let before = into.filled().len();
+        ready!(Pin::new(&mut self.0).poll_read(cx, into))?;
+        self.1.fetch_add(into.filled().len() - before, SeqCst);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Counted {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+struct Rig {
+    _server: Server,
+    gate: Arc<Semaphore>,
+    read: Arc<AtomicUsize>,
+    accepted: mpsc::UnboundedSender<std::io::Result<Counted>>,
+}
+
+impl Rig {
+    /// Starts a server that runs one handler at a time.
+    async fn new() -> Self {
+        let gate = Arc::new(Semaphore::new(0));
+        let (accepted, mut accepting) = mpsc::unbounded_channel();
+        let builder = Server::builder().request_memory_max(BOUND).netrpc_message_bytes_max(4 * MIB);
+        let builder = builder.layer(ConcurrencyLimitLayer::new(1)).service(VaultServer::new(Arc::clone(&gate)));
+        let server = builder.listen(Listener::incoming(stream::poll_fn(move |cx| accepting.poll_recv(cx))));
+        Self { _server: server.await.unwrap(), gate, read: Arc::default(), accepted }
+    }
+
+    fn connect(&self, type_byte: u8) -> impl Future<Output = DuplexStream> + use<> {
+        let (mut near, far) = tokio::io::duplex(64 * 1024);
+        self.accepted.send(Ok(Counted(far, Arc::clone(&self.read)))).unwrap();
+        async move {
+            near.write_u8(type_byte).await.unwrap();
+            near
+        }
+    }
+
+    async fn client(&self) -> VaultClient {
+        let only = parking_lot::Mutex::new(Some(self.connect(4).await));
+        let open = move |_, _| std::future::ready(only.lock().take().ok_or(std::io::ErrorKind::NotConnected.into()));
+        let builder = Client::builder().servers(["127.0.0.1:1"]).timeout(None).hold(Duration::ZERO);
+        VaultClient::new(&builder.connect_with(open).build().await.unwrap())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn senders_are_slowed_and_not_refused_while_their_requests_wait_in_the_layers() {
+    let rig = Rig::new().await;
+    let clients = join_all((0..6).map(|_| rig.client())).await;
+    let content = Bytes::from(vec![0; 2 * MIB]);
+    let calls = join_all(clients.iter().cycle().take(18).map(|vault| vault.put(content.clone())));
+    let opening = async {
+        // Longer than the time for one request.
+        sleep(MINUTE * 3).await;
+        // One handler has taken its argument.
+        assert!(rig.read.load(SeqCst) < BOUND + content.len(), "{}", rig.read.load(SeqCst));
+        rig.gate.close();
+    };
+    for stored in tokio::join!(calls, opening).0 {
+        assert_eq!(stored.unwrap(), content.len());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_do_not_move_are_refused_only_while_memory_is_tight() {
+    let mut request = Vec::new();
+    proconsul_netrpc::write_request_header(&mut request, "Vault.Put", RequestSeq(1), None);
+    request.extend(proconsul_msgpack::to_vec(&Bytes::from(vec![0; 3 * MIB])).unwrap());
+    request.pop();
+    for type_byte in [0, 4] {
+        let rig = Rig::new().await;
+        rig.gate.close();
+        let stall = async || {
+            let socket = rig.connect(type_byte).await;
+            let mut io: Box<dyn proconsul_router::Io> = if type_byte == 0 {
+                Box::new(socket)
+            } else {
+                let config = proconsul_yamux::Config::default();
+                let (control, _, driver) =
+                    proconsul_yamux::Connection::new(socket, proconsul_yamux::Side::Client, config);
+                tokio::spawn(driver);
+                Box::new(control.open().await.unwrap())
+            };
+            io.write_all(&request).await.unwrap();
+            let mut response = Vec::new();
+            io.read_to_end(&mut response).await.unwrap();
+            String::from_utf8_lossy(&response).into_owned()
+        };
+        assert!(timeout(SECOND * 30, stall()).await.is_err());
+
+        let began = Instant::now();
+        let honest = async {
+            sleep(SECOND).await;
+            assert_eq!(rig.client().await.put(vec![0; 3 * MIB].into()).await.unwrap(), 3 * MIB);
+            assert!(began.elapsed() < SECOND * 20, "{:?}", began.elapsed());
+        };
+        let (stalled, ()) = tokio::join!(join_all((0..5).map(|_| timeout(SECOND * 30, stall()))), honest);
+        let refusals: Vec<_> = stalled.into_iter().flatten().collect();
+        assert!(!refusals.is_empty() && refusals.iter().all(|text| text.contains("has stalled")), "{refusals:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn headers_count_at_their_real_size_and_only_their_connection_is_refused_at_the_bound() {
+    let rig = Rig::new().await;
+    let options = (0..150).fold(CallOptions::new(), |options, key| options.metadata(key.to_string(), ""));
+    let greedy = rig.client().await.with_options(options);
+    let modest = rig.client().await;
+    let flood = join_all((0..1200).map(|_| greedy.put(Bytes::new())));
+    let opening = async {
+        sleep(SECOND * 10).await;
+        assert!(rig.read.load(SeqCst) < BOUND / 10, "they are small on the wire");
+        tokio::join!(modest.put(Bytes::new()), async {
+            sleep(SECOND).await;
+            rig.gate.close();
+        })
+    };
+    let (flood, (stored, ())) = tokio::join!(flood, opening);
+    stored.unwrap();
+    let refused: Vec<_> = flood.into_iter().filter(Result::is_err).collect();
+    assert!((100..400).contains(&refused.len()), "{}", refused.len());
+    refused.into_iter().for_each(|result| assert_not_run(result, "request_memory_max"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_uploads_count_and_leave_room_for_another_connection() {
+    let rig = Rig::new().await;
+    let greedy = rig.client().await;
+    let parts = |count, bytes| Streaming::of(std::iter::repeat_n(Bytes::from(vec![0; bytes]), count));
+    let _unread = join_all((0..120).map(|_| greedy.upload(parts(100, 10_000)))).await;
+    sleep(SECOND * 5).await;
+    assert!((BOUND..BOUND + 2 * MIB).contains(&rig.read.load(SeqCst)), "{}", rig.read.load(SeqCst));
+
+    rig.gate.close();
+    let mut lengths = rig.client().await.upload(parts(2, MIB)).await.unwrap();
+    for expected in [Some(MIB), Some(MIB), None] {
+        assert_eq!(timeout(SECOND * 5, lengths.message()).await.unwrap().unwrap(), expected);
+    }
+}
