@@ -1,8 +1,9 @@
 //! The task of a connection: it moves bytes between the socket and the [`Session`], and runs the calls.
 //!
 //! Each time the task is polled is a turn, and a turn consists of rounds. A round reads once, advances every call that can go on, and
-//! writes once. The buffers belong to the thread, so an idle connection holds none.
-mod age; // limit on the age of a connection
+//! writes once. A new call begins only when the socket has been read empty, so a request whose cancellation has arrived does not begin.
+//! The buffers belong to the thread, so an idle connection holds none.
+mod age; // limits on the age and the idle time of a connection
 mod calls; // calls of one connection
 mod request_body; // bodies of requests
 mod response; // sending of a response
@@ -20,6 +21,7 @@ use std::{
 
 use proconsul_budget::{Account, connection_turn_is_over};
 use proconsul_http2::socket::{Writer, with_read_buffer};
+use proconsul_layers::{MemoryCharge, RequestMemory};
 use proconsul_types::Stop;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -29,14 +31,18 @@ use tokio::{
 
 use crate::{
     Connection, ConnectionError, Surface,
-    http2::{BACKLOG_BYTES_STOP_SERVING, Session},
+    http2::{BACKLOG_BYTES_STOP_SERVING, Pressure, Session},
 };
-use age::AgeLimit;
+use age::{AgeLimit, IdleLimit};
 use calls::Calls;
-pub(crate) use {request_body::BodyReader, wakeups::Wakeups};
+pub(crate) use wakeups::Wakeups;
 
 /// Unwritten bytes from which on nothing is read. A client that stays there fails its keepalive.
 const BACKLOG_BYTES_STOP_READING: usize = 1024 * 1024;
+/// Bytes that are read ahead of a new request at most, so that a client that never pauses is served.
+const READ_AHEAD_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Bytes that each read counts at least towards [`READ_AHEAD_BYTES_MAX`].
+const READ_BYTES_MIN: usize = 4 * 1024;
 /// Rounds of one turn at most. Then the task yields to others.
 const ROUNDS_MAX: usize = 16;
 /// Steps of calls in one turn at most.
@@ -61,10 +67,23 @@ pub(crate) struct Driver {
     account: Account,
     /// Bytes that were read, and that the session has left for the next turn.
     unprocessed: Vec<u8>,
+    /// Bytes that were read since the oldest request that has not begun.
+    read_ahead: usize,
+    /// What the session holds of an application's memory.
+    memory: Option<Box<SessionMemory>>,
     writer: Writer,
+    /// The last write found the socket full.
+    is_socket_full: bool,
     timer: Timer,
     age: Option<Box<AgeLimit>>,
+    idle: Option<Box<IdleLimit>>,
     closing: Option<Box<Closing>>,
+}
+
+struct SessionMemory {
+    charge: MemoryCharge,
+    /// The log has one line for each connection.
+    is_reported: bool,
 }
 
 /// Lingering close. TCP resets a connection that is closed with unread bytes, and the client may lose the last frames. So the server
@@ -83,10 +102,16 @@ impl Driver {
         Self {
             session,
             age: AgeLimit::new(&surface.settings),
+            idle: IdleLimit::new(&surface.settings),
+            memory: surface
+                .memory()
+                .map(|memory| Box::new(SessionMemory { charge: memory.charge(), is_reported: false })),
             calls: Calls::new(connection, surface, wakeups),
             account: Account::default(),
             unprocessed: Vec::new(),
+            read_ahead: 0,
             writer: Writer::default(),
+            is_socket_full: false,
             timer: Timer::default(),
             closing: None,
         }
@@ -107,6 +132,9 @@ impl Driver {
         let serving = self.account.begin_turn();
         let polled = with_read_buffer(|input| self.turn(io, input, begun, cx));
         self.account = serving.end();
+        if let Some(memory) = &mut self.memory {
+            memory.charge.set(self.session.held_bytes());
+        }
         let output = &mut self.session.output().frames;
         if borrows_output {
             let backlog = output.clone();
@@ -128,6 +156,10 @@ impl Driver {
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), ConnectionError>> {
         self.calls.wakeups().begin_turn();
+        if self.calls.expects_more_responses() {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         if self.closing.is_none() {
             let result = ready!(self.serve(io, input, begun, cx));
             self.calls.clear();
@@ -159,6 +191,10 @@ impl Driver {
             if is_readable && self.backlog() < BACKLOG_BYTES_STOP_READING {
                 match self.poll_receive(io, input, cx)? {
                     Poll::Ready(0) => return Poll::Ready(Ok(())),
+                    Poll::Ready(count) if self.reads_ahead(count) => match self.unprocessed.is_empty() {
+                        true => continue,
+                        false => break,
+                    },
                     Poll::Ready(_) => {}
                     Poll::Pending => is_readable = false,
                 }
@@ -175,6 +211,15 @@ impl Driver {
             while self.can_serve() && self.session.is_congested() == was_congested && !is_turn_over(steps) {
                 self.calls.step(&mut self.session);
                 steps += 1;
+            }
+            if !self.session.has_new_requests() {
+                self.read_ahead = 0;
+            }
+            if self.idle.as_mut().is_some_and(|idle| idle.poll(self.session.idle_after(), cx)) {
+                self.idle = None;
+                self.drain("max_idle", begun)?;
+                // The next round sets the timer for the final `GOAWAY`.
+                continue;
             }
             if self.poll_write(io, cx)?.is_ready() && self.session.is_finished() {
                 return Poll::Ready(Ok(()));
@@ -194,14 +239,36 @@ impl Driver {
     fn check_stop(&mut self, begun: &dyn Fn() -> bool, cx: &mut Context<'_>) -> Result<(), ConnectionError> {
         let by_age = self.age.as_mut().map_or(Stop::No, |age| age.poll(cx));
         match std::cmp::max_by_key(by_age, self.calls.connection().requested_stop(), |stop| *stop as u8) {
-            Stop::No => {}
-            Stop::Drain if begun() => {
-                self.session.shut_down();
-                self.calls.stop_streams();
-            }
-            Stop::Drain | Stop::Now => return Err(ConnectionError::Stopped),
+            Stop::No => Ok(()),
+            Stop::Drain => self.drain(if by_age == Stop::No { "" } else { "max_age" }, begun),
+            Stop::Now => Err(ConnectionError::Stopped),
         }
+    }
+
+    /// Begins a graceful stop, unless it has begun. A connection without a preface has no calls to wait for.
+    fn drain(&mut self, reason: &str, begun: &dyn Fn() -> bool) -> Result<(), ConnectionError> {
+        if !begun() {
+            return Err(ConnectionError::Stopped);
+        }
+        self.session.drain(reason, Instant::now().into_std());
+        self.calls.stop_streams();
         Ok(())
+    }
+
+    /// Charges what the session holds to the server's memory, and tells the session how that memory stands.
+    fn update_pressure(&mut self, now: std::time::Instant) {
+        let Some(SessionMemory { charge, is_reported }) = self.memory.as_deref_mut() else { return };
+        charge.set(self.session.held_bytes());
+        let pressure = match charge.memory() {
+            memory if memory.is_full() && charge.bytes() > RequestMemory::CONNECTION_ALLOWANCE_BYTES => Pressure::Full,
+            memory if memory.is_tight() => Pressure::Tight,
+            _ => Pressure::None,
+        };
+        if pressure == Pressure::Full && !replace(is_reported, true) {
+            let (peer, bytes) = (self.calls.connection().peer, charge.bytes());
+            tracing::warn!(%peer, bytes, "calls of a connection are refused: {}", RequestMemory::FULL);
+        }
+        self.session.set_pressure(pressure, now);
     }
 
     fn backlog(&mut self) -> usize {
@@ -210,6 +277,12 @@ impl Driver {
 
     fn can_serve(&self) -> bool {
         self.calls.has_work(&self.session)
+    }
+
+    /// Counts a read. Returns true if the next read comes before any call, because it may bring the cancellation of a new request.
+    fn reads_ahead(&mut self, bytes: usize) -> bool {
+        self.read_ahead = self.read_ahead.saturating_add(bytes.max(READ_BYTES_MIN));
+        self.session.has_new_requests() && self.read_ahead < READ_AHEAD_BYTES_MAX
     }
 
     /// Passes the next bytes of the client to the session, and returns their number. Zero: the client has closed the connection.
@@ -224,14 +297,22 @@ impl Driver {
             ready!(Pin::new(io).poll_read(cx, &mut buffer))?;
         }
         let bytes = if unprocessed.is_empty() { buffer.filled() } else { &unprocessed };
-        let taken = self.session.receive(bytes, Instant::now().into_std(), &mut |event| self.calls.handle(event))?;
+        let now = Instant::now().into_std();
+        self.update_pressure(now);
+        let taken = self.session.receive(bytes, now, &mut |event| self.calls.handle(event))?;
         self.unprocessed = bytes[taken..].to_vec();
         Poll::Ready(Ok(bytes.len()))
     }
 
     /// Writes and flushes the session's output.
     fn poll_write(&mut self, io: &mut dyn Transport, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.writer.poll_write(io, self.session.output(), cx)
+        let backlog = self.backlog();
+        let polled = self.writer.poll_write(io, self.session.output(), cx);
+        // A socket with room takes bytes whether or not the client lives.
+        if replace(&mut self.is_socket_full, polled.is_pending()) && self.backlog() < backlog {
+            self.session.client_has_read(Instant::now().into_std());
+        }
+        polled
     }
 
     /// Closes the connection step by step. It is ready when the connection may be dropped.

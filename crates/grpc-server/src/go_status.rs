@@ -10,7 +10,8 @@ use tonic::{Code, Status};
 pub const UNREADABLE: &str = "proto:\u{a0}cannot parse invalid wire-format data";
 
 /// Status for an unknown service.
-pub(crate) fn unknown_service(service: &str) -> Status {
+#[doc(hidden)]
+pub fn unknown_service(service: &str) -> Status {
     Status::unimplemented(format!("unknown service {service}"))
 }
 

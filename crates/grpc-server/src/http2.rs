@@ -14,9 +14,11 @@ use proconsul_http2::{frame, hpack};
 
 pub use frame::{ErrorCode, PREFACE, Violation};
 pub(crate) use limits::{
-    APPLICATION_WINDOW_BYTES, BACKLOG_BYTES_STOP_SERVING, INITIAL_WINDOW_BYTES, RECEIVE_WINDOW_BYTES, WINDOW_BYTES_MAX,
+    APPLICATION_UNREAD_BYTES_MAX, APPLICATION_WINDOW_BYTES, BACKLOG_BYTES_STOP_SERVING, INITIAL_WINDOW_BYTES,
+    RECEIVE_WINDOW_BYTES, WINDOW_BYTES_MAX,
 };
 pub use limits::{HEADER_LIST_BYTES_MAX, PENDING_RESETS_MAX};
 pub use liveness::{KEEPALIVE_INTERVAL, KeepaliveTimeout};
 pub use pings::{CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, CLIENT_PING_STRIKES_MAX};
+pub(crate) use session::Pressure;
 pub use session::{Event, NewRequest, Session};

@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 mod answer; // answers and refusals of calls
+mod application; // the services of a program other than Consul
 mod builtin; // health and reflection in the method table
 mod call; // calls, and the services that answer them
 mod connection; // the shared handle of a connection
@@ -14,9 +15,12 @@ mod long_status; // shortens a status that repeats a large request
 mod mark; // metadata that says who has made a status
 mod message_buffer; // large requests, until they are complete
 mod method_filter; // methods that one connection may call
+mod own_task; // the user's part of a call, in a task
+mod paced; // an unfinished message under the server's bound on memory
 #[cfg(feature = "reflection")]
 mod reflection; // the reflection service
 mod request_headers; // checks of a request's headers
+mod rules; // what differs between Consul and an application
 mod settings; // settings of connections
 mod surface; // services behind one kind of connection
 mod timeout; // the header `grpc-timeout`
@@ -25,6 +29,8 @@ mod unfinished; // bound on unfinished messages
 mod whole_service; // rows for services without a table
 
 pub use answer::{Answer, Refusal};
+#[doc(hidden)]
+pub use application::{Application, IsInline};
 pub use builtin::BUILTIN_METHODS;
 pub use call::{GrpcCall, Handler, Peer};
 pub use connection::{CallDescription, Connection, EXTERNAL_KEEPALIVE_TIMEOUT, KEEPALIVE_TIMEOUT};
@@ -42,6 +48,8 @@ pub use message_buffer::PASSED_ON_BYTES_MAX;
 pub use method_filter::MethodFilter;
 #[cfg(feature = "reflection")]
 pub use reflection::reflection;
+#[doc(hidden)]
+pub use request_headers::is_grpc_web;
 pub use settings::GrpcServerSettings;
 pub use surface::{
     EXTERNAL_MESSAGE_BYTES_MAX, EXTERNAL_STREAMS_MAX, INTERNAL_MESSAGE_BYTES_MAX, INTERNAL_STREAMS_MAX, Surface,

@@ -6,10 +6,11 @@ use std::{
     collections::VecDeque,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
+use http::request::Parts;
 use http_body::{Frame, SizeHint};
 use proconsul_budget::{LARGE_REQUEST_BYTES, poll_move_to_pool, spend_on_bytes};
 use proconsul_types::GRPC_PREFIX_BYTES;
@@ -17,17 +18,13 @@ use tonic::{Status, body::Body};
 
 use crate::{
     Surface,
-    driver::BodyReader,
-    settings::Rules,
+    paced::PacedMessage,
+    request_headers::is_grpc_web_text,
     unfinished::{UnfinishedMessage, UnfinishedMessages},
 };
 
 /// Longest message, in bytes, that is passed on in pieces as they come. A longer one is buffered until it is complete.
 pub const PASSED_ON_BYTES_MAX: usize = 16 * 1024;
-
-/// Length from which an application's message is always decoded on the pool. Most shorter messages are decoded in less time than the move
-/// takes, so they are timed instead: once a call has overrun its turn, the connection's calls of that service start on the pool.
-const TIMED_BYTES_MAX: usize = 4 * LARGE_REQUEST_BYTES;
 
 /// Buffers the bytes of one request, in front of a decoder of messages of at most `max` bytes.
 #[derive(Debug)]
@@ -42,6 +39,12 @@ struct MessageBuffer {
     released: usize,
     /// Bytes still to come of a message that is passed on in pieces.
     unbuffered: usize,
+    /// Length of that message with its prefix.
+    unbuffered_whole: usize,
+    /// Number of messages that have been released completely.
+    completed: usize,
+    /// The request is base64, so it has no prefixes to read. It is passed on in pieces, as one message of the largest size.
+    is_text: bool,
     /// The decoder has taken bytes.
     has_begun: bool,
     ended: bool,
@@ -56,9 +59,18 @@ impl MessageBuffer {
             len: 0,
             released: 0,
             unbuffered: 0,
+            unbuffered_whole: 0,
+            completed: 0,
+            is_text: false,
             has_begun: false,
             ended: false,
         }
+    }
+
+    /// Makes the buffer one for a request in base64.
+    fn for_text(self) -> Self {
+        let whole = (GRPC_PREFIX_BYTES + self.max).div_ceil(3) * 4;
+        Self { is_text: true, unbuffered: whole, unbuffered_whole: whole, ..self }
     }
 
     /// Appends received bytes.
@@ -70,6 +82,7 @@ impl MessageBuffer {
         let unbuffered = self.unbuffered.min(bytes.len());
         self.unbuffered -= unbuffered;
         self.released += unbuffered;
+        self.completed += usize::from(unbuffered > 0 && self.unbuffered == 0);
         self.pieces.push_back(bytes);
         self.release();
     }
@@ -99,6 +112,10 @@ impl MessageBuffer {
 
     /// Releases complete messages, and the pieces of those that are short or too long for the decoder.
     fn release(&mut self) {
+        if self.is_text {
+            self.released = if self.enforces_max { self.released } else { self.len };
+            return;
+        }
         while self.unbuffered == 0 && !self.ended {
             let Some(declared) = self.declared() else { return };
             let whole = GRPC_PREFIX_BYTES + declared;
@@ -107,9 +124,10 @@ impl MessageBuffer {
                 return;
             } else if here >= whole {
                 self.released += whole;
+                self.completed += 1;
             } else if declared <= PASSED_ON_BYTES_MAX || declared > self.max {
                 self.released += here;
-                self.unbuffered = whole - here;
+                (self.unbuffered, self.unbuffered_whole) = (whole - here, whole);
             } else {
                 return;
             }
@@ -118,6 +136,10 @@ impl MessageBuffer {
 
     /// Rejects the next message if it exceeds a limit that is enforced here.
     fn check_size(&self) -> Result<(), Status> {
+        if self.is_text && self.buffered() > 0 {
+            let text = format!("the request exceeds the server's `max_request_message_size` of {} bytes", self.max);
+            return Err(Status::resource_exhausted(text));
+        }
         match self.declared().filter(|declared| self.enforces_max && *declared > self.max) {
             Some(declared) => Err(Status::resource_exhausted(format!(
                 "the request message has {declared} bytes, and the server's `max_request_message_size` is {}",
@@ -130,6 +152,17 @@ impl MessageBuffer {
     /// Counts the bytes that wait for the rest of their message.
     fn buffered(&self) -> usize {
         self.len - self.released
+    }
+
+    /// Returns the bytes that have arrived of an unfinished large message, here or in the decoder, and the bytes that it lacks.
+    fn unfinished(&self) -> Option<(usize, usize)> {
+        let (arrived, whole) = match self.unbuffered {
+            0 if self.is_text => return None,
+            0 => (self.buffered(), GRPC_PREFIX_BYTES + self.declared()?),
+            missing => (self.unbuffered_whole - missing, self.unbuffered_whole),
+        };
+        let is_large = if self.is_text { arrived } else { whole } > GRPC_PREFIX_BYTES + PASSED_ON_BYTES_MAX;
+        (is_large && !self.ended).then(|| (arrived, whole.saturating_sub(arrived)))
     }
 
     /// Reads the message length from the first prefix that is not released. `None`: the prefix is incomplete.
@@ -153,34 +186,72 @@ impl MessageBuffer {
 }
 
 /// Request body behind a [`MessageBuffer`].
-pub(crate) struct BufferedBody {
-    inner: BodyReader,
+pub(crate) struct BufferedBody<B> {
+    inner: B,
     buffer: MessageBuffer,
-    unfinished: UnfinishedMessage,
-    /// Length from which a message moves its call to the pool.
-    pool_bytes_min: usize,
+    bound: Bound,
+    /// An error stays, so that a body that was cut off never looks complete.
+    failure: Option<Status>,
 }
 
-impl BufferedBody {
-    pub(crate) fn wrap(inner: BodyReader, surface: &Surface, unfinished: &Arc<UnfinishedMessages>) -> Body {
+/// What limits the bytes of unfinished messages.
+enum Bound {
+    /// Each connection of Consul's ports has its own limit.
+    Connection(UnfinishedMessage),
+    Server(PacedMessage),
+}
+
+impl<B: http_body::Body<Data = Bytes, Error = Status> + Unpin + Send + 'static> BufferedBody<B> {
+    pub(crate) fn wrap(inner: B, head: &Parts, surface: &Surface, unfinished: &Arc<UnfinishedMessages>) -> Body {
         let enforces_max = surface.settings.message_bytes_max.is_some();
         let buffer = MessageBuffer { enforces_max, ..MessageBuffer::new(surface.message_bytes_max()) };
-        let pool_bytes_min = match surface.settings.rules {
-            Rules::Consul => LARGE_REQUEST_BYTES,
-            Rules::Application => TIMED_BYTES_MAX,
+        let buffer = if is_grpc_web_text(&head.headers) { buffer.for_text() } else { buffer };
+        let bound = match surface.memory() {
+            Some(memory) => Bound::Server(PacedMessage::new(memory)),
+            None => Bound::Connection(UnfinishedMessage::new(unfinished)),
         };
-        Body::new(Self { inner, buffer, pool_bytes_min, unfinished: UnfinishedMessage::new(unfinished) })
+        Body::new(Self { inner, buffer, bound, failure: None })
+    }
+
+    /// Moves the client's next bytes into the buffer, as far as the bound allows.
+    fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        let unfinished = self.buffer.unfinished();
+        match (&mut self.bound, unfinished) {
+            (Bound::Connection(message), _) => message.check()?,
+            (Bound::Server(message), Some((_, missing))) => ready!(message.poll_room(missing, cx)),
+            (Bound::Server(_), None) => {}
+        }
+        let completed = self.buffer.completed;
+        match (Pin::new(&mut self.inner).poll_frame(cx)?, &mut self.bound) {
+            // gRPC has no request trailers.
+            (Poll::Ready(Some(frame)), _) => self.buffer.push(frame.into_data().unwrap_or_default()),
+            (Poll::Ready(None), _) => self.buffer.end(),
+            (Poll::Pending, Bound::Server(message)) if unfinished.is_some() => return message.poll_stall(cx).map(Err),
+            (Poll::Pending, _) => return Poll::Pending,
+        }
+        match &mut self.bound {
+            Bound::Connection(message) => message.set_bytes(self.buffer.buffered(), cx.waker()),
+            Bound::Server(message) => {
+                let arrived = self.buffer.unfinished().map_or(0, |(arrived, _)| arrived);
+                message.set_bytes(arrived, arrived == 0 || self.buffer.completed != completed);
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
-impl http_body::Body for BufferedBody {
+impl<B: http_body::Body<Data = Bytes, Error = Status> + Unpin + Send + 'static> http_body::Body for BufferedBody<B> {
     type Data = Bytes;
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        if let Some(status) = &self.failure {
+            return Poll::Ready(Some(Err(status.clone())));
+        }
         loop {
-            if self.buffer.released >= self.pool_bytes_min {
-                std::task::ready!(poll_move_to_pool(cx));
+            // Only a call that may use the pool moves there.
+            if self.buffer.released >= LARGE_REQUEST_BYTES {
+                ready!(poll_move_to_pool(cx));
             }
             if let Some(bytes) = self.buffer.next() {
                 spend_on_bytes(bytes.len());
@@ -190,21 +261,20 @@ impl http_body::Body for BufferedBody {
                 return Poll::Ready(None);
             }
             self.buffer.check_size()?;
-            self.unfinished.check()?;
-            match std::task::ready!(self.inner.poll_bytes(cx)) {
-                None => self.buffer.end(),
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-                Some(Ok(bytes)) => {
-                    self.buffer.push(bytes);
-                    let buffered = self.buffer.buffered();
-                    self.unfinished.set_bytes(buffered, cx.waker());
+            if let Err(status) = ready!(self.poll_receive(cx)) {
+                // A handler may keep its request after this error, and must not keep the memory with it.
+                if let Bound::Server(message) = &mut self.bound {
+                    message.set_bytes(0, true);
                 }
+                self.buffer = MessageBuffer::new(0);
+                self.failure = Some(status.clone());
+                return Poll::Ready(Some(Err(status)));
             }
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.buffer.pieces.is_empty() && (self.buffer.ended || self.inner.is_end_stream())
+        self.failure.is_none() && self.buffer.pieces.is_empty() && (self.buffer.ended || self.inner.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {

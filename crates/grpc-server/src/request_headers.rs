@@ -1,11 +1,11 @@
 //! Headers of a request, checked in grpc-go's order and refused with its texts.
 use std::time::Duration;
 
-use http::{HeaderName, Method, StatusCode, header, request::Parts};
+use http::{HeaderMap, HeaderName, Method, StatusCode, Version, header, request::Parts};
 use proconsul_types::GoQuoted;
 use tonic::{Code, Status, body::Body};
 
-use crate::{settings::Rules, timeout};
+use crate::{rules::Rules, timeout};
 
 /// Response to a request whose headers make no gRPC call.
 #[derive(Debug)]
@@ -26,10 +26,10 @@ impl InvalidHeaders {
 ///
 /// # Errors
 /// They make no gRPC call.
-pub(crate) fn read(parts: &Parts, rules: Rules) -> Result<Option<Duration>, Box<InvalidHeaders>> {
+pub(crate) fn read(parts: &Parts, rules: &Rules) -> Result<Option<Duration>, Box<InvalidHeaders>> {
     let refuse = |http, code, text: String| Err(Box::new(InvalidHeaders { http, status: Status::new(code, text) }));
-    let content_type = content_type(parts);
-    if !(is_grpc(content_type) || rules == Rules::Application && is_grpc_web(content_type)) {
+    let content_type = content_type(&parts.headers);
+    if !(is_grpc(content_type) || rules.serves_grpc_web && is_grpc_web(&parts.headers)) {
         let text = format!("invalid gRPC request content-type {}", GoQuoted(&String::from_utf8_lossy(content_type)));
         return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, text);
     }
@@ -48,18 +48,29 @@ pub(crate) fn read(parts: &Parts, rules: Rules) -> Result<Option<Duration>, Box<
     Ok(timeout)
 }
 
-/// Returns true if the content type is that of gRPC or gRPC-Web.
+/// Returns true for a request in gRPC-Web, or in gRPC over HTTP/2.
 pub(crate) fn is_for_grpc(parts: &Parts) -> bool {
-    let content_type = content_type(parts);
-    is_grpc(content_type) || is_grpc_web(content_type)
+    parts.version == Version::HTTP_2 && is_grpc(content_type(&parts.headers)) || is_grpc_web(&parts.headers)
 }
 
-fn content_type(parts: &Parts) -> &[u8] {
-    parts.headers.get(header::CONTENT_TYPE).map_or(&[], |value| value.as_bytes())
+/// Returns true if a CORS preflight announces the header that clients of gRPC-Web send.
+pub(crate) fn announces_grpc_web(headers: &HeaderMap) -> bool {
+    let mut announced = headers.get_all(header::ACCESS_CONTROL_REQUEST_HEADERS).into_iter();
+    announced.any(|names| names.to_str().is_ok_and(|names| names.contains("grpc-web")))
 }
 
-fn is_grpc_web(content_type: &[u8]) -> bool {
-    content_type.starts_with(b"application/grpc-web")
+fn content_type(headers: &HeaderMap) -> &[u8] {
+    headers.get(header::CONTENT_TYPE).map_or(&[], |value| value.as_bytes())
+}
+
+/// Returns true if the content type is that of gRPC-Web, binary or as text.
+pub fn is_grpc_web(headers: &HeaderMap) -> bool {
+    content_type(headers).starts_with(b"application/grpc-web")
+}
+
+/// Returns true if the body is gRPC-Web in base64.
+pub(crate) fn is_grpc_web_text(headers: &HeaderMap) -> bool {
+    content_type(headers).starts_with(b"application/grpc-web-text")
 }
 
 /// Accepts `application/grpc`, alone or with a subtype. Every subtype means protobuf, as in grpc-go.
@@ -87,7 +98,7 @@ mod tests {
             request = request.header(*name, *value);
         }
         let (parts, ()) = request.body(()).expect("a request").into_parts();
-        read(&parts, Rules::Consul)
+        read(&parts, &Rules::CONSUL)
             .map_err(|error| (error.http.as_u16(), error.status.code(), error.status.message().to_owned()))
     }
 

@@ -1,4 +1,4 @@
-//! Settings of gRPC connections: Consul's fixed rules, and the defaults for the services of other programs.
+//! Settings of gRPC connections: Consul's, and the defaults for the services of other programs.
 use std::time::Duration;
 
 use proconsul_types::GrpcListener;
@@ -6,13 +6,19 @@ use proconsul_types::GrpcListener;
 use crate::{
     CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, EXTERNAL_KEEPALIVE_TIMEOUT, EXTERNAL_STREAMS_MAX, HEADER_LIST_BYTES_MAX,
     INTERNAL_STREAMS_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, UNFINISHED_BYTES_MAX,
-    http2::{APPLICATION_WINDOW_BYTES, INITIAL_WINDOW_BYTES, RECEIVE_WINDOW_BYTES, WINDOW_BYTES_MAX},
+    http2::{
+        APPLICATION_UNREAD_BYTES_MAX, APPLICATION_WINDOW_BYTES, INITIAL_WINDOW_BYTES, RECEIVE_WINDOW_BYTES,
+        WINDOW_BYTES_MAX,
+    },
+    rules::Rules,
 };
 
 /// Shortest keepalive interval and connection age, so that no setting floods clients with pings or reconnections.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
 /// A century. Longer times mean "never" too, and could overflow the clock.
 const PERIOD_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+/// Default keepalive interval of a server. Source: gRFC A8.
+const DEFAULT_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// Settings of a server's gRPC connections. A value outside its stated range is moved to the nearest end of that range.
 ///
@@ -27,7 +33,7 @@ const PERIOD_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct GrpcServerSettings {
-    pub(crate) rules: Rules,
+    pub(crate) rules: &'static Rules,
     pub(crate) keepalive_interval: Duration,
     pub(crate) keepalive_timeout: Duration,
     client_ping_min: Duration,
@@ -41,20 +47,16 @@ pub struct GrpcServerSettings {
     pub(crate) header_bytes_max: u32,
     pub(crate) age_max: Option<Duration>,
     pub(crate) age_grace: Option<Duration>,
-}
-
-/// Whose services a surface has. [`Surface::for_application`](crate::Surface::for_application) lists the differences.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rules {
-    Consul,
-    Application,
+    pub(crate) idle_max: Option<Duration>,
+    /// Unread request bytes of a connection, beyond which calls are reset.
+    pub(crate) unread_bytes_max: u32,
 }
 
 impl Default for GrpcServerSettings {
     fn default() -> Self {
         Self {
-            rules: Rules::Application,
-            keepalive_interval: KEEPALIVE_INTERVAL,
+            rules: &Rules::APPLICATION,
+            keepalive_interval: DEFAULT_KEEPALIVE_INTERVAL,
             keepalive_timeout: EXTERNAL_KEEPALIVE_TIMEOUT,
             client_ping_min: Duration::ZERO,
             permits_idle_pings: true,
@@ -65,13 +67,16 @@ impl Default for GrpcServerSettings {
             header_bytes_max: HEADER_LIST_BYTES_MAX,
             age_max: None,
             age_grace: None,
+            idle_max: None,
+            unread_bytes_max: APPLICATION_UNREAD_BYTES_MAX,
         }
     }
 }
 
 impl GrpcServerSettings {
-    /// Pings a client that has been silent for `interval`, and closes its connection if it stays silent for `timeout`. The defaults are
-    /// 30 s and 20 s, and each is at least 100 ms. An interval of `Duration::MAX` turns the pings off.
+    /// Pings a client that has been silent for `interval`, and closes its connection if it stays silent for `timeout`. A client that reads
+    /// a backlog of responses is not silent. The defaults are gRPC's, 2 hours and 20 s, and each is at least 100 ms. An interval of
+    /// `Duration::MAX` turns the pings off. TCP's own keepalive finds a host that has gone.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -106,8 +111,8 @@ impl GrpcServerSettings {
         Self { permits_idle_pings: permit, ..self }
     }
 
-    /// Sets the request bytes that a client may send ahead of the handler that reads them: 64 KiB to 64 MiB, and 1 MiB by default. Until
-    /// its handler begins to read, a call has 65 KiB. The calls of a connection share 128 MiB, so many calls have smaller windows.
+    /// Sets the request bytes that a client may send ahead of the handler that reads them: 64 KiB to 64 MiB, and 1 MiB by default. Windows
+    /// shrink to as little as 65 KiB while a connection has 16 MiB unread, or the server is short of memory.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -139,8 +144,8 @@ impl GrpcServerSettings {
     }
 
     /// Rejects a request message of more bytes on the wire with `RESOURCE_EXHAUSTED`, for all services: up to 256 MiB. Each generated
-    /// service also has its own limit of 4 MiB, which only its `max_decoding_message_size` raises. Messages in `grpc-web-text` cannot be
-    /// measured, so this setting rejects them.
+    /// service also has its own limit of 4 MiB, which only its `max_decoding_message_size` raises. A request in `grpc-web-text` counts
+    /// as one message, at its decoded size.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -183,11 +188,34 @@ impl GrpcServerSettings {
         Self { age_grace: Some(grace.min(PERIOD_MAX)), ..self }
     }
 
+    /// Tells a client to close a connection that has had no call for this time, which is at least 100 ms. By default it may stay.
+    ///
+    /// ```
+    /// # use proconsul_grpc_server::GrpcServerSettings;
+    /// # use std::time::Duration;
+    /// let settings = GrpcServerSettings::default().max_connection_idle(Duration::from_secs(900));
+    /// ```
+    pub fn max_connection_idle(self, idle: Duration) -> Self {
+        Self { idle_max: Some(idle.clamp(PERIOD_MIN, PERIOD_MAX)), ..self }
+    }
+
+    /// Fits the limits of a connection to the server's bound on request bytes. What is in flight cannot be slowed any more, so it has to
+    /// be a small part of that bound.
+    pub(crate) fn within_memory(self, bytes_max: usize) -> Self {
+        let part = |divisor: usize| u32::try_from(bytes_max / divisor).unwrap_or(u32::MAX);
+        Self {
+            connection_window: self.connection_window.min(part(8)),
+            unread_bytes_max: part(2).clamp(APPLICATION_UNREAD_BYTES_MAX, 1 << 31),
+            ..self
+        }
+    }
+
     /// Returns Consul's settings for a listener.
     pub(crate) fn of_consul(listener: GrpcListener) -> Self {
         let is_external = listener == GrpcListener::External;
         Self {
-            rules: Rules::Consul,
+            rules: &Rules::CONSUL,
+            keepalive_interval: KEEPALIVE_INTERVAL,
             keepalive_timeout: if is_external { EXTERNAL_KEEPALIVE_TIMEOUT } else { KEEPALIVE_TIMEOUT },
             client_ping_min: CLIENT_PING_MIN,
             permits_idle_pings: false,

@@ -4,19 +4,21 @@ use std::{collections::HashSet, fmt, net::SocketAddr, sync::Arc, time::Duration}
 use foldhash::HashMap;
 use http::{Request, Response, request::Parts};
 use metrics::Counter;
-use proconsul_layers::{RequestLimits, RequestRates, RpcType, SlowCalls, Stack, Trace, TraceLayer, stack};
+use proconsul_layers::{
+    RequestLimits, RequestMemory, RequestRates, RpcType, SlowCalls, Stack, Trace, TraceLayer, stack,
+};
 use proconsul_types::{CallInfo, ColdSort, GrpcListener, GrpcRow, metric};
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 use tonic::{Status, body::Body, server::NamedService};
 use tower_layer::Layer;
 use tower_service::Service;
 
 use crate::{
-    BUILTIN_METHODS, GrpcCall, GrpcServerSettings, Handler, Mark, MethodFilter, Peer,
+    Answer, Application, BUILTIN_METHODS, GrpcCall, GrpcServerSettings, Handler, IsInline, Mark, MethodFilter, Peer,
     dispatch::Dispatch,
     go_status::{malformed_method, unknown_method, unknown_service},
+    message_buffer::BufferedBody,
     request_headers,
-    settings::Rules,
     traced::{self, ReturnHops},
     whole_service,
 };
@@ -42,9 +44,20 @@ pub struct Surface {
     services: HashSet<&'static str>,
     /// Serves the requests that are not gRPC.
     plain_http: Option<Method>,
+    /// Serves the calls of unknown services.
+    unknown: Option<Method>,
+    /// `None` on Consul's ports.
+    server: Option<ApplicationServer>,
     pub(crate) settings: Arc<GrpcServerSettings>,
     stack: Layers,
     pub(crate) counts: Counts,
+}
+
+/// What the surfaces of an application's server share. See [`Application`].
+struct ApplicationServer {
+    memory: Arc<RequestMemory>,
+    is_inline: Option<IsInline>,
+    tasks: watch::Sender<()>,
 }
 
 /// The layers, and behind them the handlers.
@@ -102,6 +115,8 @@ impl Surface {
             methods: HashMap::default(),
             services: HashSet::new(),
             plain_http: None,
+            unknown: None,
+            server: None,
             settings: Arc::new(GrpcServerSettings::of_consul(listener)),
             stack: ReturnHops(TraceLayer::new(RpcType::Grpc).layer(stack(
                 Dispatch,
@@ -122,27 +137,27 @@ impl Surface {
         Self::with_methods(rows, listener, Arc::default(), Arc::new(limits))
     }
 
-    /// Creates a surface with the services of a program other than Consul, which need no method table. It differs from Consul's:
-    ///
-    /// - Statuses keep tonic's texts, and those that no handler has made carry a [`Mark`].
-    /// - Streams go on after a graceful stop has begun, except those of health and reflection. They stay in their call's trace.
-    /// - Unread requests never close the connection's window.
-    /// - gRPC-Web reaches the services, and `plain_http` gets the requests that are not gRPC.
+    /// Creates a surface with the services of a program other than Consul. `rules.rs` lists how it differs from Consul's.
     #[doc(hidden)]
-    pub fn for_application(
-        listener: GrpcListener,
-        services: Vec<(&'static str, Arc<dyn Handler>)>,
-        plain_http: Option<Arc<dyn Handler>>,
-        settings: GrpcServerSettings,
-    ) -> Self {
-        let http_row = whole_service("http");
+    pub fn for_application(listener: GrpcListener, application: Application) -> Self {
+        let Application { services, unknown, plain_http, settings, memory, is_inline, tasks } = application;
+        let first_rows = [whole_service("http"), whole_service("unknown")];
+        let method =
+            |index: u16, handler| Method { row: first_rows[usize::from(index)], index, is_implemented: true, handler };
         let own_rows = services.iter().filter(|(name, _)| !is_builtin(name)).map(|(name, _)| whole_service(name));
         let surface = Self {
-            plain_http: plain_http.map(|handler| Method { row: http_row, index: 0, is_implemented: true, handler }),
-            settings: Arc::new(settings.on(listener)),
-            ..Self::without_rate_limits([http_row].into_iter().chain(own_rows).chain(&BUILTIN_METHODS), listener)
+            plain_http: plain_http.map(|handler| method(0, handler)),
+            unknown: unknown.map(|handler| method(1, handler)),
+            settings: Arc::new(settings.on(listener).within_memory(memory.bytes_max())),
+            server: Some(ApplicationServer { memory, is_inline, tasks }),
+            ..Self::without_rate_limits(first_rows.into_iter().chain(own_rows).chain(&BUILTIN_METHODS), listener)
         };
         services.into_iter().fold(surface, |surface, (name, handler)| surface.with_named(name, handler))
+    }
+
+    /// Returns the bound on the request bytes of an application's server.
+    pub(crate) fn memory(&self) -> Option<&Arc<RequestMemory>> {
+        self.server.as_ref().map(|server| &server.memory)
     }
 
     /// Returns the listener whose connections it serves.
@@ -247,19 +262,25 @@ impl Surface {
 
     /// Returns true for a request that goes to the service for plain HTTP.
     pub(crate) fn is_plain_http(&self, head: &Parts) -> bool {
-        self.plain_http.is_some() && !request_headers::is_for_grpc(head) && !self.is_preflight(head)
+        self.plain_http.is_some() && !self.is_call(head)
+    }
+
+    /// Returns true for a request that belongs to the gRPC services, and not to plain HTTP.
+    #[doc(hidden)]
+    pub fn is_call(&self, head: &Parts) -> bool {
+        request_headers::is_for_grpc(head) || self.is_preflight(head)
     }
 
     /// Returns true for a browser's CORS preflight of a gRPC-Web call, to which a layer of the service responds.
     fn is_preflight(&self, head: &Parts) -> bool {
         head.method == http::Method::OPTIONS
-            && self.settings.rules == Rules::Application
-            && self.find(head.uri.path()).is_ok()
+            && self.settings.rules.serves_grpc_web
+            && (self.find(head.uri.path()).is_ok() || request_headers::announces_grpc_web(&head.headers))
     }
 
     /// Returns true if the streams of a method end as soon as a graceful stop begins.
     pub(crate) fn ends_at_a_stop(&self, row: &GrpcRow) -> bool {
-        self.settings.rules == Rules::Consul || is_builtin(row.row.service())
+        self.settings.rules.stop_ends_streams || is_builtin(row.row.service())
     }
 
     /// Finds the method of a request, and reads its timeout. The error is the response.
@@ -274,7 +295,8 @@ impl Surface {
         let refused = |response| Box::new(Mark::NotRun.on(response));
         let timeout = if self.is_preflight(head) { Ok(None) } else { request_headers::read(head, self.settings.rules) };
         let timeout = timeout.map_err(|invalid| refused(invalid.into_response()))?;
-        let method = self.find(head.uri.path()).and_then(|method| filter.check(method.row).map(|()| method));
+        let method = self.find(head.uri.path()).or_else(|status| self.unknown.as_ref().ok_or(status));
+        let method = method.and_then(|method| filter.check(method.row).map(|()| method));
         Ok((method.map_err(|status| refused(status.into_http()))?, timeout))
     }
 
@@ -297,6 +319,25 @@ impl Surface {
         }
     }
 
+    /// Serves a [call](Self::is_call) that has come over HTTP/1. It passes the same checks, limits and layers as a call over HTTP/2.
+    #[doc(hidden)]
+    pub async fn call_over_http1(
+        &self,
+        head: Parts,
+        body: Body,
+        peer: SocketAddr,
+        filter: &dyn MethodFilter,
+    ) -> Response<Body> {
+        let body = BufferedBody::wrap(body, &head, self, &Arc::default());
+        let (mut response, end) = match self.begin(head, body, peer, filter) {
+            Ok(call) => self.layers().call(call).await.map_or_else(|refusal| (*refusal.0, None), Answer::into_parts),
+            Err(response) => (*response, None),
+        };
+        end.into_iter().for_each(|end| end.finish(None));
+        Mark::write(None, response.headers_mut());
+        response
+    }
+
     /// Makes a call of a request.
     ///
     /// # Errors
@@ -317,7 +358,12 @@ impl Surface {
         filter.annotate(request.extensions_mut());
         let info = CallInfo { method: &method.row.row, method_index: method.index, peer, received, deadline };
         let trace = traced::caller(request.headers());
+        let own_task = self.server.as_ref().filter(|server| {
+            let name = || request_headers::split_path(request.uri().path()).map_or("", |(_, name)| name);
+            !server.is_inline.as_ref().is_some_and(|is_inline| is_inline(method.row.row.service(), name()))
+        });
         Ok(GrpcCall {
+            own_task: own_task.map(|server| server.tasks.subscribe()),
             info,
             row: method.row,
             request,

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use slab::Slab;
 use tonic::Status;
 
-/// Bytes that one connection may have buffered of unfinished messages. Beyond it calls are refused with `RESOURCE_EXHAUSTED`: first the
+/// Bytes that one connection of Consul's ports may have buffered of unfinished messages. Beyond it calls are refused with `RESOURCE_EXHAUSTED`: first the
 /// one that has been silent for the longest, of those with at least half an average share.
 pub const UNFINISHED_BYTES_MAX: usize = 256 * 1024 * 1024;
 

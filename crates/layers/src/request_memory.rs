@@ -12,7 +12,8 @@
 //! which a message takes all that it still needs. Messages get their room in the order of asking, and one that has it can finish.
 use std::{
     fmt,
-    pin::Pin,
+    future::poll_fn,
+    pin::{Pin, pin},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -21,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// Bytes that one permit of the reserve stands for.
 const PERMIT_BYTES: usize = 1024;
@@ -33,6 +34,8 @@ pub struct RequestMemory {
     charged: AtomicUsize,
     reserve: Arc<Semaphore>,
     reserve_permits: u32,
+    /// Notified when memory is no longer tight.
+    eased: Notify,
 }
 
 impl RequestMemory {
@@ -54,7 +57,7 @@ impl RequestMemory {
         let bytes_max = bytes_max.max(1024 * 1024);
         let reserve_permits = (bytes_max / 4 / PERMIT_BYTES).min(1 << 28) as u32;
         let reserve = Arc::new(Semaphore::new(reserve_permits as usize));
-        Self { bytes_max, charged: AtomicUsize::new(0), reserve, reserve_permits }
+        Self { bytes_max, charged: AtomicUsize::new(0), reserve, reserve_permits, eased: Notify::new() }
     }
 
     /// Returns a charge of no bytes.
@@ -81,6 +84,19 @@ impl RequestMemory {
     pub fn is_full(&self) -> bool {
         self.charged() >= self.bytes_max
     }
+
+    /// Waits for room in the reserve. Returns `None` when memory is no longer tight, because those who have room need never finish then.
+    async fn room(self: Arc<Self>, missing_bytes: usize) -> Option<OwnedSemaphorePermit> {
+        // A message that is larger than the reserve takes all of it.
+        let permits = missing_bytes.div_ceil(PERMIT_BYTES).min(self.reserve_permits as usize);
+        let mut permit = pin!(Arc::clone(&self.reserve).acquire_many_owned(permits as u32));
+        let mut eased = pin!(self.eased.notified());
+        poll_fn(|cx| match eased.as_mut().poll(cx) {
+            Poll::Pending if self.is_tight() => permit.as_mut().poll(cx).map(Result::ok),
+            _ => Poll::Ready(None),
+        })
+        .await
+    }
 }
 
 impl Default for RequestMemory {
@@ -100,7 +116,7 @@ pub struct MemoryCharge {
 enum Room {
     None,
     Awaited(Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>> + Send + Sync>>),
-    Granted { _permit: Option<OwnedSemaphorePermit> },
+    Granted { _permit: OwnedSemaphorePermit },
 }
 
 impl MemoryCharge {
@@ -118,9 +134,14 @@ impl MemoryCharge {
     #[inline]
     pub fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
-        if bytes != before {
-            // Atomic addition wraps, so this also subtracts.
-            self.memory.charged.fetch_add(bytes.wrapping_sub(before), Relaxed);
+        let Self { memory, .. } = self;
+        if bytes > before {
+            memory.charged.fetch_add(bytes - before, Relaxed);
+        } else if bytes < before {
+            let (sum, half) = (memory.charged.fetch_sub(before - bytes, Relaxed), memory.bytes_max / 2);
+            if sum >= half && sum - (before - bytes) < half {
+                memory.eased.notify_waiters();
+            }
         }
     }
 
@@ -134,13 +155,10 @@ impl MemoryCharge {
                     self.room = Room::None;
                     return Poll::Ready(());
                 }
-                Room::Awaited(permit) => self.room = Room::Granted { _permit: ready!(permit.as_mut().poll(cx)) },
-                Room::None => {
-                    // A message that is larger than the reserve takes all of it. The semaphore is never closed.
-                    let permits = missing_bytes.div_ceil(PERMIT_BYTES).min(self.memory.reserve_permits as usize);
-                    let permit = Arc::clone(&self.memory.reserve).acquire_many_owned(permits as u32);
-                    self.room = Room::Awaited(Box::pin(async { permit.await.ok() }));
+                Room::Awaited(room) => {
+                    self.room = ready!(room.as_mut().poll(cx)).map_or(Room::None, |_permit| Room::Granted { _permit });
                 }
+                Room::None => self.room = Room::Awaited(Box::pin(Arc::clone(&self.memory).room(missing_bytes))),
             }
         }
     }
@@ -173,6 +191,19 @@ mod tests {
 
     fn has_room(charge: &mut MemoryCharge, missing_bytes: usize) -> bool {
         charge.poll_room(&mut Context::from_waker(Waker::noop()), missing_bytes).is_ready()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_waiting_message_is_woken_when_memory_is_free_again() {
+        let memory = Arc::new(RequestMemory::new(16 * MIB));
+        let [mut other, mut stuck, mut waiting] = [(); 3].map(|()| memory.charge());
+        other.set(8 * MIB);
+        assert!(has_room(&mut stuck, 100 * MIB));
+        let waiting = tokio::spawn(poll_fn(move |cx| waiting.poll_room(cx, MIB)));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(!waiting.is_finished());
+        drop(other);
+        tokio::time::timeout(Duration::from_secs(1), waiting).await.expect("it is woken").expect("no panic");
     }
 
     #[test]

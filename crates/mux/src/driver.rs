@@ -1,5 +1,6 @@
 //! Accepts connections, detects the route of each, and passes it to its handler.
 mod accept; // accept loop
+mod admission; // the bound on all connections of an application
 mod application; // the port of a program other than Consul
 mod auto_flush; // flushes a buffering stream by itself
 mod detect; // reads the first bytes and decides on them
@@ -62,6 +63,7 @@ pub use without_tls::{PeerCertificate, Tls};
 #[doc(hidden)]
 pub use {
     accept::{configure_tcp, serve_from},
+    admission::Admission,
     application::Application,
     auto_flush::AutoFlush,
     lingering_close::close as close_lingering,

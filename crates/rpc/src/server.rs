@@ -26,16 +26,20 @@ pub use self::{builder::ServerBuilder, incoming::Incoming, listener::Listener, o
 pub(crate) use self::{caller::Caller, listener::unix_path, port::Port};
 use crate::{BuildError, Client};
 
+/// Time for which a stop waits until cancelled handlers have been dropped. One that blocks cannot be cancelled.
+#[cfg(feature = "grpc")]
+const CANCELLATION_TIME_MAX: Duration = Duration::from_secs(1);
+
 /// A running server. Dropping it closes its listeners and connections at once; [`stop`](Self::stop) lets calls finish first.
 ///
-/// The calls of one connection run in that connection's task, without a task of their own. A handler that computes for long, or blocks,
-/// should move that work to `tokio::task::spawn_blocking`.
+/// Each call has its own task, unless it is [inline](ServerBuilder::inline).
 #[must_use = "a server stops when it is dropped"]
 pub struct Server {
     pub(crate) port: Arc<Port>,
     address: SocketAddr,
     external_address: Option<SocketAddr>,
     registry: Arc<Registry>,
+    listeners: Vec<listener::SharedArrivals>,
 }
 
 impl Server {
@@ -80,16 +84,20 @@ impl Server {
     /// Whatever still runs after `grace` is cancelled.
     pub async fn stop(self, grace: Duration) {
         self.port.stop(Stop::Drain);
+        self.listeners.iter().for_each(listener::SharedArrivals::close);
         if tokio::time::timeout(grace, self.port.ended()).await.is_err() {
             self.port.stop(Stop::Now);
             self.port.ended().await;
         }
+        #[cfg(feature = "grpc")]
+        let _still_blocked = tokio::time::timeout(CANCELLATION_TIME_MAX, self.port.grpc.tasks.closed()).await;
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
         self.port.stop(Stop::Now);
+        self.listeners.iter().for_each(listener::SharedArrivals::close);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The limit on the age of a connection. Source: gRFC A9.
+//! The limits on the age and on the idle time of a connection. Source: gRFC A9.
 use std::{
     hash::{BuildHasher, RandomState},
     pin::Pin,
@@ -39,5 +39,28 @@ impl AgeLimit {
             self.timer.as_mut().reset(Instant::now() + self.grace.unwrap_or_default());
         }
         if self.grace.is_some() && self.timer.as_mut().poll(cx).is_ready() { Stop::Now } else { Stop::Drain }
+    }
+}
+
+/// Measures the time for which a connection has had no call.
+pub(super) struct IdleLimit {
+    timer: Pin<Box<Sleep>>,
+    limit: Duration,
+    /// The connection's newest stream when the timer was set. `None`: it has calls.
+    idle_after: Option<u32>,
+}
+
+impl IdleLimit {
+    pub(super) fn new(settings: &GrpcServerSettings) -> Option<Box<Self>> {
+        let limit = settings.idle_max?;
+        Some(Box::new(Self { timer: Box::pin(sleep(limit)), limit, idle_after: None }))
+    }
+
+    /// Returns true when the limit is reached. `idle_after` is the newest stream, unless a stream is open.
+    pub(super) fn poll(&mut self, idle_after: Option<u32>, cx: &mut Context<'_>) -> bool {
+        if std::mem::replace(&mut self.idle_after, idle_after) != idle_after && idle_after.is_some() {
+            self.timer.as_mut().reset(Instant::now() + self.limit);
+        }
+        idle_after.is_some() && self.timer.as_mut().poll(cx).is_ready()
     }
 }

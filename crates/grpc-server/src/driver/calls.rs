@@ -1,14 +1,14 @@
-//! Calls of one connection, which run in the connection's task.
+//! Calls of one connection, which the connection's task drives.
 //!
-//! A call that need not wait is answered where its request was read, without a task and without waking another thread. Only a call that
-//! waits is stored. All calls end with the connection.
+//! A call that need not wait is answered where its request was read, without waking another thread. Only a call that waits is stored. For
+//! a handler that has [its own task](crate::own_task), the connection drives a stand-in. All calls end with the connection.
 use std::{
     collections::VecDeque,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use foldhash::HashMap;
@@ -25,12 +25,14 @@ use crate::{
     Connection, GrpcCall, Mark, Surface,
     http2::{ErrorCode, Event, NewRequest, Session},
     message_buffer::BufferedBody,
-    settings::Rules,
     surface::Layers,
 };
 
 /// Longest complete request that goes to its handler without flow control. Longer requests count as unread until they are read.
 const WHOLE_BODY_BYTES_MAX: usize = 4 * 1024;
+
+/// Time within which a task must respond for its call to count as short.
+const SHORT_CALL_TIME: Duration = Duration::from_micros(250);
 
 /// Calls of one connection.
 pub(super) struct Calls {
@@ -41,6 +43,8 @@ pub(super) struct Calls {
     pending: HashMap<u32, Box<Call>>,
     /// Streams of calls that can go on, in the order of their turns.
     runnable: VecDeque<u32>,
+    /// Number of tasks that the last turn has started, and the time of the last one.
+    started_tasks: Option<(usize, Instant)>,
 }
 
 /// What every call of the connection needs.
@@ -71,6 +75,8 @@ struct Call {
 enum Stage {
     Handling(<Layers as Service<GrpcCall>>::Future),
     Responding(ResponseBody),
+    /// The response has ended, and the handler may still read the request.
+    Answered,
 }
 
 impl Calls {
@@ -79,7 +85,7 @@ impl Calls {
         surface.counts.connections_now.increment(1.0);
         let layers = surface.layers();
         let shared = Shared { connection, surface, wakeups, is_stopping: false };
-        Self { shared, layers, pending: HashMap::default(), runnable: VecDeque::new() }
+        Self { shared, layers, pending: HashMap::default(), runnable: VecDeque::new(), started_tasks: None }
     }
 
     pub(super) fn connection(&self) -> &Connection {
@@ -102,6 +108,9 @@ impl Calls {
                 }
                 if is_last {
                     call.request = None;
+                    if matches!(call.stage, Stage::Answered) {
+                        self.remove(stream);
+                    }
                 }
             }
             Event::Reset { stream } => self.remove(stream),
@@ -111,6 +120,13 @@ impl Calls {
     /// Queues the calls that were woken, and reopens the windows of requests that were read.
     pub(super) fn take_wakeups(&mut self, session: &mut Session) {
         self.shared.wakeups.take(&mut self.runnable, |stream, bytes| session.release(stream, bytes));
+    }
+
+    /// Returns true, once, if the last turn has started several tasks only a moment ago. The runtime runs a connection right after the
+    /// task that wakes it, so each of their responses would take a write, unless the connection first lets the others run.
+    pub(super) fn expects_more_responses(&mut self) -> bool {
+        let is_recent = |at| tokio::time::Instant::from_std(at).elapsed() < SHORT_CALL_TIME;
+        self.started_tasks.take().is_some_and(|(count, last)| count > 1 && is_recent(last))
     }
 
     /// Returns true if [`step`](Self::step) may have something to do.
@@ -142,7 +158,7 @@ impl Calls {
 
     /// Drops all calls.
     pub(super) fn clear(&mut self) {
-        self.pending.drain().for_each(|(_, call)| self.shared.retire(&call));
+        self.pending.drain().for_each(|(_, call)| self.shared.retire(*call));
     }
 
     /// Frees the memory of calls that are gone.
@@ -157,7 +173,7 @@ impl Calls {
         let Some(Some(mut call)) = isolated(stream, session, |session| self.begin(request, session)) else { return };
         let progress = call.step(&self.shared, session);
         if progress == Progress::Done {
-            return self.shared.retire(&call);
+            return self.shared.retire(call);
         }
         if progress == Progress::Yields && call.wake.mark_queued() {
             self.runnable.push_back(stream);
@@ -171,7 +187,7 @@ impl Calls {
         let NewRequest { stream, head, body, is_complete } = request;
         let Shared { connection, surface, wakeups, .. } = &self.shared;
         connection.count_call();
-        let understands_marks = session.rules() == Rules::Application && Mark::is_understood(&head.headers);
+        let understands_marks = session.rules().marks_statuses && Mark::is_understood(&head.headers);
         let (writer, body) = if is_complete && body.len() <= WHOLE_BODY_BYTES_MAX.min(surface.message_bytes_max()) {
             session.release(stream, body.len());
             (None, Body::new(WholeBody(body)))
@@ -180,7 +196,7 @@ impl Calls {
             let body = if surface.is_plain_http(&head) {
                 Body::new(reader)
             } else {
-                BufferedBody::wrap(reader, surface, &connection.unfinished)
+                BufferedBody::wrap(reader, &head, surface, &connection.unfinished)
             };
             ((!is_complete).then_some(writer), body)
         };
@@ -189,10 +205,14 @@ impl Calls {
             Err(response) => {
                 connection.count_refusal();
                 ResponseBody::begin(*response, None, understands_marks, stream, session);
+                session.close_answered(stream);
                 return None;
             }
         };
         let (row, received, wake) = (call.row, call.info.received, CallWaker::new(stream, wakeups));
+        if call.own_task.is_some() {
+            self.started_tasks = Some((self.started_tasks.map_or(0, |(count, _)| count) + 1, received));
+        }
         let (stage, waker) = (Stage::Handling(self.layers.call(call)), Waker::from(Arc::clone(&wake)));
         if is_counted_as_stream(row) {
             surface.counts.streams.increment(1);
@@ -226,7 +246,7 @@ impl Calls {
 
     fn remove(&mut self, stream: u32) {
         if let Some(call) = self.pending.remove(&stream) {
-            self.shared.retire(&call);
+            self.shared.retire(*call);
         }
     }
 }
@@ -239,14 +259,15 @@ impl Drop for Calls {
 }
 
 impl Shared {
-    /// Takes a call out of the connection's list and the surface's metrics.
-    fn retire(&self, call: &Call) {
+    /// Takes a call out of the connection's list and the surface's metrics, and drops it. A panic of its destructors costs nothing more.
+    fn retire(&self, call: Call) {
         if let Some(key) = call.listed {
             self.connection.unlist_call(key);
         }
         if is_counted_as_stream(call.row) {
             self.surface.counts.streams_now.decrement(1.0);
         }
+        let _reported_by_the_hook = catch_unwind(AssertUnwindSafe(|| drop(call)));
     }
 }
 
@@ -260,7 +281,21 @@ impl Call {
         let must_end = shared.is_stopping && shared.surface.ends_at_a_stop(self.row);
         loop {
             let (response, end) = match &mut self.stage {
-                Stage::Responding(body) => return body.step(self.stream, session, must_end, &mut cx),
+                Stage::Answered => {
+                    let request = self.request.as_ref().filter(|_| session.is_open(self.stream));
+                    if request.is_some_and(|request| request.poll_abandoned(&mut cx).is_pending()) {
+                        return Progress::Waits;
+                    }
+                    session.close_answered(self.stream);
+                    return Progress::Done;
+                }
+                Stage::Responding(body) => match body.step(self.stream, session, must_end, &mut cx) {
+                    Progress::Done => {
+                        self.stage = Stage::Answered;
+                        continue;
+                    }
+                    progress => return progress,
+                },
                 Stage::Handling(future) => match Pin::new(future).poll(&mut cx) {
                     Poll::Pending => return Progress::Waits,
                     Poll::Ready(Ok(answer)) => answer.into_parts(),
@@ -274,10 +309,8 @@ impl Call {
             if let Some(key) = self.listed.filter(|_| self.streams) {
                 shared.connection.mark_streaming(key);
             }
-            match ResponseBody::begin(response, end, self.understands_marks, self.stream, session) {
-                Some(body) => self.stage = Stage::Responding(body),
-                None => return Progress::Done,
-            }
+            let body = ResponseBody::begin(response, end, self.understands_marks, self.stream, session);
+            self.stage = body.map_or(Stage::Answered, Stage::Responding);
         }
     }
 }

@@ -36,6 +36,8 @@ struct Pipe {
     state: State,
     reader: Option<Waker>,
     has_reader: bool,
+    /// Waits for the reader to be dropped.
+    writer: Option<Waker>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,7 +51,7 @@ enum State {
 /// Makes the two ends of a body that begins with `bytes`.
 pub(super) fn pipe(stream: u32, bytes: Chunks, is_complete: bool, wakeups: &Arc<Wakeups>) -> (BodyWriter, BodyReader) {
     let state = if is_complete { State::Complete } else { State::Open };
-    let pipe = Arc::new(Mutex::new(Pipe { bytes, state, reader: None, has_reader: true }));
+    let pipe = Arc::new(Mutex::new(Pipe { bytes, state, reader: None, has_reader: true, writer: None }));
     (BodyWriter(Arc::clone(&pipe)), BodyReader { pipe, stream, wakeups: Arc::clone(wakeups) })
 }
 
@@ -60,6 +62,16 @@ impl BodyWriter {
     /// Appends bytes. Returns false if they were dropped, because the reader is gone.
     pub(super) fn write(&self, bytes: &[u8], is_last: bool) -> bool {
         self.update(bytes, if is_last { State::Complete } else { State::Open })
+    }
+
+    /// Is ready once the reader is gone.
+    pub(super) fn poll_abandoned(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut pipe = self.0.lock();
+        if !pipe.has_reader {
+            return Poll::Ready(());
+        }
+        pipe.writer = Some(cx.waker().clone());
+        Poll::Pending
     }
 
     fn update(&self, bytes: &[u8], state: State) -> bool {
@@ -85,20 +97,23 @@ impl Drop for BodyWriter {
 }
 
 /// The handler's end of a body. The client may send more only as this end is read.
-pub(crate) struct BodyReader {
+pub(super) struct BodyReader {
     pipe: Arc<Mutex<Pipe>>,
     stream: u32,
     wakeups: Arc<Wakeups>,
 }
 
-impl BodyReader {
-    /// Takes the next bytes that have arrived. `None`: the body is complete. Bytes that arrived before an abort come before its error.
-    pub(crate) fn poll_bytes(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
+impl http_body::Body for BodyReader {
+    type Data = Bytes;
+    type Error = Status;
+
+    /// Bytes that arrived before an abort come before its error.
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let mut pipe = self.pipe.lock();
         if let Some(bytes) = pipe.bytes.pop() {
             drop(pipe);
             self.wakeups.report_read(self.stream, bytes.len());
-            return Poll::Ready(Some(Ok(bytes)));
+            return Poll::Ready(Some(Ok(Frame::data(bytes))));
         }
         match pipe.state {
             State::Open => {
@@ -111,19 +126,9 @@ impl BodyReader {
         }
     }
 
-    /// Returns true if the whole body has been taken.
-    pub(crate) fn is_end_stream(&self) -> bool {
+    fn is_end_stream(&self) -> bool {
         let pipe = self.pipe.lock();
         pipe.state == State::Complete && pipe.bytes.is_empty()
-    }
-}
-
-impl http_body::Body for BodyReader {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        self.poll_bytes(cx).map_ok(Frame::data)
     }
 }
 
@@ -131,8 +136,9 @@ impl Drop for BodyReader {
     fn drop(&mut self) {
         let mut pipe = self.pipe.lock();
         pipe.has_reader = false;
-        let (unread, _waker) = (take(&mut pipe.bytes), pipe.reader.take());
+        let (unread, _waker, writer) = (take(&mut pipe.bytes), pipe.reader.take(), pipe.writer.take());
         drop(pipe);
+        writer.into_iter().for_each(Waker::wake);
         if !unread.is_empty() {
             self.wakeups.report_read(self.stream, unread.len());
         }

@@ -13,7 +13,6 @@ use crate::{
     Mark,
     answer::StreamEnd,
     http2::{ErrorCode, Session},
-    settings::Rules,
 };
 
 /// Bytes that a response takes from its body before the connection's other calls have their turn.
@@ -28,7 +27,7 @@ pub(super) enum Progress {
     Waits,
     /// The call can go on after the others.
     Yields,
-    /// The stream is closed.
+    /// The response has ended.
     Done,
 }
 
@@ -54,13 +53,18 @@ impl ResponseBody {
             response = Mark::Aborted.on(metadata_too_large(limit).into_http());
             end.take().into_iter().for_each(|end| end.finish(Some(response.headers_mut())));
         }
-        if session.rules() == Rules::Application {
-            Mark::write(response.extensions().get().copied().filter(|_| understands_marks), response.headers_mut());
+        let mark = response.extensions().get().copied();
+        if session.rules().marks_statuses {
+            Mark::write(mark.filter(|_| understands_marks), response.headers_mut());
         }
         let ends_stream = response.body().is_end_stream();
         session.send_head(stream, response.status(), response.headers(), ends_stream);
         if ends_stream {
             end.into_iter().for_each(|end| end.finish(None));
+            if mark.is_some() {
+                // The handler has not responded, so it gets no more of the request.
+                session.close_answered(stream);
+            }
             return None;
         }
         Some(Self { body: response.into_body(), unsent: Bytes::new(), end })
@@ -129,7 +133,7 @@ impl ResponseBody {
         stream: u32,
         session: &mut Session,
     ) -> Progress {
-        if let Some(trailers) = trailers.as_mut().filter(|_| session.rules() == Rules::Application) {
+        if let Some(trailers) = trailers.as_mut().filter(|_| session.rules().marks_statuses) {
             Mark::write(mark, trailers);
         }
         if let Some(end) = self.end.take() {
@@ -140,6 +144,9 @@ impl ResponseBody {
             return self.abort(&metadata_too_large(limit), stream, session);
         }
         session.send_end(stream, trailers.as_ref());
+        if mark.is_some() {
+            session.close_answered(stream);
+        }
         Progress::Done
     }
 }

@@ -1,6 +1,5 @@
 //! Whole connections, with a service whose methods show what the driver does.
 mod against_hyper; // the same calls to hyper's server
-mod large_messages; // where they are decoded
 mod scripted; // a scripted byte stream: system calls, buffers and back pressure
 mod with_h2; // the h2 crate as the client
 

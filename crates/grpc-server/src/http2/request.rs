@@ -12,7 +12,7 @@ use http::{
 use super::{
     frame::Violation,
     hpack::FIELD_OVERHEAD_BYTES,
-    limits::{HEADER_BLOCK_BYTES_MAX, HEADER_LIST_BYTES_MAX},
+    limits::{FIELD_MEMORY_BYTES, HEADER_BLOCK_BYTES_MAX, HEADER_LIST_BYTES_MAX},
 };
 
 /// Reason why a header list makes no request.
@@ -33,6 +33,7 @@ pub(super) struct HeaderList {
     headers: HeaderMap,
     content_length: Option<u64>,
     bytes: usize,
+    memory_bytes: usize,
     rejection: Option<Rejection>,
 }
 
@@ -46,6 +47,8 @@ impl HeaderList {
         if self.bytes > HEADER_LIST_BYTES_MAX as usize {
             self.rejection = Some(Rejection::TooLarge);
         } else if self.rejection.is_none() {
+            // The context of an application's call has a copy.
+            self.memory_bytes += 2 * (name.len() + value.len()) + FIELD_MEMORY_BYTES;
             self.rejection = match name {
                 [b':', name @ ..] => self.push_pseudo(name, value).ok_or(Rejection::Malformed).err(),
                 _ => self.push_regular(name, value).err(),
@@ -57,6 +60,11 @@ impl HeaderList {
     /// Returns the size of the list, as `SETTINGS_MAX_HEADER_LIST_SIZE` counts it.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Returns the memory that the fields take during their call.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
     }
 
     /// Returns the declared length of the request's body.

@@ -23,7 +23,8 @@ use super::{
     limits::{BACKLOG_BYTES_STOP_SERVING, FloodMeter, INITIAL_WINDOW_BYTES, REMEMBERED_RESETS_MAX},
     liveness::{KeepaliveTimeout, Liveness},
 };
-use crate::{GrpcServerSettings, settings::Rules};
+use crate::{GrpcServerSettings, rules::Rules};
+pub(crate) use flow::Pressure;
 
 /// Payload of the ping that follows the first `GOAWAY` of a graceful shutdown.
 const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
@@ -46,7 +47,8 @@ pub struct Session {
     partial_block: Option<Box<PartialBlock>>,
     decoder: hpack::Decoder,
     encoder_table: hpack::EncoderTable,
-    /// Streams that are open or half-closed by the client. The end of a response closes its stream in both directions.
+    /// Streams that are open or half-closed by the client. The end of a response closes its stream in both directions, unless the
+    /// rules let the request go on.
     streams: HashMap<u32, Stream>,
     /// Highest stream identifier of the client.
     last_stream: u32,
@@ -58,6 +60,12 @@ pub struct Session {
     receive_window: ReceiveWindow,
     /// Number of times that handlers have read request bytes.
     reads: u64,
+    /// Bytes by which the window of every stream is narrowed.
+    withheld: u32,
+    narrow_until: Instant,
+    pressure: Pressure,
+    /// Sum of [`Stream::small_header_bytes`].
+    small_header_bytes: usize,
     /// Sum of [`Stream::large_header_bytes`].
     large_header_bytes: usize,
     /// Header bytes that the current call of `receive` has decoded.
@@ -65,6 +73,8 @@ pub struct Session {
     flood: FloodMeter,
     liveness: Liveness,
     shutdown: Shutdown,
+    /// Time at which the final `GOAWAY` is sent although the client has not acknowledged the first.
+    final_go_away_due: Option<Instant>,
     client_goes_away: bool,
 }
 
@@ -99,9 +109,13 @@ struct Stream {
     last_read: u64,
     /// False once the client has ended its side.
     is_receiving: bool,
+    /// The response has ended, and the stream is open only for the rest of the request.
+    is_answered: bool,
     /// Bytes still to come by the request's `content-length`.
     expected_bytes: Option<u64>,
-    /// Size of the request's headers beyond `SMALL_HEADERS_BYTES`.
+    /// Memory of the request's headers up to `SMALL_HEADERS_BYTES`, until the response begins. A handler rarely keeps them longer.
+    small_header_bytes: usize,
+    /// Memory of the request's headers beyond `SMALL_HEADERS_BYTES`.
     large_header_bytes: usize,
 }
 
@@ -137,11 +151,11 @@ impl Session {
         let mut output = Output::default();
         let mut announced = vec![
             (setting::MAX_CONCURRENT_STREAMS, settings.streams_max()),
-            (setting::INITIAL_WINDOW_SIZE, flow::first_window(&settings)),
+            (setting::INITIAL_WINDOW_SIZE, settings.stream_window),
             (setting::MAX_FRAME_SIZE, frame::PAYLOAD_BYTES_MAX as u32),
             (setting::MAX_HEADER_LIST_SIZE, settings.header_bytes_max),
         ];
-        if settings.rules == Rules::Application {
+        if settings.rules.marks_statuses {
             announced.push((setting::MARKS_REFUSALS, setting::MARKS_REFUSALS_ON));
         }
         frame::put_settings(&mut output.frames, &announced);
@@ -168,17 +182,22 @@ impl Session {
             send_flow: SendFlow::default(),
             receive_window: ReceiveWindow::new(settings.connection_window),
             reads: 0,
+            withheld: 0,
+            narrow_until: now,
+            pressure: Pressure::None,
+            small_header_bytes: 0,
             large_header_bytes: 0,
             decoded_bytes: 0,
             flood: FloodMeter::new(now),
             liveness: Liveness::new(settings.keepalive_interval, settings.keepalive_timeout, now),
             shutdown: Shutdown::No,
+            final_go_away_due: None,
             client_goes_away: false,
             settings,
         }
     }
 
-    pub(crate) fn rules(&self) -> Rules {
+    pub(crate) fn rules(&self) -> &'static Rules {
         self.settings.rules
     }
 
@@ -205,16 +224,50 @@ impl Session {
 
     /// Returns false if there is no reason to call [`next_request`](Self::next_request) or [`next_sender`](Self::next_sender).
     pub fn has_work(&self) -> bool {
-        !self.is_congested() && (!self.new_requests.is_empty() || self.send_flow.has_sender())
+        !self.is_congested() && (self.has_new_requests() || self.send_flow.has_sender())
+    }
+
+    pub(crate) fn has_new_requests(&self) -> bool {
+        !self.new_requests.is_empty()
+    }
+
+    pub(crate) fn is_open(&self, id: u32) -> bool {
+        self.streams.contains_key(&id)
+    }
+
+    /// Returns the client's newest stream, unless a stream is open.
+    pub(crate) fn idle_after(&self) -> Option<u32> {
+        self.streams.is_empty().then_some(self.last_stream)
+    }
+
+    /// Notes that the client has made room in a full socket.
+    pub(crate) fn client_has_read(&mut self, now: Instant) {
+        if self.rules().reading_shows_liveness {
+            self.liveness.received(now);
+        }
     }
 
     /// Begins a graceful shutdown. Open streams go on, and so do streams that the client opens before it learns of the shutdown.
     pub fn shut_down(&mut self) {
-        if self.shutdown == Shutdown::No {
+        self.announce_shutdown("");
+    }
+
+    /// As [`shut_down`](Self::shut_down), with a reason for the client, who has the keepalive's timeout to learn of it.
+    pub(crate) fn drain(&mut self, reason: &str, now: Instant) {
+        if self.announce_shutdown(reason) {
+            self.final_go_away_due = Some(now + self.settings.keepalive_timeout);
+        }
+    }
+
+    /// Returns false if a shutdown has begun already.
+    fn announce_shutdown(&mut self, reason: &str) -> bool {
+        let is_new = self.shutdown == Shutdown::No;
+        if is_new {
             self.shutdown = Shutdown::Announced;
-            frame::put_go_away(&mut self.output.frames, U31_MAX, ErrorCode::NoError, "");
+            frame::put_go_away(&mut self.output.frames, U31_MAX, ErrorCode::NoError, reason);
             frame::put(&mut self.output.frames, kind::PING, 0, 0, &SHUTDOWN_PING);
         }
+        is_new
     }
 
     /// Returns true once either side has shut the connection down and its last stream is closed.
@@ -224,7 +277,8 @@ impl Session {
 
     /// Returns the time at which [`handle_timeout`](Self::handle_timeout) is due. There is none before the client's preface.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.preface.is_empty().then(|| self.liveness.poll_timeout())
+        let keepalive = self.liveness.poll_timeout();
+        self.preface.is_empty().then(|| self.final_go_away_due.map_or(keepalive, |due| due.min(keepalive)))
     }
 
     /// Sends the pings that are due, and frees the memory of streams that are gone. It may be called early.
@@ -235,6 +289,9 @@ impl Session {
         self.streams.shrink_to_fit();
         self.new_requests.shrink_to_fit();
         self.send_flow.senders.shrink_to_fit();
+        if self.final_go_away_due.is_some_and(|due| due <= now) {
+            self.go_away(ErrorCode::NoError, "");
+        }
         self.liveness.handle_timeout(now, &mut self.output.frames).inspect_err(|_| self.go_away(ErrorCode::NoError, ""))
     }
 
@@ -245,7 +302,7 @@ impl Session {
             Shutdown::Final { last_stream } => last_stream,
             Shutdown::No | Shutdown::Announced => self.last_stream,
         };
-        self.shutdown = Shutdown::Final { last_stream };
+        (self.shutdown, self.final_go_away_due) = (Shutdown::Final { last_stream }, None);
         frame::put_go_away(&mut self.output.frames, last_stream, code, reason);
     }
 
@@ -261,6 +318,7 @@ impl Session {
     /// Forgets a stream, and frees its share of the connection's limits.
     fn remove(&mut self, id: u32) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
+        self.small_header_bytes -= stream.small_header_bytes;
         self.large_header_bytes -= stream.large_header_bytes;
         self.release_connection(stream.receive_window.unread);
         purge(&mut self.new_requests, &self.streams);

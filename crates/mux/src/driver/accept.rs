@@ -16,6 +16,7 @@ use tokio::{net::TcpListener, runtime::Handle, sync::watch, time::sleep};
 
 use super::{
     RESERVED_CONNECTIONS_PER_SERVER, Registry, Serve, Settings, Transport,
+    admission::TOO_MANY_OF_CLIENT,
     dispatch::{ConnectionGuard, Dispatcher},
 };
 use crate::{ClientCounts, Reason, listen};
@@ -112,6 +113,7 @@ pub async fn serve_from<H: Serve>(
     let dispatcher = Dispatcher::new(settings, handler, registry);
     let (counts, reserved) = (Arc::default(), Arc::default());
     let reserve = dispatcher.registry.reserve.as_ref();
+    let admission = dispatcher.handler.application().map(|application| application.admission());
     let lane = reserve.filter(|_| dispatcher.settings.only.is_none());
     // Consul's counter covers the server port only. The gRPC server counts the connections of its own ports.
     let accepted_total = match dispatcher.settings.only {
@@ -142,6 +144,11 @@ pub async fn serve_from<H: Serve>(
                     tracing::debug!(%error, "failed to accept RPC conn");
                     continue;
                 }
+                if let Some(admission) = admission.filter(|_| is_out_of_descriptors(&error))
+                    && admission.close_silent().await
+                {
+                    continue;
+                }
                 dispatcher.registry.exhausted(&error);
                 tokio::select! {
                     biased;
@@ -163,13 +170,26 @@ pub async fn serve_from<H: Serve>(
         let of_reserve =
             || is_server.then(|| ClientSlot::take(&reserved, peer.ip(), RESERVED_CONNECTIONS_PER_SERVER))?;
         let Some(slot) = slot.or_else(of_reserve) else {
-            dispatcher.registry.refused(peer, Reason::TooManyConnections);
+            dispatcher.registry.refused(peer, Reason::TooManyConnections, admission.map(|_| TOO_MANY_OF_CLIENT));
+            if let Some(admission) = admission {
+                admission.refuse(io, TOO_MANY_OF_CLIENT);
+            }
             continue;
         };
+        if let Some(admission) = admission
+            && let Err(why) = admission.make_room(dispatcher.registry.len(), &mut io).await
+        {
+            dispatcher.registry.refused(peer, Reason::OutOfDescriptors, Some(why));
+            admission.refuse(io, why);
+            continue;
+        }
         accepted_total.increment(1);
         let guard =
             ConnectionGuard { registration: dispatcher.registry.register(peer), _slot: slot, _alive: receiver.clone() };
         let entry = Arc::clone(&guard.registration.entry);
+        if let Some(admission) = admission {
+            admission.admitted(&entry, dispatcher.registry.len());
+        }
         let dispatcher = Arc::clone(&dispatcher);
         let task = match calls {
             _ if is_server => {
@@ -193,6 +213,11 @@ pub async fn serve_from<H: Serve>(
 fn is_of_one_connection(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionReset, Interrupted};
     matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted)
+}
+
+/// Returns true for `ENFILE` and `EMFILE`, which have the same numbers on every Unix.
+fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(23 | 24))
 }
 
 /// A connection's slot in the limit of its client, released on drop.

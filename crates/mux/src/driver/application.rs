@@ -4,7 +4,7 @@ use std::sync::Arc;
 #[cfg(feature = "tls")]
 use {proconsul_tls::Incoming, tokio_rustls::rustls::ServerConfig};
 
-use super::{Entry, ServingOwn, Stream};
+use super::{Admission, Entry, ServingOwn, Stream};
 
 /// What an application's port has beyond Consul's: HTTP/1, and any TLS configuration in place of [`Settings::tls`](super::Settings::tls).
 /// After a handshake that names no route, the first bytes inside choose one.
@@ -18,6 +18,9 @@ pub trait Application: Send + Sync {
         let _unused = how;
         None
     }
+
+    /// Returns the bound on the connections of all listeners.
+    fn admission(&self) -> &Admission;
 
     /// Serves a connection that speaks HTTP/1.
     fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_>;

@@ -20,6 +20,9 @@ use crate::{
 /// Bytes that are read with the first byte: enough for a small request, which then needs no further read.
 const READ_AHEAD_BYTES: usize = 1024;
 
+/// Longest method with which a connection of HTTP/1 may begin.
+const HTTP_METHOD_BYTES_MAX: usize = 64;
+
 /// Reason of a failed detection or handshake, with details.
 #[derive(Debug)]
 pub(super) struct Failed {
@@ -74,10 +77,21 @@ pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
     }
 }
 
-/// Returns true if these bytes begin an HTTP/1 request; `None` while its method is incomplete.
-fn begins_http1(ahead: &[u8]) -> Option<bool> {
-    let is_incomplete = ahead.iter().all(u8::is_ascii_uppercase) && ForeignProtocol::may_become(ahead);
-    (!is_incomplete).then(|| ForeignProtocol::classify(ahead) == Some(ForeignProtocol::Http1))
+/// Returns true if these bytes begin an HTTP/1 request, whose method is any token (RFC 9110, 9.1) that begins with a letter, as no type
+/// byte of the table does. `None` while that is undecided.
+pub(super) fn begins_http1(ahead: &[u8]) -> Option<bool> {
+    if !ahead.first()?.is_ascii_alphabetic() {
+        return Some(false);
+    }
+    if let Some(known) = ForeignProtocol::classify(ahead) {
+        return Some(known == ForeignProtocol::Http1);
+    }
+    let is_in_token = |byte: &u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(byte);
+    match ahead.iter().take(HTTP_METHOD_BYTES_MAX + 1).find(|byte| !is_in_token(byte)) {
+        _ if ForeignProtocol::may_become(ahead) => None,
+        Some(end) => Some(*end == b' '),
+        None => (ahead.len() > HTTP_METHOD_BYTES_MAX).then_some(false),
+    }
 }
 
 fn joined(ahead: &Bytes, more: &Bytes) -> Bytes {

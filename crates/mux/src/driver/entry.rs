@@ -39,6 +39,7 @@ pub struct Entry {
     written: AtomicU64,
     task: OnceLock<AbortHandle>,
     killed: AtomicBool,
+    is_displaced: AtomicBool,
     note: Mutex<Option<Box<str>>>,
 }
 
@@ -69,6 +70,7 @@ impl Entry {
             written: AtomicU64::new(0),
             task: OnceLock::new(),
             killed: AtomicBool::new(false),
+            is_displaced: AtomicBool::new(false),
             note: Mutex::new(None),
         }
     }
@@ -161,6 +163,16 @@ impl Entry {
         if let Some(task) = self.task.get() {
             task.abort();
         }
+    }
+
+    /// Closes a silent connection, to make room for another.
+    pub(super) fn displace(&self) {
+        self.is_displaced.store(true, SeqCst);
+        self.kill();
+    }
+
+    pub(super) fn is_displaced(&self) -> bool {
+        self.is_displaced.load(SeqCst)
     }
 
     pub(super) fn is_killed(&self) -> bool {

@@ -150,8 +150,9 @@ impl Registry {
     }
 
     /// Records a connection that was closed right after it was accepted.
-    pub(super) fn refused(&self, peer: SocketAddr, reason: Reason) {
-        self.record(Closed { peer: Some(peer), route: DETECTING, reason, detail: None, at: Instant::now(), count: 1 });
+    pub(super) fn refused(&self, peer: SocketAddr, reason: Reason, detail: Option<&str>) {
+        let detail = detail.map(Into::into);
+        self.record(Closed { peer: Some(peer), route: DETECTING, reason, detail, at: Instant::now(), count: 1 });
     }
 
     /// Records that connections cannot be accepted.
@@ -212,6 +213,7 @@ impl Drop for Registration {
     fn drop(&mut self) {
         let reason = match self.reason {
             Some(reason) => reason,
+            None if self.entry.is_displaced() => Reason::Idle,
             None if self.entry.is_killed() => Reason::Killed,
             None if std::thread::panicking() => Reason::Internal,
             // The runtime shuts down.

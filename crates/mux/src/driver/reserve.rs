@@ -37,12 +37,12 @@ impl Reserve {
 }
 
 #[cfg(unix)]
-fn descriptor(tcp: &TcpStream) -> u64 {
+pub(super) fn descriptor(tcp: &TcpStream) -> u64 {
     std::os::fd::AsRawFd::as_raw_fd(tcp).unsigned_abs().into()
 }
 
 #[cfg(not(unix))]
-fn descriptor(_: &TcpStream) -> u64 {
+pub(super) fn descriptor(_: &TcpStream) -> u64 {
     0
 }
 

@@ -7,13 +7,12 @@ use std::{
     future::Future,
     io,
     sync::Arc,
-    task::{self, Poll, ready},
 };
 
-use futures_util::{FutureExt, StreamExt};
+use futures_util::FutureExt;
 use proconsul_mux::{
     GRPC_PORT, GRPC_TLS_PORT,
-    driver::{self, OwnProtocol, Registry, Settings},
+    driver::{self, Admission, OwnProtocol, Registry, Settings},
 };
 use proconsul_types::Stop;
 use tokio::sync::watch;
@@ -22,13 +21,13 @@ use tower_layer::Layer;
 use super::{
     Incoming, Listener, OwnConnection, Port, Server,
     guard::Guard,
-    listener::NO_ADDRESS,
+    listener::{NO_ADDRESS, SharedArrivals},
     netrpc::NetRpc,
     port::{OwnHandler, ServerTls},
 };
 use crate::{BoxError, BuildError, Limits, Method, Next, Response, Service, layers::Layers};
 
-/// The services and the settings of a server. Its defaults are the limits of proconsul's own server.
+/// The services and the settings of a server.
 ///
 /// Every server responds to `Status.Ping`. With the feature `grpc` it also has gRPC's health and reflection services.
 #[derive(Default)]
@@ -39,7 +38,8 @@ pub struct ServerBuilder {
     guard: Option<Arc<dyn Guard>>,
     limits: Limits,
     netrpc: super::netrpc::Settings,
-    settings: Settings,
+    connections_per_client: usize,
+    connections_max: Option<usize>,
     protocols: Vec<(OwnProtocol, OwnHandler)>,
     external_address: Option<String>,
     #[cfg(feature = "grpc")]
@@ -63,7 +63,8 @@ impl ServerBuilder {
     /// Adds a tower layer in front of the handlers of both RPC systems, on all listeners. The first layer is the outermost one.
     ///
     /// A layer's service is created once and cloned for each call, so a concurrency limit holds for the whole server. Its error goes to the
-    /// caller, who learns whether the handler had begun. The built-in ping and health services do not pass the layers. A blocking query
+    /// caller, who learns whether the handler had begun. The built-in ping and health services do not pass the layers. They see a
+    /// gRPC method as the client has named it, before any `grpc_layer` changes the path. A blocking query
     /// passes them when it arrives and again before it returns a change, but does not wait inside them.
     ///
     /// ```
@@ -94,8 +95,14 @@ impl ServerBuilder {
         Self { certificates: Some(certificates), ..self }
     }
 
-    /// Puts a guard in front of the layers, and of all that does not pass them. For `proconsul-mesh`.
-    #[doc(hidden)]
+    /// Puts a [guard](crate::guard) in front of the layers, and of all that does not pass them. The server needs mTLS.
+    ///
+    /// ```
+    /// # use proconsul_rpc::{Certificates, Server, ServerBuilder, guard::Guard};
+    /// fn guarded(certificates: Certificates, guard: std::sync::Arc<dyn Guard>) -> ServerBuilder {
+    ///     Server::builder().tls(certificates).guard(guard)
+    /// }
+    /// ```
     #[cfg(all(feature = "grpc", feature = "tls"))]
     pub fn guard(mut self, guard: Arc<dyn Guard>) -> Self {
         self.grpc.is_guarded = true;
@@ -123,14 +130,25 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets the number of connections that one IP address may have on each listener. The default is 100, and 0 is no limit.
+    /// Sets the number of connections that one IP address may have on each listener. The default is 0, no limit: all clients
+    /// behind a proxy have one address.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().connections_per_client(1000);
     /// ```
     pub fn connections_per_client(mut self, connections: usize) -> Self {
-        self.settings.max_conns_per_client = connections;
+        self.connections_per_client = connections;
         self
+    }
+
+    /// Sets the number of connections of all listeners; 0 is no limit. By default they may take all but a sixteenth of the process's
+    /// descriptors. At the limit, a new connection takes the place of the oldest one that has sent no request, or else is refused.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().connections_max(10_000);
+    /// ```
+    pub fn connections_max(self, connections: usize) -> Self {
+        Self { connections_max: Some(connections), ..self }
     }
 
     /// Runs the calls of a service or method in their connection's task, which saves a task for each call. `name` is `Service`,
@@ -238,7 +256,7 @@ impl ServerBuilder {
         mut self,
         listener: impl Future<Output = Result<Listener, BuildError>>,
     ) -> Result<Server, BuildError> {
-        let settings = self.settings.clone();
+        let settings = Settings { max_conns_per_client: self.connections_per_client, ..Settings::default() };
         let tls = self.load_certificates()?;
         let external_address = self.external_address.take();
         #[cfg(feature = "grpc")]
@@ -297,9 +315,10 @@ impl ServerBuilder {
         let is_serving = Box::new(|_: &str| true);
         let port = Port {
             #[cfg(feature = "grpc")]
-            grpc: super::grpc::Grpc::new(self.grpc, layers.clone(), stop.subscribe()).await?,
+            grpc: super::grpc::Grpc::new(self.grpc, layers.clone(), &self.netrpc, stop.subscribe()).await?,
             netrpc: NetRpc::new(self.methods, layers, self.limits, self.netrpc, is_serving, stop.subscribe())?,
             open: Default::default(),
+            admission: Admission::new(self.connections_max),
             tls,
             guard: self.guard,
             own_protocols,
@@ -308,7 +327,13 @@ impl ServerBuilder {
             tasks: watch::Sender::new(()),
             joined: Default::default(),
         };
-        Ok(Server { port: Arc::new(port), address: NO_ADDRESS, external_address: None, registry: Registry::new() })
+        Ok(Server {
+            port: Arc::new(port),
+            address: NO_ADDRESS,
+            external_address: None,
+            registry: Registry::new(),
+            listeners: Vec::new(),
+        })
     }
 
     #[cfg(feature = "tls")]
@@ -328,14 +353,12 @@ impl ServerBuilder {
 }
 
 impl Server {
-    fn accept(&self, mut listener: Listener, settings: Settings) {
-        // After the last connection of a stream, the open ones are served until the stop.
-        let source = move |cx: &mut task::Context<'_>| {
-            ready!(listener.arrivals.poll_next_unpin(cx)).map_or(Poll::Pending, Poll::Ready)
-        };
+    fn accept(&mut self, listener: Listener, settings: Settings) {
+        let arrivals = SharedArrivals::of(listener);
+        self.listeners.push(arrivals.clone());
         let stopping = self.port.asked_to_stop(Stop::Drain);
         self.port.spawn(driver::serve_from(
-            source,
+            move |cx| arrivals.poll_next(cx),
             settings,
             Arc::clone(&self.registry),
             Arc::clone(&self.port),

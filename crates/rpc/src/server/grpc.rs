@@ -5,20 +5,21 @@ mod health; // the health service of one listener
 mod http1; // HTTP/1 connections
 #[cfg(feature = "tls")]
 mod peer_certs; // the value behind `Request::peer_certs`
-mod routes; // layers that see HTTP, and the services behind them
+mod routes; // layers that see HTTP
+mod services; // the choice of a service, behind the layers
+mod unread; // whether a request was dropped unread
 
 use std::{convert::Infallible, sync::Arc};
 
 use futures_util::FutureExt;
-use proconsul_grpc_server::{Connection, GrpcServerSettings, Handler, Mark, Peer, Surface, reflection};
+use proconsul_grpc_server::{
+    Application, Connection, GrpcServerSettings, Handler, IsInline, Mark, Peer, Surface, reflection,
+};
 use proconsul_router::ErrorChain;
 use proconsul_types::{GrpcListener, Secret, Stop};
 use tokio::sync::watch;
 use tonic::{Code, Status, body::Body, codegen::BoxFuture};
-use tonic_health::{
-    pb::health_server::{HealthServer, SERVICE_NAME as HEALTH},
-    server::HealthReporter,
-};
+use tonic_health::{pb::health_server::SERVICE_NAME as HEALTH, server::HealthReporter};
 use tower::{load_shed::error::Overloaded, timeout::error::Elapsed};
 
 pub use self::routes::GrpcRoutes;
@@ -28,8 +29,9 @@ pub(super) use self::{
     http1::serve_http1,
 };
 use self::{
-    health::ListenerHealth,
+    health::{ListenerHealth, ListingHealth},
     routes::{HttpLayer, Routed},
+    services::ListenerServices,
 };
 use super::{
     guard::guarded_if,
@@ -56,6 +58,13 @@ pub(super) struct Services {
     pub(super) descriptors: Vec<&'static [u8]>,
     pub(super) http_layers: Vec<HttpLayer>,
     pub(super) plain_http: Option<Arc<dyn Handler>>,
+    /// Gets the calls of unknown services.
+    pub(super) fallback: Option<Arc<dyn Handler>>,
+    /// The fallback is a whole router: it also stands for the built-in services and, unless there is another service, for plain HTTP.
+    pub(super) is_fallback_for_all: bool,
+    pub(super) lacks_reflection: bool,
+    #[cfg(feature = "tls")]
+    pub(super) lacks_peer_certs: bool,
     pub(super) settings: GrpcServerSettings,
     pub(super) health: HealthReporter,
     pub(super) is_guarded: bool,
@@ -75,49 +84,101 @@ pub(crate) struct Grpc {
     pub(super) plain_http: Option<Arc<dyn Handler>>,
     pub(super) open: OpenConnections<Connection>,
     pub(super) health: HealthReporter,
+    /// The task of each call holds a receiver.
+    pub(super) tasks: watch::Sender<()>,
+    #[cfg(feature = "tls")]
+    peer_certs: Option<peer_certs::PeerCerts>,
+}
+
+/// What the listeners of a server share while their surfaces are built.
+struct Shared<'b> {
+    services: &'b Services,
+    layers: Option<Next<Incoming>>,
+    http_layers: Option<GrpcRoutes>,
+    common: &'b super::netrpc::Settings,
+    stop: watch::Receiver<Stop>,
+    tasks: watch::Sender<()>,
 }
 
 impl Grpc {
+    /// `common` has the settings for both RPC systems.
     pub(super) async fn new(
-        services: Services,
+        mut services: Services,
         layers: Option<Next<Incoming>>,
+        common: &super::netrpc::Settings,
         stop: watch::Receiver<Stop>,
     ) -> Result<Self, BuildError> {
-        let Services { internal, external, descriptors, http_layers, plain_http, settings, health, is_guarded } =
-            services;
-        let all_names = [names_of(&internal)?, names_of(&external)?].concat();
-        health::start_serving(&health, &all_names).await;
-        let http_layers = GrpcRoutes::around_services(http_layers);
-        let plain_http = plain_http.map(|handler| guarded_if(is_guarded, Arc::new(PlainHttp(handler))));
-
-        // A service of the user takes the place of a built-in one with the same name.
-        let surface = |listener, mut services: Vec<Named>, plain_http| {
-            let mut names = names_of(&services)?;
-            let has_own_health = names.contains(&HEALTH);
-            names.extend((!has_own_health).then_some(HEALTH));
-            let shown = descriptors::of_listener(&descriptors, &names);
-            services.extend(reflection(&names, &[shown]).into_iter().filter(|(name, _)| !names.contains(name)));
-            for (_, handler) in &mut services {
-                let routed = Routed { service: Arc::clone(handler), layers: http_layers.clone() };
-                *handler = Arc::new(BehindLayers { handler: Arc::new(routed), layers: layers.clone() });
-            }
-            if !has_own_health {
-                // Health does not pass the layers, because the probes of load balancers have no token. Reflection shows the schema, and does.
-                let hidden = all_names.iter().copied().filter(|name| !names.contains(name)).collect();
-                services
-                    .push((HEALTH, Arc::new(HealthServer::new(ListenerHealth::new(&health, hidden, stop.clone())))));
-            }
-            let services =
-                services.into_iter().map(|(name, handler)| (name, guarded_if(is_guarded, handler))).collect();
-            Ok::<_, BuildError>(Arc::new(Surface::for_application(listener, services, plain_http, settings.clone())))
-        };
+        health::start_serving(&services.health.clone(), &services.names()).await;
+        let http_layers = GrpcRoutes::around_services(std::mem::take(&mut services.http_layers));
+        let shared = Shared { services: &services, layers, http_layers, common, stop, tasks: Default::default() };
+        let internal = shared.application(GrpcListener::Internal)?;
+        let external = shared.application(GrpcListener::External)?;
         Ok(Self {
-            internal: surface(GrpcListener::Internal, internal, plain_http.clone())?,
-            external: surface(GrpcListener::External, external, None)?,
-            plain_http,
+            plain_http: internal.plain_http.clone(),
+            internal: Arc::new(Surface::for_application(GrpcListener::Internal, internal)),
+            external: Arc::new(Surface::for_application(GrpcListener::External, external)),
             open: OpenConnections::default(),
-            health,
+            health: services.health.clone(),
+            tasks: shared.tasks,
+            #[cfg(feature = "tls")]
+            peer_certs: (!services.lacks_peer_certs).then(Default::default),
         })
+    }
+}
+
+impl Shared<'_> {
+    /// Puts the guard and the layers in front of one listener's services.
+    fn application(&self, listener: GrpcListener) -> Result<Application, BuildError> {
+        let all = self.services;
+        let is_port = listener == GrpcListener::Internal;
+        let mut named = if is_port { all.internal.clone() } else { all.external.clone() };
+        let [fallback, router] = [&all.fallback, &all.plain_http].map(|handler| handler.clone().filter(|_| is_port));
+        let is_fallback_for_all = is_port && all.is_fallback_for_all;
+        let health = if is_fallback_for_all { names_of(&named).map(|_| None)? } else { self.add_built_in(&mut named)? };
+
+        let has_layers = self.layers.is_some() || self.http_layers.is_some();
+        let pages = router.clone().map(|service| Arc::new(PlainHttp { service, has_layers }) as Arc<dyn Handler>);
+        let takes_unknown = self.http_layers.is_some() || fallback.is_some() || router.is_some();
+        let services = Arc::new(ListenerServices { named: named.iter().cloned().collect(), fallback, router });
+        let routed = Arc::new(Routed { services, layers: self.http_layers.clone() });
+        let mut entrance: Arc<dyn Handler> = Arc::new(BehindLayers { handler: routed, layers: self.layers.clone() });
+        if let Some(pages) = pages.clone() {
+            entrance = Arc::new(Preflights { pages, services: entrance });
+        }
+
+        let guarded = |handler| guarded_if(all.is_guarded, handler);
+        // Health does not pass the layers, because the probes of load balancers have no token. Reflection shows the schema, and does.
+        let entrance_of = |name| health.as_ref().filter(|_| name == HEALTH).unwrap_or(&entrance).clone();
+        let (inline, is_health_built_in) = (self.common.inline.clone(), health.is_some());
+        let is_inline: IsInline = Arc::new(move |service, method| {
+            is_health_built_in && service == HEALTH || inline.contains(service, method)
+        });
+        Ok(Application {
+            services: named.iter().map(|&(name, _)| (name, guarded(entrance_of(name)))).collect(),
+            unknown: takes_unknown.then(|| guarded(Arc::clone(&entrance))),
+            plain_http: pages.or(is_fallback_for_all.then_some(entrance)).map(guarded),
+            settings: all.settings.clone(),
+            memory: Arc::clone(&self.common.memory),
+            is_inline: Some(is_inline),
+            tasks: self.tasks.clone(),
+        })
+    }
+
+    /// Adds health and reflection, unless the user has services of their names. Returns the health service if it has added one.
+    fn add_built_in(&self, named: &mut Vec<Named>) -> Result<Option<Arc<dyn Handler>>, BuildError> {
+        let mut names = names_of(named)?;
+        let health = (!names.contains(&HEALTH)).then(|| {
+            let hidden = self.services.names().into_iter().filter(|name| !names.contains(name)).collect();
+            let health = ListenerHealth::new(&self.services.health, hidden, self.stop.clone());
+            Arc::new(ListingHealth::new(health, &names)) as Arc<dyn Handler>
+        });
+        names.extend(health.as_ref().map(|_| HEALTH));
+        named.extend(health.clone().map(|health| (HEALTH, health)));
+        if !self.services.lacks_reflection {
+            let shown = descriptors::of_listener(&self.services.descriptors, &names);
+            named.extend(reflection(&names, &[shown]).into_iter().filter(|(name, _)| !names.contains(name)));
+        }
+        Ok(health)
     }
 }
 
@@ -145,14 +206,47 @@ fn context_of(request: &mut http::Request<Body>) -> Context {
     }
 }
 
-/// Gives the requests of the service for plain HTTP their context.
-struct PlainHttp(Arc<dyn Handler>);
+/// The service for plain HTTP, whose requests pass no layer.
+struct PlainHttp {
+    service: Arc<dyn Handler>,
+    has_layers: bool,
+}
 
 impl Handler for PlainHttp {
     fn call(&self, mut request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
         let context = context_of(&mut request);
         request.extensions_mut().insert(context);
-        self.0.call_when_ready(request)
+        if self.has_layers {
+            // A router may contain a generated server, which serves its paths whatever their content type. So a caller could pass the
+            // layers by with `text/plain`. But before any handler, that server refuses a compression which it does not know.
+            request.headers_mut().insert("grpc-encoding", http::HeaderValue::from_static("not-a-grpc-request"));
+        }
+        self.service.call_when_ready(request)
+    }
+}
+
+/// Offers a browser's preflight of a gRPC-Web call to the service for plain HTTP first. A preflight has no token, so a CORS layer in that
+/// service could not respond from behind the server's layers.
+struct Preflights {
+    pages: Arc<dyn Handler>,
+    services: Arc<dyn Handler>,
+}
+
+impl Handler for Preflights {
+    fn call(&self, request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
+        if request.method() != http::Method::OPTIONS {
+            return self.services.call(request);
+        }
+        let (head, body) = request.into_parts();
+        let (offered, services) =
+            (self.pages.call(http::Request::from_parts(head.clone(), Body::empty())), Arc::clone(&self.services));
+        Box::pin(async move {
+            let response = offered.await?;
+            if response.headers().contains_key(http::header::ACCESS_CONTROL_ALLOW_ORIGIN) {
+                return Ok(response);
+            }
+            services.call(http::Request::from_parts(head, body)).await
+        })
     }
 }
 

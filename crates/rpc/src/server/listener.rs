@@ -1,10 +1,17 @@
 //! Sources of a server's connections.
-use std::{any::Any, fmt, io, net::SocketAddr};
+use std::{
+    any::Any,
+    fmt, io,
+    net::SocketAddr,
+    sync::Arc,
+    task::{Context, Poll},
+};
 
 use futures_util::{
     Stream, StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
+use parking_lot::Mutex;
 use proconsul_mux::driver::{self, Transport, configure_tcp};
 #[cfg(unix)]
 use tokio::net::UnixListener;
@@ -24,11 +31,11 @@ type Arrival = (Transport, SocketAddr);
 /// The source of a server's connections, for [`ServerBuilder::listen`](crate::ServerBuilder::listen). tokio's `TcpListener` and
 /// `UnixListener` convert to it.
 ///
-/// Every kind has both RPC systems, the server's TLS and its limits. Peers without an IP address appear as `0.0.0.0:0`, and together may
-/// have the [connections](crate::ServerBuilder::connections_per_client) of 100 clients.
+/// Every kind has both RPC systems, the server's TLS and its limits. Peers without an IP address appear as `0.0.0.0:0`, and count as
+/// 100 clients for [`connections_per_client`](crate::ServerBuilder::connections_per_client).
 pub struct Listener {
     pub(super) address: SocketAddr,
-    pub(super) arrivals: BoxStream<'static, io::Result<Arrival>>,
+    arrivals: BoxStream<'static, io::Result<Arrival>>,
 }
 
 impl Listener {
@@ -112,6 +119,25 @@ impl Listener {
         return Self::connected(connections);
         #[cfg(not(feature = "grpc"))]
         Self::incoming(connections)
+    }
+}
+
+/// The connections of a listener. The server shares them with its accept loop, so that it can close the socket without waiting for that task.
+#[derive(Clone)]
+pub(super) struct SharedArrivals(Arc<Mutex<BoxStream<'static, io::Result<Arrival>>>>);
+
+impl SharedArrivals {
+    pub(super) fn of(listener: Listener) -> Self {
+        Self(Arc::new(Mutex::new(listener.arrivals)))
+    }
+
+    /// After the last connection of a stream, the open ones are served until the stop.
+    pub(super) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<io::Result<Arrival>> {
+        std::task::ready!(self.0.lock().poll_next_unpin(cx)).map_or(Poll::Pending, Poll::Ready)
+    }
+
+    pub(super) fn close(&self) {
+        *self.0.lock() = stream::empty().boxed();
     }
 }
 

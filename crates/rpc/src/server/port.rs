@@ -14,7 +14,7 @@ use futures_util::{
 };
 use proconsul_mux::{
     Reason, Route,
-    driver::{Accepted, Application, Entry, OwnProtocol, Serve, ServingOwn, Stream, close_lingering},
+    driver::{Accepted, Admission, Application, Entry, OwnProtocol, Serve, ServingOwn, Stream},
 };
 use proconsul_netrpc::server::Connection;
 use proconsul_types::Stop;
@@ -38,12 +38,13 @@ pub(super) type ServerTls = std::convert::Infallible;
 /// Bytes that a connection in memory holds in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// Response to HTTP/1 of a server without a service for plain HTTP.
+/// Response to HTTP/1 of a server without the feature `grpc`.
+#[cfg(not(feature = "grpc"))]
 const HTTP1_NOT_SERVED: &str = "HTTP/1.1 400 Bad Request\r\n\
     Content-Type: text/plain; charset=utf-8\r\n\
     Connection: close\r\n\
     \r\n\
-    This is an RPC port, and gRPC needs HTTP/2. To serve HTTP/1 here, the server has to call `ServerBuilder::http`.\n";
+    This is an RPC port. To serve HTTP/1 here, the server has to call `ServerBuilder::http`.\n";
 
 pub(super) type OwnHandler = Box<dyn Fn(OwnConnection) -> BoxFuture<'static, io::Result<()>> + Send + Sync>;
 
@@ -53,6 +54,7 @@ pub(crate) struct Port {
     pub(super) open: OpenConnections<Connection>,
     #[cfg(feature = "grpc")]
     pub(super) grpc: super::grpc::Grpc,
+    pub(super) admission: Admission,
     pub(super) tls: Option<ServerTls>,
     pub(super) guard: Option<Arc<dyn Guard>>,
     pub(super) own_protocols: Vec<OwnProtocol>,
@@ -139,7 +141,7 @@ impl Port {
         if accepted.route != Route::RpcSingle {
             let surface = if accepted.route == Route::ExternalGrpc { &self.grpc.external } else { &self.grpc.internal };
             let mut accepted = accepted;
-            let info = super::grpc::ConnectInfo::of(caller, &mut accepted.io).await;
+            let info = super::grpc::ConnectInfo::of(&self.grpc, caller, &mut accepted.io).await;
             return crate::connections::serve_grpc(&self.grpc.open, surface, info, accepted).await;
         }
         let Accepted { io, peer, entry, .. } = accepted;
@@ -206,12 +208,18 @@ impl Application for Port {
         self.tls.as_ref()?.config(how)
     }
 
+    fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
+    #[cfg(feature = "grpc")]
     fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
-        #[cfg(feature = "grpc")]
-        if let Some(handler) = &self.grpc.plain_http {
-            return Box::pin(super::grpc::serve_http1(self, &**handler, io, entry));
-        }
+        Box::pin(super::grpc::serve_http1(self, io, entry))
+    }
+
+    #[cfg(not(feature = "grpc"))]
+    fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         entry.note("the client speaks HTTP/1, which needs `ServerBuilder::http`");
-        Box::pin(close_lingering(io, HTTP1_NOT_SERVED.as_bytes()).map(|()| Reason::NotServed))
+        Box::pin(proconsul_mux::driver::close_lingering(io, HTTP1_NOT_SERVED.as_bytes()).map(|()| Reason::NotServed))
     }
 }

@@ -98,8 +98,7 @@ async fn the_server_passes_h2spec() {
     // h2spec wants a page with a body, and tests the limit of streams by reaching it.
     let page = axum::Router::new().fallback(async |_: bytes::Bytes| "a page for h2spec");
     let settings = proconsul_rpc::GrpcServerSettings::default().max_concurrent_streams(100);
-    let server =
-        Server::builder().http(page).grpc_settings(settings).connections_per_client(0).bind(ANY_PORT).await.unwrap();
+    let server = Server::builder().http(page).grpc_settings(settings).bind(ANY_PORT).await.unwrap();
     let mut command = Command::new(program.with_file_name("h2spec"));
     command.args([
         "--strict",

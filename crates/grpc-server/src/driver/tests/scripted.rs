@@ -65,7 +65,10 @@ struct Script {
 impl Script {
     /// Makes a connection that has exchanged settings, and whose client has windows of `window` bytes.
     fn new(window: u32) -> Self {
-        let (connection, surface, probe) = server();
+        Self::of(server(), window)
+    }
+
+    fn of((connection, surface, probe): (Arc<Connection>, Arc<Surface>, Arc<Probe>), window: u32) -> Self {
         let driver = Driver::new(connection, surface);
         let mut script = Self { driver, socket: Socket::default(), probe, wakes: Arc::default() };
         script.exchange(&[hello(&[(INITIAL_WINDOW_SIZE, window)]), window_update(0, window)].concat());
@@ -105,6 +108,23 @@ async fn the_calls_of_one_read_take_one_write_no_wake_up_and_leave_no_buffer() {
     assert_eq!(script.take_wakes(), 0);
     assert_eq!((script.driver.session.output().frames.capacity(), script.driver.unprocessed.capacity()), (0, 0));
     assert!(size_of::<Driver>() <= 1024, "every connection holds {} bytes", size_of::<Driver>());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_lets_short_tasks_finish_before_it_writes_and_waits_for_no_long_ones() {
+    let (connection, _, probe) = server();
+    let services = vec![("t.T", Arc::new(TestService(Arc::clone(&probe))) as Arc<dyn Handler>)];
+    let surface = Surface::for_application(External, crate::Application { services, ..Default::default() });
+    let mut script = Script::of((connection, Arc::new(surface), probe), 1 << 20);
+    let responses = [[HEADERS, DATA, HEADERS].repeat(2)];
+    assert!(script.exchange(&[call(1, "Unary"), call(3, "Unary")].concat()).is_empty());
+    tokio::task::yield_now().await;
+    assert_eq!((script.take_wakes(), script.exchange(&[]).len(), script.take_wakes()), (1, 0, 1));
+    assert_eq!(script.exchange(&[]), responses);
+
+    assert!(script.exchange(&[call(5, "Unary"), call(7, "Unary")].concat()).is_empty());
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    assert_eq!(script.exchange(&[]), responses);
 }
 
 #[tokio::test(start_paused = true)]

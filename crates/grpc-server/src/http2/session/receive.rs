@@ -5,10 +5,9 @@ use std::{mem::take, time::Instant};
 
 use http::{HeaderMap, StatusCode};
 use proconsul_http2::{Chunks, PeerSettings};
+use proconsul_layers::RequestMemory;
 
-use super::{
-    Event, NewRequest, PartialBlock, ReceiveWindow, SHUTDOWN_PING, Session, Shutdown, Stream, flow::first_window,
-};
+use super::{Event, NewRequest, PartialBlock, Pressure, ReceiveWindow, SHUTDOWN_PING, Session, Shutdown, Stream};
 use crate::http2::{
     frame::{self, BlockStart, ErrorCode, Frame, PAYLOAD_BYTES_MAX, Violation, flag, kind},
     limits::{
@@ -106,7 +105,9 @@ impl Session {
         events: &mut Events<'_>,
     ) -> Result<(), Violation> {
         let (fragment, ends_block) = frame.continuing(block.start)?;
-        if block.bytes.len() + fragment.len() > HEADER_BLOCK_BYTES_MAX {
+        let is_full = self.pressure == Pressure::Full;
+        let bytes_max = if is_full { RequestMemory::CONNECTION_ALLOWANCE_BYTES } else { HEADER_BLOCK_BYTES_MAX };
+        if block.bytes.len() + fragment.len() > bytes_max {
             return Err(Violation::BLOCK_TOO_LARGE);
         }
         block.bytes.extend_from_slice(fragment);
@@ -147,9 +148,11 @@ impl Session {
 
     fn open(&mut self, start: BlockStart, list: HeaderList, events: &mut Events<'_>) -> Result<(), Violation> {
         let BlockStart { stream: id, ends_stream, depends_on_itself } = start;
-        let (expected_bytes, large_header_bytes) =
-            (list.content_length(), list.bytes().saturating_sub(SMALL_HEADERS_BYTES));
+        let expected_bytes = list.content_length();
+        let small_header_bytes = list.memory_bytes().min(SMALL_HEADERS_BYTES);
+        let large_header_bytes = list.memory_bytes() - small_header_bytes;
         if self.streams.len() >= self.settings.streams_max() as usize
+            || self.pressure == Pressure::Full
             || self.large_header_bytes + large_header_bytes > LARGE_HEADERS_BYTES_MAX
             || matches!(self.shutdown, Shutdown::Final { .. })
         {
@@ -172,12 +175,15 @@ impl Session {
         let stream = Stream {
             request: Some(Box::new(NewRequest { stream: id, head, body: Chunks::default(), is_complete: ends_stream })),
             send_window: self.send_flow.open(),
-            receive_window: ReceiveWindow::new(first_window(&self.settings)),
+            receive_window: ReceiveWindow::new(self.settings.stream_window),
             last_read: 0,
             is_receiving: !ends_stream,
+            is_answered: false,
             expected_bytes,
+            small_header_bytes,
             large_header_bytes,
         };
+        self.small_header_bytes += small_header_bytes;
         self.large_header_bytes += large_header_bytes;
         self.streams.insert(id, stream);
         self.new_requests.push_back(id);
@@ -203,17 +209,18 @@ impl Session {
             Some(stream) => match stream.accept(bytes.len() as u32, flow_bytes, is_last) {
                 Ok(()) => {
                     self.receive_window.unread += bytes.len() as u32;
-                    if !is_last {
-                        // Padding uses up the window, and no reader releases it.
-                        let size = first_window(&self.settings);
-                        stream.receive_window.reopen(id, size, size, &mut self.output.frames);
-                    }
                     match &mut stream.request {
                         Some(request) => {
                             request.body.push(bytes);
                             request.is_complete = is_last;
                         }
                         None => events(Event::Data { stream: id, bytes, is_last }),
+                    }
+                    if is_last && stream.is_answered {
+                        self.remove(id);
+                    } else {
+                        // Padding uses up the window, and no reader releases it.
+                        self.reopen_stream(id);
                     }
                 }
                 Err(code) => self.stream_error(id, code, events)?,
@@ -231,8 +238,9 @@ impl Session {
 
     fn reset(&mut self, id: u32, events: &mut Events<'_>) -> Result<(), Violation> {
         match self.remove(id) {
-            Some(stream) if stream.request.is_some() => return self.flood.reset_pending(),
-            Some(_) => events(Event::Reset { stream: id }),
+            Some(stream) if stream.request.is_none() => events(Event::Reset { stream: id }),
+            Some(_) if self.rules().limits_pending_resets => return self.flood.reset_pending(),
+            Some(_) => {}
             None if self.is_idle(id) => return Err(Violation::IDLE_STREAM),
             None => {}
         }

@@ -21,7 +21,8 @@ impl Session {
 
     /// Sends the head of a response. With `ends_stream` it is the whole response.
     pub fn send_head(&mut self, id: u32, status: StatusCode, headers: &HeaderMap, ends_stream: bool) {
-        if self.streams.contains_key(&id) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            self.small_header_bytes -= std::mem::take(&mut stream.small_header_bytes);
             self.put_block(id, Some(status), headers, ends_stream);
             if ends_stream {
                 self.finish(id);
@@ -76,8 +77,19 @@ impl Session {
         }
     }
 
-    /// Closes a stream whose response is complete. A client that is still sending is told to stop (RFC 9113, 8.1).
+    /// Notes the end of a response. If the rules let the request go on, the stream stays until the request's end, or until
+    /// [`close_answered`](Self::close_answered).
     fn finish(&mut self, id: u32) {
+        match self.streams.get_mut(&id) {
+            Some(stream) if stream.is_receiving && self.settings.rules.reads_after_response => {
+                stream.is_answered = true
+            }
+            _ => self.close_answered(id),
+        }
+    }
+
+    /// Closes a stream whose response is complete. A client that is still sending is told to stop (RFC 9113, 8.1).
+    pub(crate) fn close_answered(&mut self, id: u32) {
         if self.remove(id).is_some_and(|stream| stream.is_receiving) {
             self.put_reset(id, ErrorCode::NoError);
         }

@@ -23,6 +23,56 @@ impl ServerBuilder {
         self
     }
 
+    /// Sends the port's calls of unknown gRPC services to a tower service, such as a proxy. They pass the layers.
+    ///
+    /// ```
+    /// let gone = tower::service_fn(|_: http::Request<tonic::body::Body>| async {
+    ///     Ok(tonic::Status::unimplemented("this service has moved").into_http::<tonic::body::Body>())
+    /// });
+    /// let builder = proconsul_rpc::Server::builder().grpc_fallback(gone);
+    /// ```
+    pub fn grpc_fallback(mut self, service: impl Handler + 'static) -> Self {
+        self.grpc.fallback = Some(Arc::new(service));
+        self.grpc.is_fallback_for_all = false;
+        self
+    }
+
+    /// Serves tonic's `Routes` on the port, as tonic's `add_routes` does, in place of a [fallback](Self::grpc_fallback). The port then has
+    /// only the health and reflection services that you add. Without [`http`](Self::http), the routes get plain HTTP too, behind the layers.
+    ///
+    /// ```
+    /// fn serving(routes: impl proconsul_rpc::GrpcHandler + 'static) -> proconsul_rpc::ServerBuilder {
+    ///     proconsul_rpc::Server::builder().grpc_routes(routes)
+    /// }
+    /// ```
+    pub fn grpc_routes(mut self, routes: impl Handler + 'static) -> Self {
+        self.grpc.fallback = Some(Arc::new(routes));
+        self.grpc.is_fallback_for_all = true;
+        self
+    }
+
+    /// Leaves out the built-in reflection service, which lists the gRPC services for every caller that the layers admit.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().without_reflection();
+    /// ```
+    pub fn without_reflection(mut self) -> Self {
+        self.grpc.lacks_reflection = true;
+        self
+    }
+
+    /// Leaves tonic's `Request::peer_certs` empty, which saves a key exchange for each new client certificate.
+    /// [`Context::certificate`](crate::Context::certificate) still has the certificate.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().without_peer_certs();
+    /// ```
+    #[cfg(feature = "tls")]
+    pub fn without_peer_certs(mut self) -> Self {
+        self.grpc.lacks_peer_certs = true;
+        self
+    }
+
     /// Adds a server that tonic has generated to the [external listener](Self::external_listener), and not to the port.
     ///
     /// ```
@@ -56,8 +106,9 @@ impl ServerBuilder {
     /// Adds a layer that sees gRPC calls as HTTP requests and responses, as tonic's `Server::layer` does: tower-http's layers, an
     /// `InterceptorLayer`, or `GrpcWebLayer`. The first one is the outermost, and all come after those of [`layer`](Self::layer).
     ///
-    /// The service of a call is chosen before the layers, and travels in the request's extensions, which a layer must keep. The built-in
-    /// health service does not pass them.
+    /// They see gRPC-Web too, also over HTTP/1. The service is chosen by the path that they leave, and by the request's extensions, which
+    /// a layer must keep. The built-in health service does not pass them. A layer's error is a refusal only if the layer has dropped the
+    /// request unread, because otherwise it may have forwarded the call.
     ///
     /// ```
     /// use tonic::{Request, Status, service::InterceptorLayer};
@@ -106,9 +157,9 @@ impl ServerBuilder {
         self
     }
 
-    /// Serves plain HTTP on the port with a tower service, such as an axum router: all of HTTP/1, and the HTTP/2 requests that are not
-    /// gRPC. They have the port's TLS policy and a [`Context`](crate::Context) among their extensions. **They pass no layer of the
-    /// server**, so the service has to check permissions itself.
+    /// Serves plain HTTP on the port with a tower service, such as an axum router. Its requests have the port's TLS policy and a
+    /// [`Context`](crate::Context) among their extensions. **They pass no layer of the server**, so the service has to check permissions
+    /// itself. It also gets the gRPC and gRPC-Web calls of services that the port does not have, and those do pass the layers.
     ///
     /// ```
     /// let page = tower::service_fn(|_: http::Request<tonic::body::Body>| async { Ok(http::Response::new("ok".to_owned())) });

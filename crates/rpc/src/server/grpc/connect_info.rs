@@ -21,15 +21,16 @@ pub(crate) struct ConnectInfo {
 }
 
 impl ConnectInfo {
-    pub(crate) async fn of(caller: Caller, io: &mut Stream) -> Self {
+    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS has certificates"))]
+    pub(crate) async fn of(grpc: &super::Grpc, caller: Caller, io: &mut Stream) -> Self {
         let mut extensions = io.attachment::<Extensions>().cloned().unwrap_or_default();
         if let Some(local) = io.local_address() {
             extensions.insert(TcpConnectInfo { local_addr: Some(local), remote_addr: Some(caller.address()) });
         }
         #[cfg(feature = "tls")]
-        if !io.peer_certificates().is_empty() {
+        if let Some(peer_certs) = grpc.peer_certs.as_ref().filter(|_| !io.peer_certificates().is_empty()) {
             let addresses = extensions.get().cloned().unwrap_or(TcpConnectInfo { local_addr: None, remote_addr: None });
-            match Box::pin(super::peer_certs::tls_connect_info(addresses, io.peer_certificates().to_vec())).await {
+            match Box::pin(peer_certs.of(addresses, io.peer_certificates().to_vec())).await {
                 Ok(info) => _ = extensions.insert(info),
                 Err(error) => tracing::warn!(%error, "the requests of a connection have no `peer_certs`"),
             }

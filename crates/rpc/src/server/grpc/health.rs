@@ -1,15 +1,23 @@
 //! The health service of one listener, over the statuses of tonic's `HealthReporter`. Source: gRPC's `health.proto`.
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt, StreamExt,
     stream::{self, BoxStream},
 };
+use http_body::Frame;
+use http_body_util::StreamBody;
+use proconsul_grpc_server::Handler;
 use proconsul_types::Stop;
+use prost::Message;
 use tokio::sync::watch;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, body::Body, codegen::BoxFuture};
 use tonic_health::{
-    pb::{HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus, health_server::Health},
+    pb::{
+        HealthCheckRequest, HealthCheckResponse,
+        health_check_response::ServingStatus,
+        health_server::{Health, HealthServer},
+    },
     server::{HealthReporter, HealthService, WatchStream},
 };
 
@@ -53,6 +61,51 @@ impl ListenerHealth {
 
     fn is_stopping(&self) -> bool {
         *self.stop.borrow() != Stop::No
+    }
+}
+
+/// Adds the method `List` to tonic's generated server, which lacks it.
+pub(super) struct ListingHealth {
+    server: HealthServer<ListenerHealth>,
+    health: ListenerHealth,
+    /// The reporter cannot list its names, so these are the whole server and the listener's services.
+    names: Arc<[&'static str]>,
+}
+
+/// `HealthListResponse`.
+#[derive(Message)]
+struct Listed {
+    #[prost(btree_map = "string, message", tag = 1)]
+    statuses: BTreeMap<String, HealthCheckResponse>,
+}
+
+impl ListingHealth {
+    pub(super) fn new(health: ListenerHealth, services: &[&'static str]) -> Self {
+        Self { server: HealthServer::new(health.clone()), health, names: [&[""], services].concat().into() }
+    }
+}
+
+impl Handler for ListingHealth {
+    fn call(&self, request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
+        if request.uri().path() != "/grpc.health.v1.Health/List" {
+            return Handler::call(&self.server, request);
+        }
+        let (health, names) = (self.health.clone(), Arc::clone(&self.names));
+        // The request has no fields, so it is not read.
+        Box::pin(async move {
+            let mut listed = Listed::default();
+            for name in names.iter() {
+                let status = health.check(request_for(name)).await.ok();
+                listed.statuses.extend(status.map(|status| (String::from(*name), status.into_inner())));
+            }
+            let message = [&[0][..], &(listed.encoded_len() as u32).to_be_bytes(), &listed.encode_to_vec()].concat();
+            let trailers = [(Status::GRPC_STATUS, 0.into())].into_iter().collect();
+            let frames = [Frame::data(bytes::Bytes::from(message)), Frame::trailers(trailers)];
+            let mut response =
+                http::Response::new(Body::new(StreamBody::new(stream::iter(frames.map(Ok::<_, Status>)))));
+            response.headers_mut().insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+            Ok(response)
+        })
     }
 }
 

@@ -1,11 +1,12 @@
-//! HTTP/1 connections to the service for plain HTTP. Its HTTP/2 requests share their connections with gRPC.
+//! HTTP/1 connections, with gRPC-Web and plain HTTP.
 mod loan; // sockets that outlive an upgrade
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
+use http::{StatusCode, header};
 use hyper::{server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use proconsul_grpc_server::{Handler, MethodFilter};
+use proconsul_grpc_server::MethodFilter;
 use proconsul_mux::{
     Reason,
     driver::{Entry, Stream},
@@ -20,13 +21,15 @@ use crate::server::Port;
 /// Time within which the head of the next request has to arrive.
 const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Response of a server without a service for plain HTTP.
+const NOT_SERVED: &str =
+    "This is an RPC port, and gRPC needs HTTP/2. To serve HTTP/1 here, the server has to call `ServerBuilder::http`.\n";
+
 /// Serves a connection until it ends. A stop lets the request in progress finish.
-pub(crate) async fn serve_http1(port: &Port, handler: &dyn Handler, mut io: Stream, entry: Arc<Entry>) -> Reason {
-    let info = ConnectInfo::of(port.caller(&entry, &io), &mut io).await;
+pub(crate) async fn serve_http1(port: &Port, mut io: Stream, entry: Arc<Entry>) -> Reason {
+    let info = ConnectInfo::of(&port.grpc, port.caller(&entry, &io), &mut io).await;
     let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
-        let mut request = request.map(Body::new);
-        info.annotate(request.extensions_mut());
-        handler.call(request)
+        respond(port, &info, &entry, request.map(Body::new))
     });
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(REQUEST_HEAD_TIMEOUT);
@@ -49,6 +52,27 @@ pub(crate) async fn serve_http1(port: &Port, handler: &dyn Handler, mut io: Stre
         reason = with_upgrade => reason,
         () = port.asked_to_stop(Stop::Now) => Reason::Stopped,
     }
+}
+
+async fn respond(
+    port: &Port,
+    info: &ConnectInfo,
+    entry: &Entry,
+    request: http::Request<Body>,
+) -> Result<http::Response<Body>, Infallible> {
+    let (mut head, body) = request.into_parts();
+    if port.grpc.internal.is_call(&head) {
+        return Ok(port.grpc.internal.call_over_http1(head, body, entry.peer(), info).await);
+    }
+    let Some(handler) = &port.grpc.plain_http else {
+        entry.note("the client speaks HTTP/1, which needs `ServerBuilder::http`");
+        let mut response = http::Response::new(Body::new(NOT_SERVED.to_owned()));
+        *response.status_mut() = StatusCode::BAD_REQUEST;
+        response.headers_mut().insert(header::CONNECTION, header::HeaderValue::from_static("close"));
+        return Ok(response);
+    };
+    info.annotate(&mut head.extensions);
+    handler.call(http::Request::from_parts(head, body)).await
 }
 
 fn reason_of(error: &hyper::Error, entry: &Entry) -> Reason {

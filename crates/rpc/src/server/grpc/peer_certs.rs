@@ -3,8 +3,10 @@
 //! That type has no constructor: tonic makes it only from a finished session of tokio-rustls. The port's sessions are of another kind,
 //! which holds no buffer while it is idle. So the chain is passed once through a handshake in memory, between two ends in this module.
 //! Neither end signs or verifies anything, and the session is dropped without having carried a byte. The port's own handshake has
-//! verified the chain before. This costs one key exchange for each HTTP connection that has a client certificate.
+//! verified the chain before. tonic looks the value up without any hook, so it cannot be made on demand. Its key exchange is
+//! paid once for each chain, and not at all on a server that is built `without_peer_certs`.
 use std::{
+    collections::HashMap,
     io,
     net::Ipv4Addr,
     pin::Pin,
@@ -12,6 +14,7 @@ use std::{
     task::{Context, Poll},
 };
 
+use parking_lot::Mutex;
 use proconsul_tls::TargetVerifier;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio_rustls::{
@@ -33,10 +36,36 @@ use crate::BoxError;
 
 const PIPE_BYTES: usize = 16 * 1024;
 
-pub(super) async fn tls_connect_info(
-    addresses: TcpConnectInfo,
-    chain: Vec<CertificateDer<'static>>,
-) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxError> {
+/// Chains that a server remembers. Beyond it, all are forgotten.
+const REMEMBERED_CHAINS_MAX: usize = 256;
+
+type Chain = Vec<CertificateDer<'static>>;
+
+/// The values that a server has made, by their chains.
+#[derive(Default)]
+pub(crate) struct PeerCerts(Mutex<HashMap<Chain, TlsConnectInfo<TcpConnectInfo>>>);
+
+impl PeerCerts {
+    pub(super) async fn of(
+        &self,
+        addresses: TcpConnectInfo,
+        chain: Chain,
+    ) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxError> {
+        if let Some(mut info) = self.0.lock().get(&chain).cloned() {
+            *info.get_mut() = addresses;
+            return Ok(info);
+        }
+        let info = tls_connect_info(addresses, chain.clone()).await?;
+        let mut remembered = self.0.lock();
+        if remembered.len() >= REMEMBERED_CHAINS_MAX {
+            remembered.clear();
+        }
+        remembered.insert(chain, info.clone());
+        Ok(info)
+    }
+}
+
+async fn tls_connect_info(addresses: TcpConnectInfo, chain: Chain) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxError> {
     let provider =
         Arc::new(CryptoProvider { kx_groups: vec![X25519], ..CryptoProvider::clone(proconsul_tls::provider()) });
     let chain = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, Arc::new(AlreadyVerified))));

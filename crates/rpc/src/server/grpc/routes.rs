@@ -1,9 +1,8 @@
-//! The layers that see gRPC calls as HTTP, and the services behind them.
+//! The layers that see gRPC calls as HTTP.
 use std::{
     convert::Infallible,
     fmt,
     future::ready,
-    pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
@@ -11,16 +10,15 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{Request, Response};
-use http_body::{Frame, SizeHint};
 use proconsul_grpc_server::{Handler, Mark};
 use tonic::{Code, Status, body::Body, codegen::BoxFuture};
 use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 use tower_service::Service;
 
-use super::status_of;
+use super::{services::ListenerServices, status_of, unread::Unread};
 use crate::{BoxError, layers::Passes};
 
-type Responding = BoxFuture<Response<Body>, Infallible>;
+pub(super) type Responding = BoxFuture<Response<Body>, Infallible>;
 
 pub(crate) type HttpLayer = Box<dyn FnOnce(GrpcRoutes) -> GrpcRoutes + Send>;
 
@@ -47,12 +45,12 @@ impl GrpcRoutes {
     /// Builds the one stack of all services. Without a layer it returns `None`.
     pub(super) fn around_services(layers: Vec<HttpLayer>) -> Option<Self> {
         let innermost = Self::new(service_fn(|mut request: Request<Body>| async move {
-            let Destination { service, passes } = request
+            let Destination { services, passes } = request
                 .extensions_mut()
                 .remove()
                 .ok_or("a `grpc_layer` has dropped the request's extensions: keep them")?;
             passes.count()?;
-            Ok::<_, BoxError>(call_service(&*service, request).await?)
+            Ok::<_, BoxError>(services.call(request).await?)
         }));
         (!layers.is_empty()).then(|| layers.into_iter().rev().fold(innermost, |next, wrap| wrap(next)))
     }
@@ -79,28 +77,31 @@ impl<B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> S
     }
 }
 
-/// The extension by which a request finds its service behind the layers.
+/// The extension by which a request finds its listener's services behind the layers.
 #[derive(Clone)]
 struct Destination {
-    service: Arc<dyn Handler>,
+    services: Arc<ListenerServices>,
     passes: Passes,
 }
 
-/// One service behind the layers.
+/// The services of one listener, behind the layers.
 pub(super) struct Routed {
-    pub(super) service: Arc<dyn Handler>,
+    pub(super) services: Arc<ListenerServices>,
     pub(super) layers: Option<GrpcRoutes>,
 }
 
 impl Handler for Routed {
     fn call(&self, mut request: Request<Body>) -> Responding {
-        let Some(layers) = &self.layers else { return call_service(&*self.service, request) };
+        let Some(layers) = &self.layers else { return self.services.call(request) };
         let passes = Passes::default();
-        request.extensions_mut().insert(Destination { service: Arc::clone(&self.service), passes: passes.clone() });
+        request.extensions_mut().insert(Destination { services: Arc::clone(&self.services), passes: passes.clone() });
+        let (request, unread) = Unread::observe(request);
         Box::pin(layers.call_when_ready(request).map(move |Ok(mut response)| {
             let is_error = !response.status().is_success() || code_of(&response).is_some_and(|code| code != Code::Ok);
             match is_error.then(|| passes.close()) {
-                Some(0) => response = Mark::NotRun.on(response),
+                Some(0) if unread.take().is_some() => response = Mark::NotRun.on(response),
+                // A layer that has read the request, or still holds it, may have forwarded it to another server.
+                Some(0) => response = Mark::Aborted.on(response),
                 Some(1) => {}
                 // A layer has repeated the call, and a refusal of the last pass says nothing about the others.
                 Some(_) if response.extensions().get::<Mark>().is_some() => response = Mark::Aborted.on(response),
@@ -111,53 +112,8 @@ impl Handler for Routed {
     }
 }
 
-/// Calls a service, and marks its response to a method that it does not have.
-///
-/// A generated server does not list its methods. For an unknown one it drops the request unread, and writes a bare `UNIMPLEMENTED` by
-/// hand. A handler cannot do that: tonic adds each `Status` that a handler returns to the extensions of its response.
-fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> Responding {
-    let reads = Passes::default();
-    let uri = request.uri().clone();
-    let request = request.map(|body| Body::new(ObservedBody { body, first_read: Some(reads.clone()) }));
-    Box::pin(service.call_when_ready(request).map(move |Ok(mut response)| {
-        let is_unknown_method = code_of(&response) == Some(Code::Unimplemented)
-            && response.extensions().get::<Status>().is_none()
-            && !response.headers().contains_key(Status::GRPC_MESSAGE)
-            && reads.close() == 0;
-        if !is_unknown_method {
-            return Ok(response);
-        }
-        // Only invalid details could make this fail, and there are none.
-        let _ = Status::unimplemented(format!("unknown method {}", uri.path())).add_header(response.headers_mut());
-        Ok(Mark::NotRun.on(response))
-    }))
-}
-
-fn code_of(response: &Response<Body>) -> Option<Code> {
+pub(super) fn code_of(response: &Response<Body>) -> Option<Code> {
     response.headers().get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()))
-}
-
-/// A request's body that counts its first read. It cannot be read once its call has been reported as not run.
-struct ObservedBody {
-    body: Body,
-    first_read: Option<Passes>,
-}
-
-impl http_body::Body for ObservedBody {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if let Some(first_read) = &self.first_read {
-            first_read.count().map_err(status_of)?;
-            self.first_read = None;
-        }
-        Pin::new(&mut self.body).poll_frame(cx)
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
 }
 
 impl fmt::Debug for GrpcRoutes {

@@ -46,13 +46,41 @@ fn the_connections_window_has_room_for_many_uploads() {
 }
 
 #[test]
-fn a_window_grows_once_its_handler_reads() {
+fn narrowed_windows_reopen_for_the_streams_that_are_read_and_widen_when_memory_is_free() {
+    const NARROW: u32 = 65 * 1024;
     let mut peer = peer_with(GrpcServerSettings::default().stream_window(500_000));
-    peer.open(1);
-    peer.send(&frame(DATA, 0, 1, &[0; 13 * 1024]).repeat(5));
+    for stream in [1, 3] {
+        peer.open(stream);
+        peer.send(&frame(DATA, 0, stream, &[0; 10_000]).repeat(10));
+    }
+    peer.session.release(1, 100_000);
     assert_eq!(peer.frames(), []);
-    peer.session.release(1, 65 * 1024);
-    assert_eq!(peer.frames(), split(&window_update(1, 500_000)));
+
+    // Both windows are 100,000 bytes short of the narrow size now.
+    peer.session.set_pressure(Pressure::Tight, peer.now);
+    assert_eq!(peer.frames(), split(&[settings(&[(INITIAL_WINDOW_SIZE, NARROW)]), window_update(1, 100_000)].concat()));
+    peer.send(&frame(DATA, 0, 3, &[0; 10_000]));
+    peer.session.release(3, 110_000);
+    assert_eq!(peer.frames(), split(&window_update(3, 110_000)), "data that was under way is accepted");
+
+    peer.session.set_pressure(Pressure::None, peer.now);
+    assert_eq!(peer.frames(), []);
+    peer.session.set_pressure(Pressure::None, peer.now + Duration::from_secs(1));
+    assert_eq!(peer.frames(), split(&settings(&[(INITIAL_WINDOW_SIZE, 500_000)])));
+}
+
+#[test]
+fn a_full_server_refuses_new_calls_and_sheds_a_connections_unread_ones() {
+    let mut peer = peer_with(GrpcServerSettings::default());
+    for stream in [1, 3] {
+        peer.open(stream);
+        peer.send(&frame(DATA, 0, stream, &[0; 10_000]).repeat(20));
+    }
+    peer.session.set_pressure(Pressure::Full, peer.now);
+    peer.frames();
+    peer.send(&[headers(5, &block("/a/b"), false), frame(DATA, 0, 1, &[0; 10])].concat());
+    let resets = peer.frames().into_iter().map(|reset| (reset.stream, reset.number(0)));
+    assert_eq!(Vec::from_iter(resets), [(5, ErrorCode::RefusedStream as u32), (3, ErrorCode::EnhanceYourCalm as u32)]);
 }
 
 #[test]

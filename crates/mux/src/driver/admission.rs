@@ -1,0 +1,184 @@
+//! The bound on all connections of an application's server.
+//!
+//! At the bound, a new connection takes the place of the oldest one that has sent no request. So a flood of silent connections locks
+//! nobody out, and a connection is refused only if all others are in use.
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tokio::{
+    io::AsyncReadExt,
+    sync::Semaphore,
+    task::yield_now,
+    time::{Instant, sleep_until, timeout},
+};
+
+use super::{
+    Entry, LINGERING_CLOSE_MAX, Transport, detect::begins_http1, lingering_close, own::OWN_ROW, reserve::descriptor,
+};
+use crate::{HTTP2_PREFACE, Route, row_of_byte};
+
+/// Time that a new connection has for its handshake and its first request, before another may take its place.
+const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(250);
+/// Refused connections that are told why at the same time. Each holds a descriptor beyond the bound.
+const EXPLAINED_REFUSALS_MAX: usize = 8;
+/// Descriptors that connections leave to the rest of the process at least. They also leave a sixteenth of all.
+const SPARE_DESCRIPTORS_MIN: u64 = 16;
+
+pub(super) const TOO_MANY_OF_CLIENT: &str =
+    "this address has as many connections as the server's `connections_per_client` allows";
+const TOO_MANY: &str = "the server has as many connections as `connections_max` allows";
+const NO_DESCRIPTORS: &str =
+    "the server's process is near its limit of open files (`ulimit -n`), which `connections_max` follows";
+
+/// Decides whether a server has room for another connection, on any of its listeners.
+#[derive(Debug)]
+pub struct Admission {
+    /// `None`: the bound follows the descriptors.
+    connections_max: Option<usize>,
+    /// A connection whose descriptor has this number or a higher one is at the bound.
+    descriptors_max: AtomicU64,
+    /// Connections that may still be silent, with the times of their arrivals, the oldest first.
+    arrivals: Mutex<VecDeque<(Weak<Entry>, Instant)>>,
+    refusals: Arc<Semaphore>,
+}
+
+impl Admission {
+    /// Creates a bound of this many connections, where 0 is no bound. Without a number it follows the process's limit of descriptors.
+    pub fn new(connections_max: Option<usize>) -> Self {
+        Self {
+            connections_max,
+            descriptors_max: AtomicU64::new(0),
+            arrivals: Mutex::default(),
+            refusals: Arc::new(Semaphore::new(EXPLAINED_REFUSALS_MAX)),
+        }
+    }
+
+    /// Makes room for `io` beside `open` connections. The error says why there is none.
+    pub(super) async fn make_room(&self, open: usize, io: &mut Transport) -> Result<(), &'static str> {
+        let (is_at_bound, refusal) = match self.connections_max {
+            Some(max) => (max > 0 && open >= max, TOO_MANY),
+            // The kernel hands out the lowest free number, so the number of a new socket counts all descriptors of the process.
+            None => (self.exceeds_descriptors(io.tcp().map_or(open as u64, |tcp| descriptor(tcp))), NO_DESCRIPTORS),
+        };
+        if !is_at_bound || self.close_silent().await { Ok(()) } else { Err(refusal) }
+    }
+
+    /// Reads the limit again whenever it seems to be reached, because the program may have raised it.
+    fn exceeds_descriptors(&self, used: u64) -> bool {
+        if used >= self.descriptors_max.load(Relaxed) {
+            let limit = std::fs::read_to_string("/proc/self/limits").ok().as_deref().and_then(open_files_limit);
+            match limit {
+                Some(limit) => {
+                    self.descriptors_max.store(limit - (limit / 16).max(SPARE_DESCRIPTORS_MIN).min(limit / 2), Relaxed)
+                }
+                // Where the limit is unknown, only the failure of an accept shows it.
+                None => _ = self.descriptors_max.compare_exchange(0, u64::MAX, Relaxed, Relaxed),
+            }
+        }
+        used >= self.descriptors_max.load(Relaxed)
+    }
+
+    /// Notes a new connection, of `open` in all.
+    pub(super) fn admitted(&self, entry: &Arc<Entry>, open: usize) {
+        let mut arrivals = self.arrivals.lock();
+        if arrivals.len() > 2 * open + 64 {
+            arrivals.retain(|(entry, _)| silent(entry).is_some());
+        }
+        arrivals.push_back((Arc::downgrade(entry), Instant::now()));
+    }
+
+    /// Closes the oldest silent connection, once it has had its time. Returns false if there is none.
+    pub(super) async fn close_silent(&self) -> bool {
+        loop {
+            let Some((oldest, arrived)) = self.arrivals.lock().pop_front() else { return false };
+            if silent(&oldest).is_none() {
+                continue;
+            }
+            if Instant::now() < arrived + FIRST_REQUEST_GRACE {
+                sleep_until(arrived + FIRST_REQUEST_GRACE).await;
+            }
+            if let Some(entry) = silent(&oldest) {
+                entry.note("it had sent no request when the server reached `connections_max`");
+                entry.displace();
+                // Its task closes the socket.
+                yield_now().await;
+                return true;
+            }
+            if oldest.strong_count() == 0 {
+                return true;
+            }
+        }
+    }
+
+    /// Closes a refused connection. A client of HTTP/2 or HTTP/1 in clear is told why; TLS and yamux have no place for a text.
+    pub(super) fn refuse(&self, mut io: Transport, why: &'static str) {
+        let Ok(place) = Arc::clone(&self.refusals).try_acquire_owned() else { return };
+        tokio::spawn(async move {
+            let mut first = [0; HTTP2_PREFACE.len()];
+            if let Ok(Ok(count @ 1..)) = timeout(LINGERING_CLOSE_MAX, io.read(&mut first)).await
+                && let Some(answer) = answer_to(&first[..count], why)
+            {
+                lingering_close::close(io, &answer).await;
+            }
+            drop(place);
+        });
+    }
+}
+
+/// Returns a connection that is open and has sent no request.
+fn silent(entry: &Weak<Entry>) -> Option<Arc<Entry>> {
+    entry.upgrade().filter(|entry| match entry.row() {
+        // In the user's own protocol, the server may be the one who speaks.
+        Some(row) if *row == OWN_ROW => entry.bytes_in() + entry.bytes_out() == 0,
+        _ => entry.bytes_in() <= HTTP2_PREFACE.len() as u64,
+    })
+}
+
+/// Finds the soft limit of descriptors in the text of Linux's `/proc/self/limits`.
+fn open_files_limit(limits: &str) -> Option<u64> {
+    limits.lines().find_map(|line| line.strip_prefix("Max open files"))?.split_whitespace().next()?.parse().ok()
+}
+
+/// Returns the refusal of a client that has begun with these bytes.
+fn answer_to(first: &[u8], why: &str) -> Option<Vec<u8>> {
+    if begins_http1(first) == Some(true) {
+        let head = "HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close";
+        return Some(format!("{head}\r\n\r\n{why}\n").into());
+    }
+    let route = row_of_byte(*first.first()?).and_then(|row| row.then.route());
+    (HTTP2_PREFACE.starts_with(first) || route == Some(Route::InternalGrpc)).then(|| {
+        // Empty `SETTINGS`, then a `GOAWAY` with the last stream 0 and the code `REFUSED_STREAM` (RFC 9113, 6.5 and 6.8).
+        let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+        let length = (8 + why.len() as u32).to_be_bytes();
+        [&settings, &length[1..], &[7, 0, 0, 0, 0, 0], &[0, 0, 0, 0, 0, 0, 0, 7], why.as_bytes()].concat()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_soft_limit_of_open_files_is_read() {
+        let limits = "Limit   Soft Limit   Hard Limit   Units\nMax processes   7   9   processes\nMax open files   1024   524288   files\n";
+        assert_eq!(open_files_limit(limits), Some(1024));
+        assert_eq!(open_files_limit("Max open files   unlimited   unlimited   files"), None);
+        assert_eq!(open_files_limit(""), None);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_default_bound_leaves_some_of_the_descriptors() {
+        let limit = open_files_limit(&std::fs::read_to_string("/proc/self/limits").unwrap()).unwrap();
+        let admission = Admission::new(None);
+        assert!(!admission.exceeds_descriptors(limit * 3 / 4));
+        assert!(admission.exceeds_descriptors(limit - SPARE_DESCRIPTORS_MIN));
+    }
+}

@@ -1,0 +1,95 @@
+//! Chooses the service of a call behind all layers, by the path that they have left.
+use std::{collections::BTreeMap, future::ready, sync::Arc};
+
+use futures_util::FutureExt;
+use http::{Request, Response, StatusCode, Version, header::CONTENT_TYPE};
+use proconsul_grpc_server::{Handler, Mark, go_status::unknown_service, is_grpc_web};
+use tonic::{Code, Status, body::Body};
+
+use super::{
+    routes::{Responding, code_of},
+    unread::Unread,
+};
+
+/// The services of one listener.
+pub(super) struct ListenerServices {
+    pub(super) named: BTreeMap<&'static str, Arc<dyn Handler>>,
+    /// Gets the calls of all other services.
+    pub(super) fallback: Option<Arc<dyn Handler>>,
+    /// The service for plain HTTP, which may be a router with gRPC services in it.
+    pub(super) router: Option<Arc<dyn Handler>>,
+}
+
+impl ListenerServices {
+    pub(super) fn call(&self, request: Request<Body>) -> Responding {
+        let service = self.named.get(service_of(request.uri().path())).or(self.fallback.as_ref());
+        let is_web_over_http1 = request.version() < Version::HTTP_2 && is_grpc_web(request.headers());
+        match (service, &self.router) {
+            // No layer has translated this call. The router may have the service too, with its own translation.
+            (Some(service), Some(router)) if is_web_over_http1 => {
+                call_router(&**router, request, Some(Arc::clone(service)))
+            }
+            (Some(service), _) => call_service(&**service, request),
+            (None, Some(router)) => call_router(&**router, request, None),
+            (None, None) => Box::pin(ready(Ok(Mark::NotRun.on(unknown(request.uri().path()))))),
+        }
+    }
+}
+
+fn service_of(path: &str) -> &str {
+    path.strip_prefix('/').unwrap_or(path).rsplit_once('/').map_or("", |(service, _)| service)
+}
+
+fn unknown(path: &str) -> Response<Body> {
+    unknown_service(service_of(path)).into_http()
+}
+
+/// Calls a service, and marks its response to a method that it does not have.
+///
+/// A generated server does not list its methods. For an unknown one it drops the request unread, and writes a bare `UNIMPLEMENTED` by
+/// hand. A handler cannot do that: tonic adds each `Status` that a handler returns to the extensions of its response.
+fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> Responding {
+    let uri = request.uri().clone();
+    let (request, unread) = Unread::observe(request);
+    Box::pin(service.call_when_ready(request).map(move |Ok(mut response)| {
+        let is_unknown_method = code_of(&response) == Some(Code::Unimplemented)
+            && response.extensions().get::<Status>().is_none()
+            && !response.headers().contains_key(Status::GRPC_MESSAGE)
+            && unread.take().is_some();
+        if !is_unknown_method {
+            return Ok(response);
+        }
+        // Only invalid details could make this fail, and there are none.
+        let _ = Status::unimplemented(format!("unknown method {}", uri.path())).add_header(response.headers_mut());
+        Ok(Mark::NotRun.on(response))
+    }))
+}
+
+/// Offers a call to the service for plain HTTP. If that responds with a page, the call goes to `otherwise`, or its service is unknown.
+fn call_router(
+    router: &(dyn Handler + 'static),
+    request: Request<Body>,
+    otherwise: Option<Arc<dyn Handler>>,
+) -> Responding {
+    let (head, body) = request.into_parts();
+    let (mut request, unread) = Unread::observe(Request::from_parts(head.clone(), body));
+    if !is_grpc_web(request.headers()) {
+        // A layer may have translated gRPC-Web, and a second `GrpcWebLayer` in the router passes gRPC only as HTTP/2.
+        *request.version_mut() = Version::HTTP_2;
+    }
+    let responding = router.call_when_ready(request);
+    Box::pin(async move {
+        let response = responding.await?;
+        let is_missing = matches!(response.status(), StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
+        let is_grpc =
+            response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        if is_grpc || !(is_missing || response.status().is_success()) {
+            return Ok(response);
+        }
+        match (unread.take(), otherwise) {
+            (Some(body), Some(service)) => call_service(&*service, Request::from_parts(head, body)).await,
+            (Some(_), None) if is_missing => Ok(Mark::NotRun.on(unknown(head.uri.path()))),
+            _ => Ok(unknown(head.uri.path())),
+        }
+    })
+}
