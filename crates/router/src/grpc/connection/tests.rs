@@ -9,7 +9,7 @@ use proconsul_http2::{
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 use tokio::{
-    io::{DuplexStream, duplex},
+    io::{AsyncWriteExt, DuplexStream, copy, duplex, sink},
     runtime::{Builder, Runtime},
     time::{sleep, timeout},
 };
@@ -138,4 +138,38 @@ fn a_call_fails_when_the_runtime_of_its_connection_is_gone() {
     drop(first);
     assert_eq!(runtime().block_on(reader.head()).unwrap_err().failure, Failure::Retired);
     assert!(!connection.takes_calls());
+}
+
+/// Starts a call whose request is complete.
+async fn send(connection: &Connection, bytes: usize) -> ResponseReader {
+    let (mut writer, reader) = open(connection, &HeaderMap::new());
+    let mut piece = Bytes::from(vec![0; bytes]);
+    writer.is_complete = poll_fn(|cx| writer.poll_send(&mut piece, cx)).await;
+    connection.shared.liveness.sending(bytes);
+    reader
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_streams_of_a_consul_server_stop_no_other_stream() {
+    let (near, far) = duplex(1 << 16);
+    tokio::spawn(serve(h2::server::Builder::new(), far));
+    let connection = Connection::start(Box::new(near), "h2", &Http2Settings::for_consul(), now()).await.unwrap();
+    let _unread = join_all((0..4).map(|_| send(&connection, 3 << 20))).await;
+    sleep(Duration::from_secs(1)).await;
+    let call = Call { metadata_bytes: 0, pieces: vec![100], is_cancelled: false };
+    timeout(Duration::from_secs(1), check(&connection, &call)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn uploads_do_not_postpone_the_keepalive_of_a_consul_server() {
+    let (near, mut far) = duplex(1 << 16);
+    // This server sends empty settings, and then only reads.
+    far.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
+    tokio::spawn(async move { copy(&mut far, &mut sink()).await });
+    let settings = Http2Settings::for_consul();
+    let connection = Connection::start(Box::new(near), "h2", &settings, now()).await.unwrap();
+    let _in_flight = connection.shared.liveness.begin();
+    let mut reader = send(&connection, 2 << 20).await;
+    let closed = timeout(settings.keepalive_timeout + Duration::from_secs(1), reader.head()).await;
+    assert_eq!(closed.unwrap().unwrap_err().failure, Failure::Silent);
 }
