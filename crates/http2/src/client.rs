@@ -304,6 +304,7 @@ impl Session {
         stream.state = State::Closed;
         stream.unsent = Bytes::new();
         self.woken.extend(stream.reader.take().into_iter().chain(stream.writer.take()));
+        self.forget_if_unused(id);
     }
 
     /// Ends both directions of a stream.
@@ -319,8 +320,11 @@ impl Session {
         self.fail(id, failure, false);
     }
 
-    /// Forgets a stream that has neither a reader nor a writer.
-    fn forget(&mut self, id: u32) {
+    /// Forgets a stream that has neither a reader nor a writer. If its response has begun, the end of its request is sent first.
+    fn forget_if_unused(&mut self, id: u32) {
+        if self.streams.get(&id).is_none_or(|stream| stream.is_in_use()) {
+            return;
+        }
         if self.streams.remove(&id).is_some_and(|stream| stream.state == State::Open) {
             self.open_streams -= 1;
             self.resets.put(id, ErrorCode::Cancel, &mut self.output.frames);
@@ -338,6 +342,13 @@ impl Session {
 }
 
 impl Stream {
+    fn is_in_use(&self) -> bool {
+        let has_response = !matches!(self.response, Receiving::Head);
+        self.has_reader
+            || self.has_writer
+            || has_response && self.state == State::Open && self.request == Sending::LastPiece
+    }
+
     /// Closes an open stream if both directions are complete.
     fn close_if_complete(&mut self, open_streams: &mut u32) {
         if self.request == Sending::Complete && matches!(self.response, Receiving::Complete) {

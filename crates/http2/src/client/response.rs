@@ -63,9 +63,7 @@ impl Session {
         stream.has_reader = false;
         stream.reader = None;
         let unread = take(&mut stream.data).len();
-        if !stream.has_writer {
-            self.forget(id);
-        }
+        self.forget_if_unused(id);
         if unread > 0 {
             self.release_data(id, unread);
         }

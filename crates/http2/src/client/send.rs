@@ -116,7 +116,7 @@ impl Session {
             self.cancel(id);
         }
         if !has_reader {
-            self.forget(id);
+            self.forget_if_unused(id);
         }
     }
 
@@ -239,6 +239,9 @@ impl Session {
             }
             stream.request = Sending::Complete;
             stream.close_if_complete(&mut self.open_streams);
+            if !stream.has_reader {
+                self.forget_if_unused(id);
+            }
         }
     }
 }

@@ -219,6 +219,21 @@ fn a_call_that_is_cancelled_before_the_driver_takes_it_never_leaves() {
 }
 
 #[test]
+fn the_end_of_a_request_is_sent_although_its_response_was_dropped() {
+    for (frames, expected) in [
+        (frame(WINDOW_UPDATE, 0, 1, &[0, 0, 0, 2]), &[(DATA, END_STREAM, 1), (RST_STREAM, 0, 1)][..]),
+        (frame(RST_STREAM, 0, 1, &[0; 4]), &[]),
+    ] {
+        let mut session = Session::with_calls(&[(INITIAL_WINDOW_SIZE, 3)], 1);
+        session.feed(&head(1));
+        session.release_reader(1);
+        assert_eq!(session.written(), []);
+        session.feed(&frames);
+        assert!(session.written() == expected && session.streams.is_empty());
+    }
+}
+
+#[test]
 fn many_resets_wait_until_the_server_has_accepted_their_streams() {
     let mut session = Session::with_calls(&[(MAX_CONCURRENT_STREAMS, 100)], 100);
     session.pace_resets();
@@ -330,6 +345,7 @@ proptest! {
             }
             frames.chunks(cut).for_each(|piece| session.feed(piece));
             let streams = || session.streams.values();
+            prop_assert!(streams().all(|stream| stream.is_in_use()));
             prop_assert_eq!(session.open_streams as usize, streams().filter(|stream| stream.state == State::Open).count());
             prop_assert_eq!(session.receive_window.unread as usize, streams().map(|stream| stream.data.len()).sum::<usize>());
         }

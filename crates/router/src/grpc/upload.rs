@@ -27,7 +27,7 @@ pub(super) fn start<T: Send + 'static>(writer: RequestWriter, body: Attempt, hol
     tokio::spawn(async move {
         poll_fn(|cx| {
             let mut polled = if upload.writer.is_complete { Poll::Ready(()) } else { upload.poll(cx) };
-            // Without a reader, the stream goes with its writer. So the writer stays until its last piece is on its way.
+            // The connection may close with this task. So the task stays until its last piece is on its way.
             if upload.writer.is_complete {
                 polled = upload.writer.poll_send(&mut Bytes::new(), cx).map(drop);
             }
