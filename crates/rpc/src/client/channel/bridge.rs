@@ -37,8 +37,8 @@ const HEADER_LIST_BYTES_MAX: u32 = 16 << 20;
 impl Channel {
     /// Returns this channel as tonic's own type, for libraries and structs that accept no other. The feature `tonic-channel`.
     ///
-    /// Its calls have the client's balancing, failover, layers, token and certificates. Each call also passes an HTTP/2 connection in
-    /// memory, which costs about as much CPU time as tonic's client and server together, and buffers up to 256 KiB more in each direction.
+    /// Its calls have the client's balancing, failover, layers, token and certificates. In addition, each call passes tonic's client and
+    /// an `h2` server in memory, so it takes more CPU time than on tonic alone, and buffers up to 256 KiB more in each direction.
     /// What does not cross a connection is lost: a request's extensions, the deadline and the trace of a calling handler, and `NotRun`,
     /// which becomes `MayHaveRun`.
     ///
