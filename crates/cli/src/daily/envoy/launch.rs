@@ -61,9 +61,11 @@ fn is_hot_restart(argument: &OsString) -> bool {
     argument.to_str().and_then(|text| text.split('=').next()).is_some_and(|name| HOT_RESTART.contains(&name))
 }
 
-/// Finds the first `MAJOR.MINOR.PATCH` in a text such as `envoy  version: 0a1b/1.34.1/Clean/RELEASE/BoringSSL`.
+/// Reads the version from a line such as `/opt/3.11.7/envoy  version: 0a1b/1.34.1/Clean/RELEASE/BoringSSL`. Envoy prints the path that it
+/// was started with, which may contain any numbers, so only the text after the last `version:` counts.
 fn version(text: &str) -> Option<(u32, u32)> {
-    text.split(|letter: char| !letter.is_ascii_digit() && letter != '.').find_map(|word| {
+    let build = text.rsplit_once("version:").map_or(text, |(_, build)| build);
+    build.split(|letter: char| !letter.is_ascii_digit() && letter != '.').find_map(|word| {
         let mut numbers = word.split('.').map(|number| number.parse().ok());
         let (major, minor, _patch) = (numbers.next()??, numbers.next()??, numbers.next()??);
         Some((major, minor))
@@ -75,7 +77,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_is_the_first_with_three_numbers() {
+    fn the_version_is_the_builds_and_no_number_in_the_path() {
+        assert_eq!(version("/python/3.11.7/bin/envoy  version: 7b3a1/1.36.2/Clean/RELEASE/BoringSSL"), Some((1, 36)));
         assert_eq!(version("\nenvoy  version: 7b3a1/1.34.1-dev/Clean/RELEASE/BoringSSL\n"), Some((1, 34)));
         assert_eq!(version("envoy 1.34"), None);
     }
