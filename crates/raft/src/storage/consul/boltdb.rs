@@ -30,10 +30,13 @@ impl BoltDb {
         Ok((Self(bolt), stable))
     }
 
-    /// Calls `visit` with each stored entry, in the order of the indexes. There may be gaps.
-    pub(super) fn for_each(&self, visit: Visit<'_>) -> Result<(), StorageError> {
+    /// Calls `visit` with each stored entry, in the order of the indexes. There may be gaps. An entry that cannot be decoded is left out
+    /// if the snapshot at `snapshot_index` has it.
+    pub(super) fn for_each(&self, snapshot_index: u64, visit: Visit<'_>) -> Result<(), StorageError> {
         let Self(bolt) = self;
-        bolt.for_each(LOG_BUCKET, &mut |key, value| visit(entry(bolt, &key, &value)?, &bolt.path))
+        bolt.for_each(LOG_BUCKET, &mut |key, value| {
+            entry(bolt, &key, &value, snapshot_index)?.map_or(Ok(()), |entry| visit(entry, &bolt.path))
+        })
     }
 
     /// Does the same as [`for_each`](Self::for_each) while Consul writes to the file.
@@ -41,7 +44,12 @@ impl BoltDb {
     /// Each transaction frees pages for the next, so a walk that takes longer than two transactions may meet pages with other content.
     /// Therefore a fault or a gap ends a walk, and the next one continues from the newest meta page. It counts only if that walk begins
     /// with it too.
-    pub(super) fn for_each_live(&self, disk: &dyn Disk, visit: Visit<'_>) -> Result<(), StorageError> {
+    pub(super) fn for_each_live(
+        &self,
+        disk: &dyn Disk,
+        snapshot_index: u64,
+        visit: Visit<'_>,
+    ) -> Result<(), StorageError> {
         let mut last_index = None::<u64>;
         let mut fruitless_walks = 0;
         loop {
@@ -50,7 +58,7 @@ impl BoltDb {
             let mut is_refused = false;
             let after = began_after.map(|index| index.to_be_bytes().to_vec()).unwrap_or_default();
             let walked = bolt.for_each_after(LOG_BUCKET, &after, &mut |key, value| {
-                let entry = entry(&bolt, &key, &value)?;
+                let Some(entry) = entry(&bolt, &key, &value, snapshot_index)? else { return Ok(()) };
                 if last_index != began_after && last_index != entry.index.checked_sub(1) {
                     return Err(bolt.damaged("its log has a gap"));
                 }
@@ -65,10 +73,13 @@ impl BoltDb {
     }
 }
 
-fn entry(bolt: &Bolt, key: &[u8], value: &Bytes) -> Result<Entry, StorageError> {
+/// Decodes a stored entry. `None`: it is damaged, and the snapshot at `snapshot_index` has it.
+fn entry(bolt: &Bolt, key: &[u8], value: &Bytes, snapshot_index: u64) -> Result<Option<Entry>, StorageError> {
     let index = key.try_into().map(u64::from_be_bytes).map_err(|_| bolt.damaged("a key of its log is no index"))?;
-    let entry = decode(value).filter(|entry| entry.index == index);
-    entry.ok_or_else(|| bolt.damaged(format!("entry {index} cannot be decoded")))
+    match decode(value).filter(|entry| entry.index == index) {
+        None if !(1..=snapshot_index).contains(&index) => Err(bolt.damaged(format!("entry {index} cannot be decoded"))),
+        entry => Ok(entry),
+    }
 }
 
 /// An [`Entry`] whose time is not decoded yet.

@@ -175,6 +175,9 @@ impl Source {
         let mut visit = |entry: Entry, path: &Path| {
             let damaged = |damage| StorageError::consul_damaged(path, damage);
             if entry.kind == Entry::CONFIGURATION && entry.configuration().is_none() {
+                if entry.index <= saved.index {
+                    return Ok(()); // The snapshot has the configuration, and the log begins after the gap.
+                }
                 return Err(damaged(format!("entry {} is no configuration", entry.index)));
             }
             if PEER_CHANGES.contains(&entry.kind) && entry.index > saved.index {
@@ -189,9 +192,9 @@ impl Source {
             if step.is_kept { apply(Change::Append(entry)) } else { Ok(()) }
         };
         match &self.entries {
-            Entries::Wal(wal) => wal.for_each(disk, &mut visit)?,
-            Entries::BoltDb(store) if is_live => store.for_each_live(disk, &mut visit)?,
-            Entries::BoltDb(store) => store.for_each(&mut visit)?,
+            Entries::Wal(wal) => wal.for_each(disk, saved.index, &mut visit)?,
+            Entries::BoltDb(store) if is_live => store.for_each_live(disk, saved.index, &mut visit)?,
+            Entries::BoltDb(store) => store.for_each(saved.index, &mut visit)?,
             Entries::Deleted => {}
         }
         let Finished { snapshot, must_restart, conflict } = sequence.finish(self.stable.current_term);

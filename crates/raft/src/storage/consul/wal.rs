@@ -89,13 +89,17 @@ impl Wal {
     }
 
     /// Calls `visit` with each entry. One segment at a time is in memory.
-    pub(super) fn for_each(&self, disk: &dyn Disk, visit: Visit<'_>) -> Result<(), StorageError> {
+    ///
+    /// A damaged batch whose entries are all in the snapshot at `snapshot_index` is left out. Consul starts on such a log too, and keeps
+    /// thousands of entries before its snapshot, so no new snapshot would remove the damage.
+    pub(super) fn for_each(&self, disk: &dyn Disk, snapshot_index: u64, visit: Visit<'_>) -> Result<(), StorageError> {
         for segment in &self.segments {
             let path = self.directory.join(segment.name());
             let bytes = disk::read(disk, &path).at(&path)?;
             segment.read(
                 &bytes.ok_or_else(|| StorageError::consul_damaged(&path, "it is missing"))?.into(),
                 &path,
+                snapshot_index,
                 visit,
             )?;
         }
@@ -112,7 +116,7 @@ impl Segment {
         self.seal_time != NEVER
     }
 
-    fn read(&self, file: &Bytes, path: &Path, visit: Visit<'_>) -> Result<(), StorageError> {
+    fn read(&self, file: &Bytes, path: &Path, snapshot_index: u64, visit: Visit<'_>) -> Result<(), StorageError> {
         let damaged = |damage: String| StorageError::consul_damaged(path, damage);
         let header = [MAGIC, self.base_index, self.id, self.codec].map(u64::to_le_bytes);
         let last_wanted = if self.is_sealed() { self.max_index } else { u64::MAX };
@@ -120,10 +124,17 @@ impl Segment {
         let mut offset = 0;
         while next_index <= last_wanted {
             let Some((payloads, end)) = batch(file, offset) else {
-                if self.is_sealed() || has_later_batch(file, offset, next_index) {
-                    return Err(damaged(format!("the checksum does not match at entry {next_index}")));
+                let is_in_snapshot = |last_lost: u64| last_lost <= snapshot_index;
+                match later_batch(file, offset, next_index) {
+                    Some((start, first_index)) if is_in_snapshot(first_index - 1) => {
+                        (offset, next_index) = (start, first_index);
+                        continue;
+                    }
+                    _ if is_in_snapshot(last_wanted) => return Ok(()),
+                    // The end, or an append that a crash has torn, and that Consul never acknowledged.
+                    None if !self.is_sealed() => break,
+                    _ => return Err(damaged(format!("the checksum does not match at entry {next_index}"))),
                 }
-                break; // The end, or an append that a crash has torn, and that Consul never acknowledged.
             };
             if !file.starts_with(header.as_flattened()) {
                 return Err(damaged("its header belongs to another segment".to_owned()));
@@ -176,15 +187,16 @@ fn batch(file: &Bytes, start: usize) -> Option<(Vec<Bytes>, usize)> {
     }
 }
 
-/// Returns true if an invalid batch at `start`, which should begin with `index`, is followed by another batch. Consul begins a batch
-/// only when the previous one is synced, so the invalid batch is then damaged, and not torn.
-fn has_later_batch(file: &Bytes, start: usize, index: u64) -> bool {
-    (start..file.len()).step_by(FRAME_HEADER_BYTES).filter(|offset| file[*offset] == COMMIT as u8).any(|offset| {
+/// Finds the batch that follows an invalid batch at `start`, which should begin with `index`, and returns its offset and its first index.
+/// Consul begins a batch only when the previous one is synced, so with a later batch the invalid one is damaged, and not torn.
+fn later_batch(file: &Bytes, start: usize, index: u64) -> Option<(usize, u64)> {
+    (start..file.len()).step_by(FRAME_HEADER_BYTES).filter(|offset| file[*offset] == COMMIT as u8).find_map(|offset| {
         let next = offset + FRAME_HEADER_BYTES;
         let (Some((COMMIT, _)), Some((ENTRY, length))) = (frame_header(file, offset), frame_header(file, next)) else {
-            return false;
+            return None;
         };
-        payload(file, next, length).and_then(decode).is_some_and(|entry| entry.index > index)
+        let first = decode(payload(file, next, length)?)?;
+        (first.index > index).then_some((next, first.index))
     })
 }
 

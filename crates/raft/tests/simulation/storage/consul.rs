@@ -257,6 +257,41 @@ fn damage_is_refused_by_the_name_of_its_file_and_changes_nothing() {
     assert_refused_unchanged(&files, "raft.db".as_ref());
 }
 
+#[test]
+fn damage_before_the_snapshot_costs_no_entry_after_it() {
+    let after_snapshot =
+        |stored: Stored| (stored.snapshot, Vec::from_iter(stored.entries.into_iter().filter(|entry| entry.index > 40)));
+    let import_damaged = |files: &Files, file: &str, offset: usize| {
+        let mut files = files.clone();
+        files.get_mut(Path::new(file)).unwrap()[offset] ^= 0x80;
+        import_and_open(&drive_with(&files, 0).mount(&Life::default()), RAFT.as_ref()).map(after_snapshot)
+    };
+    let find = |bytes: &[u8], text: &[u8]| bytes.windows(text.len()).position(|window| window == text).unwrap();
+
+    // The first segment ends at entry 36. The second has entries on both sides of the snapshot.
+    let files = files_in(&fixture_path("consul-wal"));
+    let whole = "wal/00000000000000000021-0000000000000001.wal";
+    let shared = "wal/00000000000000000037-0000000000000002.wal";
+    for offset in (32..files[Path::new(whole)].len()).step_by(37) {
+        assert_eq!(import_damaged(&files, whole, offset).unwrap(), after_snapshot(expected()), "byte {offset}");
+    }
+    let offset_of = |index: u64| find(&files[Path::new(shared)], format!("entry {index}").as_bytes());
+    assert_eq!(import_damaged(&files, shared, offset_of(37)).unwrap(), after_snapshot(expected()));
+    assert!(import_damaged(&files, shared, offset_of(41)).is_err());
+
+    // BoltDB has no checksums, so the damage hits the entry's index, which then differs from its key.
+    let files = files_in(&fixture_path("consul-boltdb"));
+    for (index, is_imported) in [(33, true), (41, false)] {
+        let field = [b"Index", &[index][..]].concat();
+        let mut damaged = files.clone();
+        let file = damaged.get_mut(Path::new("raft.db")).unwrap();
+        let copies: Vec<_> = (0..file.len()).filter(|offset| file[*offset..].starts_with(&field)).collect();
+        copies.into_iter().for_each(|offset| file[offset + 5] = 127);
+        let imported = import_and_open(&drive_with(&damaged, 0).mount(&Life::default()), RAFT.as_ref());
+        assert_eq!(imported.ok().map(after_snapshot), is_imported.then(|| after_snapshot(expected())), "entry {index}");
+    }
+}
+
 #[track_caller]
 fn assert_refused_unchanged(files: &Files, file: &Path) {
     let disk = drive_with(files, 0).mount(&Life::default());
