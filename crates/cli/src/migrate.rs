@@ -1,4 +1,6 @@
 //! `proconsul migrate`: the way back to Consul. The way here needs no command, as a server imports Consul's data when it starts.
+use std::{io, path::PathBuf};
+
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use proconsul_server::{
@@ -9,7 +11,7 @@ use serde_json::json;
 
 use crate::{
     cli::Configuration,
-    config::{self, Flags, Mode},
+    config::{self, Flags, Loaded, Mode},
     print,
 };
 
@@ -28,11 +30,34 @@ pub(crate) enum Command {
     },
 }
 
+/// The files that an agent writes, and that Consul must be able to use after it.
+pub(crate) struct AgentFiles {
+    data_dir: Option<PathBuf>,
+    /// The log file and the pid file.
+    outputs: Vec<PathBuf>,
+}
+
+impl AgentFiles {
+    pub(crate) fn of(loaded: &Loaded) -> Self {
+        let log_file = loaded.log.file.clone().map(|path| if path.is_dir() { path.join("consul.log") } else { path });
+        let outputs = log_file.into_iter().chain(loaded.node.pid_file.clone()).collect();
+        Self { data_dir: loaded.admin.data_dir.clone(), outputs }
+    }
+
+    /// Gives the files to Consul's user, if this process is root's and the data directory is another user's.
+    pub(crate) fn hand_over(&self) -> io::Result<()> {
+        let Some(data_dir) = &self.data_dir else { return Ok(()) };
+        migrate::hand_over(data_dir)?;
+        self.outputs.iter().try_for_each(|file| migrate::hand_over_output(data_dir, file))
+    }
+}
+
 pub(crate) fn run(Command::ToConsul { configuration, force }: Command, json: bool) -> Result<()> {
     let Configuration { paths, flags } = configuration;
     // A key that proconsul rejects must not block the way back.
     let flags = Flags { mode: Mode::Validate, ..flags };
     let (loaded, errors) = config::examine(&paths, &flags, Config::dev());
+    let files = AgentFiles::of(&loaded);
     let Some(data_dir) = loaded.admin.data_dir else {
         let missing = "no data directory: give --data-dir, or the flags that the agent runs with";
         return errors.into_iter().next().map_or(Ok(None), Err).context(missing)?.context(missing);
@@ -44,9 +69,8 @@ pub(crate) fn run(Command::ToConsul { configuration, force }: Command, json: boo
     }
     let is_refused = !force && differences.iter().any(|difference| difference.is_harmful);
     let exported = if is_refused { None } else { migrate::to_consul(&data_dir).context(NOT_DONE)? };
-    let log_file = loaded.log.file.map(|path| if path.is_dir() { path.join("consul.log") } else { path });
-    for file in log_file.iter().chain(&loaded.node.pid_file).filter(|_| !is_refused) {
-        migrate::hand_over_output(&data_dir, file)?;
+    if !is_refused {
+        files.hand_over()?;
     }
     if json {
         let raft = exported.as_ref().map(|it| json!({"term": it.vote.term, "last_index": it.last.index}));

@@ -122,9 +122,14 @@ fn run_node(source: &Source, restore: Option<&Path>, output: Output) -> Result<E
     config.server.restore = restore.map(crate::snapshot::load).transpose()?;
     crate::memory::return_freed_memory().context("failed to start a thread")?;
     let runtime = threads::runtime(config.client.is_some()).context("failed to start the runtime")?;
+    let client_files = config.client.is_some().then(|| crate::migrate::AgentFiles::of(&config));
     let ended = runtime.block_on(serve(config, observability, source, stamps, output));
     // A thread that waits for a hung disk or resolver must not keep the process alive.
     runtime.shutdown_timeout(GRACE);
+    // A client agent goes back to Consul without a command, so this is the last moment at which root can return the files.
+    if let Some(Err(error)) = client_files.map(|files| files.hand_over()) {
+        tracing::warn!(%error, "Consul's user cannot use all files of this agent: run `proconsul migrate to-consul` as root");
+    }
     ended
 }
 

@@ -26,7 +26,7 @@ use proconsul_types::metric;
 #[doc(hidden)]
 pub use {
     crate::gossip::check_keyrings,
-    owner::hand_over_output,
+    owner::{hand_over, hand_over_output},
     resources::{check_access, check_output, check_space},
     voters::{VoterStatus, ask_voters},
 };
@@ -156,12 +156,14 @@ pub fn to_consul(data_dir: &Path) -> io::Result<Option<Summary>> {
     let disk: Arc<dyn Disk> = Arc::new(FileSystem);
     let exported =
         consul::export(&disk, &raft, &mut |lease| std::thread::sleep(lease.saturating_sub(began.elapsed())))?;
-    let is_client = !node_id.is_empty() && !raft.try_exists()? && !data_dir::is_marked(data_dir);
+    // With `node_id` in its configuration, an agent has no file `node-id`.
+    let has_run = !node_id.is_empty() || data_dir.join("serf").is_dir();
+    let is_client = has_run && !raft.try_exists()? && !data_dir::is_marked(data_dir);
     if !is_client && !consul::is_consuls(&FileSystem, &raft)? {
         let text = format!("{} has no Raft data: it is not the data_dir of a server that has run", data_dir.display());
         return Err(io::Error::new(io::ErrorKind::NotFound, text));
     }
-    owner::hand_over(data_dir)?;
+    hand_over(data_dir)?;
     if !is_client {
         admit_consul(data_dir)?;
     }

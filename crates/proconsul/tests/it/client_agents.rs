@@ -206,6 +206,31 @@ fn auto_config_gets_keys_and_a_token_and_needs_its_jwt_only_once() {
 }
 
 #[test]
+fn root_leaves_the_files_of_a_client_agent_to_consuls_user() {
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("skipped a client agent's way back as root: this user is not root");
+    }
+    let id = "6b1a3c0e-52f4-4d8a-9c27-0f3e5d7a9b11";
+    for is_killed in [false, true] {
+        let folder = Folder::new();
+        let data = folder.0.path().join("data");
+        fs::create_dir(&data).unwrap();
+        std::os::unix::fs::chown(&data, Some(65534), Some(65534)).unwrap();
+        let mut client = folder.client(&json!({"node_id": id, "encrypt": GOSSIP_KEY, "log_file": "data/agent.log"}));
+        client.send("PUT", "agent/service/register", r#"{"Name": "api", "Check": {"TTL": "1h"}}"#).unwrap();
+        client.0.signal(if is_killed { "KILL" } else { "TERM" });
+        client.0.ended(PROMPTLY);
+        if is_killed {
+            let output = folder.run(&["migrate", "to-consul", "-data-dir=data", "-config-file=client.json"]);
+            assert!(output.status.success(), "{output:?}");
+        }
+        let of_root = Command::new("find").args([".", "-user", "0"]).current_dir(&data).output().unwrap();
+        assert!(data.join("services").is_dir());
+        assert_eq!(out(&of_root), "", "killed: {is_killed}");
+    }
+}
+
+#[test]
 fn the_data_directory_of_a_server_is_refused() {
     let folder = Folder::new();
     drop(Running::keeping(&folder.0.path().join("data")));

@@ -25,7 +25,7 @@ const OWN_FILES: [&str; 7] = [
 
 /// Returns the user and the group of what Consul has created, or else of the directory. `None`: it is all root's.
 fn consuls_user(data_dir: &Path) -> Option<(u32, u32)> {
-    let witnesses = ["raft/raft.db.consul", "raft/wal.consul", RAFT, "node-id", "."];
+    let witnesses = ["raft/raft.db.consul", "raft/wal.consul", RAFT, "node-id", "serf", "."];
     let mut found = witnesses.iter().filter_map(|name| fs::metadata(data_dir.join(name)).ok());
     found.find(|metadata| metadata.uid() != 0).map(|metadata| (metadata.uid(), metadata.gid()))
 }
@@ -36,7 +36,10 @@ pub(super) fn other_user(data_dir: &Path) -> Option<u32> {
 }
 
 /// Gives the agent's files to Consul's user, if this process is root's. Other files in the directory, such as programs, keep their owner.
-pub(super) fn hand_over(data_dir: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// The owner of a file cannot be changed.
+pub fn hand_over(data_dir: &Path) -> io::Result<()> {
     let Some((user, group)) = consuls_user(data_dir).filter(|_| geteuid().is_root()) else { return Ok(()) };
     let tops = SHARED_FILES.iter().chain(&OWN_FILES).chain(&[RAFT]).map(|name| data_dir.join(name));
     let mut pending: Vec<PathBuf> = tops.collect();
