@@ -165,24 +165,28 @@ impl Vault {
 
     /// Takes the steps of a new leader that change no mount: it connects, logs in or looks up its token, and reads the mounts'
     /// certificates. In place of the writes, it asks Vault whether the token may make them. A token from a login is revoked at the end.
+    /// Returns the certificate of the root mount, if this is the primary datacenter and the mount has one.
     #[doc(hidden)]
-    pub async fn check_access(self, is_primary: bool) -> Result<(), Error> {
+    pub async fn check_access(self, is_primary: bool) -> Result<Option<String>, Error> {
         let outcome = self.check_mounts(is_primary).await;
         self.log_out().await;
         outcome
     }
 
-    async fn check_mounts(&self, is_primary: bool) -> Result<(), Error> {
+    async fn check_mounts(&self, is_primary: bool) -> Result<Option<String>, Error> {
+        let mut root = None;
         if is_primary {
             self.config.check_root_path()?;
-            self.state_of(&self.config.root).await?;
+            if let MountState::WithCa(certificate) = self.state_of(&self.config.root).await? {
+                root = Some(certificate);
+            }
         }
         let mount = &self.config.intermediate;
         self.state_of(mount).await?;
         for action in ["roles", "sign"] {
             self.check_may_write(mount, &format!("{}/{action}/{LEAF_ROLE}", mount.path)).await?;
         }
-        Ok(())
+        Ok(root)
     }
 
     /// Only Vault's policy `default` lets a token read its own capabilities. A token without that policy passes.

@@ -1,8 +1,12 @@
 //! Consul's leader tasks that this server lacks, and the records in the state store which show that a cluster uses them.
 //!
 //! Source: Consul 1.21.4, `agent/consul/leader*.go`; for later versions, their release notes.
+use proconsul_ca::Certificate;
 use proconsul_state::{Tables, WatchSet};
-use proconsul_structs::{acl::AclAuthMethod, connect_ca::CaConfiguration};
+use proconsul_structs::{
+    acl::AclAuthMethod,
+    connect_ca::{CaConfiguration, CaRoot},
+};
 
 use crate::methods::connect;
 
@@ -28,6 +32,7 @@ pub static LACKING: &[Duty] = &[
         consequence: "no certificate is signed",
         is_used: |tables| {
             has_authority(tables, |config| connect::has_provider(config) && !connect::is_supported(config))
+                || has_unsupported_root(tables)
         },
     },
     Duty {
@@ -56,6 +61,14 @@ pub static LACKING: &[Duty] = &[
 /// Lists the leader tasks that this server lacks and the cluster uses. They are the same in a secondary datacenter.
 pub fn missing(tables: &Tables, _secondary: bool) -> Vec<&'static Duty> {
     LACKING.iter().filter(|duty| (duty.is_used)(tables)).collect()
+}
+
+/// True if the active root has a key whose signatures this server cannot verify. The configuration does not show that, as the root may
+/// come from Vault's operator or from the primary datacenter.
+fn has_unsupported_root(tables: &Tables) -> bool {
+    let roots = tables.records::<CaRoot>(&mut WatchSet::off()).1;
+    let active = roots.iter().filter(|root| root.active);
+    active.filter_map(|root| Certificate::parse(&root.root_cert).ok()).any(|root| root.key_kind().is_err())
 }
 
 fn has_authority(tables: &Tables, matches: impl Fn(&CaConfiguration) -> bool) -> bool {

@@ -20,7 +20,13 @@ fn the_doctor_says_no_unless_vault_accepts_the_stored_settings() {
     let (exit, report) = doctor(&node, &[]);
     assert!(exit == Some(0) && report["parts"]["vault"].is_string(), "{report}");
 
+    // Consul signs under a root on this curve, and proconsul cannot.
+    vault.try_call("DELETE", "root/root", &json!({})).unwrap();
+    vault.put("root/root/generate/internal", json!({"common_name": "small", "key_type": "ec", "key_bits": 224}));
+    let (exit, report) = doctor(&node, &[]);
+    assert!(exit == Some(1) && report["findings"].to_string().contains("unsupported key"), "{report}");
+
     vault.put("sys/seal", json!({}));
     let (exit, report) = doctor(&node, &[]);
-    assert!(exit == Some(1) && report["findings"].to_string().contains("could not use Vault"), "{report}");
+    assert!(exit == Some(1) && report["findings"].to_string().contains("sealed"), "{report}");
 }

@@ -102,7 +102,8 @@ impl ConnectSettings {
     /// or certificate. With another provider it does nothing.
     ///
     /// # Errors
-    /// The configuration or one of its files cannot be used, or Vault is unreachable, is sealed, or denies access.
+    /// The configuration or one of its files cannot be used, or Vault is unreachable, is sealed, denies access, or has a root
+    /// that has expired or whose key is not supported.
     #[doc(hidden)]
     pub async fn check_stored_vault(&self, stored: &CaConfiguration, is_primary: bool) -> Result<(), Fault> {
         if stored.provider != VAULT {
@@ -110,7 +111,8 @@ impl ConnectSettings {
         }
         let Some(config) = Provider::usable(stored)?.vault else { return Ok(()) };
         let vault = proconsul_vault::Vault::new(Arc::unwrap_or_clone(config), self.token_dirs.clone());
-        Box::pin(vault.check_access(is_primary)).await.map_err(fault)
+        let root = Box::pin(vault.check_access(is_primary)).await.map_err(fault)?;
+        root.map_or(Ok(()), |root| super::vault::usable_root(root.as_bytes()).map(drop))
     }
 
     fn vault(&self) -> Option<Arc<proconsul_vault::Config>> {

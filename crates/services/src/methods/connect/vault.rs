@@ -270,16 +270,23 @@ impl Client {
         let subject = subject(services, provider, &config.cluster_id)?;
         let chain = self.vault.root(&subject, duration(provider.root_ttl)).await;
         let chain = GoStr::from(chain.map_err(during("error generating CA root certificate"))?);
-        let certificate = parse(&chain)?;
-        if certificate.terms.not_after < now() {
-            return Err(fault("the certificate of RootPKIPath has expired"));
-        }
+        let certificate = usable_root(&chain)?;
         let mut root = primary::root_record(&certificate, &chain, config)?;
         if let Some(active) = stored.active().filter(|active| active.id == root.id) {
             root = CaRoot { root_cert: root.root_cert, ..active.clone() };
         }
         Ok((certificate, root))
     }
+}
+
+/// Parses the certificate of the root mount, and checks that a leader can sign under it.
+pub(super) fn usable_root(chain: &[u8]) -> Result<Certificate, Fault> {
+    let certificate = parse(chain)?;
+    if certificate.terms.not_after < now() {
+        return Err(fault("the certificate of RootPKIPath has expired"));
+    }
+    certificate.key_kind().map_err(during("the certificate of RootPKIPath cannot be the root"))?;
+    Ok(certificate)
 }
 
 /// Stores a configuration in the primary datacenter, and makes the certificate of its root mount the active root.
