@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use proconsul_msgpack::{from_slice, to_vec};
 use proconsul_router::{Call, Connect, ErrorChain, Peer, TcpConnect, call_alone};
 use proconsul_structs::{
-    Method,
+    GoDuration, Method,
     methods::status::{Leader, RaftStats},
     status::EmptyReadRequest,
 };
@@ -27,6 +27,8 @@ pub struct VoterStatus {
     pub leader: String,
     /// Term of its last entry.
     pub last_term: u64,
+    /// Time since it has last heard from its leader; `None`: it never has.
+    pub last_contact: Option<Duration>,
 }
 
 /// Returns the status of the server at each address, or the reason why it gave none.
@@ -42,7 +44,9 @@ pub async fn ask_voters(config: &Config, tls: &Tls, addresses: &[&str]) -> Vec<R
 async fn ask(tcp: &TcpConnect, datacenter: &str, address: &str) -> Result<VoterStatus, Failure> {
     let voter = Peer { datacenter: datacenter.into(), name: address.into(), address: address.parse()?, use_tls: false };
     let leader = call::<Leader>(tcp, &voter).await?.to_string();
-    Ok(VoterStatus { leader, last_term: call::<RaftStats>(tcp, &voter).await?.last_term })
+    let stats = call::<RaftStats>(tcp, &voter).await?;
+    let nanos = GoDuration::parse_as_go(&stats.last_contact).ok().and_then(|since| u64::try_from(since.0).ok());
+    Ok(VoterStatus { leader, last_term: stats.last_term, last_contact: nanos.map(Duration::from_nanos) })
 }
 
 async fn call<M: Method<Reply: DeserializeOwned>>(tcp: &TcpConnect, voter: &Peer) -> Result<M::Reply, Failure> {

@@ -1,6 +1,11 @@
 //! Decides whether the cluster keeps its quorum while this server is stopped.
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
-use proconsul_server::{Bootstrap, migrate::ask_voters};
+use proconsul_server::{
+    Bootstrap,
+    migrate::{VoterStatus, ask_voters},
+};
 use proconsul_tls::Tls;
 use serde_json::Value;
 
@@ -9,6 +14,10 @@ use crate::{
     config::Loaded,
     doctor::finding::{Cause, Finding, problem, warning},
 };
+
+/// Longest silence of the leader at a ready voter. Heartbeats are at most a second apart, at the highest `raft_multiplier`. A follower goes
+/// on naming a lost leader for up to 20 seconds, and autopilot's last view of it is as old.
+const CONTACT_AGE_MAX: Duration = Duration::from_millis(1500);
 
 /// The voters that the cluster has, and those that it should have. Consul's autopilot removes a stopped server within seconds, so the
 /// Raft configuration alone makes a damaged cluster of three look like a healthy cluster of two.
@@ -63,16 +72,13 @@ impl Voters {
         let mut found = Self { count: voters.len(), ..Self::default() };
         for (voter, status) in voters.iter().zip(&statuses).filter(|(voter, _)| voter["Node"] != node) {
             let reason = match status {
-                Err(error) => error.as_str(),
-                Ok(status) if status.leader != leader => "it does not follow the leader",
-                Ok(status) if Some(status.last_term) != last_term => "its log is behind",
-                Ok(_) if !is_healthy(voter) => "autopilot does not report it as healthy",
-                Ok(_) => {
-                    found.ready += 1;
-                    continue;
-                }
+                Err(error) => Some(error.as_str()),
+                Ok(status) => why_unready(status, leader, last_term),
             };
-            found.unready.push(format!("{} ({reason})", voter["Node"].text()));
+            match reason.or_else(|| (!is_healthy(voter)).then_some("autopilot does not report it as healthy")) {
+                Some(reason) => found.unready.push(format!("{} ({reason})", voter["Node"].text())),
+                None => found.ready += 1,
+            }
         }
 
         let known = members
@@ -121,10 +127,39 @@ impl Voters {
     }
 }
 
+/// Returns why a voter could not take part in a commit now, by its own report. `last_term` is the highest that any voter has.
+fn why_unready(status: &VoterStatus, leader: &str, last_term: Option<u64>) -> Option<&'static str> {
+    if status.leader != leader {
+        Some("it does not follow the leader")
+    } else if status.last_contact.is_none_or(|since| since > CONTACT_AGE_MAX) {
+        Some("it has lost contact with the leader")
+    } else if Some(status.last_term) != last_term {
+        Some("its log is behind")
+    } else {
+        None
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::doctor::finding::Severity::{Problem, Warning};
+
+    #[test]
+    fn a_voter_is_ready_only_with_the_leaders_term_and_a_recent_contact() {
+        for (leader, last_term, contact_ms, is_ready) in [
+            ("a", 2, Some(0), true),
+            ("a", 2, Some(900), true),
+            ("a", 2, Some(4000), false),
+            ("a", 2, None, false),
+            ("a", 1, Some(0), false),
+            ("", 2, Some(0), false),
+        ] {
+            let last_contact = contact_ms.map(Duration::from_millis);
+            let status = VoterStatus { leader: leader.to_owned(), last_term, last_contact };
+            assert_eq!(why_unready(&status, "a", Some(2)).is_none(), is_ready, "{status:?}");
+        }
+    }
 
     #[test]
     fn a_stop_that_costs_the_quorum_is_accepted_only_in_a_whole_cluster_of_one_or_two() {
