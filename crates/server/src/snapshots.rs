@@ -12,9 +12,9 @@ mod request; // decoding of a request from a byte stream
 #[cfg(test)]
 mod tests;
 
-use std::net::SocketAddr;
 use std::{
     fmt, io,
+    net::{Ipv4Addr, SocketAddr},
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -209,7 +209,7 @@ impl Snapshots {
                 }
                 Failure::Forward(target).to_string().into()
             }
-            None => match self.admit(&request, consistency).await {
+            None => match self.admit(&request, peer, consistency).await {
                 Ok(Operation::Save) => return self.save(&mut io).await,
                 Ok(Operation::Restore) => match self.restore(&mut io, rest).await? {
                     Ok(()) => {
@@ -227,12 +227,18 @@ impl Snapshots {
     }
 
     /// Confirms leadership unless the request allows a stale state, and checks the request.
-    async fn admit(&self, request: &SnapshotRequest, consistency: Consistency) -> Result<Operation, GoStr> {
+    async fn admit(
+        &self,
+        request: &SnapshotRequest,
+        peer: Option<SocketAddr>,
+        consistency: Consistency,
+    ) -> Result<Operation, GoStr> {
         if let Some(confirmation) = self.context.leadership.confirm().filter(|_| consistency == Consistency::Consistent)
         {
             confirmation.await.map_err(|fault| fault.text)?;
         }
-        answer::check(request, &self.context).await
+        // As with gRPC, the server's own HTTP API counts as a caller on the loopback.
+        answer::check(request, peer.unwrap_or((Ipv4Addr::LOCALHOST, 0).into()), &self.context).await
     }
 
     /// Forwards the request to the leader or to another datacenter, and relays both directions.

@@ -1,9 +1,26 @@
 //! Checks of a snapshot request, and error answers. Texts are Consul's: `agent/consul/snapshot_endpoint.go`, golden groups `routing`
 //! and `acl`.
+use std::net::SocketAddr;
+
 use proconsul_msgpack::GoStr;
-use proconsul_services::{Access, Context};
-use proconsul_structs::snapshot::{SnapshotOp, SnapshotRequest, SnapshotResponse};
-use proconsul_types::{GoQuotedChar, WireText};
+use proconsul_services::{
+    Access, Context,
+    acl::{ResolvedCall, Ticket},
+};
+use proconsul_structs::{
+    Method,
+    methods::operator::{RaftGetConfiguration, RaftRemovePeerByID},
+    snapshot::{SnapshotOp, SnapshotRequest, SnapshotResponse},
+};
+use proconsul_types::{
+    GoQuotedChar, MethodRow,
+    Operation::{Read, Write},
+    WireText,
+};
+
+/// The rows by which a save counts as a read of its token, and a restore as a write.
+static SAVE: MethodRow = MethodRow { name: "Snapshot.Save", operation: Read, ..*RaftGetConfiguration::ROW };
+static RESTORE: MethodRow = MethodRow { name: "Snapshot.Restore", operation: Write, ..*RaftRemovePeerByID::ROW };
 
 /// Operation of a permitted request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,14 +29,27 @@ pub(super) enum Operation {
     Restore,
 }
 
-/// Checks the datacenter and the token's permissions, and returns the operation, or the error text for the client. An empty datacenter
-/// is an error.
-pub(super) async fn check(request: &SnapshotRequest, context: &Context) -> Result<Operation, GoStr> {
+/// Checks the datacenter, the token's rate and its permissions, and returns the operation, or the error text for the client. An empty
+/// datacenter is an error.
+pub(super) async fn check(request: &SnapshotRequest, peer: SocketAddr, context: &Context) -> Result<Operation, GoStr> {
     if request.datacenter != context.datacenter {
         return Err(text(WireText::NO_PATH_TO_DATACENTER));
     }
-    let rights = context.rights(Some(&request.token)).await.map_err(|fault| GoStr::from(fault.to_string()))?;
-    rights.demand(Access::Snapshot).map_err(|fault| GoStr::from(fault.to_string()))?;
+    let rights = context.rights(Some(&request.token)).await;
+    let method = if request.op == SnapshotOp::RESTORE { &RESTORE } else { &SAVE };
+    let call = ResolvedCall { method, peer, token: Some(&request.token), rights: rights.as_ref() };
+    let counted = context.authorizers.account_for(&call).map(|ticket| ticket.map(Ticket::keep).unwrap_or_default());
+    let token_use = match counted {
+        Ok(token_use) => token_use,
+        Err(rejected) => {
+            if let Some(callers) = context.authorizers.callers() {
+                callers.hold_refusal(peer).await;
+            }
+            return Err(text(WireText::token_limit(rejected)));
+        }
+    };
+    let permitted = rights.and_then(|rights| rights.demand(Access::Snapshot));
+    permitted.map_err(|fault| GoStr::from(fault.to_string())).inspect_err(|error| token_use.count_error(error))?;
     match request.op {
         SnapshotOp::SAVE => Ok(Operation::Save),
         SnapshotOp::RESTORE if request.allow_stale => Err("stale not allowed for restore".into()),

@@ -163,8 +163,9 @@ impl Callers {
     }
 
     /// Returns a call that its token's limit has refused to `limits.request_limits`, which has counted it before its token was known.
+    /// As in Consul, those limits do not count snapshots.
     pub(super) fn give_back(&self, method: &MethodRow) {
-        if let Some(limits) = self.request_limits.get() {
+        if let Some(limits) = self.request_limits.get().filter(|_| !method.name.starts_with("Snapshot.")) {
             limits.give_back(method.operation);
         }
     }

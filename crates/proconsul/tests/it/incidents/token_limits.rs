@@ -52,6 +52,19 @@ fn anonymous_limit_spares_leaves_and_anonymous_writes_stop_no_login() {
 }
 
 #[test]
+fn snapshots_count_against_the_limit_of_their_token() {
+    let server = Host::first_server("", &[]);
+    let manager = json!({"AccessorID": ACCESSOR, "SecretID": SECRET, "Policies": [{"Name": "global-management"}]});
+    server.put_as(MANAGEMENT, "acl/token", &manager);
+    let status = |verb| server.send(verb, "snapshot", &[&format!("X-Consul-Token: {SECRET}")], "").status;
+    assert_eq!(status("GET"), 200);
+    limit(&server, json!({}));
+    assert_eq!(["GET", "PUT"].map(status), [429, 503]);
+    assert_eq!(refusals(&server), 2);
+    assert_eq!(server.managed("GET", "snapshot", "").status, 200);
+}
+
+#[test]
 fn limit_delays_no_other_check() {
     let site = Site::start("", &[]);
     let leader = site.leader();
