@@ -107,6 +107,7 @@ async fn list(request: &Request) -> Result<Response> {
 
 async fn delete(request: &Request) -> Result<Response> {
     let args = PeeringDeleteRequest { name: name_in_path(request)?, partition: String::new() };
+    CallRecord::note_target("delete-peering", args.name.as_bytes());
     call_grpc::<PeeringDelete>(request, args, HeaderMap::new()).await?;
     Ok(Response::empty())
 }

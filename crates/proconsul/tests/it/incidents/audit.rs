@@ -119,6 +119,8 @@ fn every_node_that_a_write_passes_has_all_its_keys_and_its_true_outcome() {
         let created: Value = node.managed("PUT", "acl/token", "{}").text().parse().unwrap();
         let target = format!("set-token {}", created["AccessorID"].as_str().unwrap());
         assert_eq!(at_node.only("/v1/acl/token")["request"]["targets"], json!([target]));
+        node.managed("DELETE", "peering/partner", "");
+        assert_eq!(at_node.only("/v1/peering/partner")["request"]["targets"], json!(["delete-peering partner"]));
     }
     let usage = leader.json("proconsul/token-usage");
     assert_eq!(super::faults::row(&usage, ACCESSOR)["Denied"], 3, "usage has the same outcomes");
