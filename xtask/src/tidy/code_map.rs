@@ -1,4 +1,5 @@
-//! Checks the code map in `ARCHITECTURE.md`: a row for every crate, in its family and with its layer, and no others.
+//! Checks the code map in `ARCHITECTURE.md`: a row for every crate, in its family and with its layer, and no others. The short
+//! map in `crates/README.md` names every folder.
 use anyhow::{Context, Result};
 
 use super::{
@@ -9,9 +10,13 @@ use super::{
 /// Heading of the code map.
 const HEADING: &str = "## Code map";
 
-pub(super) fn check(_: &Checkout) -> Result<Complaints> {
+pub(super) fn check(checkout: &Checkout) -> Result<Complaints> {
     let text = files::text("ARCHITECTURE.md")?.context("ARCHITECTURE.md is not text")?;
-    Ok(compare(&rows(&text)))
+    let short_map = files::text("crates/README.md")?.context("crates/README.md is not text")?;
+    let folders = checkout.files.iter().filter_map(|file| file.strip_prefix("crates/")?.strip_suffix("/Cargo.toml"));
+    let unnamed = folders.filter(|folder| !short_map.contains(&format!("`{folder}`")));
+    let unnamed = unnamed.map(|folder| format!("crates/README.md does not name `{folder}`"));
+    Ok(compare(&rows(&text)).into_iter().chain(unnamed).collect())
 }
 
 /// A row of the map: family, layer, crate.
