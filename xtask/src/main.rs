@@ -1,6 +1,7 @@
 //! The workspace's own commands: `cargo xtask`. Start at [`COMMANDS`].
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "each text says why it cannot fail")]
 
+mod affected; // the tests that a change can reach
 mod bench; // our server compared with Consul and with the Go floor server
 mod ci; // the steps of the build machine
 mod cluster; // three servers to play with
@@ -18,6 +19,7 @@ mod pgo; // the release binary that a profile has optimized
 mod platforms; // type checks for other operating systems
 mod release_check; // the checks that CI leaves to a release
 mod released; // public APIs compared with those of a released version
+mod releases; // the table of released versions
 mod routes; // the routing diagram
 mod run; // child processes
 mod rustdoc; // the libraries' items as JSON
@@ -41,6 +43,7 @@ struct Command {
 
 const COMMANDS: &[Command] = &[
     command("test", "all cross-crate tests: recorded behaviour, fuzz corpora", cross::run),
+    command("affected", "only the tests that the changed files can reach", affected::run),
     command("interop", "Go peers made of HashiCorp's modules against proconsul, and the reverse", interop::run),
     command("bench", "proconsul beside Consul or a minimal Go server, as tables", bench::run),
     command("cluster", "up: three servers on the loopback, to play with", cluster::run),
@@ -52,15 +55,15 @@ const COMMANDS: &[Command] = &[
     command("routes", "the routing diagram in docs/rpc, from the route table", routes::run),
     command("licences", "licences, sources and advisories of all dependencies, by cargo-deny", licences::run),
     command("released", "public APIs beside those of a released version", released::run),
-    command("shapes", "COMMIT: records the public types of a released version, for a test", shapes::run),
+    command("shapes", "VERSION: records the public types of a released version, for a test", shapes::run),
     command("signatures", "released functions, traits and constants beside today's sources", signatures::run),
     command("fuzz", "every fuzz target for a while (default 60 s each), on its corpus", fuzz::run),
     command("sim", "simulated clusters with faults; --from N repeats a seed", sim::run),
     command("faults", "real servers under kills, partitions, costly calls and bad days", faults::run),
-    command("ci", "all that the build machine checks, step by step", ci::main),
+    command("ci", "the gate that every change must pass; --full adds what a release needs", ci::main),
     command(
         "release-check",
-        "what only a release needs: package, licences with advisories, released",
+        "what a release needs beyond `ci --full`: licences with advisories, released",
         release_check::run,
     ),
 ];

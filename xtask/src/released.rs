@@ -6,6 +6,7 @@ use anyhow::{Result, bail, ensure};
 use crate::{
     interop::servers::workspace_root,
     metadata::{self, Package},
+    releases::Release,
     run::{command, succeed},
     rustdoc::{NEVER_RELEASED, unpack, write_json},
 };
@@ -17,10 +18,7 @@ cargo xtask released [--baseline COMMIT] [CRATE]...
 Runs `cargo semver-checks` for every library of the workspace that the released version has, or for those named. It needs
 cargo-semver-checks (`cargo install cargo-semver-checks --locked`).
 
-  --baseline COMMIT   the released version to compare with (default: the newest, 4a75ac07)";
-
-/// The newest released version. `docs/compatibility.md` lists its known differences from older ones.
-const NEWEST_RELEASE: &str = "4a75ac07";
+  --baseline COMMIT   the released version to compare with (default: the newest)";
 
 /// Flags with which cargo-semver-checks runs rustdoc itself.
 const RUSTDOC_FLAGS: &str = "--document-private-items --document-hidden-items --cap-lints allow";
@@ -30,7 +28,7 @@ const RUSTDOC_FLAGS: &str = "--document-private-items --document-hidden-items --
 /// # Errors
 /// The tool is missing, or an API that a program may use is gone or changed.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    let (mut baseline, mut named) = (NEWEST_RELEASE.to_owned(), Vec::new());
+    let (mut baseline, mut named) = (Release::NEWEST.commit.to_owned(), Vec::new());
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         match (arg.as_str(), arg.starts_with('-')) {

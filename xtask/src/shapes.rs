@@ -8,27 +8,27 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use crate::{
-    interop::servers::workspace_root,
+    releases::Release,
     rustdoc::{unpack, write_json},
     signatures::Record,
 };
 
 /// Help text of `cargo xtask shapes`.
 const USAGE: &str = "\
-cargo xtask shapes COMMIT [FOLDER]
+cargo xtask shapes VERSION [FOLDER]
 
-Writes tests/released/COMMIT/types.in: the fields, variants and auto traits of every public struct and enum of that commit.
+Writes tests/released/VERSION/types.in: the fields, variants and auto traits of every public struct and enum of that release.
 Writes names.in beside it: the constants and functions that signatures.txt lacks, because macros define them.
-It runs rustdoc on the commit's sources, unless FOLDER holds rustdoc's JSON files already.";
+It runs rustdoc on the release's sources, unless FOLDER holds rustdoc's JSON files already.";
 
 /// The auto traits that a stable compiler lets a program name.
 const AUTO_TRAITS: [&str; 5] = ["Send", "Sync", "Unpin", "UnwindSafe", "RefUnwindSafe"];
 
 /// Structs that gained fields after a release, which `docs/compatibility.md` lists. The next release holds their whole shape.
 const GAINED_FIELDS: &[(&str, &str)] = &[
-    ("346c00b", "proconsul_client::Options"),
-    ("346c00b", "proconsul_server::Config"),
-    ("346c00b", "proconsul_services::Context"),
+    ("0.1.0", "proconsul_client::Options"),
+    ("0.1.0", "proconsul_server::Config"),
+    ("0.1.0", "proconsul_services::Context"),
 ];
 
 /// Libraries whose functions follow from `.proto` files.
@@ -48,17 +48,20 @@ const STAND_INS: &[(&str, &str)] = &[
 /// The commit is not in this checkout, rustdoc fails, or its JSON has an unknown format.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     let scratch = tempfile::tempdir()?;
-    let (commit, folder) = match args {
+    let (version, folder) = match args {
         [help] if help == "-h" || help == "--help" => {
             println!("{USAGE}");
             return Ok(());
         }
-        [commit] => (commit, write_json(&unpack(commit, scratch.path())?, "", &scratch.path().join("target"))?),
-        [commit, folder] => (commit, folder.into()),
-        _ => bail!("name a released commit\n\n{USAGE}"),
+        [version] => {
+            let sources = unpack(Release::named(version)?.commit, scratch.path())?;
+            (version, write_json(&sources, "", &scratch.path().join("target"))?)
+        }
+        [version, folder] => (version, folder.into()),
+        _ => bail!("name a released version\n\n{USAGE}"),
     };
-    let release = workspace_root().join("tests/released").join(commit);
-    let signatures = Record::read(&release).context("run `cargo xtask signatures --record COMMIT` first")?;
+    let release = Release::named(version)?.folder();
+    let signatures = Record::read(&release).context("run `cargo xtask signatures --record VERSION` first")?;
     let mut names = Vec::new();
     let mut lines = Vec::new();
     let mut libraries = Vec::<Value>::new();
@@ -79,7 +82,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
                     continue;
                 }
                 // Envoy's messages grow with Envoy's API.
-                let gained_fields = GAINED_FIELDS.contains(&(commit, &path)) || path.starts_with("proconsul_envoy::");
+                let gained_fields = GAINED_FIELDS.contains(&(version, &path)) || path.starts_with("proconsul_envoy::");
                 lines.push(describe(json, &path, item, gained_fields).with_context(|| format!("reading {path}"))?);
             }
         }
@@ -88,11 +91,11 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         bail!("{} has no public type in a format of rustdoc that this command knows", folder.display());
     }
     lines.sort();
-    let header = format!("// Written by `cargo xtask shapes {commit}`. Do not edit: change the type back instead.");
+    let header = format!("// Written by `cargo xtask shapes {version}`. Do not edit: change the type back instead.");
     fs::write(release.join("types.in"), format!("{header}\nreleased! {{\n{}\n}}\n", lines.join("\n")))?;
     names.sort();
     fs::write(release.join("names.in"), format!("{header}\nnames! {{\n{};\n}}\n", names.join(";\n")))?;
-    println!("{commit} has {} public structs and enums", lines.len());
+    println!("{version} has {} public structs and enums", lines.len());
     Ok(())
 }
 

@@ -18,16 +18,16 @@ use self::{
     facts::{Api, Fact, Purpose, describe},
     index::Index,
 };
-use crate::{interop::servers::workspace_root, rustdoc::unpack};
+use crate::{interop::servers::workspace_root, releases::Release, rustdoc::unpack};
 
 /// Help text of `cargo xtask signatures`.
 const USAGE: &str = "\
-cargo xtask signatures [--record COMMIT]
+cargo xtask signatures [--record VERSION]
 
 Compares the public functions, methods, traits, constants, aliases, fields, re-exports and trait implementations in each
-tests/released/COMMIT/signatures.txt with today's sources.
+tests/released/VERSION/signatures.txt with today's sources.
 
-  --record COMMIT   writes that file from the sources of the commit";
+  --record VERSION   writes that file from the sources of the release";
 
 const RECORD: &str = "signatures.txt";
 
@@ -39,14 +39,15 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     let releases = workspace_root().join("tests/released");
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] => check(&releases)?,
-        ["--record", commit] => {
+        ["--record", version] => {
+            let release = Release::named(version)?;
             let scratch = tempfile::tempdir()?;
-            let text = record(&source::read_workspace(&unpack(commit, scratch.path())?)?);
+            let text = record(&source::read_workspace(&unpack(release.commit, scratch.path())?)?);
             let header = format!(
-                "# Written by `cargo xtask signatures --record {commit}`. Do not edit: change the item back instead."
+                "# Written by `cargo xtask signatures --record {version}`. Do not edit: change the item back instead."
             );
-            fs::create_dir_all(releases.join(commit))?;
-            fs::write(releases.join(commit).join(RECORD), format!("{header}\n{text}"))?;
+            fs::create_dir_all(release.folder())?;
+            fs::write(release.folder().join(RECORD), format!("{header}\n{text}"))?;
         }
         ["-h" | "--help"] => println!("{USAGE}"),
         _ => bail!("{args:?}: no such arguments\n\n{USAGE}"),

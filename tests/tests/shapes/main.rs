@@ -1,6 +1,6 @@
 //! Public structs and enums keep what released versions promised (`docs/compatibility.md`).
 //!
-//! The compiler makes the first check. `tests/released/COMMIT/types.in` has a line for each type of a release, and [`released!`] turns
+//! The compiler makes the first check. `tests/released/VERSION/types.in` has a line for each type of a release, and [`released!`] turns
 //! that line into what a dependent program may contain: a struct literal, a `match` without a wildcard, and a bound for each auto
 //! trait. If this test does not compile, a released type has lost an auto trait, or has lost or gained a field or a variant. Change the
 //! type back, and put what is new into a new type or behind a method.
@@ -65,24 +65,30 @@ fn any<T>() -> T {
 
 mod v0_1_0 {
     use super::*;
-    include!("../../released/346c00b/types.in");
+    include!("../../released/0.1.0/types.in");
 }
 
 mod v0_1_1 {
     use super::*;
-    include!("../../released/8473260/types.in");
+    include!("../../released/0.1.1/types.in");
 }
 
 mod v0_1_2 {
     use super::*;
-    include!("../../released/226dc594/types.in");
-    include!("../../released/226dc594/names.in");
+    include!("../../released/0.1.2/types.in");
+    include!("../../released/0.1.2/names.in");
 }
 
 mod v0_1_3 {
     use super::*;
-    include!("../../released/4a75ac07/types.in");
-    include!("../../released/4a75ac07/names.in");
+    include!("../../released/0.1.3/types.in");
+    include!("../../released/0.1.3/names.in");
+}
+
+mod v0_1_4 {
+    use super::*;
+    include!("../../released/0.1.4/types.in");
+    include!("../../released/0.1.4/names.in");
 }
 
 #[test]
@@ -97,7 +103,7 @@ fn every_folder_of_a_release_is_held() {
 #[test]
 fn a_new_public_type_is_not_exhaustive() {
     // `proconsul_mux::driver::Quiet<()>` becomes the crate, the module and the name.
-    let paths = [v0_1_0::types(), v0_1_1::types(), v0_1_2::types(), v0_1_3::types()]
+    let paths = [v0_1_0::types(), v0_1_1::types(), v0_1_2::types(), v0_1_3::types(), v0_1_4::types()]
         .concat()
         .into_iter()
         .filter_map(|name| name.split('<').next());

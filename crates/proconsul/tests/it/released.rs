@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::support::{Running, code, err, out, run};
 
 /// Folders of `tests/released`.
-const RELEASES: &[&str] = &["346c00b", "8473260", "226dc594", "4a75ac07"];
+const RELEASES: &[&str] = &["0.1.0", "0.1.1", "0.1.2", "0.1.3", "0.1.4"];
 
 /// The releases that have the HTTP API and client agents.
 const AGENT_RELEASES: &[&str] = RELEASES.split_at(2).1;

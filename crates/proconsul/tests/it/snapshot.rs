@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use crate::support::{Refusing, Running, code, err, out, run};
 
 const RICH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/snapshots/rich.snap");
-const OTHER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/released/8473260/state.snap");
+const OTHER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/released/0.1.1/state.snap");
 
 fn parsed(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
