@@ -1,25 +1,29 @@
-# Calls `.ci/run`, which installs the tools and has all steps. actionlint checks this file, but it has not run on a forge yet.
+# The gate for each change, and the full tier each night. actionlint checks this file, but it has not run on a forge yet.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
-  # A new stable Rust can bring new lints.
   schedule:
-    - cron: "17 4 * * 1"
+    - cron: "17 4 * * *"
+  # The full tier before a release.
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+env:
+  TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
 
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 60 || 240 }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -27,5 +31,22 @@ jobs:
           persist-credentials: false
       # Without micromamba, the tests with Vault would be skipped.
       - uses: mamba-org/setup-micromamba@v2
+      # Compiled dependencies, for the tests and for the lints. Only the gate on main renews them.
+      - uses: Swatinem/rust-cache@v2
+        with:
+          workspaces: |
+            . -> target
+            . -> target/lints
+          save-if: ${{ github.event_name == 'push' }}
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/.cache/pip
+            ~/.npm
+            ~/go/pkg/mod
+          key: tools-${{ hashFiles('.ci/install', '**/go.sum', '**/package-lock.json', '**/requirements.txt') }}
       # As root, so that the tests with network namespaces and mounts run.
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run ${TIER:+"$TIER"}
+      - name: Let the caches read what root has written
+        run: sudo chown -R "$USER" target "$HOME/.cargo" "$HOME/.cache" "$HOME/.npm" "$HOME/go"

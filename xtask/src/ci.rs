@@ -1,5 +1,8 @@
-//! `cargo xtask ci`: all that the build machine checks. `.ci/run` installs what it needs and runs this.
+//! `cargo xtask ci`: the gate that every change must pass, and the full tier that a release needs. [`steps`] has the table.
+mod steps; // the steps, their tiers and their tools
+
 use std::{
+    collections::BTreeSet,
     env,
     io::{self, Seek},
     mem,
@@ -11,94 +14,25 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 
+use self::steps::{How, STEPS, Step, Tier};
 use crate::{
-    dist, faults, interop, licences, metadata, platforms,
+    interop::servers::workspace_root,
+    metadata,
     run::{command, succeed},
-    signatures, supported, tidy, ui,
 };
 
 /// Help text of `cargo xtask ci`, before the list of steps.
 const USAGE: &str = "\
-cargo xtask ci [--only STEP] [--from STEP]
+cargo xtask ci [--full] [--from STEP | --only STEP] [--no-install]
 
-Runs these steps in order, and says how long each took. The steps marked with * run beside the others, at the lowest priority
-and in target/lints. A step that fails ends the run once the step beside it is finished.
+Installs the tools that the steps need, runs the steps in order, and says how long each took. The steps marked with * run beside the
+others, at the lowest priority and in target/lints. A step that fails ends the run once the step beside it is finished.
+
+  --full         run the full tier too, and not only the gate
+  --no-install   use the tools that are on the PATH. Otherwise .ci/install puts missing ones into target/, or installs them by apt
 ";
 
-/// A step: its name, its command line as a person would type it, and the way it is run.
-struct Step {
-    name: &'static str,
-    what: &'static str,
-    how: How,
-}
-
-enum How {
-    /// Runs the command line in `what` with these environment variables.
-    Command(&'static [(&'static str, &'static str)]),
-    /// Calls a command of this program directly, without a new process.
-    Ours(fn() -> Result<()>),
-}
-
-const STEPS: &[Step] = &[
-    run("fmt", "cargo fmt --all --check"),
-    run("fmt-fuzz", "cargo fmt --manifest-path fuzz/Cargo.toml --check"),
-    run("fmt-echo", "cargo fmt --manifest-path tests/echo/Cargo.toml --check"),
-    run("workflow", "actionlint .github/workflows/ci.yml"),
-    ours("tidy", "cargo xtask tidy", || tidy::run(&[])),
-    ours("api", "cargo xtask signatures", || signatures::run(&[])),
-    // The code of the fault harness and its unit tests.
-    ours("faults", "cargo xtask faults --check", faults::check),
-    ours("ui", "tsc --checkJs and eslint in crates/http/ui", ui::check),
-    // Without the advisories: their database is on a git host, which a build machine may not reach.
-    ours("licences", "cargo xtask licences --offline", || licences::run(&["--offline".to_owned()])),
-    run("clippy", "cargo clippy --workspace --all-targets --locked -- -D warnings"),
-    // Without default features the cores have no drivers, which alone may read a clock.
-    Step {
-        name: "cores",
-        what: "cargo clippy --locked --no-default-features -p proconsul-mux -p proconsul-yamux -p proconsul-netrpc -p proconsul-gossip -p proconsul-msgpack -p proconsul-tls -p proconsul-stream -p proconsul-router -p proconsul-state -p proconsul-structs -p proconsul-bexpr -p proconsul-hcl -p proconsul-acl -p proconsul-hil -p proconsul-types -p xtask-pins -- -D warnings -D clippy::disallowed_methods",
-        how: How::Command(&[("CLIPPY_CONF_DIR", "xtask/cores")]),
-    },
-    // The workspace turns on TLS and gRPC, so only this step lints the drivers without them.
-    run("plain", "cargo clippy --locked -p proconsul-rpc -p xtask-pins -- -D warnings"),
-    run("echo", "cargo clippy --locked --manifest-path tests/echo/Cargo.toml -- -D warnings"),
-    ours("echo-go", "gofmt and go vet in tests/echo/go", || faults::lint_go("tests/echo/go")),
-    ours("oldest", "cargo check with the oldest Rust, for the supported crates", supported::check_oldest),
-    ours("docs", "cargo doc for the supported crates, and their links", supported::check_docs),
-    ours("features", "cargo check for each feature of a supported crate alone", supported::check_features),
-    ours("macos", "cargo check --target aarch64-apple-darwin, for the crates without C", platforms::check_macos),
-    Step {
-        name: "tests",
-        what: "cargo test --workspace --locked --no-fail-fast",
-        how: How::Command(&[("PROCONSUL_ALL_CASES", "1")]),
-    },
-    // `cargo test` simulates only a quick set of seeds.
-    Step {
-        name: "seeds",
-        what: "cargo test --workspace --locked --quiet --test it --test simulation -- _survive_faults calls_keep_their_invariants",
-        how: How::Command(&[("SIM_SEEDS", "1000")]),
-    },
-    ours("scenarios", "cargo xtask faults kill and partition, on the debug binary", faults::run_short_scenarios),
-    ours("dist", "shellcheck, and a Debian package of the debug binary", dist::check),
-    ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])),
-    // A fixed seed and number of inputs, so that the result depends neither on chance nor on the machine's speed.
-    // The targets run in the binary that the step `tests` has built, as an instrumented build for libFuzzer takes many minutes.
-    Step {
-        name: "fuzz",
-        what: "cargo test --workspace --locked --quiet --test it -- --nocapture every_target_holds_over_mutations",
-        how: How::Command(&[("PROCONSUL_FUZZ_RUNS", "5000"), ("PROCONSUL_SEED", "1")]),
-    },
-];
-
-/// Steps that only compute. They use the processor time that the others leave idle, such as while a test waits for an election.
-const LINTS: [&str; 9] = ["clippy", "cores", "plain", "echo", "echo-go", "oldest", "docs", "features", "macos"];
-
-const fn run(name: &'static str, what: &'static str) -> Step {
-    Step { name, what, how: How::Command(&[]) }
-}
-
-const fn ours(name: &'static str, what: &'static str, run: fn() -> Result<()>) -> Step {
-    Step { name, what, how: How::Ours(run) }
-}
+const NO_INSTALL: &str = "--no-install";
 
 /// A step that has run.
 struct Finished {
@@ -112,24 +46,46 @@ struct Finished {
 /// # Errors
 /// The steps that failed.
 pub(crate) fn main(args: &[String]) -> Result<()> {
-    let split = |steps: &'static [Step]| steps.iter().partition(|step| !LINTS.contains(&step.name));
-    let (steps, lints): (Vec<_>, Vec<_>) = match args.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
-        [] => split(STEPS),
-        ["--only", name] => (vec![&STEPS[position(name)?]], Vec::new()),
-        ["--from", name] => split(&STEPS[position(name)?..]),
-        ["-h" | "--help"] => {
-            println!("{}", usage());
-            return Ok(());
-        }
-        other => bail!("{other:?}: no such arguments\n\n{}", usage()),
-    };
+    if args.iter().any(|arg| arg == "-h" || arg == "--help") {
+        println!("{}", usage());
+        return Ok(());
+    }
+    let selected = select(args)?;
     let (started, this_program) = (Instant::now(), env::current_exe()?);
+    let tools = tools(&selected);
+    if !tools.is_empty() && !args.iter().any(|arg| arg == NO_INSTALL) {
+        // The script starts this program again, with the tools on its PATH.
+        let mut install = command("bash", &[".ci/install"]);
+        install.args(tools).arg("--").arg(&this_program).arg("ci").args(args).arg(NO_INSTALL);
+        return succeed(install.env("CARGO_MANIFEST_DIR", workspace_root().join("xtask")));
+    }
+    let is_alone = selected.len() == 1;
+    let (lints, steps): (Vec<_>, Vec<_>) = selected.into_iter().partition(|step| step.is_lint && !is_alone);
     let finished = side_by_side((&steps, &Step::run), (&lints, &|lint| lint.run_in_idle_time(&this_program)));
     println!("\n{}", summary(&finished, steps.len() + lints.len(), started.elapsed()));
     let failures = finished.iter().filter_map(|step| Some((step.name, step.result.as_ref().err()?)));
     let failures: Vec<_> = failures.map(|(name, error)| format!("step {name} failed: {error:#}")).collect();
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
+}
+
+/// Returns the steps that the arguments select, in the order of the table.
+fn select(args: &[String]) -> Result<Vec<&'static Step>> {
+    let tier = if args.iter().any(|arg| arg == "--full") { Tier::Full } else { Tier::Gate };
+    let others: Vec<_> = args.iter().map(String::as_str).filter(|arg| !["--full", NO_INSTALL].contains(arg)).collect();
+    let first = match others[..] {
+        [] => 0,
+        ["--only", name] => return Ok(vec![&STEPS[position(name)?]]),
+        ["--from", name] => position(name)?,
+        _ => bail!("{others:?}: no such arguments\n\n{}", usage()),
+    };
+    let tier = tier.max(STEPS[first].tier);
+    Ok(STEPS[first..].iter().filter(|step| step.tier <= tier).collect())
+}
+
+/// Lists the tools of these steps, each once.
+fn tools(steps: &[&Step]) -> BTreeSet<&'static str> {
+    steps.iter().flat_map(|step| step.needs.split_whitespace()).collect()
 }
 
 /// Steps, and the function that runs one of them.
@@ -158,10 +114,9 @@ fn position(name: &str) -> Result<usize> {
 }
 
 fn usage() -> String {
-    let mark = |step: &Step| if LINTS.contains(&step.name) { '*' } else { ' ' };
-    let steps: Vec<String> =
-        STEPS.iter().map(|step| format!("{} {:<9} {}", mark(step), step.name, step.what)).collect();
-    format!("{USAGE}\n{}", steps.join("\n"))
+    let line = |step: &Step| format!("{} {:<9} {}\n", if step.is_lint { '*' } else { ' ' }, step.name, step.what);
+    let lines = |tier| STEPS.iter().filter(|step| step.tier == tier).map(line).collect::<String>();
+    format!("{USAGE}\nThe gate:\n{}\nThe full tier:\n{}", lines(Tier::Gate), lines(Tier::Full).trim_end())
 }
 
 impl Step {
@@ -183,7 +138,7 @@ impl Step {
     fn run_in_idle_time(&self, this_program: &Path) -> Result<()> {
         let mut log = tempfile::tempfile()?;
         let mut child = command("nice", &["-n", "19"]);
-        child.arg(this_program).args(["ci", "--only", self.name]);
+        child.arg(this_program).args(["ci", NO_INSTALL, "--only", self.name]);
         child.env("CARGO_TARGET_DIR", metadata::target_directory()?.join("lints"));
         let result = succeed(child.stdout(log.try_clone()?).stderr(log.try_clone()?));
         log.rewind()?;
@@ -234,12 +189,30 @@ mod tests {
             both_running.wait();
             bail!("{} fails", step.name)
         };
-        let (first, second): (Vec<_>, Vec<_>) = STEPS.iter().partition(|step| !LINTS.contains(&step.name));
+        let (first, second): (Vec<_>, Vec<_>) = STEPS.iter().partition(|step| !step.is_lint);
         let finished = side_by_side((&first, &fail), (&second, &fail));
         let mut errors: Vec<_> = finished.into_iter().map(|step| step.result.unwrap_err().to_string()).collect();
         errors.sort();
         assert_eq!(errors, ["clippy fails", "fmt fails"]);
         assert_eq!(side_by_side((&first, &|_| Ok(())), (&second, &|_| Ok(()))).len(), STEPS.len());
+    }
+
+    #[test]
+    fn the_gate_leaves_out_the_steps_and_tools_of_the_full_tier() {
+        let selected = |line: &str| select(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>()).unwrap();
+        let has = |line: &str, name: &str| selected(line).iter().any(|step| step.name == name);
+        assert!(has("", "tests") && has("", "clippy") && !has("", "oldest"));
+        assert!(!tools(&selected("")).contains("oldest_rust") && tools(&selected("--full")).contains("oldest_rust"));
+        assert_eq!(selected("--full --no-install").len(), STEPS.len());
+        assert!(has("--from seeds", "fuzz") && !has("--from tests", "fuzz") && !has("--from tests", "fmt"));
+    }
+
+    #[test]
+    fn the_script_installs_every_tool_that_a_step_needs() {
+        let script = std::fs::read_to_string(workspace_root().join(".ci/install")).unwrap();
+        for tool in tools(&Vec::from_iter(STEPS)) {
+            assert!(script.contains(&format!("\ninstall_{tool}() {{")), "{tool}");
+        }
     }
 
     #[test]

@@ -156,14 +156,15 @@ fn write(path: &Path, content: &[u8], mode: u32) -> Result<()> {
     Ok(fs::set_permissions(path, fs::Permissions::from_mode(mode))?)
 }
 
-/// Packs the debug binary, and checks what an installation would have. This is a step of `cargo xtask ci`.
+/// Runs shellcheck on the scripts of the packages, and on those of CI.
+pub(crate) fn lint_scripts() -> Result<()> {
+    let mut shellcheck = Command::new("shellcheck");
+    shellcheck.args([".ci/run", ".ci/install", "dist/docker-entrypoint.sh"]).current_dir(workspace_root());
+    succeed(shellcheck.args(SCRIPTS.map(|script| format!("dist/debian/{script}"))))
+}
+
+/// Packs the debug binary, and checks what an installation would have. This is a step of `cargo xtask ci --full`.
 pub(crate) fn check() -> Result<()> {
-    succeed(
-        Command::new("shellcheck")
-            .arg("dist/docker-entrypoint.sh")
-            .args(SCRIPTS.map(|script| format!("dist/debian/{script}")))
-            .current_dir(workspace_root()),
-    )?;
     let (root, out) = (tempfile::tempdir()?, tempfile::tempdir()?);
     stage(&build_proconsul(Profile::Debug)?, &root.path().join("usr"))?;
     // The debug binary is large, and the best compression of it would take most of this step's time.

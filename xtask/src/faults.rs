@@ -16,7 +16,7 @@ use crate::{
 const PACKAGE: &str = "tests/faults";
 const GO_CLIENT: &str = "tests/faults/cluster/client";
 
-/// The virtual environment into which `.ci/run` installs the linters.
+/// The virtual environment into which `.ci/install` puts the linters.
 const VENV: &str = "target/faults/venv";
 
 /// Runs the command with the arguments that follow `cargo xtask faults`.

@@ -15,6 +15,8 @@ pub(crate) struct Package {
     pub(crate) dir: PathBuf,
     /// Names of its dependencies, without dev-dependencies.
     pub(crate) depends_on: Vec<String>,
+    /// Names of its dev-dependencies.
+    pub(crate) tests_depend_on: Vec<String>,
     pub(crate) targets: Vec<Target>,
     /// The key `api` of `[package.metadata]`: `supported` or `internal`.
     pub(crate) api: String,
@@ -86,17 +88,19 @@ fn parse(json: &Value) -> Result<Vec<Package>> {
 fn read_package(json: &Value) -> Result<Package> {
     let text = |field: &str| json[field].as_str().with_context(|| field.to_owned());
     let manifest = Path::new(text("manifest_path")?);
-    let depends_on = json["dependencies"].as_array().context("dependencies")?.iter();
+    let dependencies = json["dependencies"].as_array().context("dependencies")?;
+    let names = |is_dev: bool| {
+        let of_kind = dependencies.iter().filter(|dependency| (dependency["kind"] == "dev") == is_dev);
+        of_kind.filter_map(|dependency| dependency["name"].as_str().map(str::to_owned)).collect()
+    };
     let texts = |field: &str| serde_json::from_value(json[field].clone()).unwrap_or_default();
     let features = json["features"].as_object().into_iter().flat_map(|features| features.keys());
     Ok(Package {
         name: text("name")?.to_owned(),
         version: text("version")?.to_owned(),
         dir: manifest.parent().context("a manifest is in a folder")?.to_owned(),
-        depends_on: depends_on
-            .filter(|dependency| dependency["kind"].as_str() != Some("dev"))
-            .filter_map(|dependency| dependency["name"].as_str().map(str::to_owned))
-            .collect(),
+        depends_on: names(false),
+        tests_depend_on: names(true),
         targets: json["targets"].as_array().context("targets")?.iter().map(read_target).collect::<Result<_>>()?,
         api: json["metadata"]["api"].as_str().unwrap_or_default().to_owned(),
         is_publishable: json["publish"].is_null(),

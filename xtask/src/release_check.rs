@@ -1,13 +1,13 @@
 //! `cargo xtask release-check`: the checks that only a release needs.
 use anyhow::{Result, bail};
 
-use crate::{licences, package, released};
+use crate::{licences, released};
 
 const USAGE: &str = "\
 cargo xtask release-check
 
-Runs what CI leaves out because it is slow or needs more of the network: `package`, `licences` with the security advisories, and
-`released`. The last two need cargo-deny and cargo-semver-checks.";
+Runs what `ci --full` leaves out because it needs more of the network or of git's history: `licences` with the security advisories, and
+`released`. They need cargo-deny and cargo-semver-checks.";
 
 /// Runs the command with the arguments that follow `cargo xtask release-check`.
 ///
@@ -15,7 +15,7 @@ Runs what CI leaves out because it is slow or needs more of the network: `packag
 /// The first check that fails.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     match args.first().map(String::as_str) {
-        None => [package::run, licences::run, released::run].iter().try_for_each(|check| check(&[])),
+        None => [licences::run, released::run].iter().try_for_each(|check| check(&[])),
         Some("-h" | "--help") => {
             println!("{USAGE}");
             Ok(())

@@ -1,0 +1,129 @@
+//! The table of CI's steps.
+use anyhow::Result;
+
+use crate::{dist, faults, interop, licences, package, platforms, signatures, supported, tidy, ui};
+
+/// The runs that have a step.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Tier {
+    /// Every change must pass it.
+    Gate,
+    /// Only `--full` has it: on a schedule, and before a release.
+    Full,
+}
+
+/// A step: its name, its command line as a person would type it, and the way it is run.
+pub(super) struct Step {
+    pub(super) name: &'static str,
+    pub(super) what: &'static str,
+    pub(super) how: How,
+    pub(super) tier: Tier,
+    /// Tools that `.ci/install` provides for it, separated by spaces.
+    pub(super) needs: &'static str,
+    /// It only computes, and uses the processor time that the other steps leave idle, such as while a test waits for an election.
+    pub(super) is_lint: bool,
+}
+
+pub(super) enum How {
+    /// Runs the command line in `what` with these environment variables.
+    Command(&'static [(&'static str, &'static str)]),
+    /// Calls a command of this program directly, without a new process.
+    Ours(fn() -> Result<()>),
+}
+
+/// The programs without which some tests of the workspace say that they skip.
+const TEST_TOOLS: &str = "python_msgpack manual_tools envoy moto vault browser mount tini";
+
+/// The quick checks come first, so that a run fails early.
+pub(super) const STEPS: &[Step] = &[
+    run("fmt", "cargo fmt --all --check"),
+    run("fmt-fuzz", "cargo fmt --manifest-path fuzz/Cargo.toml --check"),
+    run("fmt-echo", "cargo fmt --manifest-path tests/echo/Cargo.toml --check"),
+    run("typos", "typos").needs("typos"),
+    run("workflow", "actionlint .github/workflows/ci.yml").needs("actionlint"),
+    ours("shell", "shellcheck on the scripts of CI and of the packages", dist::lint_scripts).needs("shellcheck"),
+    ours("tidy", "cargo xtask tidy", || tidy::run(&[])),
+    ours("api", "cargo xtask signatures", || signatures::run(&[])),
+    // The code of the fault harness and its unit tests.
+    ours("faults", "cargo xtask faults --check", faults::check).needs("go python_linters"),
+    ours("ui", "tsc --checkJs and eslint in crates/http/ui", ui::check).needs("ui_linters"),
+    // Without the advisories: their database is on a git host, which a build machine may not reach.
+    ours("licences", "cargo xtask licences --offline", || licences::run(&["--offline".to_owned()])).needs("deny"),
+    run("clippy", "cargo clippy --workspace --all-targets --locked -- -D warnings").lint(),
+    // Without default features the cores have no drivers, which alone may read a clock.
+    run(
+        "cores",
+        "cargo clippy --locked --no-default-features -p proconsul-mux -p proconsul-yamux -p proconsul-netrpc -p proconsul-gossip -p proconsul-msgpack -p proconsul-tls -p proconsul-stream -p proconsul-router -p proconsul-state -p proconsul-structs -p proconsul-bexpr -p proconsul-hcl -p proconsul-acl -p proconsul-hil -p proconsul-types -p xtask-pins -- -D warnings -D clippy::disallowed_methods",
+    )
+    .with(&[("CLIPPY_CONF_DIR", "xtask/cores")])
+    .lint(),
+    // The workspace turns on TLS and gRPC, so only this step lints the drivers without them.
+    run("plain", "cargo clippy --locked -p proconsul-rpc -p xtask-pins -- -D warnings").lint(),
+    run("echo", "cargo clippy --locked --manifest-path tests/echo/Cargo.toml -- -D warnings").lint(),
+    ours("echo-go", "gofmt and go vet in tests/echo/go", || faults::lint_go("tests/echo/go")).needs("go").lint(),
+    run("tests", "cargo test --workspace --locked --no-fail-fast").needs(TEST_TOOLS),
+    ours("scenarios", "cargo xtask faults kill and partition, on the debug binary", faults::run_short_scenarios)
+        .needs("go manual_tools"),
+    ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])).needs("go"),
+    // The full tier begins here.
+    ours("oldest", "cargo check with the oldest Rust, for the supported crates", supported::check_oldest)
+        .needs("oldest_rust")
+        .lint()
+        .full(),
+    ours("docs", "cargo doc for the supported crates, and their links", supported::check_docs)
+        .needs("oldest_rust")
+        .lint()
+        .full(),
+    ours("features", "cargo check for each feature of a supported crate alone", supported::check_features)
+        .needs("oldest_rust")
+        .lint()
+        .full(),
+    ours("macos", "cargo check --target aarch64-apple-darwin, for the crates without C", platforms::check_macos)
+        .needs("oldest_rust")
+        .lint()
+        .full(),
+    ours("package", "cargo xtask package", || package::run(&[])).needs("oldest_rust").lint().full(),
+    run("all-cases", "cargo test --workspace --locked --no-fail-fast --tests")
+        .with(&[("PROCONSUL_ALL_CASES", "1")])
+        .needs(TEST_TOOLS)
+        .full(),
+    // `cargo test` simulates only a quick set of seeds.
+    run(
+        "seeds",
+        "cargo test --workspace --locked --quiet --test it --test simulation -- _survive_faults calls_keep_their_invariants",
+    )
+    .with(&[("SIM_SEEDS", "1000")])
+    .full(),
+    // A fixed seed and number of inputs, so that the result depends neither on chance nor on the machine's speed.
+    // The targets run in the binary that the step `tests` has built, as an instrumented build for libFuzzer takes many minutes.
+    run("fuzz", "cargo test --workspace --locked --quiet --test it -- --nocapture every_target_holds_over_mutations")
+        .with(&[("PROCONSUL_FUZZ_RUNS", "5000"), ("PROCONSUL_SEED", "1")])
+        .full(),
+    ours("dist", "a Debian package of the debug binary", dist::check).full(),
+];
+
+const fn run(name: &'static str, what: &'static str) -> Step {
+    Step { name, what, how: How::Command(&[]), tier: Tier::Gate, needs: "", is_lint: false }
+}
+
+const fn ours(name: &'static str, what: &'static str, function: fn() -> Result<()>) -> Step {
+    Step { how: How::Ours(function), ..run(name, what) }
+}
+
+impl Step {
+    const fn with(self, variables: &'static [(&'static str, &'static str)]) -> Self {
+        Self { how: How::Command(variables), ..self }
+    }
+
+    const fn needs(self, needs: &'static str) -> Self {
+        Self { needs, ..self }
+    }
+
+    const fn lint(self) -> Self {
+        Self { is_lint: true, ..self }
+    }
+
+    const fn full(self) -> Self {
+        Self { tier: Tier::Full, ..self }
+    }
+}
