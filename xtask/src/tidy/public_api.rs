@@ -44,6 +44,9 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("metrics", "proconsul_telemetry::MemoryRecorder"),
     ("opentelemetry_otlp", "proconsul_otlp::Error"),
     ("tonic_reflection", "proconsul_server::StartError"),
+    // It is the connection of a connector for hyper.
+    ("hyper", "proconsul_mesh::MeshStream"),
+    ("hyper_util", "proconsul_mesh::MeshStream"),
 ];
 
 pub(super) fn check(_: &Checkout) -> Result<Complaints> {
