@@ -52,6 +52,8 @@ pub struct Session {
     streams: HashMap<u32, Stream>,
     /// Highest stream identifier of the client.
     last_stream: u32,
+    /// Value of `last_stream` when the current call of `receive` began.
+    last_earlier_stream: u32,
     /// Streams whose requests have not been taken, oldest first.
     new_requests: VecDeque<u32>,
     /// Streams that the server has reset, oldest first.
@@ -177,6 +179,7 @@ impl Session {
             encoder_table: hpack::EncoderTable::default(),
             streams: HashMap::default(),
             last_stream: 0,
+            last_earlier_stream: 0,
             new_requests: VecDeque::new(),
             recent_resets: VecDeque::new(),
             send_flow: SendFlow::default(),

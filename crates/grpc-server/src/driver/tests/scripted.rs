@@ -127,6 +127,20 @@ async fn a_connection_lets_short_tasks_finish_before_it_writes_and_waits_for_no_
     assert_eq!(script.exchange(&[]), responses);
 }
 
+/// A server that has paused finds all of this in its socket.
+#[tokio::test(start_paused = true)]
+async fn requests_whose_cancellations_are_in_a_later_read_neither_begin_nor_count_as_a_flood() {
+    let mut script = Script::new(1 << 20);
+    let streams = || (1..).step_by(2).take(2 * crate::PENDING_RESETS_MAX);
+    script
+        .socket
+        .incoming
+        .extend(streams().map(|stream| call(stream, "Feed")).collect::<Vec<_>>().chunks(500).map(<[_]>::concat));
+    let cancellations: Vec<u8> = streams().flat_map(cancel).chain(call(9999, "Unary")).collect();
+    assert_eq!(script.exchange(&cancellations), [[HEADERS, DATA, HEADERS]]);
+    assert!(script.probe.feeds.lock().is_empty());
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_event_takes_one_wake_up_and_one_write_and_the_clients_reaction_takes_no_write() {
     let mut script = Script::new(1 << 20);

@@ -32,6 +32,11 @@ impl Session {
         self.liveness.received(now);
         self.flood.advance(now);
         self.decoded_bytes = 0;
+        // A request of an earlier read waits only because the server reads ahead. For the limit on resets it has begun.
+        self.last_earlier_stream = self.last_stream;
+        if self.new_requests.iter().rev().any(|id| self.streams.contains_key(id)) {
+            self.flood.call_begins();
+        }
         let rest = self.frames(bytes, now, events).inspect_err(|error| self.go_away(error.code, error.reason))?;
         Ok(bytes.len() - rest.len())
     }
@@ -239,7 +244,9 @@ impl Session {
     fn reset(&mut self, id: u32, events: &mut Events<'_>) -> Result<(), Violation> {
         match self.remove(id) {
             Some(stream) if stream.request.is_none() => events(Event::Reset { stream: id }),
-            Some(_) if self.rules().limits_pending_resets => return self.flood.reset_pending(),
+            Some(_) if self.rules().limits_pending_resets && id > self.last_earlier_stream => {
+                return self.flood.reset_pending();
+            }
             Some(_) => {}
             None if self.is_idle(id) => return Err(Violation::IDLE_STREAM),
             None => {}
