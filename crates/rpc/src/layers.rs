@@ -7,7 +7,7 @@ use std::{
     future::poll_fn,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     },
     task::{Context, Poll},
 };
@@ -131,7 +131,13 @@ impl<R> Next<R> {
 
 /// Counts how often a call has passed all layers. That tells a layer's refusal from an error after which the handler may have run.
 #[derive(Clone, Default)]
-pub(crate) struct Passes(Arc<AtomicUsize>);
+pub(crate) struct Passes(Arc<Progress>);
+
+#[derive(Default)]
+struct Progress {
+    passes: AtomicUsize,
+    is_read: AtomicBool,
+}
 
 impl Passes {
     const CLOSED: usize = usize::MAX;
@@ -141,13 +147,22 @@ impl Passes {
     /// # Errors
     /// The caller has its error already. A layer with a queue may still deliver the call, which then must not run.
     pub(crate) fn count(&self) -> Result<(), BoxError> {
-        let counted = self.0.fetch_update(SeqCst, SeqCst, |count| (count != Self::CLOSED).then(|| count + 1));
+        let counted = self.0.passes.fetch_update(SeqCst, SeqCst, |count| (count != Self::CLOSED).then(|| count + 1));
         counted.map(drop).map_err(|_| "the call has ended already".into())
     }
 
     /// Returns the number of passes, and refuses later ones.
     pub(crate) fn close(&self) -> usize {
-        self.0.swap(Self::CLOSED, SeqCst)
+        self.0.passes.swap(Self::CLOSED, SeqCst)
+    }
+
+    /// Notes that a layer has read the call's argument, with which it can forward the call.
+    pub(crate) fn note_read(&self) {
+        self.0.is_read.store(true, SeqCst);
+    }
+
+    pub(crate) fn is_read(&self) -> bool {
+        self.0.is_read.load(SeqCst)
     }
 }
 

@@ -1,12 +1,12 @@
 //! A call of either RPC system, as the layers of a server see it.
-use std::{fmt, future::ready};
+use std::{error::Error, fmt, future::ready};
 
 use futures_util::FutureExt;
 use serde::de::DeserializeOwned;
 
 use super::netrpc::{NetRpcRequest, OwnFailure};
 use crate::{
-    Context, Next, Response,
+    CallError, Context, Denied, Next, RateLimited, Response,
     layers::{Calling, Passes, Stopped},
 };
 
@@ -37,9 +37,12 @@ impl Incoming {
 
     /// Decodes the argument of a net/rpc call, or some of its fields. Go clients have their token there, because they cannot add to the
     /// header. Returns `None` for gRPC, and for an argument of another type.
+    ///
+    /// A layer could forward the call with its argument. So after this, only [`Denied`] and the errors of limits tell the caller that the
+    /// call has not run.
     pub fn argument<T: DeserializeOwned>(&self) -> Option<T> {
         match &self.request {
-            Request::NetRpc(request, _) => request.argument(),
+            Request::NetRpc(request, _) => request.argument().inspect(|_| self.passes.note_read()),
             #[cfg(feature = "grpc")]
             Request::Grpc(..) => None,
         }
@@ -63,7 +66,11 @@ impl Incoming {
         let passes = Passes::default();
         let call = Self { context, request, passes: passes.clone() };
         match layers {
-            Some(layers) => layers.run(call, passes).await,
+            Some(layers) => layers.run(call, passes.clone()).await.map_err(|stopped| {
+                // Forwarding counts as a pass, because a handler may have run on another server.
+                let is_forwarded = may_be_forwarded(&*stopped.error, passes.is_read());
+                Stopped { passes: stopped.passes.max(is_forwarded.into()), ..stopped }
+            }),
             None => call.dispatch().await.map_err(|error| Stopped { error, passes: 1 }),
         }
     }
@@ -79,6 +86,27 @@ impl Incoming {
             Request::Grpc(handler, request) => super::grpc::dispatch(&*handler, self.context, *request),
         }
     }
+}
+
+/// Returns true if the layer that has failed with `error` may have sent its call to another server: the error comes from a call that may
+/// have run, or the layer has read the argument and its error is no plain refusal.
+fn may_be_forwarded(error: &(dyn Error + 'static), has_read_argument: bool) -> bool {
+    let is_refusal = error.is::<Denied>() || error.is::<RateLimited>();
+    #[cfg(feature = "grpc")]
+    let is_refusal = is_refusal || error.is::<tower::load_shed::error::Overloaded>();
+    let mut causes = std::iter::successors(Some(error), |error| (*error).source());
+    has_read_argument && !is_refusal || causes.find_map(outcome_of_call).unwrap_or(false)
+}
+
+/// Returns whether a call may have run, if `error` is the error of a call.
+fn outcome_of_call(error: &(dyn Error + 'static)) -> Option<bool> {
+    #[cfg(feature = "grpc")]
+    if let Some(status) = error.downcast_ref::<tonic::Status>() {
+        // A status that a layer has made itself has neither a cause nor the head of a response.
+        let is_received = status.source().is_some() || status.metadata().contains_key("content-type");
+        return is_received.then(|| CallError::from(status.clone()).may_have_run());
+    }
+    error.downcast_ref().map(CallError::may_have_run)
 }
 
 impl fmt::Debug for Incoming {

@@ -159,7 +159,8 @@ impl ServerBuilder {
 
     /// Serves plain HTTP on the port with a tower service, such as an axum router. Its requests have the port's TLS policy and a
     /// [`Context`](crate::Context) among their extensions. **They pass no layer of the server**, so the service has to check permissions
-    /// itself. It also gets the gRPC and gRPC-Web calls of services that the port does not have, and those do pass the layers.
+    /// itself. It also gets the gRPC and gRPC-Web calls of services that the port does not have, and those do pass the layers. So that
+    /// no other request reaches a gRPC service in the router, a server with layers gives them an invalid `grpc-encoding` header.
     ///
     /// ```
     /// let page = tower::service_fn(|_: http::Request<tonic::body::Body>| async { Ok(http::Response::new("ok".to_owned())) });

@@ -1,7 +1,7 @@
 //! Fallbacks, layers that change or forward a call, and gRPC-Web.
 use axum::{Router, routing::any};
 use futures_util::stream;
-use proconsul_rpc::{CallError, GrpcServerSettings, Server, ServerBuilder};
+use proconsul_rpc::{BoxError, CallError, GrpcServerSettings, Incoming, Method, Server, ServerBuilder};
 use tonic::{
     Code, Request, Status,
     body::Body,
@@ -137,6 +137,40 @@ async fn the_error_of_a_layer_that_has_forwarded_the_call_is_no_refusal() {
         let error = CallError::from(status);
         assert!(error.may_have_run(), "{error:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_layer_of_both_systems_that_may_have_forwarded_the_call_does_not_refuse_it() {
+    let leader =
+        builder().service(Method::once("Shop.Order", async |_, _: u8| Err::<(), _>("written, and failed".into())));
+    let leader = leader.in_memory().await.unwrap();
+    let to_leader = leader.client().await.unwrap();
+    let forward = layer_fn(move |_local| {
+        let to_leader = to_leader.clone();
+        service_fn(move |call: Incoming| {
+            let to_leader = to_leader.clone();
+            async move {
+                Err::<proconsul_rpc::Response, BoxError>(match call.context().method() {
+                    "Shop.Order" => {
+                        let argument: u8 = call.argument().unwrap();
+                        to_leader.call::<()>("Shop.Order", &argument).await.unwrap_err().to_string().into()
+                    }
+                    "Shop.Reorder" => to_leader.call::<()>("Shop.Order", &1).await.unwrap_err().into(),
+                    "Shop.Missing" => to_leader.call::<()>("Shop.Missing", &1).await.unwrap_err().into(),
+                    "/echo.Echo/Say" => say(to_leader.channel(), "corrupt").await.unwrap_err().into(),
+                    _ => Status::unauthenticated("no token").into(),
+                })
+            }
+        })
+    });
+    let methods = [("Shop.Order", true), ("Shop.Reorder", true), ("Shop.Missing", false), ("Shop.Secret", false)];
+    let with_method = |builder: ServerBuilder, (name, _)| builder.service(Method::once(name, async |_, _: u8| Ok(())));
+    let follower = methods.into_iter().fold(builder(), with_method).layer(forward).in_memory().await.unwrap();
+    let client = follower.client().await.unwrap();
+    for (method, may_have_run) in methods {
+        assert_eq!(client.call::<()>(method, &1).await.unwrap_err().may_have_run(), may_have_run, "{method}");
+    }
+    assert!(CallError::from(say(client.channel(), "").await.unwrap_err()).may_have_run());
 }
 
 #[tokio::test(start_paused = true)]
