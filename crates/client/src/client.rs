@@ -9,10 +9,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    CallError, CallOptions, Cause, ConnectError, Dialler, Options, Transport, Watch, WatchOptions, changes_nothing,
+    CallError, CallOptions, Cause, ConnectError, Dialler, Options, Transport, Watch, WatchOptions,
     cluster::{Found, HERE},
     gate::Gates,
-    lifetime,
+    is_repeatable, lifetime,
     servers::Servers,
 };
 
@@ -139,7 +139,7 @@ impl Client {
         let call = Outgoing {
             method: row.name,
             body,
-            repeatable: !options.once && changes_nothing(row),
+            repeatable: !options.once && is_repeatable(row, body),
             waits: waits_for_news(row, body),
             timeout: limit.map(|limit| limit.saturating_sub(began.elapsed())),
             caller: None,

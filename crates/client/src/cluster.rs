@@ -41,7 +41,7 @@ impl Default for ClusterOptions {
 /// A client of a cluster whose servers come and go. It has all methods of [`Client`]. Clones are the same cluster.
 ///
 /// It starts with a few addresses, and learns of all other servers from these. Reads go to the better of two servers picked at random, and
-/// to another one at once when a server fails. A write is made again only if no server can have applied it.
+/// to another one at once when a server fails. Stale reads stay with one server. A write is made again only if no server can have applied it.
 #[derive(Clone)]
 pub struct Cluster {
     client: Client,
@@ -107,7 +107,7 @@ impl Cluster {
     }
 
     /// A channel for generated clients of gRPC on the server port. Each call goes to the server that suits best. A stream that only reads
-    /// fails with `UNAVAILABLE` when its server is frozen or cut off from its leader, so that it can start again elsewhere.
+    /// fails with `UNAVAILABLE` when its server is removed or cut off from its leader, so that it can start again elsewhere.
     #[cfg(feature = "grpc")]
     pub fn grpc(&self, options: crate::grpc::GrpcOptions) -> crate::grpc::GrpcChannel {
         self.found.router.consul_grpc(HERE, options)

@@ -1,4 +1,9 @@
 //! Which methods may be called twice.
+use proconsul_structs::{
+    Method,
+    internal::{KeyringOp, KeyringRequest},
+    methods::internal::KeyringOperation,
+};
 use proconsul_types::{MethodRow, Operation};
 
 /// Operation that a call counts as when a retry is decided: a read only if it cannot have changed anything. A method that the rate
@@ -16,11 +21,30 @@ pub fn changes_nothing(row: &MethodRow) -> bool {
     row.changes_nothing()
 }
 
+/// Returns true if this request changes nothing, so that it may be sent twice. The row of the keyring's method is that of a read, although
+/// only its listing is one.
+#[doc(hidden)]
+pub fn is_repeatable(row: &MethodRow, body: &[u8]) -> bool {
+    let lists = |request: KeyringRequest| request.operation == KeyringOp::List;
+    row.changes_nothing()
+        && (row.name != KeyringOperation::ROW.name || proconsul_msgpack::from_slice(body).is_ok_and(lists))
+}
+
 #[cfg(test)]
 mod tests {
     use proconsul_structs::METHODS;
 
     use super::*;
+
+    #[test]
+    fn of_the_operations_on_the_keyring_only_the_listing_is_repeatable() {
+        for operation in [KeyringOp::List, KeyringOp::Install, KeyringOp::Use, KeyringOp::Remove] {
+            let is_listing = operation == KeyringOp::List;
+            let body = proconsul_msgpack::to_vec(&KeyringRequest { operation, ..KeyringRequest::default() }).unwrap();
+            assert_eq!(is_repeatable(KeyringOperation::ROW, &body), is_listing);
+        }
+        assert!(!is_repeatable(KeyringOperation::ROW, b"\xc1"), "a body that is no request");
+    }
 
     #[test]
     fn no_method_that_writes_is_retried_as_a_read() {

@@ -21,7 +21,7 @@ use tonic::{
 
 use crate::servers::Servers;
 
-/// The channel to the servers. Subscriptions and reads move to another server when their server freezes or is cut off.
+/// The channel to the servers. Subscriptions and reads move to another server when their server is cut off.
 pub(crate) struct Grpc(GrpcChannel);
 
 impl Grpc {

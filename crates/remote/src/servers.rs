@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use metrics::Counter;
 use parking_lot::Mutex;
 use proconsul_backend::CallError;
-use proconsul_client::changes_nothing;
+use proconsul_client::is_repeatable;
 use proconsul_mux::Route;
 use proconsul_router::{
     Backoff, CALL_BACKOFF, Cause, Connect, Destination, Directory, ErrorChain, Opened, Order, Outgoing, Persistence,
@@ -152,8 +152,14 @@ impl Servers {
         let limit = self.admit()?.of(method, body);
         let began = Instant::now();
         let timeout = limit.into_iter().chain(deadline.map(|deadline| deadline.saturating_duration_since(began))).min();
-        let call =
-            Outgoing { method: method.name, body, repeatable: changes_nothing(method), waits, timeout, caller: None };
+        let call = Outgoing {
+            method: method.name,
+            body,
+            repeatable: is_repeatable(method, body),
+            waits,
+            timeout,
+            caller: None,
+        };
         let error = match self.router.send(self.any(), call, persistence.into()).await {
             Ok(reply) => {
                 self.set_outage(false);
@@ -253,6 +259,10 @@ impl Upstream for Servers {
 
     fn is_outage(&self) -> bool {
         *self.is_outage.borrow()
+    }
+
+    fn stalls(&self) -> Option<watch::Receiver<bool>> {
+        Some(self.router.stalls())
     }
 
     fn retry_pause(&self, failures: u32) -> Duration {

@@ -4,6 +4,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_router::TimeLimits;
+use tokio::sync::watch;
 
 use crate::{
     encoded::QueryKey,
@@ -25,6 +26,11 @@ pub(crate) trait Upstream: Send + Sync {
 
     /// Returns true while trying takes long and reaches nobody. Callers that have a last reply do not try then.
     fn is_outage(&self) -> bool;
+
+    /// Returns a value that is true while subscriptions wait at a server that does not respond. `None`: that is not known.
+    fn stalls(&self) -> Option<watch::Receiver<bool>> {
+        None
+    }
 
     /// Returns a random pause for a cache entry whose refresh has failed so many times in a row.
     fn retry_pause(&self, failures: u32) -> Duration;

@@ -1,9 +1,15 @@
 //! Connections to servers, as traits.
+#[cfg(feature = "tls")]
+mod transport; // dialling by address, in clear or in TLS
+
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use proconsul_mux::{Route, driver::dial::DialError};
 use tokio::io::{AsyncRead, AsyncWrite};
+
+#[cfg(feature = "tls")]
+pub use self::transport::Transport;
 
 /// Time limit for connecting to one server, its TLS handshake included.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(10);

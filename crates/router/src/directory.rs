@@ -1,9 +1,17 @@
 //! Servers of all datacenters, and the choice of one for a call.
+mod area; // network areas
+mod budget; // the retry budget of a list
 mod distance; // datacenters by distance, and their coordinates
-mod leaders; // leader checks, and servers that are cut off
+mod errors; // errors of one server's handlers
+mod health; // latency, load and failures of one server
+mod leader_status; // leader checks of one server
+mod leaders; // leader checks of a list, and servers that are cut off
 mod members; // servers out of gossip members
+mod no_route; // reasons why no server can be chosen
+mod peer; // servers as targets of calls
 mod rebalance; // new random orders of the lists, and pings
-mod steering; // suspicion, alternatives and the retry budget
+mod server_list; // servers of one datacenter in one area
+mod steering; // suspicion, alternatives, and whole lists
 mod view; // facts for people
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Instant};
@@ -11,21 +19,32 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Instant};
 use fastrand::Rng;
 use proconsul_members::{ServerMeta, wan_name};
 
-use crate::{
-    Area, Balance, BreakerChange, NoRoute, Order, Outcome, Peer, ServerId,
-    server_list::{Choice, Fitness, Listed, ServerList, Wanted},
-};
-
+#[cfg(feature = "driver")]
+pub use self::budget::QUERY_ACCEPTED_AFTER;
+#[cfg(feature = "driver")]
+pub(crate) use self::errors::ReplyKind;
+pub(crate) use self::server_list::{Listed, ServerList};
 pub use self::{
+    area::Area,
+    budget::RetryBudget,
     distance::DatacenterMap,
+    health::{BreakerChange, FAILURES_MAX, Outcome, SILENT_AFTER, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN, TRIAL_TIME},
+    leader_status::{LEADER_CHECK_INTERVAL, LEADER_RECHECK_INTERVAL, LeaderStatus},
     members::{MISFITS_MAX, Misfit},
+    no_route::NoRoute,
+    peer::Peer,
     rebalance::{Rebalance, rebalance_delay},
+    server_list::ServerId,
     view::ServerView,
+};
+use crate::{
+    Balance, Order,
+    picker::{Choice, Fitness, Wanted},
 };
 
 /// Most datacenters.
 pub const DATACENTERS_MAX: usize = 1024;
-/// Most servers of one datacenter in one area.
+/// Most servers of one datacenter in one area. A directory [with a balance](Directory::with_balance) takes more, for calls with a key.
 pub const SERVERS_MAX: usize = 256;
 
 /// Servers of all datacenters as gossip tells them, with their health. It does no I/O: the caller gives the time, makes the calls, and
@@ -64,8 +83,7 @@ pub struct Pick {
     /// Its number, for the servers to avoid.
     pub id: ServerId,
     pub(crate) began: Instant,
-    /// The server's latest attempt has failed.
-    pub(crate) has_failures: bool,
+    pub(crate) is_suspected: bool,
     /// The server is not the only one of its list.
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC watches health on its connections"))]
     pub(crate) has_peers: bool,
@@ -174,17 +192,17 @@ impl Directory {
         avoid: &[ServerId],
         now: Instant,
     ) -> Result<Pick, NoRoute> {
-        self.choose(datacenter, Choice { any_server, ..Choice::avoiding(avoid) }, now)
+        self.choose(datacenter, Choice { any_server, avoid, ..Choice::default() }, now)
     }
 
     pub(crate) fn choose(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Result<Pick, NoRoute> {
-        let wanted = self.wanted(datacenter, Choice { is_sticky: choice.is_sticky || self.is_sticky, ..choice }, now);
+        let wanted = self.wanted(datacenter, choice, now);
         let lists = self.datacenters.get_mut(datacenter).ok_or(NoRoute::NoPath)?;
         if let Some(list) = lists.first_mut().filter(|_| choice.is_new) {
             list.budget.deposit();
         }
         let (fitness, list) = best_list(lists, wanted).ok_or(NoRoute::NoServer)?;
-        if wanted.fails_fast && fitness >= Fitness::LeftOut {
+        if wanted.fails_fast && fitness >= Fitness::Suspected {
             list.servers.iter_mut().for_each(|listed| listed.health.hasten_trial(now));
         }
         if fitness == Fitness::Down {
@@ -199,42 +217,44 @@ impl Directory {
 
     /// Returns whether there is a server that this call has not tried and that may work.
     pub fn has_other(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> bool {
-        matches!(self.best_fitness(datacenter, avoid, now), Some(Fitness::Fresh | Fitness::Behind | Fitness::LeftOut))
+        let best = self.best_fitness(datacenter, Choice { avoid, ..Choice::default() }, now);
+        matches!(best, Some(Fitness::Fresh | Fitness::Behind | Fitness::Suspected | Fitness::LeftOut))
     }
 
     /// Returns true if a call that has tried the servers in `avoid` should fail now: each server of the datacenter refuses connections,
-    /// has been silent for [`SILENT_AFTER`](crate::SILENT_AFTER), or is silent and has failed in gossip.
+    /// has lost every attempt for [`SILENT_AFTER`], or is silent and has failed in gossip.
     ///
     /// The node's own datacenter is never down, because its callers have no other datacenter to turn to.
     pub fn is_down(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> bool {
-        self.best_fitness(datacenter, avoid, now) == Some(Fitness::Down)
+        self.best_fitness(datacenter, Choice { avoid, ..Choice::default() }, now) == Some(Fitness::Down)
     }
 
     /// Returns true if the server of a call in flight is silent, and new calls no longer wait for it: they go to another server, or fail
     /// because the datacenter is down.
     pub fn is_lost(&mut self, pick: &Pick, now: Instant) -> bool {
-        let listed = self.list_of(pick).and_then(|list| list.by_id(pick.id));
+        let listed = self.listed(pick);
         listed.is_some_and(|listed| listed.health.is_silent(listed.has_failed))
             && matches!(
-                self.best_fitness(&pick.server.datacenter, &[pick.id], now),
+                self.best_fitness(&pick.server.datacenter, Choice { avoid: &[pick.id], ..Choice::default() }, now),
                 Some(Fitness::Fresh | Fitness::Down)
             )
     }
 
-    fn best_fitness(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> Option<Fitness> {
-        let wanted = self.wanted(datacenter, Choice::avoiding(avoid), now);
+    pub(crate) fn best_fitness(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Option<Fitness> {
+        let wanted = self.wanted(datacenter, choice, now);
         Some(best_list(self.datacenters.get_mut(datacenter)?, wanted)?.0)
     }
 
     fn wanted<'a>(&self, datacenter: &str, choice: Choice<'a>, now: Instant) -> Wanted<'a> {
         let fails_fast = self.has_breaker && *datacenter != *self.datacenter;
+        let choice = Choice { is_sticky: choice.is_sticky || self.is_sticky, ..choice };
         Wanted { order: self.order, has_breaker: self.has_breaker, fails_fast, choice, now }
     }
 
     /// Takes a blocking query out of the server's load. Its time tells nothing about the server.
     pub fn waits(&mut self, pick: &mut Pick) {
         if !std::mem::replace(&mut pick.waits, true)
-            && let Some(listed) = self.list_of(pick).and_then(|list| list.by_id(pick.id))
+            && let Some(listed) = self.listed(pick)
         {
             listed.health.in_flight -= 1;
             listed.usage.waiting += 1;
@@ -265,7 +285,7 @@ impl Directory {
 
     /// Learns, after [`ended`](Self::ended), that the call failed because the server refused the connection or its certificate.
     pub fn refused(&mut self, pick: &Pick) {
-        if let Some(listed) = self.list_of(pick).and_then(|list| list.by_id(pick.id)) {
+        if let Some(listed) = self.listed(pick) {
             listed.health.refused();
         }
     }
@@ -318,7 +338,7 @@ impl Directory {
         self.datacenters.get_mut(datacenter)?.iter_mut().find(|list| list.area == area)
     }
 
-    fn list_of(&mut self, pick: &Pick) -> Option<&mut ServerList> {
+    pub(crate) fn list_of(&mut self, pick: &Pick) -> Option<&mut ServerList> {
         self.list_if_known(pick.area, &pick.server.datacenter)
     }
 }
@@ -332,7 +352,7 @@ impl Pick {
             area,
             id: listed.id,
             began: now,
-            has_failures: listed.health.failures > 0,
+            is_suspected: listed.health.is_suspected,
             has_peers: false,
             is_trial,
             waits: false,
@@ -340,7 +360,7 @@ impl Pick {
     }
 
     /// Counts the end of the call in its server's record.
-    pub(crate) fn end(&self, Listed { health, usage, .. }: &mut Listed, outcome: Outcome, now: Instant) {
+    fn end(&self, Listed { health, usage, .. }: &mut Listed, outcome: Outcome, now: Instant) {
         if self.waits {
             usage.waiting -= 1;
             match outcome {

@@ -17,7 +17,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::{
     Cause, Destination, Io, Opened, Outgoing, Peer, Persistence, RouteError, Router, SendOptions,
-    router::{Attempt, Exchange, Inner, NetRpcCall, Plan},
+    attempts::Attempt,
+    picker::RoutedCall,
+    router::Inner,
+    transport::{Exchange, NetRpcCall},
 };
 
 impl Router {
@@ -51,12 +54,10 @@ impl Router {
         is_sticky: bool,
         sent: &mut u32,
     ) -> Result<Bytes, RouteError> {
-        let counted = Counting {
-            call: NetRpcCall { call, options: SendOptions { is_sticky, ..SendOptions::default() } },
-            sent: Mutex::new(sent),
-        };
+        let counted = Counting { call: NetRpcCall { call, extras: None }, sent: Mutex::new(sent) };
+        let options = SendOptions { is_sticky, ..SendOptions::default() };
         let before = **counted.sent.lock();
-        let result = self.0.make(to, &counted).await;
+        let result = RoutedCall::new(&self.0, &self.0.policy, to, &call, &options).run(&counted).await;
         // The transport does not see the failure of an attempt that the engine has cancelled.
         let sent = counted.sent.into_inner();
         Ok(result.inspect_err(|error| *sent = (before + error.attempts_sent).max(*sent))?)
@@ -80,10 +81,6 @@ struct Counting<'a> {
 impl Exchange for Counting<'_> {
     type Output = Bytes;
 
-    fn plan(&self) -> Plan {
-        self.call.plan()
-    }
-
     fn span(&self, to: &Peer) -> Span {
         self.call.span(to)
     }
@@ -102,7 +99,7 @@ struct UntilCutOff {
 
 impl UntilCutOff {
     fn new(io: Box<dyn Io>, inner: Arc<Inner>, server: Arc<Peer>) -> Self {
-        let cut_off = async move { drop(inner.until_stream_moves(&server, None).await) };
+        let cut_off = async move { drop(inner.until_stream_moves(&server).await) };
         Self { io, cut_off: Some(cut_off.boxed()) }
     }
 }

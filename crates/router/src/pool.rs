@@ -126,7 +126,10 @@ impl Pool {
                 let timeout = call.timeout.map(|limit| limit.saturating_sub(began.elapsed()));
                 pooled.session.call(Call { timeout, ..call }).await
             };
-            self.on_session(to, &progress, send).await
+            match self.on_session(to, &progress, send).await {
+                Err(Cause::Open(_)) => Box::pin(self.on_session(to, &progress, send)).await,
+                result => result,
+            }
         };
         let limited = async {
             match call.timeout {
@@ -150,41 +153,28 @@ impl Pool {
         call_alone(io, call).await
     }
 
-    /// Makes one attempt on the session with a server. If that session turns out to be over or full before anything was sent, `send` gets
-    /// a new session.
+    /// Makes one attempt on the session with a server. A session that turns out to be over or full gets no further attempt.
     pub(crate) async fn on_session<T, F: Future<Output = Result<T, Cause>>>(
         &self,
         to: &Arc<Peer>,
         progress: &dyn Progress,
-        send: impl Fn(Arc<Pooled>) -> F,
+        send: impl FnOnce(Arc<Pooled>) -> F,
     ) -> Result<T, Cause> {
-        let (_place, mut ready) = self.0.enter(to)?;
-        let mut is_second = false;
-        loop {
-            let pooled = match ready.take().filter(|pooled| !pooled.session.is_over()) {
-                Some(pooled) => pooled,
-                // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
-                None => {
-                    Box::pin(Span::child("connect").instrument_fallible(Inner::session(&self.0, to, progress))).await?
-                }
-            };
-            pooled.used();
-            progress.sending(pooled.session.as_rpc_session().map(RpcSession::liveness))?;
-            // The strong references count the calls of a session.
-            let used = Arc::downgrade(&pooled);
-            let answer = send(pooled).await;
-            if let Err(cause) = &answer
-                && (cause.ends_the_session() || matches!(cause, Cause::Open(OpenError::TooManyStreams(_))))
-            {
+        let (_place, ready) = self.0.enter(to)?;
+        let pooled = match ready.filter(|pooled| !pooled.session.is_over()) {
+            Some(pooled) => pooled,
+            // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
+            None => Box::pin(Span::child("connect").instrument_fallible(Inner::session(&self.0, to, progress))).await?,
+        };
+        pooled.used();
+        progress.sending(pooled.session.as_rpc_session().map(RpcSession::liveness))?;
+        // The strong references count the calls of a session.
+        let used = Arc::downgrade(&pooled);
+        send(pooled).await.inspect_err(|cause| {
+            if cause.ends_the_session() || matches!(cause, Cause::Open(OpenError::TooManyStreams(_))) {
                 drop(used.upgrade().and_then(|pooled| self.0.forget(to, &pooled)));
-                if cause.is_unsent() && !is_second {
-                    is_second = true;
-                    progress.unsent();
-                    continue;
-                }
             }
-            return answer;
-        }
+        })
     }
 
     /// Connects to a server on a route of its port, for something else than calls.
@@ -261,7 +251,7 @@ impl Inner {
             }
             match table.dial(to) {
                 Some(dial) => dial,
-                None => Self::begin_dial(this, &mut table, to)?,
+                None => progress.may_dial().and_then(|()| Self::begin_dial(this, &mut table, to))?,
             }
         };
         progress.connecting(dial.began)?;

@@ -1,21 +1,13 @@
 //! Calls servers of any datacenter.
-mod attempt; // one attempt in flight
-mod calling; // the driver of a call
-mod cut_off; // leader checks, and moves away from a server that is cut off
-mod exchange; // a call or a connection, as the retries see it
-mod first_look; // the timer that attempts share
 mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
 mod options; // settings
-mod redials; // pauses between failed dials
-mod route_check; // finds a server that reaches another datacenter
-mod route_error; // errors of calls
 
 use std::{
     fmt,
     net::SocketAddr,
-    sync::Arc,
-    time::{Duration, Instant},
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -23,31 +15,25 @@ use fastrand::Rng;
 use parking_lot::Mutex;
 use proconsul_members::{Coordinate, Member, MemberChange, ServerMeta};
 use proconsul_mux::Route;
-use tokio::sync::Notify;
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, watch},
+};
 
-pub(crate) use self::{
-    attempt::Attempt,
-    exchange::{Exchange, NetRpcCall, Plan},
-    metrics::Series,
-};
-use self::{
-    cut_off::CutOffs,
-    exchange::{OpenRoute, OpenStream},
-    metrics::Metrics,
-    redials::Redials,
-};
+use self::metrics::Metrics;
+pub(crate) use self::metrics::Series;
 pub use self::{
-    cut_off::{LEADER_CHECK, has_leader},
-    exchange::{Destination, Outgoing},
     metrics::LABELLED_SERVERS_MAX,
-    options::{CALL_BACKOFF, HOLD, Persistence, RouterOptions, SendOptions},
-    route_error::{RouteError, SendError},
+    options::{CALL_BACKOFF, Destination, HOLD, Outgoing, Persistence, RouterOptions, SendOptions},
 };
 use crate::{
-    Area, Cause, Connect, DatacenterMap, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RpcStream, ServerId,
-    ServerView,
+    Area, Cause, Connect, DatacenterMap, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, RpcStream,
+    SendError, ServerId, ServerView,
+    attempts::{Attempt, DialPauses},
     liveness::now,
-    server_list::{Choice, Fitness},
+    picker::{Choice, Fitness, RoutedCall},
+    policy::consul::{cut_off::CutOffs, route_check::RouteChecks, stale_reads::SeenIndexes},
+    transport::{Exchange, NetRpcCall, OpenRoute, OpenStream},
 };
 
 /// Calls servers of any datacenter. Clones are the same router.
@@ -57,43 +43,58 @@ use crate::{
 pub struct Router(pub(crate) Arc<Inner>);
 
 pub(crate) struct Inner {
-    directory: Mutex<Directory>,
-    pool: Pool,
-    options: RouterOptions,
-    random: Mutex<Rng>,
-    metrics: Metrics,
-    cut_offs: CutOffs,
-    redials: Redials,
-    route_checks: route_check::RouteChecks,
-    pub(crate) policy: Policy,
-    /// Wakes held calls when [`Router::set_servers`] adds a server.
-    listed: Notify,
-    /// Wakes the streams that can move when any server becomes suspected.
-    suspected: Notify,
+    pub(crate) directory: Mutex<Directory>,
+    pub(crate) pool: Pool,
     #[cfg(feature = "grpc")]
     pub(crate) grpc: crate::grpc::GrpcPool,
+    pub(crate) options: RouterOptions,
+    pub(crate) policy: Policy,
+    pub(crate) metrics: Metrics,
+    pub(crate) dial_pauses: DialPauses,
+    pub(crate) cut_offs: CutOffs,
+    pub(crate) route_checks: RouteChecks,
+    pub(crate) seen_indexes: Mutex<SeenIndexes>,
+    /// Wakes held calls when [`Router::set_servers`] adds a server.
+    pub(crate) listed: Notify,
+    /// See [`Router::until_unreachable`].
+    pub(crate) unreachable: Notify,
+    /// See [`Router::stalls`].
+    stalls: watch::Sender<bool>,
+    /// See [`Router::bind_to_runtime`].
+    runtime: OnceLock<(Handle, Weak<()>)>,
+    random: Mutex<Rng>,
 }
 
 impl Inner {
-    fn random(&self) -> u64 {
+    pub(crate) fn random(&self) -> u64 {
         self.random.lock().u64(..)
     }
 
-    fn suspect(&self, pick: &Pick) {
+    pub(crate) fn suspect(&self, pick: &Pick) {
         if self.directory.lock().suspect(pick, now()) {
-            self.metrics.suspected();
-            self.suspected.notify_waiters();
+            self.metrics.suspected.increment(1);
+            self.unreachable.notify_one();
             tracing::info!(server = %pick.server, "a server is slow to respond, and new calls prefer other servers");
         }
     }
 
-    /// Takes a retry from a datacenter's budget, for a call that began at `began`.
-    fn withdraw(&self, datacenter: &str, began: Instant) -> bool {
-        let is_granted = self.directory.lock().budget(datacenter).is_none_or(|budget| budget.withdraw(began, now()));
-        if !is_granted {
-            self.metrics.over_budget();
-        }
-        is_granted
+    pub(crate) fn in_runtime<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _entered =
+            self.runtime.get().filter(|(_, bound)| bound.strong_count() > 0).map(|(handle, _)| handle.enter());
+        work()
+    }
+
+    /// Makes one attempt at a server that the directory wants checked.
+    pub(crate) async fn probe<E: Exchange>(
+        &self,
+        pick: &Pick,
+        request: &Outgoing<'_>,
+        exchange: &E,
+    ) -> Result<E::Output, Cause> {
+        let to = Destination::Server { datacenter: &pick.server.datacenter, address: pick.server.address };
+        let mut call = RoutedCall::new(self, &self.policy, to, request, &SendOptions::default());
+        call.is_probe = true;
+        Attempt::new(&call, pick.copy()).run(exchange).await.map_err(|failure| failure.cause)
     }
 }
 
@@ -116,14 +117,17 @@ impl Router {
         Self(Arc::new(Inner {
             metrics: Metrics::new(directory.own_datacenter()),
             directory: Mutex::new(directory),
-            pool: Pool::greeting(connect, options.pool, !policy.is_consul),
+            pool: Pool::greeting(connect, options.pool, policy.greets),
             random: Mutex::new(Rng::with_seed(options.seed)),
             cut_offs: CutOffs::default(),
-            redials: Redials::default(),
-            route_checks: route_check::RouteChecks::default(),
+            dial_pauses: DialPauses::default(),
+            route_checks: RouteChecks::default(),
+            seen_indexes: Mutex::default(),
             policy,
             listed: Notify::new(),
-            suspected: Notify::new(),
+            unreachable: Notify::new(),
+            stalls: watch::Sender::new(false),
+            runtime: OnceLock::new(),
             #[cfg(feature = "grpc")]
             grpc: crate::grpc::GrpcPool::default(),
             options,
@@ -149,10 +153,9 @@ impl Router {
         call: Outgoing<'_>,
         options: SendOptions<'_>,
     ) -> Result<Bytes, SendError> {
-        self.0
-            .make(to, &NetRpcCall { call, options })
-            .await
-            .inspect_err(|error| self.0.ask_for_route_check(&call, error))
+        let exchange = NetRpcCall { call, extras: options.extras };
+        let result = RoutedCall::new(&self.0, &self.0.policy, to, &exchange.call, &options).run(&exchange).await;
+        result.inspect_err(|error| self.0.ask_for_route_check(&exchange.call, error))
     }
 
     /// Begins a call that keeps its own stream. Each run of `begin` is an attempt that counts as sent, and gets the time that is left.
@@ -167,7 +170,8 @@ impl Router {
         options: SendOptions<'_>,
         begin: impl Fn(RpcStream, Option<Duration>) -> F + Sync,
     ) -> Result<T, SendError> {
-        self.0.make(to, &OpenStream { call: NetRpcCall { call, options }, begin }).await
+        let exchange = OpenStream { method: call.method, begin };
+        RoutedCall::new(&self.0, &self.0.policy, to, &call, &options).run(&exchange).await
     }
 
     /// Opens a connection on a route of the port to a server of a datacenter, for example for snapshots and gRPC.
@@ -192,12 +196,45 @@ impl Router {
         let pings = route != Route::RpcInsecure
             && matches!(to, Destination::Datacenter(_))
             && self.0.directory.lock().checks_leaders();
-        Ok(self.0.make(to, &OpenRoute { route, pings, persistence }).await?)
+        // Connections last, so that they are no load of calls. Only the connecting is repeated.
+        let timeout = Some(NetRpcCall::PROBE_TIMEOUT);
+        let call = Outgoing { repeatable: true, waits: true, timeout, ..Outgoing::default() };
+        Ok(RoutedCall::new(&self.0, &self.0.policy, to, &call, &persistence.into())
+            .run(&OpenRoute { route, pings })
+            .await?)
     }
 
     /// Rebalances, pings servers that are left out, checks leaders, and closes idle sessions until dropped.
     pub async fn run(&self) {
         maintenance::run(&self.0).await;
+    }
+
+    /// Puts the connections and timers of all calls on the current runtime, so that any thread or executor can make calls. That lasts until
+    /// the returned value is dropped. A task of the runtime should own it, so that calls use their own runtime once this one has shut down.
+    #[doc(hidden)]
+    pub fn bind_to_runtime(&self) -> impl Send + use<> {
+        let bound = Arc::new(());
+        self.0.runtime.get_or_init(|| (Handle::current(), Arc::downgrade(&bound)));
+        bound
+    }
+
+    /// Runs `work` in the context of the runtime that the router [is bound to](Self::bind_to_runtime).
+    #[doc(hidden)]
+    pub fn in_runtime<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.0.in_runtime(work)
+    }
+
+    /// Resolves if a server could not be reached, or a call has found none, since this last resolved. The list may then be out of date.
+    #[doc(hidden)]
+    pub async fn until_unreachable(&self) {
+        self.0.unreachable.notified().await;
+    }
+
+    /// Returns a value that is true while subscriptions have been waiting at a suspected server for seconds. They stay there, but their
+    /// readers may also query another server.
+    #[doc(hidden)]
+    pub fn stalls(&self) -> watch::Receiver<bool> {
+        self.0.stalls.subscribe()
     }
 
     /// Takes a member event of an area's pool.
@@ -232,18 +269,12 @@ impl Router {
         weight_of: impl Fn(&ServerMeta) -> u32,
     ) {
         let mut directory = self.0.directory.lock();
-        let known: Vec<_> = directory.servers(Area::Lan, datacenter).map(|(name, id)| (name.to_owned(), id)).collect();
-        let gone = known.iter().filter(|(name, _)| servers.iter().all(|server| server.name != *name));
-        let gone: Vec<_> =
-            gone.filter_map(|(name, id)| Some((directory.remove(Area::Lan, datacenter, name)?, *id))).collect();
-        for server in &servers {
-            log_misfit(Area::Lan, &server.name, directory.upsert(Area::Lan, server.clone(), now()));
-        }
-        directory.arrange(datacenter, &servers);
+        let (gone, has_new) =
+            directory.replace(datacenter, &servers, now(), |name, misfit| log_misfit(Area::Lan, name, misfit));
         directory.weigh(datacenter, weight_of);
         drop(directory);
         gone.iter().for_each(|(server, id)| self.drain(server, *id));
-        if servers.len() + gone.len() > known.len() {
+        if has_new {
             self.0.listed.notify_waiters();
         }
     }
@@ -289,7 +320,7 @@ impl Router {
     /// Returns true if each server of a datacenter is suspected or keeps failing.
     #[doc(hidden)]
     pub fn is_suspected(&self, datacenter: &str) -> bool {
-        self.0.directory.lock().alternative(datacenter, Choice::default(), now()) >= Fitness::LeftOut
+        self.0.directory.lock().alternative(datacenter, Choice::default(), now()) >= Fitness::Suspected
     }
 
     /// Returns the server of a datacenter at this address.

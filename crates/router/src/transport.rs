@@ -1,99 +1,142 @@
-//! Connections to servers, in clear or in TLS.
-use std::fmt;
+//! What the driver expects of a transport, and the exchanges of net/rpc. A transport makes one attempt and reports a fact.
+use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use proconsul_mux::{
-    Route,
-    driver::{
-        InWords,
-        dial::{Cause, DialError, Step, Via, dial},
-    },
-    row_of,
+use bytes::Bytes;
+use proconsul_mux::Route;
+use proconsul_trace::Span;
+
+use crate::{
+    Call, Cause, Opened, Outgoing, Peer, RequestExtras, RpcStream,
+    attempts::Attempt,
+    pool::{INSECURE_METHODS, PING, spans},
 };
-use proconsul_tls::{Outgoing, Tls};
 
-use crate::{DIAL_TIMEOUT, Dialler, Io};
-
-/// Method of dialling a server port: in clear, or in TLS in one of its two ways.
-///
-/// The certificates are read at every connection, so that reloaded files are used from the next one on.
-#[derive(Clone)]
-#[non_exhaustive]
-pub enum Transport {
-    /// In clear, by the type byte alone.
-    Plain,
-    /// In TLS after type byte 3, as Consul's own agents do. The settings say what is verified; with `verify_server_hostname`, the
-    /// certificate must belong to a server of this datacenter.
-    TypeByte {
-        /// CAs, and a client certificate if the servers demand one.
-        tls: Tls,
-        /// The servers' datacenter.
-        datacenter: String,
-    },
-    /// In TLS from the first byte, by the route's ALPN name. Servers demand a certificate for it.
-    Alpn {
-        /// CAs, and a client certificate.
-        tls: Tls,
-        /// The servers' datacenter.
-        datacenter: String,
-    },
-    /// In this way, whatever the route.
-    Via(Via),
+/// What became of a failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fact {
+    /// No byte of the request has left, or the peer's protocol proves that the request was not read.
+    Unsent,
+    /// The server's dispatch rejected the request before any handler.
+    Refused,
+    /// The server responded with an error.
+    Answered,
+    /// Everything else.
+    Lost,
 }
 
-impl Transport {
-    /// In TLS after type byte 3 with these certificates.
-    pub fn type_byte(tls: Tls, datacenter: impl Into<String>) -> Self {
-        Self::TypeByte { tls, datacenter: datacenter.into() }
+impl Fact {
+    pub(crate) fn may_have_run(self) -> bool {
+        matches!(self, Self::Answered | Self::Lost)
+    }
+}
+
+/// A transport's part of a call: it makes one attempt and reports a fact. It decides nothing.
+pub(crate) trait Exchange: Sync {
+    type Output: Send;
+
+    /// Begins the span of an attempt.
+    fn span(&self, _to: &Peer) -> Span {
+        Span::default()
     }
 
-    /// In TLS by ALPN with these certificates.
-    pub fn alpn(tls: Tls, datacenter: impl Into<String>) -> Self {
-        Self::Alpn { tls, datacenter: datacenter.into() }
+    /// Returns false if a part of the request is gone.
+    fn can_send_again(&self) -> bool {
+        true
     }
 
-    fn via(&self, route: Route) -> Result<Via, Cause> {
-        let unusable = |error| Cause::Io(std::io::Error::other(error));
-        let asked = match self {
-            Self::Plain => return Ok(Via::Plain),
-            Self::Via(via) => return Ok(via.clone()),
-            Self::TypeByte { tls, datacenter } => tls.outgoing(Outgoing::TypeByte { dc: datacenter }),
-            // A client that asks for its first certificate has none to show: only byte 7 leads there.
-            Self::Alpn { tls, datacenter } if route == Route::RpcInsecure => {
-                tls.outgoing(Outgoing::TypeByte { dc: datacenter })
-            }
-            Self::Alpn { tls, datacenter } => {
-                let name = row_of(route).and_then(|row| row.alpn).ok_or(Cause::NoWay("ALPN name"))?;
-                tls.outgoing(Outgoing::Alpn { name, dc: datacenter, node: "*" })
-            }
+    /// Returns true if two attempts can send the request at the same time.
+    fn can_hedge(&self) -> bool {
+        true
+    }
+
+    /// Returns the handler's error, if the transport delivers it as a response.
+    fn error_in(_output: &Self::Output) -> Option<Cause> {
+        None
+    }
+
+    fn run(&self, attempt: &Attempt<'_>) -> impl Future<Output = Result<Self::Output, Cause>> + Send;
+}
+
+/// A net/rpc call.
+pub(crate) struct NetRpcCall<'a> {
+    pub(crate) call: Outgoing<'a>,
+    pub(crate) extras: Option<&'a RequestExtras>,
+}
+
+impl NetRpcCall<'static> {
+    /// Time limit of a probe.
+    pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+
+    pub(crate) fn probe(Call { method, body, .. }: Call<'static>) -> Self {
+        let call =
+            Outgoing { method, body, repeatable: true, timeout: Some(Self::PROBE_TIMEOUT), ..Outgoing::default() };
+        Self { call, extras: None }
+    }
+}
+
+impl Exchange for NetRpcCall<'_> {
+    type Output = Bytes;
+
+    fn span(&self, to: &Peer) -> Span {
+        spans::attempt(to, self.call.method)
+    }
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<Bytes, Cause> {
+        let call = || {
+            let Outgoing { method, body, repeatable, caller, .. } = self.call;
+            Call { method, body, timeout: attempt.time_left(), repeatable, caller }
         };
-        let dial = asked.map_err(unusable)?.ok_or(Cause::NoWay("TLS here: verify_outgoing is off in the settings"))?;
-        Ok(match self {
-            Self::Alpn { .. } if route != Route::RpcInsecure => Via::Native(dial),
-            _ => Via::TypeByte(dial),
-        })
+        let pool = attempt.pool();
+        if INSECURE_METHODS.contains(&self.call.method) {
+            return Box::pin(pool.call_insecure(attempt.server(), call(), attempt)).await;
+        }
+        let reply = pool
+            .on_session(attempt.server(), attempt, |it| async move { it.session.send(call(), self.extras).await })
+            .await?;
+        attempt.check_current(&reply).map(|()| reply)
     }
 }
 
-impl Dialler for Transport {
-    fn dial<'a>(&'a self, server: &'a str, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
-        Box::pin(async move {
-            let failed = |cause| DialError { server: server.to_owned(), step: Step::Handshake, cause };
-            let via = self.via(route).map_err(failed)?;
-            // The caller has a shorter time limit.
-            let dialled = dial(server, route, &via, DIAL_TIMEOUT * 6).await?;
-            Ok(Box::new(InWords(dialled)) as Box<dyn Io>)
-        })
+/// Opens a stream on a session, and lets the caller begin a call on it.
+pub(crate) struct OpenStream<'a, B> {
+    pub(crate) method: &'a str,
+    pub(crate) begin: B,
+}
+
+impl<T: Send, F, B> Exchange for OpenStream<'_, B>
+where
+    B: Fn(RpcStream, Option<Duration>) -> F + Sync,
+    F: Future<Output = Result<T, Cause>> + Send,
+{
+    type Output = T;
+
+    fn span(&self, to: &Peer) -> Span {
+        spans::attempt(to, self.method)
+    }
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<T, Cause> {
+        let begin = |pooled| async move { (self.begin)(RpcStream::open(pooled).await?, attempt.time_left()).await };
+        attempt.pool().on_session(attempt.server(), attempt, begin).await
     }
 }
 
-impl fmt::Debug for Transport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Plain => "Plain",
-            Self::TypeByte { .. } => "TypeByte",
-            Self::Alpn { .. } => "Alpn",
-            Self::Via(_) => "Via",
-        })
+/// Opens a connection on a route.
+pub(crate) struct OpenRoute {
+    pub(crate) route: Route,
+    /// The server must respond to a ping first. A frozen server would accept the connection.
+    pub(crate) pings: bool,
+}
+
+impl Exchange for OpenRoute {
+    type Output = Opened;
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<Opened, Cause> {
+        if self.pings {
+            match NetRpcCall::probe(PING).run(attempt).await {
+                Ok(_) | Err(Cause::Answered(_)) => {}
+                Err(cause) => return Err(cause),
+            }
+        }
+        attempt.pool().open(attempt.server(), self.route).await
     }
 }

@@ -19,7 +19,6 @@ use std::{
     fmt::{self, Display},
     future::Future,
     sync::{Arc, OnceLock},
-    time::Duration,
 };
 
 use parking_lot::RwLock;
@@ -29,24 +28,24 @@ use proconsul_types::Secret;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinHandle;
 
-use self::netrpc::Head;
 pub use self::{
     builder::{CALL_TIMEOUT, ClientBuilder, TOKEN_BYTES_MAX},
     changes::{Changes, watch},
     discovery::LOOKUP_INTERVAL,
     netrpc::call,
-    options::{CallOptions, METADATA_BYTES_MAX},
+    options::{CallOptions, DeadlineInheritance, METADATA_BYTES_MAX},
     outgoing::Outgoing,
     streams::{Upload, open, upload},
 };
 #[cfg(feature = "grpc")]
 pub use self::{channel::Channel, grpc_settings::GrpcClientSettings};
+use self::{netrpc::Head, options::ClientTimeout};
 use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, error_texts, method::encode};
 
 /// A client of a group of equivalent servers. Clones share their connections, which close with the last clone.
 ///
 /// It keeps one connection to each server that it calls, and makes that connection at the first call. Repeatable calls are spread over the
-/// servers by their latency and load. All other calls go to one server, until that server fails or leaves. See [`Balance`](crate::Balance).
+/// servers by their latency and load. All other calls go to one server, until that server fails, refuses or leaves. See [`Balance`](crate::Balance).
 #[derive(Clone)]
 pub struct Client(Arc<Shared>, Option<Arc<CallOptions>>);
 
@@ -69,13 +68,18 @@ impl Drop for Shared {
 struct Servers {
     router: Router,
     datacenter: Arc<str>,
-    timeout: Option<Duration>,
+    timeout: ClientTimeout,
+    /// See [`ClientBuilder::timeouts_as_defaults`].
+    replaces_timeouts: bool,
+    inheritance: DeadlineInheritance,
     token: RwLock<Option<Arc<Secret>>>,
     message_bytes_max: usize,
     /// The runtime that has built the client. The tasks and timers of streams and watches are there, whoever polls them.
     runtime: tokio::runtime::Handle,
     #[cfg(feature = "grpc")]
     grpc: proconsul_router::grpc::GrpcChannel,
+    #[cfg(feature = "grpc")]
+    grpc_timeout: ClientTimeout,
 }
 
 impl Client {

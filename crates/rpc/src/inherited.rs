@@ -85,14 +85,27 @@ pub fn within_call<F: Future>(future: F) -> impl Future<Output = Option<F::Outpu
     })
 }
 
+/// Header with the milliseconds for which a gRPC client waits for the head of the response. Unlike `grpc-timeout`, it ends no stream.
+#[cfg(feature = "grpc")]
+pub(crate) const RESPONSE_TIMEOUT_KEY: &str = "proconsul-response-timeout";
+
+/// Removes that header from a request, and returns the deadline that it sets.
+#[cfg(feature = "grpc")]
+pub(crate) fn take_response_deadline(headers: &mut http::HeaderMap) -> Option<Instant> {
+    let millis = headers.remove(const { http::HeaderName::from_static(RESPONSE_TIMEOUT_KEY) })?;
+    Instant::now().checked_add(std::time::Duration::from_millis(millis.to_str().ok()?.parse::<u32>().ok()?.into()))
+}
+
 /// Runs a gRPC handler, and then the body of its response, as a part of the call.
 #[cfg(feature = "grpc")]
 pub(crate) async fn around_grpc<E>(
-    deadline: Option<Instant>,
+    handler_deadline: Option<Instant>,
+    body_deadline: Option<Instant>,
     handling: impl Future<Output = Result<http::Response<tonic::body::Body>, E>> + Unpin,
 ) -> Result<http::Response<tonic::body::Body>, E> {
-    let mut scope = Scope::new(deadline);
+    let mut scope = Scope::new(handler_deadline);
     let response = scope.around(handling).await?;
+    scope.0.iter_mut().for_each(|inherited| inherited.deadline = body_deadline);
     Ok(response.map(|body| tonic::body::Body::new(ScopedBody { body, scope })))
 }
 

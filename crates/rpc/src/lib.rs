@@ -26,8 +26,8 @@ mod watched; // values that blocking queries wait for
 #[cfg(feature = "tls")]
 pub use certificates::{Certificates, TestCa};
 pub use client::{
-    CALL_TIMEOUT, CallOptions, Changes, Client, ClientBuilder, LOOKUP_INTERVAL, METADATA_BYTES_MAX, Outgoing,
-    TOKEN_BYTES_MAX,
+    CALL_TIMEOUT, CallOptions, Changes, Client, ClientBuilder, DeadlineInheritance, LOOKUP_INTERVAL,
+    METADATA_BYTES_MAX, Outgoing, TOKEN_BYTES_MAX,
 };
 #[cfg(feature = "grpc")]
 pub use client::{Channel, GrpcClientSettings};

@@ -9,37 +9,31 @@ mod audited; // writes in the audit log
 mod costly; // moves costly calls to the pool
 mod datacenters; // datacenters that this server reaches
 mod grpc; // gRPC calls for other datacenters
+mod leader; // calls for the leader
 mod servers; // other servers, by the router
 #[cfg(test)]
 mod tests;
 
 use std::{
-    net::SocketAddr,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
+use futures_util::{TryFutureExt, future::BoxFuture};
 use proconsul_audit::Auditor;
-use proconsul_client::{Cause, Options, changes_nothing, lifetime};
+use proconsul_client::{Options, is_repeatable, lifetime};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
 use proconsul_raft::Raft;
-use proconsul_router::{
-    Destination, NoRoute, Policy,
-    engine::{RetryBudget, Retrying, Rules, Verdict},
-    waits_for_news,
-};
+use proconsul_router::{Destination, engine::RetryBudget, waits_for_news};
 use proconsul_services::{
     Failure, ForwardTarget, Leadership,
     acl::{OpenUse, Resolver},
     call::{Attempt, Forwarding, Methods},
 };
-use proconsul_trace::Span;
-use proconsul_types::{CallInfo, WireText};
-use tokio::time::{sleep, timeout};
+use proconsul_types::CallInfo;
 use tower_service::Service;
 
 use self::addressed::without_token;
@@ -49,12 +43,6 @@ pub(crate) use self::{
     grpc::GrpcDatacenters,
     servers::{OtherServers, to_other_servers},
 };
-
-/// Interval at which a held call checks for a new leader, on a server without Raft.
-const LEADER_POLL: Duration = Duration::from_millis(20);
-
-/// Time that a former leader has to respond to a read, and to a write once the hold time is over.
-const FORMER_LEADER_GRACE: Duration = Duration::from_secs(1);
 
 /// Other servers.
 pub(crate) trait Servers: Send + Sync {
@@ -71,22 +59,6 @@ pub(crate) enum SendError {
     NotSent(Fault),
     /// The other server's error, or the error of a connection that broke during the call.
     Failed(Fault),
-}
-
-impl SendError {
-    fn verdict(&self) -> Verdict {
-        let cause = match self {
-            Self::NotSent(_) => return Verdict::UNSENT,
-            Self::UnknownDatacenter => Cause::NoRoute(NoRoute::NoPath),
-            Self::Failed(fault) => Cause::Answered(WireText::other(fault.text.to_string())),
-        };
-        Policy::CONSUL_LEADER.judge(&cause)
-    }
-
-    /// The error of a broken connection.
-    fn lost() -> Self {
-        Self::Failed(WireText::error_making_call(&WireText::other("EOF")).into())
-    }
 }
 
 impl From<SendError> for Failure {
@@ -112,7 +84,7 @@ pub(crate) struct ForwardedCall {
 impl ForwardedCall {
     /// True if the call changes nothing, so that it may be made again when a connection is lost.
     pub(crate) fn is_read(&self) -> bool {
-        changes_nothing(self.info.method)
+        is_repeatable(self.info.method, &self.body)
     }
 }
 
@@ -195,102 +167,6 @@ impl Forwarder {
         let anonymous = is_local.then(|| without_token(call.body)).transpose()?;
         let open = self.acl.as_ref().and_then(|acl| acl.note_forwarded(&token));
         Ok((datacenter, self.forwarded(Call { body: anonymous.as_deref().unwrap_or(call.body), ..call }), open))
-    }
-
-    /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and then handles the call.
-    async fn send_to_leader(&self, methods: &Methods, call: &ForwardedCall) -> Result<Answer, Failure> {
-        let Options { hold, backoff, random, .. } = *self.options.read();
-        let rules = Rules { waits: call.waits, ..Rules::holding(call.is_read(), hold, backoff) };
-        let mut retrying = Retrying::new(rules, &self.retry_budget, random);
-        loop {
-            let leader = self.leader();
-            let (verdict, failure) = match &leader {
-                _ if self.leadership.leads() => {
-                    match methods.attempt(Call { info: call.info, body: &call.body }).outcome().await {
-                        Err(Failure::Forward(ForwardTarget::Leader)) => (Verdict::UNSENT, Failure::NOT_LEADER),
-                        handled => return handled,
-                    }
-                }
-                Ok(address) => {
-                    let sent = self.send_until_deposed(*address, call, hold, &retrying).await;
-                    retrying.ended(sent.is_ok());
-                    match sent {
-                        Ok(body) => return Ok(reply(body)),
-                        Err(error) => (error.verdict(), error.into()),
-                    }
-                }
-                Err(unknown) => (Verdict::UNSENT, unknown.clone()),
-            };
-            let pause = |after| {
-                tracing::debug!(method = call.info.method.name, fault = %failure, ?after, "a call waits for the leader");
-                let span = Span::child(if leader.is_ok() { "pause before retry" } else { "wait for a leader" });
-                span.instrument(timeout(after, self.leader_differs_from(&leader))).map(|changed| changed.is_ok())
-            };
-            if !retrying.again(verdict, pause).await {
-                return Err(failure);
-            }
-        }
-    }
-
-    /// Makes one attempt, which stops waiting once its leader has been deposed, because a lost machine closes no connection. A read leaves
-    /// as soon as there is a successor. A write may have been applied, so it first waits for the hold time.
-    async fn send_until_deposed(
-        &self,
-        address: SocketAddr,
-        call: &ForwardedCall,
-        hold: Duration,
-        retrying: &Retrying<'_>,
-    ) -> Result<Bytes, SendError> {
-        let deposed = async {
-            if call.waits {
-                retrying.waiting().await;
-            }
-            if call.is_read() {
-                sleep(FORMER_LEADER_GRACE).await;
-                let mut known = Ok(address);
-                while known.as_ref().ok().is_none_or(|leader| *leader == address) {
-                    Box::pin(self.leader_differs_from(&known)).await;
-                    known = self.leader();
-                }
-            } else {
-                sleep(hold).await;
-                Box::pin(self.leader_differs_from(&Ok(address))).await;
-                sleep(FORMER_LEADER_GRACE).await;
-            }
-        };
-        let datacenter = self.datacenter.to_str_lossy();
-        tokio::select! {
-            biased;
-            sent = self.servers.send(Destination::Server { datacenter: &datacenter, address }, call) => sent,
-            () = deposed => Err(SendError::lost()),
-        }
-    }
-
-    /// Waits until [`leader`](Self::leader) has another result than `known`.
-    async fn leader_differs_from(&self, known: &Result<SocketAddr, Failure>) {
-        let mut changes = self.raft.as_ref().map(Raft::leader_changes);
-        while self.leader() == *known {
-            match &mut changes {
-                // The channel stays open for as long as `self.raft` exists.
-                Some(changes) => changes.changed().await.unwrap_or_default(),
-                None => sleep(LEADER_POLL).await,
-            }
-        }
-    }
-
-    fn leader(&self) -> Result<SocketAddr, Failure> {
-        let leader = self.leadership.facts().leader;
-        if leader.is_empty() {
-            return self.relay().ok_or(Failure::NOT_LEADER);
-        }
-        leader.to_str_lossy().parse().map_err(|_| WireText::LEADER_NOT_TRACKED.into())
-    }
-
-    /// A voter that finds the leader for this server, if this one was removed: it hears of no leader while its clients drain.
-    fn relay(&self) -> Option<SocketAddr> {
-        let raft = self.raft.as_ref()?;
-        let configuration = Some(raft.view().configuration).filter(|servers| servers.server(raft.id()).is_none())?;
-        configuration.voters().last()?.address.parse().ok()
     }
 
     fn forwarded(&self, call: Call<'_>) -> ForwardedCall {

@@ -21,16 +21,13 @@ use proconsul_proto_public::{
 };
 use proconsul_router::{
     engine::RetryBudget,
-    grpc::{
-        Overload,
-        attempts::{self, Server, Target},
-    },
+    grpc::{Overload, call_direct},
 };
 use proconsul_structs::Token;
 use tokio::{
     net::lookup_host,
     sync::watch::{Receiver, Sender, channel},
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout},
 };
 use tonic::{Extensions, Status, body::Body, metadata::MetadataMap};
 use tower_service::Service;
@@ -305,19 +302,15 @@ pub(crate) fn with_port(address: &str, port: u16) -> String {
     }
 }
 
-impl Target for WatchedChannel {
-    async fn next(&self, deadline: Option<Instant>) -> Option<Server> {
-        let soon = Instant::now() + NOBODY_WAIT_MAX;
+impl WatchedChannel {
+    /// Waits for the server of the next attempt.
+    async fn next_server(&self) -> Option<(GrpcChannel, Overload)> {
         let mut current = self.current.clone();
         // The watch is about to leave a server that sheds load.
         let is_good = |current: &Option<Current>| current.as_ref().is_some_and(|current| !current.overload.is_shown());
-        let found = timeout_at(deadline.map_or(soon, |at| at.min(soon)), current.wait_for(is_good)).await;
-        let Current { channel, overload, .. } = found.ok()?.ok()?.clone()?;
-        Some(Server { channel, overload })
-    }
-
-    fn budget(&self) -> &Mutex<RetryBudget> {
-        &self.budget
+        let Current { channel, overload, .. } =
+            timeout(NOBODY_WAIT_MAX, current.wait_for(is_good)).await.ok()?.ok()?.clone()?;
+        Some((channel, overload))
     }
 }
 
@@ -336,7 +329,9 @@ impl Service<Request<Body>> for WatchedChannel {
         if let (Some(token), false) = (&channel.token, headers.contains_key(TOKEN_KEY)) {
             headers.insert(TOKEN_KEY, token.clone());
         }
-        Box::pin(async move { attempts::call(&channel, &channel.options, request).await })
+        Box::pin(async move {
+            call_direct(&|| Box::pin(channel.next_server()), &channel.options, &channel.budget, request).await
+        })
     }
 }
 

@@ -1,5 +1,5 @@
 //! The task that keeps one cache entry current, by a subscription or by blocking queries.
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -127,9 +127,36 @@ impl<'a> Follower<'a> {
             let Some((reply, whole_bytes)) = encode(&reading, topic.health) else { break };
             self.publish(reply, reading.index, whole_bytes * VIEW_WEIGHT + topic.filter.len() * FILTER_WEIGHT).await?;
             self.failures = 0;
-            state = states.next().await;
+            state = tokio::select! {
+                biased;
+                state = states.next() => state,
+                never = self.query_during_stalls() => match never {},
+            };
         }
         Ok(())
+    }
+
+    /// Keeps the entry current by blocking queries while its subscription waits at a server that does not respond. The subscription stays,
+    /// because that server may only have paused, and the other servers may lag.
+    async fn query_during_stalls(&mut self) -> Infallible {
+        let Some(mut stalls) = self.state.upstream.stalls() else { return pending().await };
+        while stalls.wait_for(|is_stalled| *is_stalled).await.is_ok() {
+            let queries = async {
+                let mut failures = 0_u32;
+                loop {
+                    let known = self.index().unwrap_or(1);
+                    let has_changed = self.query(known).await.is_ok_and(|index| index != known);
+                    failures = if has_changed { 0 } else { failures.saturating_add(1) };
+                    sleep(self.state.upstream.retry_pause(failures)).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = stalls.wait_for(|is_stalled| !*is_stalled) => {}
+                () = Box::pin(queries) => {}
+            }
+        }
+        pending().await
     }
 
     /// Runs one query, publishes its reply, and returns the index to wait on next.

@@ -5,7 +5,7 @@ use proconsul_members::Coordinate;
 use proconsul_types::ColdSort;
 
 use super::Directory;
-use crate::{Area, server_list::ServerList};
+use crate::{Area, directory::ServerList};
 
 /// Coordinates of a datacenter's servers in one area.
 #[derive(Clone, Debug, PartialEq)]

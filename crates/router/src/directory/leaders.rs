@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use super::{Directory, Pick};
 use crate::{
     ServerId,
-    server_list::{Listed, ServerList},
+    directory::{Listed, ServerList},
 };
 
 /// Time with calls in flight after which a server's checks are urgent. A server without a leader holds its calls.
@@ -46,11 +46,8 @@ impl Directory {
 
     /// Learns that a server has failed a call because it has no leader.
     pub fn reported_no_leader(&mut self, pick: &Pick, now: Instant) {
-        if let Some(list) = self.list_of(pick).filter(|list| list.servers.len() > 1)
-            && let Some(listed) = list.by_id(pick.id)
-        {
-            listed.leader.reported_no_leader(now);
-            list.mark_behind();
+        if let Some(list) = self.list_of(pick) {
+            list.reported_no_leader(pick.id, now);
         }
     }
 
@@ -62,6 +59,15 @@ impl Directory {
 }
 
 impl ServerList {
+    pub(crate) fn reported_no_leader(&mut self, id: ServerId, now: Instant) {
+        if self.servers.len() > 1
+            && let Some(listed) = self.by_id(id)
+        {
+            listed.leader.reported_no_leader(now);
+            self.mark_behind();
+        }
+    }
+
     fn leader_checks(&mut self, has_routine_checks: bool, now: Instant, due: &mut Vec<Pick>) {
         // Trials watch a server that is left out. Its leader matters only to the streams that are still there.
         let matters = |listed: &Listed| !listed.health.is_left_out() || listed.usage.waiting > 0;

@@ -77,7 +77,8 @@ impl Directory {
             Area::Wan => server.short_name == server.name,
         };
         let lists = self.datacenters.get(datacenter);
-        let list = lists.and_then(|lists| lists.iter().find(|list| list.area == area));
+        let list =
+            lists.and_then(|lists| lists.iter().find(|list| list.area == area)).filter(|_| self.balance.is_none());
         if datacenter.is_empty() {
             Some(Misfit::NoDatacenter)
         } else if is_elsewhere {

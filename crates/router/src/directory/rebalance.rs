@@ -11,7 +11,7 @@ use proconsul_types::ColdSort;
 use super::{Directory, Pick};
 use crate::{
     Area, NoRoute, ServerId,
-    server_list::{Listed, ServerList},
+    directory::{Listed, ServerList},
 };
 
 /// Least time between two rebalances of a list.
@@ -91,7 +91,7 @@ impl Directory {
     /// Chooses every server that is left out and whose next trial is due. They are to be pinged.
     pub fn trials(&mut self, now: Instant) -> Vec<Pick> {
         let servers = listed(self.datacenters.values_mut().flatten());
-        let servers = servers.filter(|(_, listed)| self.has_breaker || listed.health.is_suspected());
+        let servers = servers.filter(|(_, listed)| self.has_breaker || listed.health.is_suspected);
         let is_due = |at: Instant| at <= now;
         let due = servers.filter(|(_, listed)| !listed.is_replaced && listed.health.trial_at().is_some_and(is_due));
         due.map(|(area, listed)| Pick::new(area, listed, now)).collect()

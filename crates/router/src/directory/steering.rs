@@ -1,5 +1,6 @@
 //! What the router reports and asks while calls are in flight: suspicion, alternatives, the retry budget, and whole lists.
 use std::{
+    collections::HashMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -7,11 +8,10 @@ use std::{
 use proconsul_members::ServerMeta;
 use proconsul_types::ColdSort;
 
-use super::{Directory, Pick, best_list};
+use super::{Directory, Listed, Misfit, Pick, RetryBudget};
 use crate::{
     Area, Balance, Peer, ServerId,
-    budget::RetryBudget,
-    server_list::{Choice, Fitness, Listed},
+    picker::{Choice, Fitness},
 };
 
 /// Time between two health checks of a server that is in use, or that is not serving.
@@ -23,12 +23,11 @@ impl Directory {
         self.list_of(pick)?.by_id(pick.id)
     }
 
-    /// Steers new calls away from a server until it responds. Returns true if it was not left out before.
+    /// Steers new calls away from a server until it responds. It keeps its place in the list. Returns true if it was not left out before.
     pub(crate) fn suspect(&mut self, pick: &Pick, now: Instant) -> bool {
         let Some(list) = self.list_of(pick) else { return false };
         let is_new = list.by_id(pick.id).is_some_and(|listed| listed.health.suspect(now));
         if is_new {
-            list.cycle(pick.id);
             list.mark_behind();
         }
         is_new
@@ -45,9 +44,17 @@ impl Directory {
 
     /// Returns the fitness of the best server that a call could go to.
     pub(crate) fn alternative(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Fitness {
-        let wanted = self.wanted(datacenter, choice, now);
-        let best = self.datacenters.get_mut(datacenter).and_then(|lists| best_list(lists, wanted));
-        best.map_or(Fitness::Down, |(fitness, _)| fitness)
+        self.best_fitness(datacenter, choice, now).unwrap_or(Fitness::Down)
+    }
+
+    pub(crate) fn has_fixed_order(&self) -> bool {
+        self.balance == Some(Balance::FirstListed)
+    }
+
+    /// Returns true if streams or blocking queries wait at a suspected server that is not the only one of its list.
+    pub(crate) fn has_stalled_streams(&self) -> bool {
+        let lists = self.datacenters.values().flatten().filter(|list| list.servers.len() > 1);
+        lists.flat_map(|list| &list.servers).any(|listed| listed.usage.waiting > 0 && listed.health.is_suspected)
     }
 
     pub(crate) fn budget(&mut self, datacenter: &str) -> Option<&mut RetryBudget> {
@@ -60,17 +67,42 @@ impl Directory {
         servers.map(|listed| (listed.server.name.as_str(), listed.id))
     }
 
-    /// Orders a list whose servers have been replaced by `servers`. A random order spreads the sticky calls of many clients.
-    pub(crate) fn arrange(&mut self, datacenter: &str, servers: &[ServerMeta]) {
-        let is_ordered = self.balance.is_none_or(|balance| balance == Balance::FirstListed);
-        let mut random = self.random.fork();
-        let Some(list) = self.list_if_known(Area::Lan, datacenter) else { return };
-        if is_ordered {
-            list.servers.cold_sort_by_key(|listed| servers.iter().position(|server| server.name == listed.server.name));
-        } else {
-            let keeps_first = list.servers.first().is_some_and(|first| Some(first.id) == list.sticky);
-            random.shuffle(&mut list.servers[usize::from(keeps_first)..]);
+    /// Replaces the servers of a datacenter. Returns the servers that have gone, and whether a server is new.
+    pub(crate) fn replace(
+        &mut self,
+        datacenter: &str,
+        servers: &[ServerMeta],
+        now: Instant,
+        misfit: impl Fn(&str, Option<Misfit>),
+    ) -> (Vec<(Arc<Peer>, ServerId)>, bool) {
+        let places: HashMap<&str, usize> = servers.iter().map(|server| &*server.name).zip(0..).collect();
+        let mut is_known = vec![false; servers.len()];
+        let mut gone = Vec::new();
+        for listed in self.list_if_known(Area::Lan, datacenter).into_iter().flat_map(|list| &list.servers) {
+            match places.get(&*listed.server.name) {
+                Some(at) => is_known[*at] = servers[*at] == listed.server && !listed.has_failed,
+                None => gone.push((listed.server.name.clone(), listed.id)),
+            }
         }
+        let gone =
+            gone.iter().filter_map(|(name, id)| Some((self.remove(Area::Lan, datacenter, name)?, *id))).collect();
+        for (server, _) in servers.iter().zip(&is_known).filter(|(_, is_known)| !**is_known) {
+            misfit(&server.name, self.upsert(Area::Lan, server.clone(), now));
+        }
+
+        // A random order spreads the sticky calls of many clients.
+        let is_ordered = self.balance.is_none() || self.has_fixed_order();
+        let mut random = self.random.fork();
+        if let Some(list) = self.list_if_known(Area::Lan, datacenter) {
+            let kept =
+                list.sticky.filter(|id| !is_ordered && list.servers.first().is_some_and(|first| first.id == *id));
+            list.servers
+                .cold_sort_by_key(|listed| (Some(listed.id) != kept, places.get(&*listed.server.name).copied()));
+            if !is_ordered {
+                random.shuffle(&mut list.active()[usize::from(kept.is_some())..]);
+            }
+        }
+        (gone, is_known.contains(&false))
     }
 
     /// Sets the weights of a list. A server with a new weight starts at a random point of its stride, so that even the first calls of many

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration, time::Instant};
 use super::Directory;
 use crate::{
     Area,
-    server_list::{Listed, ServerList},
+    directory::{Listed, ServerList},
 };
 
 /// The state of a server, as its client knows it. A client with a plain list of servers has one area and one datacenter.
@@ -38,13 +38,13 @@ impl Directory {
         let lists =
             self.datacenters.iter().flat_map(|(datacenter, lists)| lists.iter().map(move |it| (datacenter, it)));
         let servers = lists.flat_map(|(datacenter, list)| {
-            list.servers.iter().enumerate().map(move |(position, listed)| ServerView {
+            list.servers.iter().take(super::SERVERS_MAX).enumerate().map(move |(position, listed)| ServerView {
                 area: list.area,
                 datacenter: Arc::clone(datacenter),
                 name: listed.server.name.as_str().into(),
                 address: Some(listed.server.address),
                 position,
-                latency: Duration::try_from_secs_f64(listed.health.latency_seconds(now)).unwrap_or_default(),
+                latency: listed.health.latency(now),
                 in_flight: listed.health.in_flight,
                 failures: listed.health.failures,
                 is_left_out: self.has_breaker && (listed.is_replaced || listed.health.is_left_out()),
@@ -77,6 +77,9 @@ fn remark(list: &ServerList, listed: &Listed) -> Option<String> {
     }
     if listed.is_behind && listed.health.failures == 0 {
         remarks.push("it has no leader, and another server has one".to_owned());
+    }
+    if listed.errors.repels(list.calls, false) {
+        remarks.push("it gives errors that other servers do not give".to_owned());
     }
     if listed.is_not_serving {
         remarks.push("it reports that it is not serving".to_owned());

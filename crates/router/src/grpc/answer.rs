@@ -20,7 +20,6 @@ use proconsul_http2::{
     fields,
     frame::{ErrorCode, PAYLOAD_BYTES_MAX},
 };
-use proconsul_types::WireText;
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, Sleep, sleep_until},
@@ -32,11 +31,7 @@ use super::{
     overload::Overload,
     replay::REPEATABLE_BYTES_MAX,
 };
-use crate::{
-    Cause, ErrorChain, Policy, SendError,
-    engine::Fact,
-    liveness::{InFlight, Liveness},
-};
+use crate::{Cause, ErrorChain, Policy, SendError, engine::Fact, liveness::InFlight};
 
 /// Metadata key with which a server's dispatch says that it has refused the call before any handler.
 const NOT_RUN_KEY: &str = "proconsul-not-run";
@@ -54,7 +49,6 @@ const DEADLINE_SLACK: Duration = Duration::from_millis(1);
 pub struct AnswerBody {
     /// `None`: the response has ended.
     open: Option<Box<OpenStream>>,
-    liveness: Arc<Liveness>,
     pub(super) overload: Option<Overload>,
     pub(super) permit: Option<OwnedSemaphorePermit>,
 }
@@ -81,7 +75,6 @@ impl AnswerBody {
         call: Option<(Arc<Connection>, InFlight)>,
         deadline: Option<Instant>,
     ) -> Self {
-        let liveness = Arc::clone(&stream.shared.liveness);
         let timer = deadline.filter(|_| !stream.is_read()).map(|at| Box::pin(sleep_until(at)));
         let open = OpenStream {
             stream,
@@ -92,11 +85,7 @@ impl AnswerBody {
             failure: Mutex::new(None),
             _call: call,
         };
-        Self { open: Some(Box::new(open)), liveness, overload: None, permit: None }
-    }
-
-    pub(super) fn liveness(&self) -> Arc<Liveness> {
-        Arc::clone(&self.liveness)
+        Self { open: Some(Box::new(open)), overload: None, permit: None }
     }
 
     /// Waits for the rest of a first message that has begun to arrive, so that a repeatable call can still move if a large reply is cut.
@@ -277,8 +266,7 @@ pub(super) fn status_of(error: SendError, policy: Policy) -> Status {
         cause if error.is_timeout => {
             Status::deadline_exceeded(format!("context deadline exceeded: {}", ErrorChain(&cause)))
         }
-        Cause::NoRoute(_) if policy.is_agent => Status::unavailable(WireText::NO_SERVERS),
-        Cause::NoRoute(reason) if policy.is_consul => Status::unavailable(reason.text()),
+        Cause::NoRoute(reason) if policy.reads_error_texts => Status::unavailable(policy.text_of(reason)),
         cause => return status_of_cause(cause, may_have_run),
     };
     with_outcome(status, may_have_run)

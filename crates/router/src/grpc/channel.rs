@@ -1,6 +1,7 @@
 //! The channel for tonic's clients: to the servers of a router, or to one server.
 use std::{
     fmt,
+    future::ready,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -10,24 +11,26 @@ use futures_util::{FutureExt, future::BoxFuture};
 use http::{Request, Response};
 use parking_lot::Mutex;
 use proconsul_mux::Route;
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout_at,
+};
 use tonic::{Status, body::Body};
 use tower_service::Service;
 
 use super::{
     Http2Settings,
     answer::{self, AnswerBody},
-    attempts::{self, Server, Target},
     connections::{Connections, origin_of},
+    direct::{DirectAttempt, DirectServer, call_direct},
     overload::Overload,
     routed::Routed,
     span,
     transport::GrpcRequest,
 };
 use crate::{
-    Backoff, Cause, DIAL_TIMEOUT, Dialler, Router,
-    engine::RetryBudget,
-    pool::{DATACENTER_CALLS_MAX, Unrouted},
+    Backoff, Cause, DIAL_TIMEOUT, Dialler, Persistence, Policy, Router, directory::RetryBudget,
+    pool::DATACENTER_CALLS_MAX,
 };
 
 /// Silence of a server with calls in progress after which it is pinged; as in Consul's agents.
@@ -81,12 +84,10 @@ struct Inner {
     servers: Servers,
     options: GrpcOptions,
     permits: Arc<Semaphore>,
-    /// A router has its own.
-    budget: Mutex<RetryBudget>,
 }
 
 enum Servers {
-    One(Arc<Connections>),
+    Direct(DirectServer, Mutex<RetryBudget>),
     Routed(Routed),
 }
 
@@ -100,26 +101,17 @@ impl Router {
     /// # }
     /// ```
     pub fn grpc(&self, datacenter: &str, settings: Http2Settings) -> GrpcChannel {
-        self.grpc_with_timeout(datacenter, settings, None)
-    }
-
-    /// As [`grpc`](Self::grpc). A request without a deadline waits at most `timeout` for the head of its response.
-    #[doc(hidden)]
-    pub fn grpc_with_timeout(
-        &self,
-        datacenter: &str,
-        settings: Http2Settings,
-        timeout: Option<Duration>,
-    ) -> GrpcChannel {
         let calls_max = settings.streams_max.saturating_mul(settings.connections_max).max(DATACENTER_CALLS_MAX);
         let options = GrpcOptions { retries: false, calls_max, ..GrpcOptions::default() };
-        GrpcChannel::of(datacenter.into(), Servers::Routed(Routed { timeout, ..self.routed(settings) }), options)
+        GrpcChannel::of(datacenter.into(), Servers::Routed(self.routed(settings)), options)
     }
 
     /// As [`grpc`](Self::grpc), with the settings for Consul's servers.
     #[doc(hidden)]
     pub fn consul_grpc(&self, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
-        GrpcChannel::of(datacenter.into(), Servers::Routed(self.routed(Http2Settings::for_consul())), options)
+        // A further connection opens only at the server's own limit of streams.
+        let settings = Http2Settings { streams_max: usize::MAX, connections_max: 4, ..Http2Settings::for_consul() };
+        GrpcChannel::of(datacenter.into(), Servers::Routed(self.routed(settings)), options)
     }
 
     /// As [`consul_grpc`](Self::consul_grpc), for servers that are dialled by name. A call tries each server once, and is not held.
@@ -130,12 +122,18 @@ impl Router {
             connect_timeout: options.dial_timeout,
             ..Http2Settings::for_consul()
         };
-        let routed = Routed { redial: Some(options.clone()), ..self.routed(settings) };
+        let policy = Policy { redial: options.redial, ..self.0.policy };
+        let routed = Routed { policy, persistence: Persistence::EachServerOnce, ..self.routed(settings) };
         GrpcChannel::of(datacenter.into(), Servers::Routed(routed), options)
     }
 
     fn routed(&self, settings: Http2Settings) -> Routed {
-        Routed { router: self.clone(), settings: Arc::new(settings), timeout: None, redial: None }
+        Routed {
+            router: self.clone(),
+            settings: Arc::new(settings),
+            policy: self.0.policy,
+            persistence: Persistence::Hold,
+        }
     }
 }
 
@@ -161,15 +159,15 @@ impl GrpcChannel {
                     .boxed()
             }),
             dial_timeout: options.dial_timeout,
-            redial: Some(options.clone()),
             state: Mutex::default(),
         };
-        Self::of(server, Servers::One(Arc::new(connections)), options)
+        let direct = DirectServer { connections: Arc::new(connections), dial_pause: Mutex::default() };
+        Self::of(server, Servers::Direct(direct, Mutex::default()), options)
     }
 
     fn of(server: Arc<str>, servers: Servers, options: GrpcOptions) -> Self {
         let permits = Arc::new(Semaphore::new(options.calls_max.clamp(1, Semaphore::MAX_PERMITS)));
-        Self(Arc::new(Inner { server, servers, options, permits, budget: Mutex::default() }))
+        Self(Arc::new(Inner { server, servers, options, permits }))
     }
 
     /// The server.
@@ -183,59 +181,65 @@ impl GrpcChannel {
     /// `UNAVAILABLE`, with the step that failed.
     pub async fn connect(&self) -> Result<(), Status> {
         match &self.0.servers {
-            Servers::One(server) => server.get(&Unrouted(None)).await.map(drop).map_err(failed),
+            Servers::Direct(server, _) => {
+                let attempt = DirectAttempt::new(server, &self.0.options);
+                attempt.connect().await.map_err(|cause| answer::status_of_cause(cause, false))
+            }
             Servers::Routed(routed) => Box::pin(routed.connect(&self.0.server)).await,
         }
     }
 
-    /// Waits for a place among the channel's calls, sends a request, and returns the head of its response.
-    pub(super) async fn send(&self, request: &GrpcRequest) -> Result<Response<AnswerBody>, Status> {
-        // The semaphore is never closed.
-        let permit = match Arc::clone(&self.0.permits).try_acquire_owned() {
+    /// Waits for a place among the channel's calls. The semaphore is never closed.
+    pub(super) async fn permit(&self) -> Option<OwnedSemaphorePermit> {
+        match Arc::clone(&self.0.permits).try_acquire_owned() {
             Ok(permit) => Some(permit),
-            Err(_) => {
-                let waiting = Box::pin(attempts::until(request.deadline, Arc::clone(&self.0.permits).acquire_owned()));
-                waiting.await.ok_or_else(|| answer::deadline_exceeded(true))?.ok()
-            }
-        };
-        let mut response = match &self.0.servers {
-            Servers::One(server) => request.attempt(server, &Unrouted(None)).await.map_err(failed)?,
-            Servers::Routed(routed) => routed.send(&self.0.server, request).await?,
-        };
-        response.body_mut().permit = permit;
-        Ok(response)
+            Err(_) => Box::pin(Arc::clone(&self.0.permits).acquire_owned()).await.ok(),
+        }
     }
 
-    /// Makes a call whose attempts and deadline are all up to the router.
+    /// Returns an attempt at the channel's server, unless the channel has a router.
+    pub(super) fn direct_attempt(&self) -> Option<DirectAttempt<'_>> {
+        let Servers::Direct(server, _) = &self.0.servers else { return None };
+        Some(DirectAttempt::new(server, &self.0.options))
+    }
+
+    /// Makes a call. With a router, `timeout` limits the wait for the head of the response.
     ///
     /// # Errors
     /// No server has responded.
     #[doc(hidden)]
-    pub async fn call_routed(&self, request: Request<Body>) -> Result<Response<AnswerBody>, Status> {
-        let is_forwarded = matches!(&self.0.servers, Servers::Routed(routed) if routed.router.0.policy.is_consul);
+    pub async fn send(
+        &self,
+        request: Request<Body>,
+        timeout: Option<Duration>,
+    ) -> Result<Response<AnswerBody>, Status> {
+        let routed = match &self.0.servers {
+            Servers::Routed(routed) => routed,
+            Servers::Direct(_, budget) => {
+                let next = || ready(Some((self.clone(), Overload::default()))).boxed();
+                return Box::pin(call_direct(&next, &self.0.options, budget, request)).await;
+            }
+        };
         let (mut parts, body) = request.into_parts();
-        let span = span::begin(&mut parts, is_forwarded);
+        let span = span::begin(&mut parts, routed.policy.knows_methods);
         let request = GrpcRequest::new(parts, body);
-        let mut result = self.send(&request).await;
+        let sent = async {
+            let permit = match request.deadline {
+                None => self.permit().await,
+                Some(at) => routed
+                    .router
+                    .in_runtime(|| timeout_at(at, self.permit()))
+                    .await
+                    .map_err(|_| answer::deadline_exceeded(true))?,
+            };
+            let mut response = routed.send(&self.0.server, &request, timeout).await?;
+            response.body_mut().permit = permit;
+            Ok(response)
+        };
+        let mut result = sent.await;
         request.body.settle();
         span::end(span, &mut result);
         result
-    }
-}
-
-/// Returns the status of a call that had one attempt.
-fn failed(cause: Cause) -> Status {
-    let may_have_run = cause.fact().may_have_run();
-    answer::status_of_cause(cause, may_have_run)
-}
-
-impl Target for GrpcChannel {
-    async fn next(&self, _: Option<Instant>) -> Option<Server> {
-        Some(Server { channel: self.clone(), overload: Overload::default() })
-    }
-
-    fn budget(&self) -> &Mutex<RetryBudget> {
-        &self.0.budget
     }
 }
 
@@ -250,10 +254,7 @@ impl Service<Request<Body>> for GrpcChannel {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let channel = self.clone();
-        match &self.0.servers {
-            Servers::Routed(_) => Box::pin(async move { channel.call_routed(request).await }),
-            Servers::One(_) => Box::pin(async move { attempts::call(&channel, &channel.0.options, request).await }),
-        }
+        Box::pin(async move { channel.send(request, None).await })
     }
 }
 

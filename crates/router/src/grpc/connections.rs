@@ -17,7 +17,7 @@ use proconsul_http2::hpack;
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
 use tokio::{sync::oneshot, time::timeout};
 
-use super::{GrpcOptions, Http2Settings, connection::Connection};
+use super::{Http2Settings, connection::Connection};
 use crate::{
     Cause, Io,
     liveness::{Standing, now},
@@ -41,8 +41,6 @@ pub(super) struct Connections {
     pub(super) settings: Arc<Http2Settings>,
     pub(super) open: Open,
     pub(super) dial_timeout: Duration,
-    /// For a channel without a router: its calls fail at once during the pause after a failed dial.
-    pub(super) redial: Option<GrpcOptions>,
     pub(super) state: Mutex<State>,
 }
 
@@ -51,8 +49,6 @@ pub(super) struct State {
     /// Each call holds a reference to its connection. A silent connection stays here until it has a successor.
     open: Vec<Arc<Connection>>,
     dial: Option<(Instant, Dial)>,
-    failures: u32,
-    failed: Option<(Instant, Cause)>,
     /// Time at which the latest dial has failed. Until a dial succeeds, no call waits for an extra connection.
     failed_at: Option<Instant>,
     /// Time since which the reaper has seen no call.
@@ -78,8 +74,8 @@ impl Connections {
                     return Ok(connection);
                 }
                 let is_extra = state.usable().next().is_some();
-                if let Some((_, cause)) = state.failed.as_ref().filter(|(until, _)| !is_extra && now() < *until) {
-                    return Err(cause.clone());
+                if !is_extra && state.dial.is_none() && !has_dialled {
+                    progress.may_dial()?;
                 }
                 if has_dialled && state.open.is_empty() {
                     return Err(
@@ -147,10 +143,6 @@ impl Connections {
             let mut state = this.state.lock();
             state.dial = None;
             state.failed_at = result.is_err().then(now);
-            state.failures = if result.is_ok() { 0 } else { state.failures.saturating_add(1) };
-            if let (Err(cause), Some(GrpcOptions { redial, random, .. })) = (&result, &this.redial) {
-                state.failed = Some((now() + redial.pause(state.failures, random()), cause.clone()));
-            }
             let _nobody_waits = tell.send(result.map(|successor| {
                 state.open.retain(|connection| connection.takes_calls());
                 state.open.push(Arc::new(successor));

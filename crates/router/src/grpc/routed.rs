@@ -6,20 +6,21 @@ use http::Response;
 use parking_lot::Mutex;
 use proconsul_mux::Route;
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{
-    AnswerBody, GrpcOptions, Http2Settings, answer,
+    AnswerBody, Http2Settings, answer,
     connections::{Connections, origin_of},
-    retry,
     transport::{GrpcRequest, retryable_status},
 };
 use crate::{
-    Cause, Destination, Io, Outgoing, Peer, Persistence, Router, SendOptions,
-    engine::Fact,
+    Cause, Destination, Io, Outgoing, Peer, Persistence, Policy, Router, SendOptions,
+    attempts::Attempt,
     liveness::Standing,
+    picker::RoutedCall,
+    policy::consul::service_config::{is_subscription, only_reads},
     pool::{CONNECT_TIMEOUT, Progress},
-    router::{Attempt, Exchange, Plan},
+    transport::{Exchange, Fact},
 };
 
 /// Extension of a request: the [hash](crate::key_of) of the key by which its server is chosen.
@@ -31,6 +32,11 @@ impl From<u64> for BalanceKey {
         Self(hash)
     }
 }
+
+/// Extension of a request that may run twice. After a lost connection, the channel sends it again at once, on a new connection.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Repeatable;
 
 /// A router's connections, by server. They have the settings of the channel that called that server first.
 #[derive(Default)]
@@ -51,10 +57,10 @@ impl GrpcPool {
 
     /// Returns the test of a server that has been called by gRPC.
     pub(crate) fn probe(&self, server: &Peer) -> Option<impl Exchange + use<>> {
-        self.0.lock().get(server).cloned().map(Probe)
+        self.0.lock().get(server).cloned()
     }
 
-    fn connections(&self, attempt: &Attempt<'_>, Routed { settings, redial, .. }: &Routed) -> Arc<Connections> {
+    fn connections(&self, attempt: &Attempt<'_>, Routed { settings, .. }: &Routed) -> Arc<Connections> {
         let mut servers = self.0.lock();
         if let Some(connections) = servers.get(attempt.server()) {
             return Arc::clone(connections);
@@ -76,7 +82,6 @@ impl GrpcPool {
                 async move { Ok(Box::new(pool.open(&peer, Route::InternalGrpc).await?) as Box<dyn Io>) }.boxed()
             }),
             dial_timeout: settings.connect_timeout,
-            redial: redial.clone(),
             state: Mutex::default(),
         };
         Arc::clone(servers.entry(Arc::clone(attempt.server())).or_insert(Arc::new(connections)))
@@ -87,86 +92,97 @@ impl GrpcPool {
 pub(super) struct Routed {
     pub(super) router: Router,
     pub(super) settings: Arc<Http2Settings>,
-    /// Time limit up to the head of the response, for a request without a deadline.
-    pub(super) timeout: Option<Duration>,
-    /// With these pauses between dials, calls fail at once instead of being held.
-    pub(super) redial: Option<GrpcOptions>,
+    pub(super) policy: Policy,
+    pub(super) persistence: Persistence,
 }
 
+/// The call that only connects.
+pub(crate) const CONNECT: Outgoing<'_> =
+    Outgoing { method: "", body: &[], repeatable: true, waits: true, timeout: Some(CONNECT_TIMEOUT), caller: None };
+
 impl Routed {
-    pub(super) async fn send(&self, datacenter: &str, request: &GrpcRequest) -> Result<Response<AnswerBody>, Status> {
-        let inner = &self.router.0;
-        let call = GrpcCall { routed: self, request };
-        inner
-            .make(Destination::Datacenter(datacenter), &call)
-            .await
-            .map_err(|error| answer::status_of(error, inner.policy))
+    /// Sends a request. `timeout` limits the wait for the head of the response, beside the request's own deadline.
+    pub(super) async fn send(
+        &self,
+        datacenter: &str,
+        request: &GrpcRequest,
+        timeout: Option<Duration>,
+    ) -> Result<Response<AnswerBody>, Status> {
+        let GrpcRequest { parts, deadline, is_repeatable, .. } = request;
+        let timeout = deadline
+            .map(|deadline| deadline.saturating_duration_since(Instant::now()))
+            .into_iter()
+            .chain(timeout)
+            .min();
+        let knows_methods = self.policy.knows_methods;
+        let repeatable = *is_repeatable || knows_methods && only_reads(parts.uri.path());
+        let is_subscription = knows_methods && is_subscription(parts.uri.path());
+        // Consul's gRPC calls are subscriptions and blocking queries above all, whose time says nothing about their server.
+        let waits = is_subscription || knows_methods && timeout.is_none();
+        let call = Outgoing { repeatable, timeout, waits, ..Outgoing::default() };
+        let key = parts.extensions.get::<BalanceKey>().map(|key| key.0);
+        let options = SendOptions { key, is_sticky: is_subscription, ..self.persistence.into() };
+        let exchange = GrpcCall { routed: self, request, repeatable, is_subscription };
+        self.run(datacenter, &call, &options, &exchange).await
     }
 
     pub(super) async fn connect(&self, datacenter: &str) -> Result<(), Status> {
-        let inner = &self.router.0;
-        inner
-            .make(Destination::Datacenter(datacenter), self)
-            .await
-            .map_err(|error| answer::status_of(error, inner.policy))
+        self.run(datacenter, &CONNECT, &SendOptions::default(), self).await
     }
+
+    async fn run<E: Exchange>(
+        &self,
+        datacenter: &str,
+        call: &Outgoing<'_>,
+        options: &SendOptions<'_>,
+        exchange: &E,
+    ) -> Result<E::Output, Status> {
+        let call = RoutedCall::new(&self.router.0, &self.policy, Destination::Datacenter(datacenter), call, options);
+        call.run(exchange).await.map_err(|error| answer::status_of(error, self.policy))
+    }
+}
+
+/// Returns the error of a response that ends with its headers.
+pub(super) fn error_in(response: &Response<AnswerBody>) -> Option<Cause> {
+    response.headers().get(Status::GRPC_STATUS).filter(|code| *code != "0")?;
+    retryable_status(response).map(|status| Cause::Grpc(Fact::Answered, status))
 }
 
 struct GrpcCall<'a> {
     routed: &'a Routed,
     request: &'a GrpcRequest,
-}
-
-impl GrpcCall<'_> {
-    fn is_repeatable(&self) -> bool {
-        self.request.is_repeatable
-            || self.routed.router.0.policy.is_consul && retry::only_reads(self.request.parts.uri.path())
-    }
+    repeatable: bool,
+    is_subscription: bool,
 }
 
 impl Exchange for GrpcCall<'_> {
     type Output = Response<AnswerBody>;
 
-    fn plan(&self) -> Plan {
-        let GrpcRequest { parts, deadline, .. } = self.request;
-        let timeout =
-            deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())).or(self.routed.timeout);
-        let key = parts.extensions.get::<BalanceKey>().map(|key| key.0);
-        // Consul's gRPC calls are subscriptions and blocking queries above all, whose time says nothing about their server.
-        let waits = self.routed.router.0.policy.is_consul && timeout.is_none();
-        let call = Outgoing { repeatable: self.is_repeatable(), timeout, waits, ..Outgoing::default() };
-        let persistence = if self.routed.redial.is_some() { Persistence::EachServerOnce } else { Persistence::Hold };
-        Plan::new(&call, &SendOptions { key, persistence, ..SendOptions::default() })
-    }
-
     fn can_send_again(&self) -> bool {
         self.request.body.is_whole()
     }
 
+    /// A second attempt of a subscription would win before its first event could show whether its server lags.
     fn can_hedge(&self) -> bool {
-        self.request.body.is_complete()
+        self.request.body.is_complete() && !self.is_subscription
+    }
+
+    fn error_in(response: &Self::Output) -> Option<Cause> {
+        error_in(response)
     }
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
-        let inner = &self.routed.router.0;
-        let connections = inner.grpc.connections(attempt, self.routed);
+        let router = &self.routed.router.0;
+        let connections = router.grpc.connections(attempt, self.routed);
         let mut response = self.request.attempt(&connections, attempt).await?;
-        if self.is_repeatable() {
+        if self.repeatable {
             response.body_mut().complete_first_message().await?;
         }
-        if !inner.policy.is_consul || !self.is_repeatable() {
-            return Ok(response);
-        }
-        if inner.policy.is_agent
-            && let Some(status) = retryable_status(&response).filter(|status| status.code() == Code::Unavailable)
-        {
-            return Err(Cause::Grpc(Fact::Answered, status));
-        }
         // The reader of a subscription starts it again on another server.
-        let inner = Arc::clone(inner);
-        let server = Arc::clone(attempt.server());
-        let liveness = response.body().liveness();
-        response.body_mut().fail_with(async move { inner.until_stream_moves(&server, Some(&liveness)).await }.boxed());
+        if self.repeatable && self.routed.policy.knows_methods {
+            let (router, server) = (Arc::clone(router), Arc::clone(attempt.server()));
+            response.body_mut().fail_with(async move { router.until_stream_moves(&server).await }.boxed());
+        }
         Ok(response)
     }
 }
@@ -175,34 +191,17 @@ impl Exchange for GrpcCall<'_> {
 impl Exchange for Routed {
     type Output = ();
 
-    fn plan(&self) -> Plan {
-        Probe::plan()
-    }
-
     async fn run(&self, attempt: &Attempt<'_>) -> Result<(), Cause> {
         self.router.0.grpc.connections(attempt, self).get(attempt).await.map(drop)
     }
 }
 
 /// Waits for a connection on which the server responds.
-struct Probe(Arc<Connections>);
-
-impl Probe {
-    fn plan() -> Plan {
-        let call = Outgoing { repeatable: true, waits: true, timeout: Some(CONNECT_TIMEOUT), ..Outgoing::default() };
-        Plan::new(&call, &SendOptions::default())
-    }
-}
-
-impl Exchange for Probe {
+impl Exchange for Arc<Connections> {
     type Output = ();
 
-    fn plan(&self) -> Plan {
-        Self::plan()
-    }
-
     async fn run(&self, attempt: &Attempt<'_>) -> Result<(), Cause> {
-        let connection = self.0.get(attempt).await?;
+        let connection = self.get(attempt).await?;
         let liveness = &connection.shared.liveness;
         attempt.sending(Some(liveness))?;
         liveness.until(|standing| (standing == Standing::Responsive).then_some(Ok(()))).await

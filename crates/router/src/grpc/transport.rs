@@ -46,26 +46,17 @@ impl GrpcRequest {
         Self { parts, body, deadline, is_repeatable, sent: AtomicU32::new(0) }
     }
 
-    /// Sends the request, and returns the head of the response. If the server proves that it has not read the request, as when it replaces
-    /// an old connection, the request is sent once more.
+    /// Sends the request once, and returns the head of the response.
     pub(super) async fn attempt(
         &self,
         server: &Arc<Connections>,
         progress: &dyn Progress,
     ) -> Result<Response<AnswerBody>, Cause> {
-        let mut is_second = false;
-        loop {
-            match self.send(server.get(progress).await?, server, progress).await {
-                Err(cause @ Cause::Grpc(Fact::Unsent, _)) => {
-                    self.sent.fetch_sub(1, Relaxed);
-                    progress.unsent();
-                    if std::mem::replace(&mut is_second, true) || !self.body.is_whole() {
-                        return Err(cause);
-                    }
-                }
-                result => return result,
-            }
+        let result = self.send(server.get(progress).await?, server, progress).await;
+        if let Err(Cause::Grpc(Fact::Unsent, _)) = result {
+            self.sent.fetch_sub(1, Relaxed);
         }
+        result
     }
 
     async fn send(

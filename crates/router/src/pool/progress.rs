@@ -8,6 +8,11 @@ use crate::{Cause, liveness::Liveness};
 
 /// Follows an attempt. An error ends the attempt before anything is sent. The defaults are for a caller that has only one server.
 pub(crate) trait Progress: Sync {
+    /// The attempt is about to start a dial. This takes no lock of the directory.
+    fn may_dial(&self) -> Result<(), Cause> {
+        Ok(())
+    }
+
     /// The attempt waits for a dial that began at `since`.
     fn connecting(&self, _since: Instant) -> Result<(), Cause> {
         Ok(())
@@ -22,9 +27,6 @@ pub(crate) trait Progress: Sync {
     fn sending(&self, _liveness: Option<&Arc<Liveness>>) -> Result<(), Cause> {
         Ok(())
     }
-
-    /// The connection has proved that the request was not read, and the transport tries another connection.
-    fn unsent(&self) {}
 
     /// Returns true if the caller has other servers, so that the health of this one matters.
     #[cfg(feature = "grpc")]

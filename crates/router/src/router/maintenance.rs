@@ -4,15 +4,19 @@ use std::collections::BTreeMap;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{Inner, cut_off, exchange::NetRpcCall, now};
+use super::{Inner, now};
 use crate::{
     Cause, Outcome, Pick, Rebalance,
-    engine::{NOT_SERVING, NOT_SERVING_KEY},
+    policy::{NOT_SERVING, NOT_SERVING_KEY, consul::cut_off},
     pool::{PING, REAP_INTERVAL},
+    transport::NetRpcCall,
 };
 
 /// Size of the largest reply to a ping that is read for the health of services.
 const PING_REPLY_BYTES_MAX: usize = 8 * 1024;
+
+/// Number of successive ticks at which a server must be suspected before its streams count as stalled.
+const STALL_TICKS: u32 = 2;
 
 /// Does what is due until dropped.
 pub(super) async fn run(inner: &Inner) {
@@ -20,6 +24,7 @@ pub(super) async fn run(inner: &Inner) {
     let mut jobs: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
     let mut ticks = interval(REAP_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut stalled_ticks = 0_u32;
     loop {
         tokio::select! {
             biased;
@@ -27,15 +32,18 @@ pub(super) async fn run(inner: &Inner) {
             _ = ticks.tick() => {
                 inner.pool.reap();
                 inner.cut_offs.prune();
-                inner.redials.prune(now());
+                inner.dial_pauses.lock().retain(|_, pause| !pause.is_forgotten(now()));
                 jobs.extend(inner.due_route_check().map(FutureExt::boxed));
                 #[cfg(feature = "grpc")]
                 inner.grpc.reap(inner.options.pool.idle_max, |server| {
                     inner.directory.lock().server_at(&server.datacenter, server.address).is_some()
                 });
                 let mut directory = inner.directory.lock();
+                stalled_ticks = if directory.has_stalled_streams() { stalled_ticks.saturating_add(1) } else { 0 };
+                let is_stalled = stalled_ticks >= STALL_TICKS;
+                inner.stalls.send_if_modified(|stalls| std::mem::replace(stalls, is_stalled) != is_stalled);
                 let mut pings = directory.trials(now());
-                if !inner.policy.is_consul {
+                if inner.policy.checks_health {
                     pings.extend(directory.health_checks(|server| inner.pool.has_session(server), now()));
                     // A ping does not run a handler, so its latency would flatter a slow server.
                     pings.iter_mut().for_each(|pick| directory.waits(pick));
@@ -60,15 +68,16 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
     }
     // The server may speak nothing but gRPC.
     #[cfg(feature = "grpc")]
-    if !inner.policy.is_consul
+    if inner.policy.checks_health
         && !inner.pool.has_session(&pick.server)
         && let Some(probe) = inner.grpc.probe(&pick.server)
     {
-        let responds = inner.probe(&pick, &probe).await.is_ok();
+        let responds = inner.probe(&pick, &crate::grpc::CONNECT, &probe).await.is_ok();
         set_not_serving(inner, &pick, false, Vec::new());
         return responds;
     }
-    let result = inner.probe(&pick, &NetRpcCall::probe(PING)).await;
+    let ping = NetRpcCall::probe(PING);
+    let result = inner.probe(&pick, &ping.call, &ping).await;
     let is_not_serving = matches!(&result, Err(Cause::Answered(text)) if text.as_str() == NOT_SERVING);
     let services = result.as_deref().ok().and_then(services_not_serving).unwrap_or_default();
     set_not_serving(inner, &pick, is_not_serving, services);

@@ -14,15 +14,15 @@ pub const LABELLED_SERVERS_MAX: usize = 256;
 type ServerName = (Arc<str>, Arc<str>);
 
 /// Handles of the metrics, by server.
-pub(super) struct Metrics {
+pub(crate) struct Metrics {
     own_datacenter: Arc<str>,
     by_server: Mutex<Vec<(ServerName, Arc<Series>)>>,
     others: OnceLock<Arc<Series>>,
-    unavailable: Counter,
-    moved: Counter,
-    hedged: Counter,
-    suspected: Counter,
-    over_budget: Counter,
+    /// Calls that fail because their datacenter has no reachable server.
+    pub(crate) unavailable: Counter,
+    /// Reads and connections that leave a server which is cut off.
+    pub(crate) moved: Counter,
+    pub(crate) suspected: Counter,
 }
 
 /// Series of one server.
@@ -38,41 +38,19 @@ impl std::panic::RefUnwindSafe for Series {}
 
 impl Metrics {
     pub(super) fn new(own_datacenter: &Arc<str>) -> Self {
+        // The driver counts these, and they are reported from the start.
+        let _registered = [metric::ROUTER_HEDGED, metric::ROUTER_OVER_BUDGET].map(|row| metrics::counter!(row.name));
         Self {
             own_datacenter: Arc::clone(own_datacenter),
             by_server: Mutex::default(),
             others: OnceLock::new(),
             unavailable: metrics::counter!(metric::ROUTER_UNAVAILABLE.name),
-            hedged: metrics::counter!(metric::ROUTER_HEDGED.name),
             suspected: metrics::counter!(metric::ROUTER_SUSPECTED.name),
-            over_budget: metrics::counter!(metric::ROUTER_OVER_BUDGET.name),
             moved: metrics::counter!(metric::ROUTER_MOVED.name),
         }
     }
 
-    /// Counts a call that fails because its datacenter has no reachable server.
-    pub(super) fn unavailable(&self) {
-        self.unavailable.increment(1);
-    }
-
-    /// Counts the reads and connections that leave a server which is cut off.
-    pub(super) fn moved(&self, count: usize) {
-        self.moved.increment(count as u64);
-    }
-
-    pub(super) fn hedged(&self) {
-        self.hedged.increment(1);
-    }
-
-    pub(super) fn suspected(&self) {
-        self.suspected.increment(1);
-    }
-
-    pub(super) fn over_budget(&self) {
-        self.over_budget.increment(1);
-    }
-
-    pub(super) fn series(&self, server: &Peer) -> Arc<Series> {
+    pub(crate) fn series(&self, server: &Peer) -> Arc<Series> {
         let mut by_server = self.by_server.lock();
         let key = (Arc::clone(&server.datacenter), Arc::clone(&server.name));
         if let Some((_, series)) = by_server.iter().find(|(name, _)| *name == key) {
@@ -90,7 +68,7 @@ impl Metrics {
 
 impl Series {
     /// Counts an attempt.
-    pub(super) fn attempted(&self, outcome: Outcome) {
+    pub(crate) fn attempted(&self, outcome: Outcome) {
         if let Some(cross_dc) = &self.cross_dc {
             cross_dc.increment(1);
         }

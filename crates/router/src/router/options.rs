@@ -1,5 +1,5 @@
-//! Settings of a router.
-use std::time::Duration;
+//! Settings of a router, and of its calls.
+use std::{net::SocketAddr, time::Duration};
 
 use crate::{Backoff, PoolOptions, RequestExtras};
 
@@ -9,6 +9,37 @@ pub const HOLD: Duration = Duration::from_secs(7);
 
 /// Pauses between attempts of one call.
 pub const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), most: Duration::from_secs(2) };
+
+/// Target of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Destination<'a> {
+    /// The best server of this datacenter.
+    Datacenter(&'a str),
+    /// This server, for example the leader. It is called once.
+    Server {
+        /// Its datacenter.
+        datacenter: &'a str,
+        /// Address of its server port.
+        address: SocketAddr,
+    },
+}
+
+/// A net/rpc call whose request is encoded.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Outgoing<'a> {
+    /// The method, for example `KVS.Get`.
+    pub method: &'static str,
+    /// The request, one msgpack value.
+    pub body: &'a [u8],
+    /// The call changes nothing: any server may answer it, and it may be made again after a failure.
+    pub repeatable: bool,
+    /// The call is answered when its result changes, so that its time tells nothing about the server.
+    pub waits: bool,
+    /// Time limit of all attempts together; a blocking query has it anew at each. `None`: no limit.
+    pub timeout: Option<Duration>,
+    /// Address of the program that made the call, if it is forwarded for another. Servers of this program log it.
+    pub caller: Option<SocketAddr>,
+}
 
 /// Attempts that a call may have. In every case, a call that is not repeatable is made again only if no server can have applied it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,6 +67,9 @@ pub struct SendOptions<'a> {
     pub key: Option<u64>,
     /// The call stays with one server although it is repeatable, so that successive blocking queries see one server's state.
     pub is_sticky: bool,
+    /// Index that the caller of a sticky blocking query has seen. A second attempt whose reply has a lower `Index` does not win.
+    #[doc(hidden)]
+    pub seen_index: u64,
     /// Additions to the request's header.
     #[doc(hidden)]
     pub extras: Option<&'a RequestExtras>,

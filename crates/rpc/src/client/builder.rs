@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
 use proconsul_mux::Route;
-use proconsul_router::{Balance, Directory, Io, Order, Policy, Router, RouterOptions};
+use proconsul_router::{Balance, Directory, Io, Order, Policy, PoolOptions, Router, RouterOptions};
 use proconsul_types::Secret;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tower_layer::Layer;
@@ -21,7 +21,7 @@ use super::{
     connector::{Connector, Open},
     dial::Dialler,
     discovery::{Discovery, Lists, subset, unweighted},
-    options::is_sendable,
+    options::{ClientTimeout, DeadlineInheritance, is_sendable},
     target::{Scheme, Target},
 };
 use crate::{BoxError, BuildError, Next, Response, Server, layers::Layers, server::Port};
@@ -53,7 +53,9 @@ pub struct ClientBuilder {
     dialler: Dialler,
     layers: Layers<Outgoing>,
     token: Option<Arc<Secret>>,
-    timeout: Option<Duration>,
+    timeout: ClientTimeout,
+    replaces_timeouts: bool,
+    inheritance: DeadlineInheritance,
     #[cfg(feature = "grpc")]
     grpc_timeout: Option<Duration>,
     message_bytes_max: usize,
@@ -77,11 +79,16 @@ impl Default for ClientBuilder {
             dialler: Dialler::default(),
             layers: Layers::default(),
             token: None,
-            timeout: Some(CALL_TIMEOUT),
+            timeout: ClientTimeout { limit: Some(CALL_TIMEOUT), is_default: true },
+            replaces_timeouts: false,
+            inheritance: DeadlineInheritance::default(),
             #[cfg(feature = "grpc")]
             grpc_timeout: None,
             message_bytes_max: crate::MESSAGE_BYTES_MAX,
-            options: RouterOptions::default(),
+            options: RouterOptions {
+                pool: PoolOptions { idle_max: Duration::MAX, ..PoolOptions::default() },
+                ..RouterOptions::default()
+            },
             balance: None,
             #[cfg(feature = "grpc")]
             grpc: Default::default(),
@@ -120,7 +127,8 @@ impl ClientBuilder {
     /// As [`discover`](Self::discover), with a weight for each server. The default policy becomes [`Balance::RoundRobin`], which spreads all
     /// calls in proportion to the weights. A server of weight 0 gets calls only if no other server is healthy.
     ///
-    /// An address that is listed twice has its first weight. Of more than 256 servers, each client uses a random 256.
+    /// An address that is listed twice has its first weight. Of more than 256 servers, each client uses a random 256 for its calls
+    /// without a key; a heavy server is among them, and keeps its share.
     ///
     /// ```
     /// let stable = ([10, 0, 0, 7], 7000).into();
@@ -134,7 +142,8 @@ impl ClientBuilder {
         Self { lists: Some(lists), balance: self.balance.or(Some(Balance::RoundRobin)), ..self }
     }
 
-    /// Lets [`build`](Self::build) return without the first list of [`discover`](Self::discover). Calls are [held](Self::hold) until it comes.
+    /// Lets [`build`](Self::build) return without the first list of [`discover`](Self::discover), and although no name has an address yet.
+    /// Calls are [held](Self::hold) until there is a server.
     ///
     /// ```
     /// # let lists = futures_util::stream::pending();
@@ -266,18 +275,20 @@ impl ClientBuilder {
         Self { token: Some(Arc::new(Secret::new(token))), ..self }
     }
 
-    /// Sets the time limit of a net/rpc call with all its attempts; `None` is no limit. A call's own deadline replaces it.
+    /// Sets the time limit of a net/rpc call with all its attempts; `None` is no limit. It includes the time in the layers. If the call has a
+    /// deadline too, the shorter limit counts.
     ///
-    /// The default is [`CALL_TIMEOUT`], and the server learns the limit as the call's deadline. gRPC calls have `grpc_timeout`.
+    /// Without this setting, a call that has no deadline gets [`CALL_TIMEOUT`]. The server learns the limit. gRPC calls have `grpc_timeout`.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().timeout(std::time::Duration::from_secs(5));
     /// ```
     pub fn timeout(self, timeout: impl Into<Option<Duration>>) -> Self {
-        Self { timeout: timeout.into(), ..self }
+        Self { timeout: ClientTimeout { limit: timeout.into(), is_default: false }, ..self }
     }
 
-    /// Sets the time limit of a gRPC call without a deadline, with all its attempts. By default there is none.
+    /// Sets the time limit of a gRPC call with all its attempts. By default there is none. If the call has a deadline too, the shorter
+    /// limit counts.
     ///
     /// The limit ends with the response's headers, as tonic's does. So it includes an upload, and cuts no stream of responses.
     ///
@@ -287,6 +298,35 @@ impl ClientBuilder {
     #[cfg(feature = "grpc")]
     pub fn grpc_timeout(self, timeout: impl Into<Option<Duration>>) -> Self {
         Self { grpc_timeout: timeout.into(), ..self }
+    }
+
+    /// Lets a call's own time limit replace the client's [`timeout`](Self::timeout) and `grpc_timeout`, and a later
+    /// [`CallOptions::timeout`](crate::CallOptions::timeout) an earlier one, even if it is longer.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().timeout(std::time::Duration::from_secs(5)).timeouts_as_defaults();
+    /// ```
+    pub fn timeouts_as_defaults(self) -> Self {
+        Self { replaces_timeouts: true, ..self }
+    }
+
+    /// Sets what the deadline of a handler means for the calls that it makes with this client.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().inherit_deadlines(proconsul_rpc::DeadlineInheritance::Off);
+    /// ```
+    pub fn inherit_deadlines(self, inheritance: DeadlineInheritance) -> Self {
+        Self { inheritance, ..self }
+    }
+
+    /// Closes a connection that has had no call for this time. By default it stays for as long as its server is listed.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().idle_timeout(std::time::Duration::from_secs(120));
+    /// ```
+    pub fn idle_timeout(mut self, timeout: impl Into<Option<Duration>>) -> Self {
+        self.options.pool.idle_max = timeout.into().unwrap_or(Duration::MAX);
+        self
     }
 
     /// Limits the encoded size of a net/rpc request, and of each item of a stream, as
@@ -341,7 +381,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Finds the first servers, and returns the client. It does not connect yet.
+    /// Finds the first servers, and returns the client. It does not connect yet. Its connections will live on the current runtime, so the
+    /// client can be called from any thread or executor while this runtime runs.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -380,21 +421,27 @@ impl ClientBuilder {
         let router = Router::with_policy(directory, connector, self.options, Policy::SERVICE);
         let discovery = Discovery::new(router.clone(), Arc::clone(&datacenter), self.names, looks_up);
         discovery.add_in_memory(in_memory);
-        discovery.start(self.lists.as_mut()).await?;
+        discovery.start(self.lists.as_mut(), self.starts_empty).await?;
 
         let servers = Arc::new(Servers {
             #[cfg(feature = "grpc")]
-            grpc: router.grpc_with_timeout(&datacenter, http2, self.grpc_timeout),
+            grpc: router.grpc(&datacenter, http2),
+            #[cfg(feature = "grpc")]
+            grpc_timeout: ClientTimeout { limit: self.grpc_timeout, is_default: self.replaces_timeouts },
             router: router.clone(),
             datacenter,
-            timeout: self.timeout,
+            timeout: ClientTimeout { is_default: self.timeout.is_default || self.replaces_timeouts, ..self.timeout },
+            replaces_timeouts: self.replaces_timeouts,
+            inheritance: self.inheritance,
             token: self.token.into(),
             message_bytes_max: self.message_bytes_max,
             runtime: tokio::runtime::Handle::current(),
         });
         let dispatching = Arc::clone(&servers);
         let layers = self.layers.around(move |call: Outgoing| call.dispatch(Arc::clone(&dispatching)));
+        let bound = router.bind_to_runtime();
         let maintenance = tokio::spawn(async move {
+            let _bound = bound;
             #[cfg(feature = "tls")]
             let files = crate::certificates::follow_files(tls);
             #[cfg(not(feature = "tls"))]

@@ -114,7 +114,11 @@ impl<A: Message> Follower<A> {
     async fn ask<V: Message, E: FromFailure>(&mut self) -> Result<Current<V>, E> {
         let kind = if self.query.seen() == Version::default() { QueryKind::First } else { QueryKind::Waiting };
         let body = self.client.body(self.head.codec.encode(&self.query).map(|query| payload_of(query, self.form)));
-        self.client.call_with(Head { query: Some(kind), ..self.head }, body, |head, reply| head.decode(reply)).await
+        self.client
+            .call_with(Head { query: Some(kind), seen_index: self.query.index, ..self.head }, body, |head, reply| {
+                head.decode(reply)
+            })
+            .await
     }
 }
 

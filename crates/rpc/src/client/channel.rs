@@ -5,6 +5,7 @@ mod bridge; // the same channel as tonic's own type
 use std::{
     sync::{Arc, OnceLock, Weak},
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures_util::future::BoxFuture;
@@ -13,16 +14,18 @@ use proconsul_router::{
     grpc::{BalanceKey, HealthCall, HealthCaller, Repeatable, limit_time, may_have_run, with_outcome},
     key_of,
 };
+use tokio::time::Instant;
 use tonic::{Status, body::Body};
 use tower_service::Service;
 
 use super::{
-    CallOptions, Client, Outgoing, Servers, Shared,
+    CallOptions, Client, DeadlineInheritance, Outgoing, Servers, Shared,
     outgoing::{NotRunPasses, Request},
 };
 use crate::{
     BoxError, CallError, Response,
     error::{DeadlinePassed, reports_timeout},
+    inherited::RESPONSE_TIMEOUT_KEY,
     layers::{FOREIGN_RESPONSE, Passes, Reply, Stopped},
     server::{TOKEN_KEY, status_of},
 };
@@ -34,7 +37,7 @@ const ABORTED_KEY: &str = "proconsul-aborted";
 ///
 /// Its calls are balanced, held and retried one by one, like net/rpc calls. A call whose connection is lost fails with `UNAVAILABLE`, unless
 /// the channel is [repeatable](Self::repeatable). `CallError::from(status)` tells whether a failed call may have run. A call's time limit
-/// is `Request::set_timeout`. Without it, [`grpc_timeout`](crate::ClientBuilder::grpc_timeout), if set, limits the wait for the headers
+/// is `Request::set_timeout`. Beside it, [`grpc_timeout`](crate::ClientBuilder::grpc_timeout), if set, limits the wait for the headers
 /// of the response.
 #[derive(Clone, Debug)]
 pub struct Channel {
@@ -88,6 +91,7 @@ impl Channel {
             return client.0.servers.send_grpc(request, is_repeatable, &options).await;
         };
         let not_run = NotRunPasses::default();
+        let limit = client.0.servers.grpc_timeout_of(&request, &options);
         let call = Outgoing {
             request: Request::Grpc(Box::new(request)),
             is_repeatable,
@@ -95,7 +99,7 @@ impl Channel {
             passes: Passes::default(),
             not_run: not_run.clone(),
         };
-        match call.pass(layers).await {
+        match call.pass(layers, &client.0.servers, limit).await {
             Ok(Response(Reply::Grpc(response))) => Ok(*response),
             Ok(_) => Err(with_outcome(Status::internal(FOREIGN_RESPONSE), true)),
             Err(Stopped { error, passes }) => {
@@ -170,21 +174,41 @@ impl Servers {
         options: &CallOptions,
     ) -> Result<http::Response<Body>, Status> {
         let invalid = |error: BoxError| Status::invalid_argument(error.to_string());
-        self.apply(options, &mut request).map_err(|error| with_outcome(status_with_deadline(error, invalid), false))?;
+        let limit = self.grpc_timeout_of(&request, options);
+        let limit = self
+            .apply(options, limit, &mut request)
+            .map_err(|error| with_outcome(status_with_deadline(error, invalid), false))?;
         if let Some(watch) = request.extensions_mut().remove::<HealthCall>() {
             return Box::pin(watch.send(request)).await;
         }
         if is_repeatable {
             request.extensions_mut().insert(Repeatable::default());
         }
-        Ok(self.grpc.call_routed(request).await?.map(Body::new))
+        Ok(self.grpc.send(request, limit).await?.map(Body::new))
     }
 
-    /// Puts the options into a request. What the request has already stays, except a later deadline.
-    fn apply(&self, options: &CallOptions, request: &mut http::Request<Body>) -> Result<(), BoxError> {
+    fn grpc_timeout_of(&self, request: &http::Request<Body>, options: &CallOptions) -> Option<Duration> {
+        self.grpc_timeout
+            .of(options)
+            .filter(|_| !(self.grpc_timeout.is_default && request.headers().contains_key("grpc-timeout")))
+    }
+
+    /// Puts the options into a request. What the request has already stays, except a later deadline. Returns the time that is left for the
+    /// head of the response, within the client's `limit`.
+    fn apply(
+        &self,
+        options: &CallOptions,
+        limit: Option<Duration>,
+        request: &mut http::Request<Body>,
+    ) -> Result<Option<Duration>, BoxError> {
         let headers = request.headers_mut();
-        if let Some(limit) = options.check(None)? {
-            limit_time(headers, limit);
+        let limit = options.check(limit)?;
+        let left = |deadline: Instant| deadline.saturating_duration_since(Instant::now());
+        if let Some(deadline) = options.own_deadline() {
+            limit_time(headers, left(deadline));
+        }
+        if let Some(deadline) = options.inherited(DeadlineInheritance::UntilResponse) {
+            headers.insert(RESPONSE_TIMEOUT_KEY, u64::try_from(left(deadline).as_millis()).unwrap_or(u64::MAX).into());
         }
         if let Some(token) = self.token(options) {
             headers.entry(TOKEN_KEY).or_insert(HeaderValue::from_str(token.reveal())?).set_sensitive(true);
@@ -195,6 +219,6 @@ impl Servers {
         if let Some(key) = options.key {
             request.extensions_mut().get_or_insert(BalanceKey::from(key));
         }
-        Ok(())
+        Ok(limit)
     }
 }

@@ -1,6 +1,7 @@
 //! Keeps the router's list of servers current, from names and from the user's stream.
 use std::{
-    collections::BTreeMap,
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
     hash::{BuildHasher, RandomState},
     io,
     net::SocketAddr,
@@ -8,7 +9,11 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, future::join_all, stream::BoxStream};
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, join_all},
+    stream::BoxStream,
+};
 use parking_lot::Mutex;
 use proconsul_router::{DIAL_TIMEOUT, Router, SERVERS_MAX, ServerMeta};
 use tokio::{
@@ -19,8 +24,14 @@ use tokio::{
 use super::target::{Scheme, Target};
 use crate::BuildError;
 
-/// Time after which the names of the servers are looked up again.
+/// Time after which the names of the servers are looked up again. They are looked up sooner if a server cannot be reached.
 pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Least time between two look-ups while servers cannot be reached.
+const LOOKUP_PAUSE: Duration = Duration::from_secs(1);
+
+/// Returns the addresses of `host:port`.
+type Resolve = fn(String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 
 /// Lists of addresses with their weights.
 pub(super) type Lists = BoxStream<'static, Vec<(SocketAddr, u32)>>;
@@ -30,15 +41,21 @@ pub(super) struct Discovery {
     router: Router,
     datacenter: Arc<str>,
     names: Vec<String>,
-    /// False if the user's function connects by name.
-    looks_up: bool,
+    /// `None`: the user's function connects by name.
+    resolve: Option<Resolve>,
     /// The addresses and weights by source: each name, the stream, and the servers in memory.
     found: Mutex<Vec<Vec<(SocketAddr, u32)>>>,
 }
 
 impl Discovery {
     pub(super) fn new(router: Router, datacenter: Arc<str>, names: Vec<String>, looks_up: bool) -> Self {
-        Self { found: Mutex::new(vec![Vec::new(); names.len() + 2]), router, datacenter, names, looks_up }
+        Self {
+            resolve: looks_up.then_some(ask_system),
+            found: Mutex::new(vec![Vec::new(); names.len() + 2]),
+            router,
+            datacenter,
+            names,
+        }
     }
 
     /// Gives each server in memory an address whose port is its position, from 1.
@@ -52,12 +69,13 @@ impl Discovery {
     /// Finds the first servers.
     ///
     /// # Errors
-    /// A name has no port, or no name has an address and no stream has an item. A name that cannot be found now is no error beside others that can.
-    pub(super) async fn start(&self, lists: Option<&mut Lists>) -> Result<(), BuildError> {
+    /// A name has no port, or no name has an address and no stream has an item. A name that cannot be found now is no error beside others that
+    /// can, or if the client `may_be_empty`.
+    pub(super) async fn start(&self, lists: Option<&mut Lists>, may_be_empty: bool) -> Result<(), BuildError> {
         let mut failures = self.look_up().await;
         if let Some(malformed) = failures.iter().position(|(_, error)| error.kind() == io::ErrorKind::InvalidInput) {
             failures.swap(0, malformed);
-        } else if !self.is_empty() {
+        } else if !self.is_empty() || may_be_empty && !self.names.is_empty() {
             return Ok(());
         } else if let Some(lists) = lists
             && let Ok(Some(list)) = timeout(DIAL_TIMEOUT, lists.next()).await
@@ -74,11 +92,14 @@ impl Discovery {
     /// Follows the sources for as long as they can change. A name that cannot be found, and a stream that has ended, keep their last addresses.
     pub(super) async fn follow(&self, lists: Option<Lists>) {
         let names = async {
-            while self.looks_up && self.names.iter().any(|name| Target::parse(name).is_ok_and(Target::is_looked_up)) {
-                sleep(LOOKUP_INTERVAL).await;
+            while self.resolve.is_some()
+                && self.names.iter().any(|name| Target::parse(name).is_ok_and(Target::is_looked_up))
+            {
+                let _either = timeout(LOOKUP_INTERVAL - LOOKUP_PAUSE, self.router.until_unreachable()).await;
                 for (name, error) in self.look_up().await {
                     tracing::warn!(name, %error, "the name of a server cannot be looked up");
                 }
+                sleep(LOOKUP_PAUSE).await;
             }
         };
         let stream = async {
@@ -93,7 +114,7 @@ impl Discovery {
     /// Looks up all names at the same time, and returns those that fail.
     async fn look_up(&self) -> Vec<(String, io::Error)> {
         let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
-            addresses_of(name, source, self.looks_up)
+            addresses_of(self.resolve, name, source)
                 .await
                 .map(|addresses| self.replace(source, unweighted(addresses)))
                 .err()
@@ -115,7 +136,8 @@ impl Discovery {
         for (source, list) in found.iter().enumerate() {
             for &(address, weight) in list {
                 weights.entry(address).or_insert_with(|| {
-                    servers.push(ServerMeta::at(&self.datacenter, &self.name_of(source, address), address));
+                    let server = ServerMeta::at(&self.datacenter, &self.name_of(source, address), address);
+                    servers.push(ServerMeta { id: identity(&server), ..server });
                     weight
                 });
             }
@@ -135,30 +157,97 @@ impl Discovery {
     }
 }
 
+/// Returns what all clients know a server by, however they spell it: its address or, if that is made up, its name without a scheme.
+fn identity(ServerMeta { address, short_name, .. }: &ServerMeta) -> String {
+    match Target::of_name(short_name) {
+        _ if !address.ip().is_unspecified() => SocketAddr::new(address.ip().to_canonical(), address.port()).to_string(),
+        Ok(target) => target.host_and_port(),
+        Err(_) => short_name.clone(),
+    }
+}
+
 pub(super) fn unweighted(addresses: Vec<SocketAddr>) -> Vec<(SocketAddr, u32)> {
     addresses.into_iter().map(|address| (address, 1)).collect()
 }
 
-/// Cuts a list to the router's limit. Each client keeps another subset, which changes little from list to list.
+/// Puts those servers of a long list first that this client uses for calls without a key. Each client has another subset, which changes
+/// little from list to list.
+///
+/// This is priority sampling: a server's priority is its weight divided by a random fraction. A chosen server that is lighter than the
+/// first priority which was left out also stands for those that were left out, and gets that priority as its weight.
 pub(super) fn subset(mut list: Vec<(SocketAddr, u32)>, of_client: &RandomState) -> Vec<(SocketAddr, u32)> {
+    let mut known = BTreeSet::new();
+    list.retain(|(address, _)| known.insert(*address));
     if list.len() > SERVERS_MAX {
-        list.sort_by_cached_key(|(address, weight)| (*weight == 0, of_client.hash_one(address)));
-        list.truncate(SERVERS_MAX);
+        let priority = |(address, weight): &(SocketAddr, u32)| {
+            let random = of_client.hash_one(address);
+            ((u128::from(*weight) << 64) / u128::from(random.max(1)), !random)
+        };
+        list.sort_by_cached_key(|server| Reverse(priority(server)));
+        let least = u32::try_from(priority(&list[SERVERS_MAX]).0).unwrap_or(u32::MAX);
+        list[..SERVERS_MAX].iter_mut().for_each(|(_, weight)| *weight = least.max(*weight));
     }
     list
 }
 
+fn ask_system(name: String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+    Box::pin(async { Ok(lookup_host(name).await?.collect()) })
+}
+
 /// Returns the addresses of the name at `position` in the list.
-async fn addresses_of(name: &str, position: usize, looks_up: bool) -> io::Result<Vec<SocketAddr>> {
+async fn addresses_of(resolve: Option<Resolve>, name: &str, position: usize) -> io::Result<Vec<SocketAddr>> {
     let target = Target::parse(name)?;
-    if target.scheme == Scheme::Unix || !looks_up && target.is_looked_up() {
+    if target.scheme == Scheme::Unix || resolve.is_none() && target.is_looked_up() {
         // The router tells servers apart by their addresses. This one is never dialled, and errors show the name in its place.
         let port = u16::try_from(position + 1).map_err(io::Error::other)?;
         return Ok(vec![([0, 0, 0, 0], port).into()]);
     }
-    let addresses: Vec<_> = timeout(DIAL_TIMEOUT, lookup_host(target.host_and_port())).await??.collect();
+    let addresses = timeout(DIAL_TIMEOUT, resolve.unwrap_or(ask_system)(target.host_and_port())).await??;
     if addresses.iter().any(|address| address.port() == 0) {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "no server has port 0"));
     }
     Ok(addresses)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use proconsul_router::{Destination, Directory, Order, Outgoing, Policy, RouterOptions};
+
+    use super::{super::connector::Connector, *};
+
+    thread_local! {
+        /// Port of the name's only address, and the number of look-ups.
+        static RECORD: Cell<(Option<u16>, u32)> = const { Cell::new((None, 0)) };
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_name_may_be_unknown_at_first_and_is_looked_up_again_at_a_limited_rate_when_its_address_fails() {
+        let refuse = Box::new(|_, _| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }) as _);
+        let connector = Connector { open: Some(refuse), dialler: Arc::default() };
+        let directory = Directory::new("dc1", "", Order::Balanced, 1);
+        let router = Router::with_policy(directory, connector, RouterOptions::default(), Policy::SERVICE);
+        let resolve: Resolve = |_| {
+            let (port, lookups) = RECORD.get();
+            RECORD.set((port, lookups + 1));
+            Box::pin(async move { Ok(vec![([127, 0, 0, 1], port.ok_or(io::ErrorKind::NotFound)?).into()]) })
+        };
+        let discovery = Discovery {
+            resolve: Some(resolve),
+            ..Discovery::new(router.clone(), "dc1".into(), vec!["shop.test:1".into()], true)
+        };
+        discovery.start(None, false).await.unwrap_err();
+        discovery.start(None, true).await.unwrap();
+        tokio::spawn(async move { discovery.follow(None).await });
+
+        for port in [1, 2] {
+            RECORD.set((Some(port), 0));
+            let call = router.call(Destination::Datacenter("dc1"), Outgoing::default());
+            timeout(LOOKUP_PAUSE * 2, call).await.expect_err("the call is held");
+            assert_eq!(router.view()[0].address.map(|address| address.port()), Some(port));
+            assert!(RECORD.get().1 <= 3);
+            sleep(LOOKUP_PAUSE * 3).await;
+        }
+    }
 }

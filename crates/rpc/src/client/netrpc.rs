@@ -32,6 +32,8 @@ pub(super) struct Head {
     pub(super) is_repeatable: bool,
     pub(super) has_streams: bool,
     pub(super) query: Option<QueryKind>,
+    /// Index of the value that a watch has yielded last.
+    pub(super) seen_index: u64,
 }
 
 /// A query of a watch.
@@ -50,7 +52,7 @@ pub(super) enum Returned {
 impl Head {
     /// Returns the head of a call by name.
     pub(super) fn plain(method: &'static str, is_repeatable: bool) -> Self {
-        Self { method, codec: Codec::Consul, is_repeatable, has_streams: false, query: None }
+        Self { method, codec: Codec::Consul, is_repeatable, has_streams: false, query: None, seen_index: 0 }
     }
 
     /// Returns the head of a generated client's call.
@@ -148,8 +150,9 @@ impl Servers {
         let Head { method, is_repeatable: repeatable, query, .. } = head;
         let waits = query.is_some();
         let mut extras = RequestExtras::default();
-        let timeout =
-            options.check(if waits { Some(query_timeout()) } else { self.timeout }).map_err(CallError::NotRun)?;
+        let timeout = options
+            .check(if waits { Some(query_timeout()) } else { self.timeout.of(&options) })
+            .map_err(CallError::NotRun)?;
         extras.header =
             Extras { token: self.token(&options), metadata: std::mem::take(&mut options.metadata), ..extras.header };
         loop {
@@ -162,6 +165,7 @@ impl Servers {
             sending.key = options.key;
             // A blocking query stays with one server.
             sending.is_sticky = waits;
+            sending.seen_index = head.seen_index;
             sending.extras = Some(&extras);
             let to = Destination::Datacenter(&self.datacenter);
             let result = if head.has_streams {

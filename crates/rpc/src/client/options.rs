@@ -24,11 +24,41 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(3 * 365 * 24 * 3600);
 pub struct CallOptions {
     timeout: Option<Duration>,
     deadline: Option<Instant>,
-    /// The deadline of the handler that makes the call. It only shortens other limits.
-    inherited: Option<Instant>,
+    /// The deadline of the handler that makes the call, and what it limits. It only shortens other limits.
+    inherited: Option<(Instant, DeadlineInheritance)>,
+    /// End of the client's timeout, for a call that may wait in its layers.
+    response_deadline: Option<Instant>,
     pub(super) token: Option<Arc<Secret>>,
     pub(super) key: Option<u64>,
     pub(super) metadata: Vec<(String, String)>,
+}
+
+/// What the deadline of a handler's call means for the calls that this handler awaits. They are cancelled with the handler in any case.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DeadlineInheritance {
+    /// It does not apply to them.
+    Off,
+    /// It limits the wait for their responses, so a stream that outlives the handler goes on. Of gRPC servers, only those of this crate
+    /// learn of the deadline, because any other would end a stream at it.
+    #[default]
+    UntilResponse,
+    /// It limits them with their streams, and every gRPC server learns of it.
+    WholeCall,
+}
+
+/// A client's limit on the wait for a response.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ClientTimeout {
+    pub(super) limit: Option<Duration>,
+    /// A call's own deadline replaces the limit. Otherwise the shorter of the two counts.
+    pub(super) is_default: bool,
+}
+
+impl ClientTimeout {
+    pub(super) fn of(self, options: &CallOptions) -> Option<Duration> {
+        self.limit.filter(|_| !self.is_default || options.deadline.is_none())
+    }
 }
 
 impl CallOptions {
@@ -37,7 +67,7 @@ impl CallOptions {
         Self::default()
     }
 
-    /// Limits the time of each call, with its attempts and its streams, in place of the client's timeout. A watch has no time limit.
+    /// Limits the time of each call, with its attempts and its streams. Of several limits, the shortest counts. A watch has no time limit.
     ///
     /// ```
     /// let options = proconsul_rpc::CallOptions::new().timeout(std::time::Duration::from_secs(2));
@@ -87,10 +117,10 @@ impl CallOptions {
         self
     }
 
-    /// Returns these options with those that `later` sets. A deadline can only become earlier.
+    /// Returns these options with those that `later` sets. A time limit can only become shorter.
     pub(super) fn and(self, later: Self) -> Self {
         let merged = Self {
-            timeout: later.timeout.or(self.timeout),
+            timeout: earlier(later.timeout, self.timeout),
             deadline: earlier(later.deadline, self.deadline),
             token: later.token.or(self.token),
             key: later.key.or(self.key),
@@ -106,21 +136,32 @@ impl CallOptions {
     }
 
     pub(super) fn without_time_limits(self) -> Self {
-        Self { timeout: None, deadline: None, inherited: None, ..self }
+        Self { timeout: None, deadline: None, inherited: None, response_deadline: None, ..self }
     }
 
-    /// Returns the deadline without the inherited one. It limits a stream after its opening: a stream that the handler still holds at its own
-    /// deadline is dropped with that handler, and one that has outlived it goes on.
+    /// Starts the client's timeout.
+    pub(super) fn limit_response(&mut self, limit: Option<Duration>) {
+        self.response_deadline = limit.map(|limit| Instant::now() + limit.min(TIMEOUT_MAX));
+    }
+
+    /// Returns the deadline that also limits a stream after its opening. A stream that a handler still holds at its own deadline is dropped
+    /// with that handler, and one that has outlived it goes on.
     pub(super) fn own_deadline(&self) -> Option<Instant> {
-        self.deadline
+        earlier(self.deadline, self.inherited(DeadlineInheritance::WholeCall))
     }
 
+    /// Returns the inherited deadline, if it is of this kind.
+    pub(super) fn inherited(&self, kind: DeadlineInheritance) -> Option<Instant> {
+        self.inherited.filter(|(_, inheritance)| *inheritance == kind).map(|(deadline, _)| deadline)
+    }
+
+    /// Returns the end of the wait for a response.
     pub(super) fn ends_at(&self) -> Option<Instant> {
-        earlier(self.deadline, self.inherited)
+        earlier(earlier(self.deadline, self.response_deadline), self.inherited.map(|(deadline, _)| deadline))
     }
 
-    /// Checks the options, and returns the time that the call has left. `default` holds for a call without a deadline of its own.
-    pub(super) fn check(&self, default: Option<Duration>) -> Result<Option<Duration>> {
+    /// Checks the options, and returns the time that is left for the response, within the client's `limit`.
+    pub(super) fn check(&self, limit: Option<Duration>) -> Result<Option<Duration>> {
         if self.token.as_ref().is_some_and(|token| !is_sendable(token.reveal())) {
             return Err(BuildError::Token.into());
         }
@@ -139,7 +180,7 @@ impl CallOptions {
         if left == Some(Duration::ZERO) {
             return Err(DeadlinePassed.into());
         }
-        Ok(earlier(left, default.filter(|_| self.deadline.is_none())))
+        Ok(earlier(left, limit))
     }
 }
 
@@ -188,7 +229,9 @@ impl Client {
     /// ```
     #[must_use]
     pub fn with_options(&self, options: CallOptions) -> Self {
-        Self(Arc::clone(&self.0), Some(Arc::new(self.1.as_deref().cloned().unwrap_or_default().and(options))))
+        let mut earlier = self.1.as_deref().cloned().unwrap_or_default();
+        earlier.timeout.take_if(|_| options.timeout.is_some() && self.0.servers.replaces_timeouts);
+        Self(Arc::clone(&self.0), Some(Arc::new(earlier.and(options))))
     }
 
     /// Replaces the [token](crate::ClientBuilder::token) of this client and of all its clones, from their next call on. That includes
@@ -211,7 +254,9 @@ impl Client {
     /// Returns the options of a call that begins now.
     pub(super) fn options(&self) -> CallOptions {
         let mut options = self.1.as_deref().map_or_else(CallOptions::default, |own| own.clone().begun());
-        options.inherited = inherited::deadline();
+        let inheritance = self.0.servers.inheritance;
+        options.inherited =
+            inherited::deadline().filter(|_| inheritance != DeadlineInheritance::Off).map(|at| (at, inheritance));
         options
     }
 }

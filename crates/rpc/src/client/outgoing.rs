@@ -1,6 +1,8 @@
 //! A call of either RPC system, as the layers of a client see it.
 use std::{
     fmt,
+    future::poll_fn,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
@@ -120,13 +122,20 @@ impl Outgoing {
         Self { options: self.options.and(options.begun()), ..self }
     }
 
-    /// Sends the call through the layers. Its deadline also ends a wait inside them, such as for a permit.
-    pub(super) async fn pass(self, layers: Next<Self>) -> Result<Response, Stopped> {
+    /// Sends the call through the layers, on the client's runtime. Its time limits also end a wait inside them, such as for a permit.
+    pub(super) async fn pass(
+        mut self,
+        layers: Next<Self>,
+        servers: &Servers,
+        limit: Option<Duration>,
+    ) -> Result<Response, Stopped> {
         let passes = self.passes.clone();
+        servers.router.in_runtime(|| self.options.limit_response(limit));
         let deadline = self.options.ends_at();
-        let running = layers.run(self, passes.clone());
+        let mut running = pin!(layers.run(self, passes.clone()));
+        let running = poll_fn(|cx| servers.router.in_runtime(|| running.as_mut().poll(cx)));
         let Some(deadline) = deadline else { return running.await };
-        let result = timeout_at(deadline + DEADLINE_MARGIN, running).await;
+        let result = servers.router.in_runtime(|| timeout_at(deadline + DEADLINE_MARGIN, running)).await;
         result.unwrap_or_else(|_| Err(Stopped { error: DeadlinePassed.into(), passes: passes.close() }))
     }
 
@@ -140,6 +149,7 @@ impl Outgoing {
     ) -> Result<Returned, Failure> {
         let not_run = NotRunPasses::default();
         let aside = Arc::default();
+        let limit = servers.timeout.of(&options).filter(|_| head.query.is_none());
         let call = Self {
             request: Request::NetRpc(head, body.clone(), Arc::clone(&aside)),
             is_repeatable: head.is_repeatable,
@@ -147,7 +157,7 @@ impl Outgoing {
             passes: Passes::default(),
             not_run: not_run.clone(),
         };
-        let result = call.pass(layers).await.map_err(|stopped| Self::judge(stopped, &not_run));
+        let result = call.pass(layers, servers, limit).await.map_err(|stopped| Self::judge(stopped, &not_run));
         let aside = aside.lock().take();
         match (result, aside) {
             (Ok(_), Some(Aside::Stream(opened))) => Ok(Returned::Stream(opened)),

@@ -276,12 +276,15 @@ impl Handler for BehindLayers {
 /// Starts a handler, which finds its context among the request's extensions.
 fn start(
     handler: &dyn Handler,
-    context: Context,
+    mut context: Context,
     mut request: http::Request<Body>,
 ) -> impl Future<Output = Result<http::Response<Body>, Infallible>> + use<> {
-    let deadline = context.deadline;
+    let body_deadline = context.deadline;
+    let deadline =
+        crate::inherited::take_response_deadline(request.headers_mut()).into_iter().chain(body_deadline).min();
+    context.deadline = deadline;
     request.extensions_mut().insert(context);
-    crate::inherited::around_grpc(deadline, handler.call(request))
+    crate::inherited::around_grpc(deadline, body_deadline, handler.call(request))
 }
 
 /// Starts a handler behind the last layer.

@@ -13,15 +13,11 @@ use proconsul_mux::{
 use proconsul_raft::Raft;
 use proconsul_router::{Backoff, Destination, Dialler, ErrorChain, Io, Router};
 use proconsul_types::{GrpcListener, WireText};
-use tokio::time::sleep;
 use tonic::{Status, body::Body};
 use tower_service::Service;
 
 /// Pauses between attempts to connect. They stay short, as no other server can answer.
 const REDIAL: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(1) };
-
-/// Time that a former leader has to answer the calls that it got. One that hangs would hold them until its keepalive fails.
-const FORMER_LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Channels to the present leader.
 pub(crate) struct LeaderChannels {
@@ -86,19 +82,9 @@ impl Leader {
 
 impl Handler for Leader {
     fn call(&self, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
-        let mut leader = self.clone();
-        let answer = Service::call(&mut leader.channel, request);
-        Box::pin(async move {
-            let given_up = async {
-                leader.deposed().await;
-                sleep(FORMER_LEADER_TIMEOUT).await;
-            };
-            let answered = tokio::select! {
-                answered = answer => answered,
-                () = given_up => Err(Status::unavailable("the leader was lost before it answered")),
-            };
-            Ok(answered.map_or_else(Status::into_http, |response| response.map(Body::new)))
-        })
+        // A call is not given up when its leader is deposed: a leader that has only paused would still forward it.
+        let answer = Service::call(&mut self.channel.clone(), request);
+        Box::pin(async move { Ok(answer.await.map_or_else(Status::into_http, |response| response.map(Body::new))) })
     }
 }
 

@@ -3,6 +3,7 @@ mod recipe; // a new method, added as the manual says
 
 use std::{
     collections::VecDeque,
+    net::SocketAddr,
     sync::atomic::{AtomicBool, Ordering::SeqCst},
 };
 
@@ -19,7 +20,8 @@ use proconsul_structs::{
     methods,
     query::QueryOptions,
 };
-use tokio::time::Instant;
+use proconsul_types::WireText;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
 use crate::sole_log::SoleLog;
@@ -40,8 +42,9 @@ impl Servers for Script {
             Destination::Datacenter(name) => name.to_owned(),
             Destination::Server { address, .. } => address.to_string(),
         };
+        let is_silent = self.is_silent.load(SeqCst) && to == LEADER;
         self.called.lock().push((to, call.info.method.name));
-        if self.is_silent.load(SeqCst) {
+        if is_silent {
             return Box::pin(std::future::pending());
         }
         let answer = self.answers.lock().pop_front().unwrap_or_else(|| Ok(call.body.clone()));
@@ -253,18 +256,38 @@ async fn a_costly_read_and_a_large_write_leave_the_turn_and_are_answered_alike()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_waits_for_a_silent_leader_only_until_it_is_deposed() {
-    let mut server = server(false, LEADER);
-    server.others.is_silent.store(true, SeqCst);
-    let role = Arc::clone(&server.role);
-    tokio::spawn(async move {
-        sleep(Duration::from_secs(20)).await;
-        *role.leader.lock() = "10.0.0.2:8300".into();
-    });
-    let began = Instant::now();
-    let lost = timeout(Duration::from_secs(30), server.call::<methods::kvs::Apply>(&write(""))).await.unwrap();
-    assert_eq!((lost, began.elapsed().as_secs()), (Err("rpc error making call: EOF".to_owned()), 21));
-    assert_eq!(server.called(), [to(LEADER, "KVS.Apply")]);
+async fn a_read_at_a_silent_leader_also_asks_its_successor_and_a_write_is_not_given_up() {
+    const SUCCESSOR: &str = "10.0.0.2:8300";
+    for is_read in [true, false] {
+        let mut server = server(false, LEADER);
+        server.others.is_silent.store(true, SeqCst);
+        let role = Arc::clone(&server.role);
+        tokio::spawn(async move {
+            sleep(Duration::from_secs(20)).await;
+            *role.leader.lock() = SUCCESSOR.into();
+        });
+        if is_read {
+            timeout(Duration::from_secs(21), server.call::<methods::kvs::Get>(&read(false))).await.unwrap().unwrap();
+            assert_eq!(server.called(), [to(LEADER, "KVS.Get"), to(SUCCESSOR, "KVS.Get")]);
+        } else {
+            assert!(timeout(Duration::from_secs(59), server.call::<methods::kvs::Apply>(&write(""))).await.is_err());
+            assert_eq!(server.called(), [to(LEADER, "KVS.Apply")]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_the_keyring_is_forwarded_as_a_write() {
+    use proconsul_structs::internal::{KeyringOp, KeyringRequest};
+    type Keyring = methods::internal::KeyringOperation;
+    let forwarder = server(false, LEADER).forward.forwarder.unwrap();
+    for (operation, is_read) in [(KeyringOp::List, true), (KeyringOp::Install, false)] {
+        let body = &to_vec(&KeyringRequest { operation, ..KeyringRequest::default() }).unwrap();
+        let peer = SocketAddr::from(([127, 0, 0, 1], 1));
+        let received = std::time::Instant::now();
+        let info = CallInfo { method: Keyring::ROW, method_index: Keyring::INDEX, peer, received, deadline: None };
+        assert_eq!(forwarder.forwarded(Call { info, body }).is_read(), is_read);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,7 +1,8 @@
 //! Single incidents on the virtual clock: a datacenter that dies, a server that is cut off, an election.
 use proconsul_gossip::MemberChange;
 use proconsul_mux::Route;
-use proconsul_router::{Area, HOLD, NoRoute};
+use proconsul_router::{Area, HOLD, NoRoute, Policy, ServerMeta};
+use proconsul_types::WireText;
 use tokio::{io::AsyncReadExt, task::JoinHandle};
 
 use super::{
@@ -18,6 +19,18 @@ impl Run {
         let router = run.router.clone();
         tokio::spawn(async move { router.run().await });
         run
+    }
+
+    /// Starts the router of a client agent, with its policy.
+    fn agent() -> Self {
+        let network = Run::new(0, None, false).network;
+        let directory = Directory::new("dc1", "own", Order::Balanced, 1).sticky();
+        let router = Router::with_policy(directory, network.clone(), RouterOptions::default(), Policy::CONSUL_AGENT);
+        let server = |node: usize| ServerMeta::at("dc1", NODES[node], address(0, node));
+        router.set_servers("dc1", (0..NODES.len()).map(server).collect());
+        let maintained = router.clone();
+        tokio::spawn(async move { maintained.run().await });
+        Self { network, router }
     }
 
     fn set_dc2(&self, condition: Condition) {
@@ -69,12 +82,12 @@ async fn a_datacenter_that_refuses_connections_fails_at_once_and_serves_the_firs
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_datacenter_fails_at_once_and_is_probed_in_the_background() {
+async fn a_datacenter_whose_dials_time_out_fails_at_once_and_is_probed_in_the_background() {
     for condition in [Condition::Frozen, Condition::CutOff] {
         let run = Run::start(false);
         run.read_at_once(1).await.unwrap();
         run.set_dc2(condition);
-        run.fails(None, HOLD + SEC * 2).await;
+        run.fails(None, SEC * 60).await;
         sleep(SEC * 3).await;
         for number in 0..300 {
             let error = run.fails((number % 2 == 0).then_some(number), MS).await;
@@ -206,8 +219,8 @@ async fn without_a_leader_anywhere_streams_stay_and_checks_become_rare() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_outlasts_a_short_pause_of_its_server_and_is_reported_as_lost_after_a_long_one() {
-    for (seconds, succeeds) in [(6, true), (30, false)] {
+async fn a_write_is_not_given_up_while_its_server_pauses() {
+    for seconds in [6, 30] {
         let run = Run::start(true);
         run.succeeds("dc1", None, SEC).await.unwrap();
         run.network.world().set(address(0, 0), Condition::Frozen);
@@ -215,28 +228,17 @@ async fn a_write_outlasts_a_short_pause_of_its_server_and_is_reported_as_lost_af
             sleep(SEC * seconds).await;
             run.network.world().set(address(0, 0), Condition::Up);
         };
-        let (written, ()) = tokio::join!(timeout(HOLD + SEC * 2, call(&run.router, "dc1", Some(1))), thaw);
-        assert_eq!(written.expect("it ends in time").is_ok(), succeeds);
+        let (written, ()) = tokio::join!(call(&run.router, "dc1", Some(1)), thaw);
+        written.unwrap();
         run.check_writes(&[1]).unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_agent_leaves_a_server_that_reports_a_datacenter_as_down_only_for_a_server_that_reaches_it() {
-    let network = Run::new(0, None, false).network;
-    let directory = Directory::new("dc1", "own", Order::Balanced, 1).sticky();
-    let router = Router::with_policy(
-        directory,
-        network.clone(),
-        RouterOptions::default(),
-        proconsul_router::Policy::CONSUL_AGENT,
-    );
-    let server = |node: usize| proconsul_router::ServerMeta::at("dc1", NODES[node], address(0, node));
-    router.set_servers("dc1", (0..NODES.len()).map(server).collect());
-    let maintained = router.clone();
-    tokio::spawn(async move { maintained.run().await });
+    let Run { network, router } = Run::agent();
     let set_down = |node, is_down: bool| {
-        let refusal = is_down.then_some(proconsul_types::WireText::DATACENTER_NOT_AVAILABLE);
+        let refusal = is_down.then_some(WireText::DATACENTER_NOT_AVAILABLE);
         with_machine(&network, address(0, node), |machine| machine.refusal = refusal);
     };
     (0..NODES.len()).for_each(|node| set_down(node, true));
@@ -247,4 +249,24 @@ async fn an_agent_leaves_a_server_that_reports_a_datacenter_as_down_only_for_a_s
         sleep(SEC * 6).await;
     }
     call(&router, "dc1", None).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times_and_moves_nothing() {
+    let run = Run::agent();
+    let refuse = |node, is_on: bool| {
+        with_machine(&run.network, address(0, node), |machine| {
+            machine.refusal = is_on.then_some(WireText::RATE_LIMITED)
+        });
+    };
+    (0..NODES.len()).for_each(|node| refuse(node, true));
+    for _ in 0..5 {
+        let error = call(&run.router, "dc1", None).await.unwrap_err();
+        assert!(matches!(error, RouteError::Call { attempts: 5..=8, .. }), "{error:?}");
+    }
+    assert_eq!(&*run.router.view()[0].name, "a.dc1");
+
+    refuse(1, false);
+    run.succeeds("dc1", Some(1), HOLD).await.unwrap();
+    assert_eq!(&*run.router.view()[0].name, "b.dc1", "the agent has left a server that another one outdoes");
 }

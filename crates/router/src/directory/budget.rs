@@ -1,8 +1,8 @@
-//! The retry budget: a limit on the repetitions of attempts that may have run, so that retries cannot overload servers.
+//! The retry budget: a limit on the repetitions of attempts that a server has received, so that retries cannot overload servers.
 use std::time::{Duration, Instant};
 
 /// Time after which the retry of a blocking query counts as a success if it is still waiting. Its response may be minutes away.
-pub(crate) const QUERY_ACCEPTED_AFTER: Duration = Duration::from_millis(250);
+pub const QUERY_ACCEPTED_AFTER: Duration = Duration::from_millis(250);
 
 /// Retries that each call earns.
 const RETRIES_PER_CALL: f64 = 0.2;
@@ -18,13 +18,13 @@ const RETRIES_MAX: f64 = 100.0;
 pub struct RetryBudget {
     retries: f64,
     refilled: Option<Instant>,
-    /// Time at which the latest retry succeeded. `None`: it failed, or there was none.
-    succeeded: Option<Instant>,
+    /// Whether the latest retry has succeeded, and when it ended.
+    latest: Option<(bool, Instant)>,
 }
 
 impl Default for RetryBudget {
     fn default() -> Self {
-        Self { retries: RETRIES_FLOOR, refilled: None, succeeded: None }
+        Self { retries: RETRIES_FLOOR, refilled: None, latest: None }
     }
 }
 
@@ -37,13 +37,14 @@ impl RetryBudget {
     /// Takes one retry for a call that began at `began`, and returns false if there is none.
     ///
     /// A server that dies takes all its calls with it, which may be more than the budget. The first of their retries show whether the other
-    /// servers can take them, and the rest follow for as long as retries succeed.
-    pub fn withdraw(&mut self, began: Instant, now: Instant) -> bool {
+    /// servers can take them, and the rest follow for as long as retries succeed. A refusal has cost its server next to nothing, so refused calls
+    /// need not wait for that proof: they go on until a retry fails.
+    pub(crate) fn withdraw(&mut self, was_refused: bool, began: Instant, now: Instant) -> bool {
         let idle = now.saturating_duration_since(self.refilled.replace(now).unwrap_or(now));
         let refilled = self.retries + idle.as_secs_f64() * FLOOR_RETRIES_PER_SECOND;
         self.retries = self.retries.max(refilled.min(RETRIES_FLOOR));
         if self.retries < 1.0 {
-            return self.succeeded.is_some_and(|succeeded| succeeded > began);
+            return self.latest.map_or(was_refused, |(has_succeeded, at)| has_succeeded && (was_refused || at > began));
         }
         self.retries -= 1.0;
         true
@@ -51,7 +52,7 @@ impl RetryBudget {
 
     /// Learns the result of a retry.
     pub fn retried(&mut self, has_succeeded: bool, now: Instant) {
-        self.succeeded = has_succeeded.then_some(now);
+        self.latest = Some((has_succeeded, now));
     }
 }
 
@@ -62,7 +63,7 @@ mod tests {
     #[test]
     fn retries_are_a_fifth_of_the_calls_and_a_floor_unless_they_succeed() {
         let began = Instant::now();
-        let granted = |budget: &mut RetryBudget, now| (0..1000).filter(|_| budget.withdraw(began, now)).count();
+        let granted = |budget: &mut RetryBudget, now| (0..1000).filter(|_| budget.withdraw(false, began, now)).count();
         let mut budget = RetryBudget::default();
         (0..102).for_each(|_| budget.deposit());
         assert_eq!(granted(&mut budget, began), 30);
@@ -70,8 +71,10 @@ mod tests {
         assert_eq!(granted(&mut budget, later), 10);
         budget.retried(true, later);
         assert_eq!(granted(&mut budget, later), 1000);
-        assert!(!budget.withdraw(later, later), "an earlier success says nothing about a new call");
+        assert!(!budget.withdraw(false, later, later), "an earlier success says nothing about a new call");
+        assert!(budget.withdraw(true, later, later));
         budget.retried(false, later);
+        assert!(!budget.withdraw(true, began, later));
         assert_eq!(granted(&mut budget, later), 0);
     }
 }

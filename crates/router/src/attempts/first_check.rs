@@ -1,7 +1,7 @@
-//! The timer of an attempt's first look, which the attempts of a thread share.
+//! The timer of an attempt's first check of its liveness, which the attempts of a thread share.
 //!
-//! Nearly every attempt ends long before anyone has to look at it, and a timer for each would cost more than the rest of the engine. An early
-//! look does no harm. So an attempt joins the alarm that an earlier attempt has set, provided that it rings before the deadline.
+//! Nearly every attempt ends long before anyone has to check it, and a timer for each would cost more than the rest of the engine. An early
+//! check does no harm. So an attempt joins the alarm that an earlier attempt has set, provided that it rings before the deadline.
 use std::{
     cell::RefCell,
     pin::Pin,
@@ -64,12 +64,12 @@ impl Wake for Alarm {
 }
 
 /// Resolves within [`SILENCE`], and no later than the deadline.
-pub(super) struct FirstLook {
+pub(super) struct FirstCheck {
     alarm: Arc<Alarm>,
     key: Option<usize>,
 }
 
-impl FirstLook {
+impl FirstCheck {
     pub(super) fn new(now: Instant, deadline: Option<Instant>) -> Self {
         let runtime = Handle::current().id();
         let fits =
@@ -86,7 +86,7 @@ impl FirstLook {
     }
 }
 
-impl Future for FirstLook {
+impl Future for FirstCheck {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
@@ -100,7 +100,7 @@ impl Future for FirstLook {
     }
 }
 
-impl Drop for FirstLook {
+impl Drop for FirstCheck {
     fn drop(&mut self) {
         // The waker is dropped after the lock.
         let _waker = self.alarm.waiting.lock().as_mut().zip(self.key).map(|(waiting, key)| waiting.wakers.remove(key));
@@ -117,11 +117,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn attempts_share_an_alarm_that_rings_before_their_deadlines() {
         let began = now();
-        let first = FirstLook::new(began, None);
+        let first = FirstCheck::new(began, None);
         sleep(SILENCE / 5).await;
-        let second = FirstLook::new(now(), Some(now() + SILENCE));
+        let second = FirstCheck::new(now(), Some(now() + SILENCE));
         assert!(Arc::ptr_eq(&first.alarm, &second.alarm) && first.now_or_never().is_none());
-        timeout(SILENCE / 5, FirstLook::new(now(), Some(now() + SILENCE / 5))).await.unwrap();
+        timeout(SILENCE / 5, FirstCheck::new(now(), Some(now() + SILENCE / 5))).await.unwrap();
         second.await;
         assert_eq!(now() - began, SILENCE);
     }
@@ -131,8 +131,8 @@ mod tests {
         let runtime =
             || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         let idle = runtime();
-        let alarm = idle.block_on(async { Arc::downgrade(&FirstLook::new(now(), None).alarm) });
-        runtime().block_on(async { timeout(SILENCE * 2, FirstLook::new(now(), None)).await.unwrap() });
+        let alarm = idle.block_on(async { Arc::downgrade(&FirstCheck::new(now(), None).alarm) });
+        runtime().block_on(async { timeout(SILENCE * 2, FirstCheck::new(now(), None)).await.unwrap() });
         drop(idle);
         assert!(alarm.upgrade().is_none());
     }

@@ -56,7 +56,7 @@ pub enum BreakerChange {
 }
 
 /// Latency, load and failures of a server, and whether it is left out because of these failures.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Health {
     /// Smoothed latency in seconds.
     latency: f64,
@@ -73,20 +73,9 @@ pub(crate) struct Health {
     failing: Option<Failing>,
     breaker: Option<Breaker>,
     /// Calls so far, raised to the counts of other servers.
-    calls: u64,
-    suspicion: Suspicion,
-    /// Begin of the silence for which an attempt has failed, if the server has not responded since.
-    pub(crate) frozen_since: Option<Instant>,
-}
-
-/// What the attempts in flight have seen since the server's last response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Suspicion {
-    None,
+    pub(crate) calls: u64,
     /// A pong or a dial is overdue.
-    Suspected,
-    /// The silence has lasted for seconds.
-    Confirmed,
+    pub(crate) is_suspected: bool,
 }
 
 /// An unbroken series of failures.
@@ -116,22 +105,6 @@ struct Breaker {
 }
 
 impl Health {
-    pub(crate) fn new() -> Self {
-        Self {
-            latency: 0.0,
-            measured: None,
-            in_flight: 0,
-            busy_since: None,
-            failures: 0,
-            answered: None,
-            failing: None,
-            breaker: None,
-            calls: 0,
-            suspicion: Suspicion::None,
-            frozen_since: None,
-        }
-    }
-
     /// Returns whether an ordinary call may go to the server.
     pub(crate) fn is_usable(&self, now: Instant) -> bool {
         self.breaker.is_none_or(|breaker| breaker.trial_at + breaker.pause <= now)
@@ -149,36 +122,16 @@ impl Health {
     /// Returns true if a call to the server would only wait for a timeout. Gossip's verdict (`has_failed`) needs one failed attempt to
     /// confirm it, because gossip's packets may be lost where the server port is reachable.
     pub(crate) fn is_silent(&self, has_failed: bool) -> bool {
-        self.suspicion == Suspicion::Confirmed
-            || has_failed && self.is_suspected()
+        has_failed && self.is_suspected
             || self.failing.is_some_and(|failing| !failing.is_refused && (has_failed || failing.is_long()))
-    }
-
-    pub(crate) fn is_suspected(&self) -> bool {
-        self.suspicion != Suspicion::None
     }
 
     /// Leaves the server out until it responds, without counting a failure. Returns true if it was not left out before.
     pub(crate) fn suspect(&mut self, now: Instant) -> bool {
         let is_new = !self.is_left_out();
-        if !self.is_suspected() {
-            self.suspicion = Suspicion::Suspected;
-        }
+        self.is_suspected = true;
         self.leave_out(false, now);
         is_new
-    }
-
-    pub(crate) fn confirm_suspicion(&mut self) {
-        if self.is_suspected() {
-            self.suspicion = Suspicion::Confirmed;
-        }
-    }
-
-    /// Records the length of the silence for which the attempt that was just reported has failed.
-    pub(crate) fn frozen_for(&mut self, silence: Duration, now: Instant) {
-        if self.failing.is_some() {
-            self.frozen_since = self.frozen_since.or(now.checked_sub(silence));
-        }
     }
 
     /// Learns from a call that has timed out, so that a server whose handlers hang loses its share.
@@ -192,15 +145,13 @@ impl Health {
     pub(crate) fn refused(&mut self) {
         if let Some(failing) = &mut self.failing {
             failing.is_refused = true;
-            self.suspicion = Suspicion::None;
-            self.frozen_since = None;
+            self.is_suspected = false;
         }
     }
 
     /// Lets calls try a silent server again, because gossip has heard from it.
     pub(crate) fn forget_silence(&mut self) {
-        self.suspicion = Suspicion::None;
-        self.frozen_since = None;
+        self.is_suspected = false;
         self.failing = None;
     }
 
@@ -291,8 +242,12 @@ impl Health {
         self.measured = Some(now);
     }
 
+    pub(crate) fn latency(&self, now: Instant) -> Duration {
+        Duration::try_from_secs_f64(self.latency_seconds(now)).unwrap_or_default()
+    }
+
     /// Smoothed latency in seconds. It shrinks while there are no answers, so that a slow server is tried again.
-    pub(crate) fn latency_seconds(&self, now: Instant) -> f64 {
+    fn latency_seconds(&self, now: Instant) -> f64 {
         let since = self.measured.map_or(Duration::ZERO, |measured| now.saturating_duration_since(measured));
         match since.checked_sub(LATENCY_MEMORY) {
             Some(idle) => self.latency * fading(idle),
@@ -335,11 +290,6 @@ impl Health {
     pub(crate) fn catch_up(&mut self, calls: u64) {
         self.calls = self.calls.max(calls.saturating_sub(CATCH_UP_MAX));
     }
-
-    /// Calls so far.
-    pub(crate) fn calls(&self) -> u64 {
-        self.calls
-    }
 }
 
 /// Share of a latency's weight that is left after this time.
@@ -363,7 +313,7 @@ mod tests {
 
     #[test]
     fn failures_in_a_row_leave_a_server_out_until_a_trial_succeeds() {
-        let (mut health, now) = (Health::new(), Instant::now());
+        let (mut health, now) = (Health::default(), Instant::now());
         for outcome in [Outcome::Failed, Outcome::Failed, Outcome::Answered(MS), Outcome::Failed, Outcome::Failed] {
             call(&mut health, outcome, now);
             assert!(!health.is_left_out(), "{outcome:?}");
@@ -379,7 +329,7 @@ mod tests {
 
     #[test]
     fn an_ordinary_call_is_the_trial_where_nobody_pings() {
-        let (mut health, now) = (Health::new(), Instant::now());
+        let (mut health, now) = (Health::default(), Instant::now());
         call(&mut health, Outcome::Frozen, now);
         assert!(!health.is_usable(now + SEC));
         assert!(health.is_usable(now + SEC * 2));
@@ -390,7 +340,7 @@ mod tests {
 
     #[test]
     fn many_calls_that_fail_at_once_count_as_one_trial() {
-        let (mut health, now) = (Health::new(), Instant::now());
+        let (mut health, now) = (Health::default(), Instant::now());
         for _ in 0..100 {
             health.begin(now);
         }
@@ -402,7 +352,7 @@ mod tests {
 
     #[test]
     fn a_call_that_began_before_the_last_answer_tells_nothing_new() {
-        let (mut health, now) = (Health::new(), Instant::now());
+        let (mut health, now) = (Health::default(), Instant::now());
         call(&mut health, Outcome::Answered(MS), now + SEC);
         health.end(Outcome::Frozen, now, false, now + SEC * 2);
         assert!(!health.is_left_out() && health.failures == 0);
@@ -410,7 +360,7 @@ mod tests {
 
     #[test]
     fn latency_follows_the_answers_and_fades_without_them() {
-        let (mut health, mut now) = (Health::new(), Instant::now());
+        let (mut health, mut now) = (Health::default(), Instant::now());
         for _ in 0..50 {
             now += MS * 100;
             call(&mut health, Outcome::Answered(MS * 100), now);
@@ -424,13 +374,13 @@ mod tests {
     #[test]
     fn the_faster_server_is_better_until_it_has_much_more_to_do() {
         let now = Instant::now();
-        let (mut fast, mut slow) = (Health::new(), Health::new());
+        let (mut fast, mut slow) = (Health::default(), Health::default());
         call(&mut fast, Outcome::Answered(MS * 10), now);
         call(&mut slow, Outcome::Answered(MS * 100), now);
         assert!(fast.is_better_than(&slow, now) && !slow.is_better_than(&fast, now));
         fast.in_flight = 12;
         assert!(slow.is_better_than(&fast, now));
-        let mut other = Health::new();
+        let mut other = Health::default();
         call(&mut other, Outcome::Answered(MS * 15), now);
         assert!(other.is_better_than(&fast, now), "of two alike, the one with fewer calls in flight");
     }

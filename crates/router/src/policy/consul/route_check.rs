@@ -5,11 +5,9 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use proconsul_types::WireText;
 use tokio::time::sleep;
 
-use super::{Inner, Outgoing, SendError, SendOptions, exchange::NetRpcCall, now};
-use crate::{Area, Cause, Peer};
+use crate::{Area, Cause, Outgoing, Peer, SendError, liveness::now, router::Inner, transport::NetRpcCall};
 
 /// A blocking query that has not failed after this time is waiting in its datacenter.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -18,7 +16,7 @@ const CHECK_PAUSE: Duration = Duration::from_secs(4);
 
 /// The read that is being checked. There is one at a time.
 #[derive(Default)]
-pub(super) struct RouteChecks(Mutex<State>);
+pub(crate) struct RouteChecks(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -34,15 +32,10 @@ struct FailedRead {
 }
 
 impl Inner {
-    /// Returns true if this failure leads to a check, and so does not move the agent by itself.
-    pub(super) fn checks_route(&self, is_repeatable: bool, cause: &Cause) -> bool {
-        self.policy.is_agent
-            && is_repeatable
-            && matches!(cause, Cause::Answered(text) if *text == WireText::DATACENTER_NOT_AVAILABLE)
-    }
-
-    pub(super) fn ask_for_route_check(&self, call: &Outgoing<'_>, error: &SendError) {
-        let Some(server) = error.server.as_ref().filter(|_| self.checks_route(call.repeatable, &error.cause)) else {
+    pub(crate) fn ask_for_route_check(&self, call: &Outgoing<'_>, error: &SendError) {
+        let Some(server) =
+            error.server.as_ref().filter(|_| call.repeatable && self.policy.checks_route_after(&error.cause))
+        else {
             return;
         };
         let mut state = self.route_checks.0.lock();
@@ -56,7 +49,7 @@ impl Inner {
         }
     }
 
-    pub(super) fn due_route_check(&self) -> Option<impl Future<Output = ()>> {
+    pub(crate) fn due_route_check(&self) -> Option<impl Future<Output = ()>> {
         let read = self.route_checks.0.lock().due.take()?;
         Some(async move {
             if !self.move_to_route(&read).await {
@@ -72,7 +65,7 @@ impl Inner {
         // The agent's own server comes first, and keeps its place if it reaches the datacenter again.
         for id in servers {
             let Some(pick) = self.directory.lock().pick_server(&server.datacenter, id, now()) else { continue };
-            let result = self.probe(&pick, &NetRpcCall { call, options: SendOptions::default() }).await;
+            let result = self.probe(&pick, &call, &NetRpcCall { call, extras: None }).await;
             if result.is_ok() || *waits && matches!(result, Err(Cause::TimedOut(_))) {
                 self.directory.lock().prefer(&pick);
                 return true;

@@ -2,14 +2,15 @@
 
 /// The policy that chooses among the healthy servers, for each call of both RPC systems.
 ///
-/// Under every policy, a call with a key goes to that key's server, and a watch stays with one server.
+/// Under every policy, a call with a key goes to that key's server, and a watch stays with one server. A server whose handlers give errors
+/// that the other servers do not give gets few calls, except under `FirstListed` and with a key.
 ///
 /// A server that leaves a ping unanswered for about half a second is not healthy until it responds. So no policy keeps all writes from a
 /// standby, which must refuse them itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Balance {
-    /// Repeatable calls go by latency and load. The others stay with one server, chosen at random, while it is listed and healthy.
+    /// Repeatable calls go by latency and load. The others stay with one server, chosen at random, until it leaves, fails, is unavailable or refuses.
     #[default]
     StickyWrites,
     /// Every call goes to the better of two random servers, by their latency and their calls in flight.

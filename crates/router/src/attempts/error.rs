@@ -62,7 +62,7 @@ impl From<SendError> for RouteError {
 }
 
 impl RouteError {
-    /// Converts the error of [`Router::open`](super::Router::open) for a [`Dialler`](crate::Dialler). `server` is what was to be reached.
+    /// Converts the error of [`Router::open`](crate::Router::open) for a [`Dialler`](crate::Dialler). `server` is what was to be reached.
     pub fn into_dial_error(self, server: String) -> DialError {
         let cause = DialCause::Io(io::Error::other(ErrorChain(&self).to_string()));
         DialError { server, step: Step::Connect, cause }

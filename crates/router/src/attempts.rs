@@ -1,0 +1,356 @@
+//! The attempts of one call. [`Attempts`] alone decides whether a failed attempt is followed by another, and the [`Driver`] does it.
+mod attempt; // one attempt at a listed server
+mod dial_pause; // the pause between dials, which all calls to a server share
+mod driver; // starts and polls the attempts of a call
+mod error; // errors of calls
+mod first_check; // the timer that attempts share
+mod record; // what the end of an attempt says about its server
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+#[cfg(feature = "grpc")]
+pub(crate) use self::dial_pause::DialPause;
+pub(crate) use self::{attempt::Attempt, dial_pause::DialPauses};
+pub use self::{
+    driver::{Driver, Picker},
+    error::{RouteError, SendError},
+};
+use crate::{Backoff, Cause, Peer, Persistence, Policy, ServerId, policy::Remedy, transport::Fact};
+
+/// Most times that a request which its connection has not read is sent again at once, as after a GOAWAY. Later ones count as failures.
+const RESENDS_MAX: u32 = 2;
+
+/// Rules for the attempts of a call.
+#[derive(Clone, Copy, Debug)]
+pub struct CallRules<'p> {
+    /// What the caller makes of failures.
+    pub policy: &'p Policy,
+    /// The call may be made again although a handler may have run.
+    pub is_repeatable: bool,
+    /// The call is a blocking query.
+    pub waits: bool,
+    /// Whether there are further attempts, and pauses.
+    pub persistence: Persistence,
+    /// Time for which a failing call is held.
+    pub hold: Duration,
+    /// Pauses between rounds of attempts.
+    pub backoff: Backoff,
+    /// Time limit of all attempts together. A blocking query has it anew at each attempt.
+    pub timeout: Option<Duration>,
+}
+
+/// An attempt that has failed, or has found no server.
+#[derive(Debug)]
+pub struct FailedAttempt {
+    pub(crate) cause: Cause,
+    pub(crate) server: Option<(ServerId, Arc<Peer>)>,
+    /// The request was handed to a connection. The cause says what became of it there.
+    pub(crate) was_sent: bool,
+}
+
+/// The attempts of one call so far. Pure: the caller passes the time and the random numbers.
+#[derive(Debug)]
+pub(crate) struct Attempts {
+    /// Servers that have failed the call in this round. They are asked last.
+    pub(crate) tried: Vec<ServerId>,
+    /// Servers that get no attempt for now: they lag, or have failed a second attempt.
+    pub(crate) excluded: Vec<ServerId>,
+    /// Suspected servers at which an attempt is in flight.
+    pub(crate) busy: Vec<ServerId>,
+    /// Servers that have refused the call. That counts against them if another server accepts it.
+    pub(crate) refusing: Vec<ServerId>,
+    /// Attempts so far, without those that were steered elsewhere or resent.
+    pub(crate) made: u32,
+    pub(crate) in_flight: u32,
+    /// Failed attempts that may have run.
+    sent: u32,
+    resends: u32,
+    refusals: u32,
+    pauses: u32,
+    /// Attempts that have failed beside a suspected one.
+    failed_seconds: u32,
+    /// Start of the call, or end of its latest pause.
+    round_began: Instant,
+    attempted_at: Instant,
+    /// Time from which the hold time counts. `None`: no attempt has failed.
+    held_since: Option<Instant>,
+    /// The latest failure that the next attempt has to pay the retry budget for.
+    unpaid: Option<Fact>,
+    /// The latest failure, which explains a call that then times out before it is sent.
+    last_cause: Option<Cause>,
+}
+
+/// The best server that remains for a call after a failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Remaining {
+    /// An untried server has the leader that the failed server lacks.
+    WithLeader,
+    /// An untried server is healthy.
+    Healthy,
+    /// An untried server may work.
+    Untried,
+    /// The call has tried every server that may work.
+    Tried,
+    /// The datacenter is down.
+    Nothing,
+}
+
+impl CallRules<'_> {
+    /// Returns true if the call may leave a suspected server, or start a second attempt beside it.
+    pub(crate) fn may_move(&self) -> bool {
+        !self.hold.is_zero() && self.persistence != Persistence::Once
+    }
+
+    /// Returns true if a failed attempt may be followed by another.
+    pub(crate) fn retries(&self) -> bool {
+        !self.hold.is_zero() && matches!(self.persistence, Persistence::Hold | Persistence::EachServerOnce)
+    }
+}
+
+impl From<Cause> for FailedAttempt {
+    fn from(cause: Cause) -> Self {
+        Self { was_sent: !cause.is_unsent(), cause, server: None }
+    }
+}
+
+impl Attempts {
+    /// Returns the state of a call whose first attempt began at this time.
+    fn new(began: Instant) -> Self {
+        Self {
+            tried: Vec::new(),
+            excluded: Vec::new(),
+            busy: Vec::new(),
+            refusing: Vec::new(),
+            made: 1,
+            in_flight: 1,
+            sent: 0,
+            resends: 0,
+            refusals: 0,
+            pauses: 0,
+            failed_seconds: 0,
+            round_began: began,
+            attempted_at: began,
+            held_since: None,
+            unpaid: None,
+            last_cause: None,
+        }
+    }
+
+    /// Returns true if an attempt that begins now adds to the load that this call has put on the servers.
+    pub(crate) fn is_retry(&self) -> bool {
+        self.sent + self.refusals > 0 || self.in_flight > 1
+    }
+
+    /// Notes that this server's reply is older than what the caller has seen.
+    pub(crate) fn lags(&mut self, server: ServerId) {
+        self.excluded.push(server);
+        self.failed_seconds += u32::from(self.in_flight > 1);
+    }
+
+    /// Counts the end of an attempt. Returns false if it was no failure: the attempt was steered away, or has to be sent again.
+    fn ended(&mut self, policy: &Policy, FailedAttempt { cause, server, was_sent }: &FailedAttempt) -> bool {
+        self.in_flight -= 1;
+        let is_unread = *was_sent && cause.is_unsent();
+        if matches!(cause, Cause::Avoided) || is_unread && self.resends < RESENDS_MAX {
+            self.resends += u32::from(!matches!(cause, Cause::Avoided));
+            self.made -= 1;
+            return false;
+        }
+        self.made -= u32::from(matches!(cause, Cause::NoRoute(_)));
+        self.sent += u32::from(*was_sent && policy.fact(cause).may_have_run());
+        self.refusals += u32::from(policy.is_refusal(cause));
+        let server = server.as_ref().map(|(id, _)| *id);
+        self.tried.extend(server.filter(|id| !self.tried.contains(id)));
+        self.refusing
+            .extend(server.filter(|id| (is_unread || policy.is_refusal(cause)) && !self.refusing.contains(id)));
+        if self.in_flight > 0 {
+            self.failed_seconds += 1;
+            self.excluded.extend(server);
+        } else {
+            self.excluded.clear();
+        }
+        true
+    }
+
+    /// Decides what follows the failure of the only attempt in flight. Returns the pause before the next attempt, which is zero if another
+    /// server is asked at once. `None`: the call fails.
+    fn next(
+        &mut self,
+        rules: &CallRules<'_>,
+        cause: &Cause,
+        left: Remaining,
+        now: Instant,
+        random: u64,
+    ) -> Option<Duration> {
+        let CallRules { policy, is_repeatable, waits, hold, .. } = *rules;
+        let fact = policy.fact(cause);
+        let remedy = policy.remedy(cause, self.made, random);
+        // Safety comes before any remedy: a call that is not repeatable runs at most once.
+        if fact.may_have_run() && !is_repeatable || remedy == Remedy::Report {
+            return None;
+        }
+        if policy.dials_each_server && matches!(cause, Cause::Dial(_)) && left <= Remaining::Untried {
+            return Some(Duration::ZERO);
+        }
+        if !rules.retries() || left == Remaining::Nothing {
+            return None;
+        }
+
+        // A blocking query that has waited at a working server since its last failure starts afresh, like the next query of its watch.
+        let attempted_at = std::mem::replace(&mut self.attempted_at, now);
+        if waits && fact != Fact::Unsent && now.saturating_duration_since(attempted_at) > hold.saturating_mul(2) {
+            self.held_since = None;
+            self.pauses = 0;
+            self.refusals = 0;
+        }
+        // A blocking query that the engine itself moves has not failed.
+        if fact != Fact::Unsent && !(waits && matches!(cause, Cause::CutOff | Cause::Unlisted)) {
+            self.unpaid = Some(fact);
+        }
+        self.held_since.get_or_insert(if policy.was_held(cause) && !waits { attempted_at } else { now });
+
+        // The list of tried servers limits the attempts without a pause, so a healthy server gets its turn even after the hold time.
+        let has_other = if policy.is_refusal(cause) {
+            left <= Remaining::Healthy && self.refusals < policy.refusals_before_pause
+        } else {
+            left <= Remaining::Untried && (fact != Fact::Answered || !self.hold_left(rules, now).is_zero())
+        };
+        match remedy {
+            Remedy::PauseOf(pause) => Some(pause),
+            _ if left == Remaining::WithLeader && cause.is_own_lack_of_leader() => Some(Duration::ZERO),
+            Remedy::OtherServer | Remedy::OtherServerOrReport if has_other => Some(Duration::ZERO),
+            _ => self.pause(rules, cause, left, now, random),
+        }
+    }
+
+    /// Ends a round of attempts, and returns the pause before the next round. `None`: the call fails.
+    fn pause(
+        &mut self,
+        rules: &CallRules<'_>,
+        cause: &Cause,
+        left: Remaining,
+        now: Instant,
+        random: u64,
+    ) -> Option<Duration> {
+        let CallRules { policy, hold, persistence, .. } = *rules;
+        let is_refusal = policy.is_refusal(cause);
+        let hold_left = self.hold_left(rules, now);
+        let backoff = policy.refusal_pauses(hold).filter(|_| is_refusal).unwrap_or(rules.backoff);
+        let pause = backoff.pause(self.pauses.saturating_add(1), random).min(hold_left);
+        let is_held = policy.remedy(cause, self.made, random) != Remedy::OtherServerOrReport;
+        let is_over = hold_left.is_zero() || pause == hold_left && !policy.fills_hold;
+        if is_over || !is_held || persistence != Persistence::Hold {
+            return None;
+        }
+        // A refused call asks one server after each pause, and the servers in turn.
+        if !is_refusal || left > Remaining::Healthy {
+            self.tried.clear();
+        }
+        self.pauses = self.pauses.saturating_add(1);
+        self.attempted_at = now + pause;
+        Some(pause)
+    }
+
+    fn hold_left(&self, rules: &CallRules<'_>, now: Instant) -> Duration {
+        rules.hold.saturating_sub(now.saturating_duration_since(self.held_since.unwrap_or(now)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
+    use proconsul_types::WireText;
+    use proconsul_yamux::OpenError;
+
+    use super::*;
+    use crate::{CALL_BACKOFF, HOLD};
+
+    const SEC: Duration = Duration::from_secs(1);
+    const NOW: Option<Duration> = Some(Duration::ZERO);
+    const LATER: Option<Duration> = Some(Duration::from_nanos(HOLD.as_nanos() as u64 / 16));
+
+    fn read(policy: &Policy) -> CallRules<'_> {
+        let persistence = Persistence::Hold;
+        CallRules {
+            policy,
+            is_repeatable: true,
+            waits: false,
+            persistence,
+            hold: HOLD,
+            backoff: CALL_BACKOFF,
+            timeout: None,
+        }
+    }
+
+    fn refused() -> Cause {
+        let cause = DialCause::Io(io::ErrorKind::ConnectionRefused.into());
+        Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }))
+    }
+
+    /// Returns what follows the first failure of a read, and of a write.
+    fn next(policy: &Policy, cause: &Cause) -> [Option<Duration>; 2] {
+        let now = Instant::now();
+        let rules = [true, false].map(|is_repeatable| CallRules { is_repeatable, ..read(policy) });
+        rules.map(|rules| Attempts::new(now).next(&rules, cause, Remaining::Healthy, now, 0))
+    }
+
+    #[test]
+    fn only_a_call_that_was_not_applied_is_made_again_if_it_writes() {
+        for (cause, expected) in [
+            (refused(), [NOW, NOW]),
+            (Cause::Open(OpenError::Over), [NOW, NOW]),
+            (Cause::ClosedByPeer, [NOW, None]),
+            (Cause::Answered(WireText::RATE_LIMITED), [NOW, None]),
+            (Cause::Answered(WireText::error_making_call(&WireText::NO_LEADER)), [LATER, LATER]),
+            (Cause::Answered(WireText::other("invalid session: No cluster leader")), [Some(CALL_BACKOFF.first), None]),
+            (Cause::Answered(WireText::DATACENTER_NOT_AVAILABLE), [None, None]),
+            (Cause::Answered(WireText::PERMISSION_DENIED), [None, None]),
+            (Cause::TimedOut(SEC), [None, None]),
+            (Cause::Busy(1), [None, None]),
+        ] {
+            assert_eq!(next(&Policy::CONSUL, &cause), expected, "{cause:?}");
+            let of_a_service = if matches!(cause, Cause::Answered(_)) { [None, None] } else { expected };
+            assert_eq!(next(&Policy::SERVICE, &cause), of_a_service, "{cause:?}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_by_a_tokens_own_limit_is_neither_held_nor_repeated() {
+        for policy in [Policy::CONSUL, Policy::CONSUL_AGENT, Policy::CONSUL_NAMED, Policy::CONSUL_LEADER] {
+            for text in [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER] {
+                let own = WireText::other(format!("{text} (limits.token_limits)"));
+                for cause in [WireText::error_making_call(&own), own].map(Cause::Answered) {
+                    assert_eq!(next(&policy, &cause), [None, None], "{cause}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn pauses_grow_until_the_hold_time_is_over() {
+        let began = Instant::now();
+        let mut now = began;
+        let mut attempts = Attempts::new(now);
+        while let Some(pause) = attempts.next(&read(&Policy::SERVICE), &refused(), Remaining::Tried, now, 0) {
+            now += pause;
+        }
+        assert_eq!((now - began, attempts.pauses), (HOLD, 8));
+    }
+
+    #[test]
+    fn a_servers_hold_time_counts_and_a_blocking_query_outlasts_failures_that_are_minutes_apart() {
+        let began = Instant::now();
+        let no_leader = Cause::Answered(WireText::NO_LEADER);
+        let rules = read(&Policy::CONSUL);
+        assert_eq!(Attempts::new(began).next(&rules, &no_leader, Remaining::Tried, began + HOLD, 0), None);
+        let mut attempts = Attempts::new(began);
+        for now in (1..4).map(|minute| began + SEC * 60 * minute) {
+            assert_eq!(attempts.next(&CallRules { waits: true, ..rules }, &no_leader, Remaining::Tried, now, 0), LATER);
+        }
+    }
+}

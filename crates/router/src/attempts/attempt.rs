@@ -1,0 +1,331 @@
+//! One attempt at a listed server: it follows the transport's progress, and acts on suspicion.
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::{Poll, ready},
+    time::{Duration, Instant},
+};
+
+use futures_util::{FutureExt, future::OptionFuture};
+use parking_lot::Mutex;
+
+use super::{FailedAttempt, first_check::FirstCheck};
+use crate::{
+    Cause, Destination, Outcome, Peer, Pick, Pool,
+    directory::QUERY_ACCEPTED_AFTER,
+    liveness::{Liveness, PING_TIMEOUT, SILENCE, Standing, now, sleep_until},
+    picker::{Fitness, RoutedCall},
+    pool::Progress,
+    transport::Exchange,
+};
+
+/// Longest pause between dials that an attempt waits out. During a longer one, it fails at once with the error of the last dial.
+const DIAL_PAUSE_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// An attempt in flight. Dropping it tells the directory that the caller gave up.
+///
+/// ```text
+///             no connection,     ┌────────┐  its end
+///          and a dial has failed │ Paused │──────────┐
+///                 ┌─────────────►└───┬────┘          │
+///   pick    ┌─────┴────┐◄────────────┼───────────────┘
+///  ────────►│ Starting │  dial  ┌────┼───────┐
+///           └──┬─────┬─┴───────►│ Connecting │
+///              │     │          └─┬──┬───────┘
+///              │     └────────────┼──┴──► unsent: the dial fails, or the attempt is steered to a better server
+///              │   ┌──────┐       │
+///              └──►│ Sent │◄──────┘       suspected while its connection is silent: the driver may add a second attempt
+///                  └──┬───┘
+///                     ├──► a reply, or the fact that the transport reports: unsent, refused, answered, lost
+///                     ├──► its deadline, or the success of another attempt
+///                     └──► only a read that waits: its server has left the list, or is cut off from its leader
+/// ```
+///
+/// Only an unsent attempt is steered. No guess ends one that was sent.
+pub(crate) struct Attempt<'c> {
+    pub(crate) call: &'c RoutedCall<'c>,
+    pub(crate) pick: Pick,
+    deadline: Option<Instant>,
+    pub(super) stage: Mutex<Stage>,
+    /// The attempt has waited for a dial.
+    pub(super) has_dialled: AtomicBool,
+    /// The transport has returned `Pending`. Until then, the time of the pick stands for the clock.
+    has_waited: AtomicBool,
+    has_ended: AtomicBool,
+}
+
+#[derive(Clone)]
+pub(super) enum Stage {
+    Starting,
+    /// The attempt needs a connection, during the pause after its server's failed dial.
+    Paused,
+    /// The attempt waits for a dial that began at this time.
+    Connecting(Instant),
+    /// The request may have left. A session of a foreign type has no liveness.
+    Sent(Option<Arc<Liveness>>),
+}
+
+impl Stage {
+    fn liveness(&self) -> Option<&Arc<Liveness>> {
+        if let Self::Sent(liveness) = self { liveness.as_ref() } else { None }
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        std::mem::discriminant(self) == std::mem::discriminant(other)
+            && self.liveness().map(Arc::as_ptr) == other.liveness().map(Arc::as_ptr)
+    }
+}
+
+impl<'c> Attempt<'c> {
+    pub(crate) fn new(call: &'c RoutedCall<'c>, pick: Pick) -> Self {
+        let deadline = call.driver.deadline(pick.began);
+        let [has_dialled, has_waited, has_ended] = Default::default();
+        Self { call, pick, deadline, stage: Mutex::new(Stage::Starting), has_dialled, has_waited, has_ended }
+    }
+
+    pub(crate) fn pool(&self) -> &Pool {
+        &self.call.router.pool
+    }
+
+    pub(crate) fn server(&self) -> &Arc<Peer> {
+        &self.pick.server
+    }
+
+    pub(crate) fn time_left(&self) -> Option<Duration> {
+        let now = if self.has_waited.load(Relaxed) { now() } else { self.pick.began };
+        self.deadline.map(|deadline| deadline.saturating_duration_since(now))
+    }
+
+    /// Returns true if another attempt of the call is in flight.
+    pub(crate) fn has_rival(&self) -> bool {
+        self.call.driver.attempts.get().is_some_and(|attempts| attempts.lock().in_flight > 1)
+    }
+
+    pub(crate) async fn run<E: Exchange>(&self, exchange: &E) -> Result<E::Output, FailedAttempt> {
+        let mut result = {
+            // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
+            let mut transport = pin!(async {
+                loop {
+                    match exchange.run(self).await {
+                        Err(Cause::Avoided) if matches!(*self.stage.lock(), Stage::Paused) => {}
+                        result => return result,
+                    }
+                    Box::pin(self.wait_for_dial()).await?;
+                }
+            });
+            let mut first_check = None;
+            let mut supervisor = None;
+            let supervised = poll_fn(move |cx| {
+                if let Poll::Ready(result) = transport.as_mut().poll(cx) {
+                    return Poll::Ready(result);
+                }
+                self.has_waited.store(true, Relaxed);
+                if supervisor.is_none() && self.call.driver.is_first() && !self.pick.is_suspected {
+                    let first_check =
+                        first_check.get_or_insert_with(|| FirstCheck::new(self.pick.began, self.deadline));
+                    ready!(first_check.poll_unpin(cx));
+                }
+                supervisor.get_or_insert_with(|| self.supervise().boxed()).poll_unpin(cx).map(Err)
+            });
+            exchange.span(&self.pick.server).instrument_fallible(supervised).await
+        };
+        self.has_ended.store(true, Relaxed);
+        match result.as_ref().ok().and_then(E::error_in) {
+            None => self.record(result.as_ref().err()),
+            // The caller gets such a response as it is, unless another attempt may do better.
+            Some(cause) => {
+                self.record(Some(&cause));
+                let rules = &self.call.driver.rules;
+                if self.has_rival() || rules.is_repeatable && !rules.policy.is_result(&cause) {
+                    result = Err(cause);
+                }
+            }
+        }
+        result.map_err(|cause| FailedAttempt {
+            cause,
+            server: Some((self.pick.id, Arc::clone(&self.pick.server))),
+            was_sent: matches!(*self.stage.lock(), Stage::Sent(_)),
+        })
+    }
+
+    /// Waits out the pause after the server's failed dial. A dial that has failed during this round of the call stands for its own dial.
+    async fn wait_for_dial(&self) -> Result<(), Cause> {
+        let pause = self.call.router.dial_pauses.lock().get(&self.pick.id).cloned();
+        if let Some(pause) = pause {
+            let is_news = self.call.driver.attempts().round_began < pause.since;
+            if matches!(pause.cause, Cause::Dial(_)) && (is_news || now() + DIAL_PAUSE_WAIT_MAX < pause.until) {
+                return Err(pause.cause);
+            }
+            self.prefer_untried()?;
+            self.call.driver.attempts().last_cause = Some(pause.cause);
+            sleep_until(Some(pause.until)).await;
+        }
+        *self.stage.lock() = Stage::Starting;
+        self.check_listed()
+    }
+
+    /// Checks the attempt whenever something may have changed. Returns the cause for which the attempt ends.
+    async fn supervise(&self) -> Cause {
+        let RoutedCall { router, driver, is_probe, .. } = self.call;
+        let is_retry = driver.attempts.get().is_some_and(|attempts| attempts.lock().is_retry());
+        let mut is_moved_query = is_retry && driver.rules.waits;
+        let mut suspicion = None;
+        loop {
+            let stage = self.stage.lock().clone();
+            let standing_changed = OptionFuture::from(stage.liveness().map(|liveness| liveness.changed()));
+            let moved = router.cut_offs.wait(self.pick.id);
+            let (is_suspected, next_check) = match self.check(&stage) {
+                Ok(checked) => checked,
+                Err(cause) => return cause,
+            };
+            if is_suspected != suspicion.is_some() {
+                self.set_suspected(is_suspected, matches!(stage, Stage::Sent(_)));
+                suspicion = is_suspected.then(|| driver.suspect());
+            }
+            // The transport is polled just before this future, so a new stage needs no waker.
+            let advanced = poll_fn(|_| if self.stage.lock().is_same(&stage) { Poll::Pending } else { Poll::Ready(()) });
+            tokio::select! {
+                biased;
+                () = moved => if driver.rules.is_repeatable && !is_probe && self.is_listed() {
+                    return Cause::CutOff;
+                },
+                Some(()) = standing_changed => {}
+                () = advanced => {}
+                () = tokio::time::sleep(QUERY_ACCEPTED_AFTER), if is_moved_query && matches!(stage, Stage::Sent(_)) => {
+                    is_moved_query = false;
+                    self.call.with_budget(|budget| budget.retried(true, now()));
+                }
+                () = sleep_until(next_check.into_iter().chain(self.deadline).min()) => {}
+            }
+        }
+    }
+
+    /// Returns whether a second attempt should start beside this one, and the time of the next check if one is needed without an event.
+    fn check(&self, stage: &Stage) -> Result<(bool, Option<Instant>), Cause> {
+        let rules = &self.call.driver.rules;
+        let now = now();
+        if self.deadline.is_some_and(|deadline| deadline <= now) {
+            return Err(Cause::TimedOut(rules.timeout.unwrap_or_default()));
+        }
+        match stage {
+            Stage::Starting | Stage::Paused => self.check_listed().map(|()| (false, None)),
+            Stage::Connecting(since) => {
+                self.check_listed()?;
+                let overdue_at = self.dial_overdue_at(*since);
+                if now < overdue_at {
+                    return Ok((self.call.stays && self.pick.is_suspected, Some(overdue_at)));
+                }
+                // The dial goes on, and another server may become usable at any time.
+                self.steer_away()?;
+                Ok((self.call.stays, (!self.call.stays).then_some(now + SILENCE)))
+            }
+            Stage::Sent(liveness) => {
+                let can_leave =
+                    || rules.policy.holds_empty_list || self.call.alternative_to(self.pick.id) < Fitness::Down;
+                if rules.waits && rules.is_repeatable && !self.is_listed() && can_leave() {
+                    return Err(Cause::Unlisted);
+                }
+                Ok((liveness.as_ref().is_some_and(|liveness| liveness.standing() != Standing::Responsive), None))
+            }
+        }
+    }
+
+    fn dial_overdue_at(&self, since: Instant) -> Instant {
+        since + self.call.router.options.pool.dial_patience.min(SILENCE + PING_TIMEOUT)
+    }
+
+    /// Suspects the server of an unsent attempt, and leaves it for a server that is not suspected, unless the call stays with its server.
+    fn steer_away(&self) -> Result<(), Cause> {
+        self.call.router.suspect(&self.pick);
+        let leaves = !self.call.stays && self.call.alternative_to(self.pick.id) < Fitness::Suspected;
+        if leaves { Err(Cause::Avoided) } else { Ok(()) }
+    }
+
+    /// Ends an unsent attempt if the call has a healthy server left to try.
+    fn prefer_untried(&self) -> Result<(), Cause> {
+        if self.call.alternative_to(self.pick.id) > Fitness::Fresh {
+            return Ok(());
+        }
+        *self.stage.lock() = Stage::Starting;
+        self.call.driver.attempts().tried.push(self.pick.id);
+        Err(Cause::Avoided)
+    }
+
+    fn set_suspected(&self, is_suspected: bool, is_connected: bool) {
+        let mut attempts = self.call.driver.attempts();
+        attempts.busy.retain(|server| *server != self.pick.id);
+        if is_suspected {
+            attempts.busy.push(self.pick.id);
+            self.call.router.suspect(&self.pick);
+        } else if is_connected && let Some(listed) = self.call.router.directory.lock().listed(&self.pick) {
+            listed.health.answers(now());
+        }
+    }
+
+    fn is_listed(&self) -> bool {
+        self.call.router.directory.lock().listed(&self.pick).is_some()
+    }
+
+    /// Ends an unsent attempt whose server has left its list.
+    fn check_listed(&self) -> Result<(), Cause> {
+        let is_chosen_by_caller = matches!(self.call.to, Destination::Server { .. });
+        if is_chosen_by_caller || self.is_listed() { Ok(()) } else { Err(Cause::Avoided) }
+    }
+}
+
+impl Progress for Attempt<'_> {
+    fn may_dial(&self) -> Result<(), Cause> {
+        // Probes have their own pauses.
+        let pauses = self.call.router.dial_pauses.lock();
+        if self.call.is_probe || pauses.get(&self.pick.id).is_none_or(|pause| pause.until <= now()) {
+            return Ok(());
+        }
+        *self.stage.lock() = Stage::Paused;
+        Err(Cause::Avoided)
+    }
+
+    fn connecting(&self, since: Instant) -> Result<(), Cause> {
+        *self.stage.lock() = Stage::Connecting(since);
+        self.has_dialled.store(true, Relaxed);
+        if now() < self.dial_overdue_at(since) { Ok(()) } else { self.steer_away() }
+    }
+
+    fn sending(&self, liveness: Option<&Arc<Liveness>>) -> Result<(), Cause> {
+        if self.has_dialled.load(Relaxed) {
+            self.check_listed()?;
+        }
+        if self.deadline.is_some_and(|deadline| deadline <= self.pick.began) {
+            return Err(Cause::TimedOut(self.call.driver.rules.timeout.unwrap_or_default()));
+        }
+        if liveness.is_some_and(|liveness| liveness.standing() != Standing::Responsive) {
+            self.steer_away()?;
+        }
+        *self.stage.lock() = Stage::Sent(liveness.cloned());
+        Ok(())
+    }
+
+    #[cfg(feature = "grpc")]
+    fn has_choice(&self) -> bool {
+        self.pick.has_peers
+    }
+
+    #[cfg(feature = "grpc")]
+    fn not_serving(&self) -> Result<(), Cause> {
+        self.prefer_untried()
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        if let Some(attempts) = self.call.driver.attempts.get() {
+            attempts.lock().busy.retain(|server| *server != self.pick.id);
+        }
+        if !*self.has_ended.get_mut() {
+            self.call.router.directory.lock().ended(&self.pick, Outcome::Abandoned, now());
+        }
+    }
+}

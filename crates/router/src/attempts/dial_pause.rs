@@ -1,0 +1,37 @@
+//! The pause after a failed dial, which all calls and streams to a server share.
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use crate::{Backoff, Cause, ServerId};
+
+/// Time after its end at which a pause is forgotten, with its server's failures.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(15);
+
+/// The pauses of a router's servers.
+pub(crate) type DialPauses = parking_lot::Mutex<BTreeMap<ServerId, DialPause>>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct DialPause {
+    pub(crate) since: Instant,
+    pub(crate) until: Instant,
+    /// Error of the dial, or of the call that the new connection has lost.
+    pub(crate) cause: Cause,
+    failures: u32,
+}
+
+impl DialPause {
+    /// Returns the pause that follows `last` after a failure. The calls that have shared one dial count as one failure.
+    pub(crate) fn after(last: Option<Self>, cause: &Cause, pauses: Backoff, now: Instant, random: u64) -> Self {
+        let failures = match last {
+            Some(last) if now < last.until => return last,
+            last => last.map_or(1, |last| last.failures.saturating_add(1)),
+        };
+        Self { since: now, until: now + pauses.pause(failures, random), cause: cause.clone(), failures }
+    }
+
+    pub(crate) fn is_forgotten(&self, now: Instant) -> bool {
+        self.until + FORGOTTEN_AFTER <= now
+    }
+}

@@ -1,0 +1,266 @@
+//! The one driver of all outgoing calls: it starts their attempts, polls them, and does what [`Attempts`] decides.
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::{
+        OnceLock,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    task::{Poll, ready},
+    time::{Duration, Instant},
+};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use parking_lot::{Mutex, MutexGuard};
+use proconsul_trace::Span;
+use proconsul_types::metric;
+use tokio::time::sleep;
+
+use super::{Attempts, CallRules, FailedAttempt, Remaining, SendError};
+use crate::{
+    Backoff, Cause, TRIAL_PAUSE_MIN,
+    directory::RetryBudget,
+    liveness::{SILENCE, now},
+    transport::Fact,
+};
+
+/// Pauses between the second attempts of a call that have failed beside a suspected attempt.
+const SECOND_ATTEMPT_PAUSES: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(8) };
+
+/// Chooses the server of each attempt of one call, and hands the attempt to a transport.
+pub trait Picker: Sync {
+    /// Result of an attempt that succeeds.
+    type Reply: Send;
+
+    /// Makes one attempt. The first attempt of a call [deposits](RetryBudget::deposit) into the retry budget.
+    fn attempt(&self, driver: &Driver<'_>) -> impl Future<Output = Result<Self::Reply, FailedAttempt>> + Send;
+
+    /// Lends the retry budget that the calls to these servers share.
+    fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T;
+
+    /// Returns a random number, for the jitter of pauses.
+    fn random(&self) -> u64;
+
+    /// Returns the best server that remains after a failure. It may replace the failure by the reason why none remains.
+    fn remaining(&self, _failure: &mut FailedAttempt) -> Remaining {
+        Remaining::Tried
+    }
+
+    /// Returns true if a second attempt could start now beside the [suspected](Driver::suspect) ones.
+    fn has_second(&self) -> bool {
+        false
+    }
+
+    /// Returns false if a part of the request is gone.
+    fn can_send_again(&self) -> bool {
+        true
+    }
+
+    /// Pauses, and returns true as soon as there is a new server. That server has not failed the call, so its attempt needs no budget.
+    fn pause(&self, time: Duration) -> impl Future<Output = bool> + Send {
+        sleep(time).map(|()| false)
+    }
+}
+
+/// Drives one call. All its attempts run in the caller's task, so dropping the call cancels them.
+///
+/// A remedy only adds: the driver ends no attempt. Beside suspected attempts it starts another, which wins only by a success.
+#[derive(Debug)]
+pub struct Driver<'p> {
+    pub(crate) rules: CallRules<'p>,
+    pub(crate) began: Instant,
+    /// Attempts in flight that are suspected. Only attempts that are being polled change this, so it needs no waker.
+    suspected: AtomicUsize,
+    /// A call whose first attempt succeeds promptly never has this.
+    pub(crate) attempts: OnceLock<Box<Mutex<Attempts>>>,
+}
+
+/// Counts an attempt as suspected until it is dropped.
+struct Suspicion<'d>(&'d AtomicUsize);
+
+type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
+
+impl<'p> Driver<'p> {
+    /// Begins a call.
+    pub fn new(rules: CallRules<'p>) -> Self {
+        Self { rules, began: now(), suspected: AtomicUsize::new(0), attempts: OnceLock::new() }
+    }
+
+    /// Makes the call, with as many attempts as it may have.
+    ///
+    /// # Errors
+    /// The last attempt has failed.
+    pub async fn run<P: Picker>(&self, picker: &P) -> Result<P::Reply, SendError> {
+        // Nearly every call ends with its first attempt. Everything else is boxed, which keeps this future small.
+        let mut first = pin!(picker.attempt(self));
+        let ended = poll_fn(|cx| match first.as_mut().poll(cx) {
+            Poll::Pending if self.suspected.load(Relaxed) > 0 => Poll::Ready(None),
+            polled => polled.map(Some),
+        });
+        let first = match ended.await {
+            Some(Ok(reply)) => return Ok(reply),
+            Some(Err(failure)) => async { Err(failure) }.boxed(),
+            None => first.boxed(),
+        };
+        self.go_on(picker, vec![first]).boxed().await
+    }
+
+    /// Returns true until the first attempt has failed or is suspected.
+    pub fn is_first(&self) -> bool {
+        self.attempts.get().is_none()
+    }
+
+    /// Counts the calling attempt as suspected, until the returned guard is dropped.
+    pub fn suspect(&self) -> impl Send + use<'_, 'p> {
+        self.suspected.fetch_add(1, Relaxed);
+        Suspicion(&self.suspected)
+    }
+
+    pub(crate) fn attempts(&self) -> MutexGuard<'_, Attempts> {
+        self.attempts.get_or_init(|| Box::new(Mutex::new(Attempts::new(self.began)))).lock()
+    }
+
+    /// Returns the deadline of an attempt that begins `now`.
+    pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
+        if self.rules.waits { now } else { self.began }.checked_add(self.rules.timeout?)
+    }
+
+    async fn go_on<'a, P: Picker>(
+        &'a self,
+        picker: &'a P,
+        mut running: Running<'a, P::Reply>,
+    ) -> Result<P::Reply, SendError> {
+        let policy = self.rules.policy;
+        loop {
+            match self.next_result(picker, &mut running).await {
+                Some((_, Ok(reply))) => return Ok(reply),
+                Some((position, Err(failure))) => {
+                    let has_failed = self.attempts().ended(policy, &failure);
+                    // The handler's error at the oldest attempt is what waiting alone would have brought.
+                    let is_result = position == 0 && policy.is_result(&failure.cause);
+                    if is_result || running.is_empty() && !picker.can_send_again() {
+                        return Err(self.error(failure, false));
+                    }
+                    if !running.is_empty() {
+                        continue;
+                    }
+                    if has_failed {
+                        self.wait_for_retry(picker, failure).await?;
+                    }
+                }
+                None => metrics::counter!(metric::ROUTER_HEDGED.name).increment(1),
+            }
+            running.push(self.begin_another(picker));
+        }
+    }
+
+    fn begin_another<'a, P: Picker>(&'a self, picker: &'a P) -> BoxFuture<'a, Result<P::Reply, FailedAttempt>> {
+        let mut attempts = self.attempts();
+        attempts.made += 1;
+        attempts.in_flight += 1;
+        let is_retry = attempts.is_retry();
+        Box::pin(async move {
+            let result = picker.attempt(self).await;
+            if is_retry && result.as_ref().err().is_none_or(|failure| failure.was_sent) {
+                picker.with_budget(|budget| budget.retried(result.is_ok(), now()));
+            }
+            result
+        })
+    }
+
+    /// Waits for the end of an attempt, and returns its position with its result. `None`: another attempt is to start beside them.
+    async fn next_result<P: Picker>(
+        &self,
+        picker: &P,
+        running: &mut Running<'_, P::Reply>,
+    ) -> Option<(usize, Result<P::Reply, FailedAttempt>)> {
+        let failed = self.attempts().failed_seconds;
+        let pause = if failed > 0 { SECOND_ATTEMPT_PAUSES.pause(failed, picker.random()) } else { Duration::ZERO };
+        let mut timer = (failed > 0).then(|| Box::pin(sleep(pause)));
+        poll_fn(move |cx| {
+            for at in 0..running.len() {
+                if let Poll::Ready(result) = running[at].poll_unpin(cx) {
+                    drop(running.remove(at));
+                    return Poll::Ready(Some((at, result)));
+                }
+            }
+            while self.suspected.load(Relaxed) == running.len() && self.rules.is_repeatable && self.rules.may_move() {
+                if let Some(timer) = &mut timer {
+                    ready!(timer.poll_unpin(cx));
+                }
+                if picker.has_second() && self.withdraw(picker, Fact::Lost) {
+                    return Poll::Ready(None);
+                }
+                // Another server may become usable at any time. Blocking queries check more rarely, because they are many.
+                self.attempts().excluded.clear();
+                timer = Some(Box::pin(sleep(pause.max(if self.rules.waits { TRIAL_PAUSE_MIN } else { SILENCE }))));
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Waits until the next attempt may start.
+    ///
+    /// # Errors
+    /// There is no next attempt.
+    async fn wait_for_retry(&self, picker: &impl Picker, mut failure: FailedAttempt) -> Result<(), SendError> {
+        let remaining = picker.remaining(&mut failure);
+        let mut next = self.attempts().next(&self.rules, &failure.cause, remaining, now(), picker.random());
+        loop {
+            let fits = |pause: &Duration| !self.rules.policy.reports_last_error || *pause < self.time_left();
+            let Some(pause) = next.filter(fits) else { return Err(self.error(failure, false)) };
+            let mut is_new_server = false;
+            if !pause.is_zero() {
+                let paused = picker.pause(pause.min(self.time_left()));
+                is_new_server = Span::child(self.rules.policy.name_of_pause(&failure.cause)).instrument(paused).await;
+                self.attempts().round_began = now();
+            }
+            if self.time_left().is_zero() {
+                return Err(self.error(failure, true));
+            }
+            let mut attempts = self.attempts();
+            if is_new_server || attempts.unpaid.is_none_or(|fact| self.withdraw(picker, fact)) {
+                tracing::debug!(cause = %failure.cause, attempts = attempts.made, "retrying a call");
+                attempts.unpaid = None;
+                attempts.last_cause = Some(failure.cause);
+                return Ok(());
+            }
+            next = attempts.pause(&self.rules, &failure.cause, remaining, now(), picker.random());
+        }
+    }
+
+    /// Takes a retry from the budget, for the repetition of an attempt with this fact.
+    fn withdraw(&self, picker: &impl Picker, fact: Fact) -> bool {
+        let is_granted = picker.with_budget(|budget| budget.withdraw(fact == Fact::Refused, self.began, now()));
+        if !is_granted {
+            metrics::counter!(metric::ROUTER_OVER_BUDGET.name).increment(1);
+        }
+        is_granted
+    }
+
+    fn time_left(&self) -> Duration {
+        let now = now();
+        self.deadline(now).map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(now))
+    }
+
+    fn error(&self, FailedAttempt { cause, server, .. }: FailedAttempt, has_expired: bool) -> SendError {
+        let mut attempts = self.attempts();
+        let attempts_sent = attempts.sent + attempts.in_flight;
+        let is_timeout = matches!(cause, Cause::TimedOut(_));
+        let explains = is_timeout && attempts_sent == 0 && !self.rules.policy.reports_last_error;
+        SendError {
+            cause: attempts.last_cause.take().filter(|_| explains).unwrap_or(cause),
+            server: server.map(|(_, server)| server),
+            attempts: attempts.made,
+            attempts_sent,
+            is_timeout: is_timeout || has_expired,
+        }
+    }
+}
+
+impl Drop for Suspicion<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}

@@ -1,0 +1,246 @@
+//! Servers of one datacenter in one area, in the order in which they are called.
+use std::{sync::Arc, time::Instant};
+
+use proconsul_members::ServerMeta;
+
+use super::{
+    RetryBudget, SERVERS_MAX,
+    errors::{Errors, ReplyKind, TRIAL_AFTER_ROUNDS},
+    health::Health,
+};
+use crate::{Area, Balance, LeaderStatus, Peer, picker::Turn};
+
+/// Number of a server in a [`Directory`](crate::Directory). A server that comes back at another address has a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ServerId(pub(crate) u64);
+
+/// Server of a list.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    pub(crate) id: ServerId,
+    pub(crate) server: ServerMeta,
+    pub(crate) peer: Arc<Peer>,
+    pub(crate) health: Health,
+    pub(crate) errors: Errors,
+    /// Gossip says that it failed.
+    pub(crate) has_failed: bool,
+    /// It failed, and another server has its address now: a node with a new name.
+    pub(crate) is_replaced: bool,
+    pub(crate) leader: LeaderStatus,
+    /// It has no leader, and another server of the list has one.
+    pub(crate) is_behind: bool,
+    /// Its health check reports that it wants no calls.
+    pub(crate) is_not_serving: bool,
+    /// The net/rpc services for which it wants no calls.
+    pub(crate) services_not_serving: Vec<String>,
+    pub(crate) turn: Turn,
+    pub(crate) usage: Usage,
+    /// Handles of its metrics, which the router keeps here to save each call a lookup.
+    #[cfg(feature = "driver")]
+    pub(crate) series: Option<Arc<crate::router::Series>>,
+}
+
+/// Use of a server by callers, which decides how often its leader is checked.
+#[derive(Debug, Default)]
+pub(crate) struct Usage {
+    /// Blocking queries and streams.
+    pub(crate) waiting: u32,
+    /// A call has begun since the last check.
+    pub(crate) is_recent: bool,
+    /// Time at which the search for due checks found calls in flight. It is cleared when no call is in flight.
+    pub(crate) busy_since: Option<Instant>,
+    /// Earliest time of the next health check.
+    pub(crate) next_check: Option<Instant>,
+}
+
+/// Servers of one datacenter in one area.
+#[derive(Debug)]
+pub(crate) struct ServerList {
+    pub(crate) area: Area,
+    /// Calls that stay with one server go to the first. Servers beyond [`SERVERS_MAX`] get only the calls of their keys.
+    pub(crate) servers: Vec<Listed>,
+    /// No server answered the last pings, or there was none yet.
+    pub(crate) is_offline: bool,
+    /// Time of the next rebalance. `None`: its clock has not started.
+    pub(crate) rebalance_at: Option<Instant>,
+    /// `None`: the servers are chosen by Consul's [`Order`](crate::Order).
+    pub(crate) balance: Option<Balance>,
+    /// Server of the latest call that stays with one server.
+    pub(crate) sticky: Option<ServerId>,
+    /// The virtual clock of the servers' [`Turn`]s.
+    pub(crate) clock: u128,
+    /// Number of attempts so far.
+    pub(crate) calls: u64,
+    pub(crate) budget: RetryBudget,
+}
+
+impl ServerList {
+    pub(crate) fn new(area: Area, balance: Option<Balance>) -> Self {
+        Self {
+            area,
+            servers: Vec::new(),
+            is_offline: true,
+            rebalance_at: None,
+            balance,
+            sticky: None,
+            clock: 0,
+            calls: 0,
+            budget: RetryBudget::default(),
+        }
+    }
+
+    /// Returns the servers that get calls without a key.
+    pub(crate) fn active(&mut self) -> &mut [Listed] {
+        let count = self.servers.len().min(SERVERS_MAX);
+        &mut self.servers[..count]
+    }
+
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
+        self.servers.iter().position(|listed| listed.server.name == name)
+    }
+
+    pub(crate) fn by_id(&mut self, id: ServerId) -> Option<&mut Listed> {
+        self.servers.iter_mut().find(|listed| listed.id == id)
+    }
+
+    /// Adds a server to the end, or replaces the server with the same name.
+    pub(crate) fn upsert(&mut self, server: ServerMeta, next_id: ServerId, now: Instant) {
+        match self.position(&server.name) {
+            Some(at) if self.servers[at].server.address == server.address => {
+                let listed = &mut self.servers[at];
+                if listed.has_failed {
+                    listed.health.try_soon(now);
+                }
+                listed.health.forget_silence();
+                (listed.peer, listed.server, listed.has_failed) = (peer_of(&server), server, false);
+            }
+            Some(at) => self.servers[at] = Listed::new(server, next_id),
+            None => {
+                // A record is large, and many clients have one server.
+                self.servers.reserve_exact(1);
+                self.servers.push(Listed::new(server, next_id));
+            }
+        }
+        self.is_offline = false;
+        self.mark_replaced();
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) -> Option<Arc<Peer>> {
+        let removed = self.servers.remove(self.position(name)?);
+        self.mark_replaced();
+        self.mark_behind();
+        Some(removed.peer)
+    }
+
+    /// Takes note that gossip lost a server.
+    pub(crate) fn failed(&mut self, name: &str, now: Instant) {
+        let Some(at) = self.position(name) else { return };
+        self.servers[at].has_failed = true;
+        self.servers[at].health.leave_out(false, now);
+        self.cycle(self.servers[at].id);
+        self.mark_replaced();
+    }
+
+    /// Moves a server to the end if it is the first.
+    pub(crate) fn cycle(&mut self, id: ServerId) {
+        if self.balance != Some(Balance::FirstListed) && self.servers.first().is_some_and(|first| first.id == id) {
+            self.active().rotate_left(1);
+        }
+    }
+
+    /// Marks the servers that lack the leader which another server has. Such a server loses the first place, so that callers do not
+    /// return to it all at once when it recovers.
+    pub(crate) fn mark_behind(&mut self) {
+        for at in 0..self.servers.len() {
+            let own = self.servers[at].leader;
+            self.servers[at].is_behind = own.lacks_leader() && self.alternatives().any(|other| own.is_behind(other));
+        }
+        let behind = self.active().iter().take_while(|listed| listed.is_behind).count();
+        self.active().rotate_left(behind);
+    }
+
+    /// Returns the leader status of the servers that callers could move to.
+    pub(crate) fn alternatives(&self) -> impl Iterator<Item = &LeaderStatus> {
+        self.servers.iter().filter(|listed| !listed.health.is_left_out()).map(|listed| &listed.leader)
+    }
+
+    fn mark_replaced(&mut self) {
+        for at in 0..self.servers.len() {
+            let listed = &self.servers[at];
+            let has_its_address = |other: &Listed| !other.has_failed && other.server.address == listed.server.address;
+            self.servers[at].is_replaced = listed.has_failed && self.servers.iter().any(has_its_address);
+        }
+    }
+
+    /// Learns that a server has accepted a call which the servers in `refusing` have refused.
+    pub(crate) fn accepted(&mut self, id: ServerId, refusing: &[ServerId]) {
+        self.count_reply(id, ReplyKind::Success);
+        for other in refusing.iter().filter(|other| **other != id) {
+            self.count_reply(*other, ReplyKind::RefusedAlone);
+        }
+        // Sticky calls leave an unavailable server for good only once a server that has not failed alike has done better.
+        if let Some(first) = self.servers.first().filter(|first| first.errors.is_unavailable()).map(|first| first.id)
+            && self.by_id(id).is_some_and(|listed| listed.errors.is_clean())
+        {
+            self.cycle(first);
+        }
+    }
+
+    /// Counts a reply of a server, and compares the errors of all servers.
+    pub(crate) fn count_reply(&mut self, id: ServerId, kind: ReplyKind) {
+        let trial_at = self.calls + TRIAL_AFTER_ROUNDS * self.active().len() as u64;
+        let Some(listed) = self.by_id(id) else { return };
+        listed.errors.count(kind, trial_at);
+        if kind != ReplyKind::Success {
+            let usable = self.active().iter().filter(|listed| !listed.health.is_left_out() && listed.turn.weight > 0);
+            let least = usable.map(|listed| listed.errors.share).fold(1.0, f64::min);
+            self.servers.iter_mut().for_each(|listed| listed.errors.compare(least));
+        }
+    }
+}
+
+fn peer_of(server: &ServerMeta) -> Arc<Peer> {
+    Arc::new(Peer {
+        datacenter: server.datacenter.as_str().into(),
+        name: server.short_name.as_str().into(),
+        address: server.address,
+        use_tls: server.use_tls,
+    })
+}
+
+impl Listed {
+    fn new(server: ServerMeta, id: ServerId) -> Self {
+        let peer = peer_of(&server);
+        Self {
+            id,
+            server,
+            peer,
+            health: Health::default(),
+            errors: Errors::default(),
+            has_failed: false,
+            is_replaced: false,
+            leader: LeaderStatus::default(),
+            is_behind: false,
+            is_not_serving: false,
+            services_not_serving: Vec::new(),
+            turn: Turn { weight: 1, due: 0 },
+            usage: Usage::default(),
+            #[cfg(feature = "driver")]
+            series: None,
+        }
+    }
+
+    /// Returns true if the server itself, or its list, says that it should get this call only as a last resort.
+    pub(crate) fn is_avoided(&self, method: &str) -> bool {
+        let is_called = |service: &String| method.rsplit_once('.').is_some_and(|(called, _)| called == service);
+        self.is_behind
+            || self.is_not_serving
+            || self.turn.weight == 0
+            || self.services_not_serving.iter().any(is_called)
+    }
+
+    /// Returns true if nothing but a guess speaks against the server.
+    pub(crate) fn is_merely_suspected(&self) -> bool {
+        self.health.is_suspected && self.health.failures == 0 && !self.has_failed
+    }
+}

@@ -1,0 +1,170 @@
+//! The picker of a channel without a router: it has one server at a time, and Consul's service config is its policy.
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout_at};
+use tonic::{Status, body::Body};
+
+use super::{
+    GrpcChannel, GrpcOptions,
+    answer::{self, AnswerBody},
+    connections::Connections,
+    overload::Overload,
+    routed::error_in,
+    span,
+    transport::GrpcRequest,
+};
+use crate::{
+    CALL_BACKOFF, Cause, HOLD, NoRoute, Persistence,
+    attempts::{CallRules, DialPause, Driver, FailedAttempt, Picker},
+    directory::RetryBudget,
+    liveness::{Liveness, now},
+    policy::consul::ServiceConfig,
+    pool::Progress,
+};
+
+/// Returns the channel for the next attempt, with the signal that is told when its server sheds load. `None`: there is none soon.
+type NextServer<'a> = dyn Fn() -> BoxFuture<'a, Option<(GrpcChannel, Overload)>> + Sync + 'a;
+
+/// The server of a channel that was made by [`GrpcChannel::new`].
+pub(super) struct DirectServer {
+    pub(super) connections: Arc<Connections>,
+    pub(super) dial_pause: Mutex<Option<DialPause>>,
+}
+
+struct DirectCall<'a> {
+    next_server: &'a NextServer<'a>,
+    options: &'a GrpcOptions,
+    budget: &'a Mutex<RetryBudget>,
+    request: &'a GrpcRequest,
+}
+
+/// An attempt at such a server. It fails at once during the pause after a failed dial.
+pub(super) struct DirectAttempt<'a> {
+    server: &'a DirectServer,
+    options: &'a GrpcOptions,
+    was_sent: AtomicBool,
+}
+
+/// Makes a call: until its deadline, and as often as `options` allow.
+///
+/// # Errors
+/// No server has responded, or the last response was one that is retried.
+pub async fn call_direct<'a>(
+    next_server: &'a NextServer<'a>,
+    options: &GrpcOptions,
+    budget: &Mutex<RetryBudget>,
+    request: Request<Body>,
+) -> Result<Response<AnswerBody>, Status> {
+    let (mut parts, body) = request.into_parts();
+    let span = span::begin(&mut parts, true);
+    let request = GrpcRequest::new(parts, body);
+    let (policy, is_repeatable) =
+        ServiceConfig::policy(request.parts.uri.path(), request.is_repeatable, options.retries);
+    let timeout = request.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+    let (persistence, hold, backoff) = (Persistence::Hold, HOLD, CALL_BACKOFF);
+    let driver =
+        Driver::new(CallRules { policy: &policy, is_repeatable, waits: false, persistence, hold, backoff, timeout });
+    budget.lock().deposit();
+    let call = DirectCall { next_server: &|| next_server(), options, budget, request: &request };
+    let mut result = driver.run(&call).await.map_err(|error| answer::status_of(error, policy));
+    request.body.settle();
+    span::end(span, &mut result);
+    result
+}
+
+impl DirectCall<'_> {
+    /// Returns the result of `step`, unless the call's deadline passes first.
+    async fn in_time<T>(&self, step: impl Future<Output = Result<T, Cause>>) -> Result<T, Cause> {
+        match self.request.deadline {
+            None => step.await,
+            Some(deadline) => timeout_at(deadline, step).await.unwrap_or(Err(Cause::TimedOut(Duration::ZERO))),
+        }
+    }
+}
+
+impl Picker for DirectCall<'_> {
+    type Reply = Response<AnswerBody>;
+
+    async fn attempt(&self, driver: &Driver<'_>) -> Result<Self::Reply, FailedAttempt> {
+        let unsent = |cause| FailedAttempt { cause, server: None, was_sent: false };
+        let chosen = async {
+            let (channel, overload) = (self.next_server)().await.ok_or(Cause::NoRoute(NoRoute::NoServer))?;
+            Ok((channel.permit().await, channel, overload))
+        };
+        let (permit, channel, overload) = self.in_time(chosen).await.map_err(unsent)?;
+        let attempt = channel.direct_attempt().ok_or(Cause::Closed).map_err(unsent)?;
+        let result = self.in_time(Box::pin(self.request.attempt(&attempt.server.connections, &attempt))).await;
+        let failed = |cause| FailedAttempt { cause, server: None, was_sent: attempt.was_sent.load(Relaxed) };
+        let mut response = attempt.record(result).map_err(failed)?;
+        if let Some(cause) = error_in(&response) {
+            if let Cause::Grpc(_, status) = &cause {
+                overload.ended_with(status.code());
+            }
+            if !driver.rules.policy.is_result(&cause) {
+                return Err(failed(cause));
+            }
+        }
+        let body = response.body_mut();
+        body.detach_upload();
+        body.overload = Some(overload);
+        body.permit = permit;
+        Ok(response)
+    }
+
+    fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T {
+        use_budget(&mut self.budget.lock())
+    }
+
+    fn random(&self) -> u64 {
+        (self.options.random)()
+    }
+
+    fn can_send_again(&self) -> bool {
+        self.request.body.is_whole()
+    }
+}
+
+impl<'a> DirectAttempt<'a> {
+    pub(super) fn new(server: &'a DirectServer, options: &'a GrpcOptions) -> Self {
+        Self { server, options, was_sent: AtomicBool::new(false) }
+    }
+
+    pub(super) async fn connect(&self) -> Result<(), Cause> {
+        self.record(self.server.connections.get(self).await).map(drop)
+    }
+
+    /// Starts or ends the pause between dials.
+    fn record<T>(&self, result: Result<T, Cause>) -> Result<T, Cause> {
+        let mut pause = self.server.dial_pause.lock();
+        match &result {
+            Err(cause @ Cause::Dial(_)) => {
+                *pause =
+                    Some(DialPause::after(pause.take(), cause, self.options.redial, now(), (self.options.random)()));
+            }
+            Ok(_) => *pause = None,
+            Err(_) => {}
+        }
+        result
+    }
+}
+
+impl Progress for DirectAttempt<'_> {
+    fn may_dial(&self) -> Result<(), Cause> {
+        let pause = self.server.dial_pause.lock();
+        pause.as_ref().filter(|pause| now() < pause.until).map_or(Ok(()), |pause| Err(pause.cause.clone()))
+    }
+
+    fn sending(&self, _: Option<&Arc<Liveness>>) -> Result<(), Cause> {
+        self.was_sent.store(true, Relaxed);
+        Ok(())
+    }
+}

@@ -1,0 +1,209 @@
+//! The picker of a router: it takes the server of each attempt from the directory.
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use proconsul_trace::Span;
+use tokio::time::timeout;
+
+use super::{Choice, Fitness};
+use crate::{
+    Cause, Destination, NoRoute, Outgoing, Persistence, Pick, Policy, RouterOptions, SendError, SendOptions, ServerId,
+    attempts::{Attempt, CallRules, Driver, FailedAttempt, Picker, Remaining},
+    directory::RetryBudget,
+    liveness::now,
+    policy::consul::stale_reads::stale_query,
+    router::Inner,
+    transport::{Exchange, Fact},
+};
+
+/// A call or a connection that a router makes.
+pub(crate) struct RoutedCall<'c> {
+    pub(crate) router: &'c Inner,
+    pub(crate) to: Destination<'c>,
+    pub(crate) request: &'c Outgoing<'c>,
+    pub(crate) driver: Driver<'c>,
+    /// What a stale read asks for.
+    pub(crate) stale_query: Option<u64>,
+    /// See [`SendOptions::seen_index`].
+    pub(crate) seen_index: u64,
+    key: Option<u64>,
+    is_sticky: bool,
+    /// The call is a watch or a subscription. It begins at its own server even if that is suspected, because it would stay elsewhere.
+    pub(crate) stays: bool,
+    /// The call is a ping or a check of one server.
+    pub(crate) is_probe: bool,
+}
+
+impl<'c> RoutedCall<'c> {
+    pub(crate) fn new(
+        router: &'c Inner,
+        policy: &'c Policy,
+        to: Destination<'c>,
+        request: &'c Outgoing<'c>,
+        options: &SendOptions<'_>,
+    ) -> Self {
+        let Outgoing { repeatable: is_repeatable, waits, timeout, .. } = *request;
+        let RouterOptions { hold, backoff, .. } = router.options;
+        // A caller that has chosen the server also chooses the next one.
+        let has_choice = matches!(to, Destination::Datacenter(_));
+        let persistence = if has_choice { options.persistence } else { Persistence::Once };
+        let stale_query = (has_choice && is_repeatable && policy.knows_methods).then(|| stale_query(request)).flatten();
+        let is_sticky = options.is_sticky || stale_query.is_some();
+        Self {
+            router,
+            to,
+            request,
+            driver: Driver::new(CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout }),
+            stale_query,
+            seen_index: options.seen_index,
+            key: options.key,
+            is_sticky,
+            stays: is_sticky && waits,
+            is_probe: false,
+        }
+    }
+
+    /// Makes the call, on the runtime of the router's connections.
+    pub(crate) async fn run<E: Exchange>(&self, exchange: &E) -> Result<E::Output, SendError> {
+        let picker = (self, exchange);
+        let mut running = pin!(self.driver.run(&picker));
+        let result = poll_fn(|cx| self.router.in_runtime(|| running.as_mut().poll(cx))).await;
+        result.map_err(|mut error| {
+            if let (Cause::NoRoute(_), Some(name)) = (&error.cause, &self.router.directory.lock().service_name) {
+                error.cause = Cause::NoInstance(Arc::clone(name));
+            }
+            error
+        })
+    }
+
+    /// Lends what the call asks of its next server.
+    fn with_choice<T>(&self, other_than: Option<ServerId>, choose: impl FnOnce(Choice<'_>) -> T) -> T {
+        let Self { request, key, is_sticky, stays, .. } = *self;
+        let attempts = self.driver.attempts.get().map(|attempts| attempts.lock());
+        let excluded = attempts.iter().flat_map(|attempts| attempts.excluded.iter().chain(&attempts.busy)).copied();
+        let exclude: Vec<_> = excluded.chain(other_than).collect();
+        choose(Choice {
+            any_server: request.repeatable,
+            is_sticky,
+            ignores_suspicion: stays && exclude.is_empty(),
+            key,
+            method: request.method,
+            is_new: attempts.is_none(),
+            avoid: attempts.as_ref().map_or(&[], |attempts| &attempts.tried),
+            exclude: &exclude,
+        })
+    }
+
+    fn pick(&self, now: Instant) -> Result<Pick, NoRoute> {
+        let mut span = Span::child("choose server");
+        let made = self.driver.attempts.get().map_or(1, |attempts| attempts.lock().made);
+        span.set("consul.attempt", i64::from(made));
+        let picked = self.with_choice(None, |choice| {
+            let mut directory = self.router.directory.lock();
+            let mut pick = match self.to {
+                Destination::Datacenter(name) => directory.choose(name, choice, now),
+                Destination::Server { datacenter, address } => directory.pick_at(datacenter, address, now),
+            }?;
+            if self.request.waits {
+                directory.waits(&mut pick);
+            }
+            Ok(pick)
+        });
+        match &picked {
+            Ok(pick) if span.is_recording() => span.set("consul.server.name", pick.server.name.to_string()),
+            Ok(_) => {}
+            Err(_) => {
+                span.set_error(Some("no_server"));
+                self.router.unreachable.notify_one();
+            }
+        }
+        picked
+    }
+
+    /// Returns the fitness of the best server that the call could move to from this one.
+    pub(crate) fn alternative_to(&self, server: impl Into<Option<ServerId>>) -> Fitness {
+        if !self.driver.rules.may_move() {
+            return Fitness::Down;
+        }
+        self.with_choice(server.into(), |choice| {
+            self.router.directory.lock().alternative(self.datacenter(), choice, now())
+        })
+    }
+
+    pub(crate) fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T {
+        use_budget(self.router.directory.lock().budget(self.datacenter()).unwrap_or(&mut RetryBudget::default()))
+    }
+
+    fn datacenter(&self) -> &str {
+        let (Destination::Datacenter(datacenter) | Destination::Server { datacenter, .. }) = self.to;
+        datacenter
+    }
+}
+
+impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
+    type Reply = E::Output;
+
+    async fn attempt(&self, driver: &Driver<'_>) -> Result<E::Output, FailedAttempt> {
+        let (call, exchange) = *self;
+        let pick = call.pick(if driver.is_first() { driver.began } else { now() }).map_err(Cause::NoRoute)?;
+        Attempt::new(call, pick).run(exchange).await
+    }
+
+    fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T {
+        self.0.with_budget(use_budget)
+    }
+
+    fn random(&self) -> u64 {
+        self.0.router.random()
+    }
+
+    fn remaining(&self, failure: &mut FailedAttempt) -> Remaining {
+        let RoutedCall { router, to, driver, key, .. } = self.0;
+        let Destination::Datacenter(datacenter) = *to else { return Remaining::Tried };
+        let best = self.0.with_choice(None, |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
+        let tried = driver.attempts().tried.clone();
+        let mut directory = router.directory.lock();
+        let has_other = directory.has_other(datacenter, &tried, now());
+        let remaining = match (best, &failure.server) {
+            (Some(Fitness::Down), _) => Remaining::Nothing,
+            // Keys and `FirstListed` have a documented order, which only a server's health changes.
+            _ if failure.cause.fact() == Fact::Refused && (key.is_some() || directory.has_fixed_order()) => {
+                Remaining::Tried
+            }
+            (_, Some((id, _))) if has_other && directory.is_behind(datacenter, *id) => Remaining::WithLeader,
+            (Some(Fitness::Fresh), _) => Remaining::Healthy,
+            _ if has_other => Remaining::Untried,
+            _ => Remaining::Tried,
+        };
+        drop(directory);
+        // Peers repeat a read after the text of a lost connection, so they are told that the whole datacenter is down.
+        let is_harmless = driver.rules.is_repeatable || failure.cause.is_unsent();
+        if remaining == Remaining::Nothing && !failure.cause.is_refused() && is_harmless {
+            *failure = Cause::NoRoute(NoRoute::NoServer).into();
+        }
+        if !driver.rules.policy.holds_empty_list && matches!(failure.cause, Cause::NoRoute(NoRoute::NoServer)) {
+            router.metrics.unavailable.increment(1);
+            tracing::debug!(datacenter, "a call fails at once, because no server of its datacenter is reachable");
+        }
+        remaining
+    }
+
+    fn has_second(&self) -> bool {
+        self.1.can_hedge() && self.0.alternative_to(None) < Fitness::Down
+    }
+
+    fn can_send_again(&self) -> bool {
+        self.1.can_send_again()
+    }
+
+    async fn pause(&self, time: Duration) -> bool {
+        let listed = self.0.router.listed.notified();
+        // A server may have been listed since the call has found none.
+        let is_listed = self.0.driver.attempts().made == 0 && self.0.alternative_to(None) < Fitness::Down;
+        is_listed || timeout(time, listed).await.is_ok()
+    }
+}

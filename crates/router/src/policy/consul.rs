@@ -1,0 +1,150 @@
+//! The rules of Consul's callers: their presets, their pauses, and what Consul's error texts mean.
+pub(crate) mod cut_off; // leader checks, and moves away from a server that is cut off
+pub(crate) mod route_check; // finds a server that reaches another datacenter
+#[cfg(feature = "grpc")]
+pub(crate) mod service_config; // the retries of Consul's gRPC clients
+pub(crate) mod stale_reads; // keeps a caller's view from going back
+
+use std::time::Duration;
+
+use proconsul_types::{Advice, Operation, WireText};
+
+#[cfg(feature = "grpc")]
+pub(crate) use self::service_config::ServiceConfig;
+use crate::{Backoff, Cause, Policy, transport::Fact};
+
+/// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
+const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
+
+/// Errors with which a Consul server rejects a call that it has not applied.
+static NOT_APPLIED: [WireText; 10] = [
+    WireText::NO_LEADER,
+    WireText::RATE_LIMITED,
+    WireText::RATE_LIMITED_AT_LEADER,
+    WireText::RPC_RATE_EXCEEDED,
+    WireText::LEADER_NOT_TRACKED,
+    WireText::NO_SERVERS,
+    WireText::NOT_READY_FOR_CONSISTENT_READS,
+    WireText::PLEASE_RECHUNK,
+    WireText::SHUTTING_DOWN,
+    WireText::ACL_UNRESOLVED,
+];
+
+impl Policy {
+    /// For Consul's servers. Errors such as `No cluster leader` are retried, and lists are rebalanced every few minutes.
+    pub const CONSUL: Self = Self {
+        greets: false,
+        checks_health: false,
+        rebalances: true,
+        redial: Backoff { first: Duration::from_millis(50), most: Duration::from_millis(500) },
+        holds_empty_list: false,
+        fills_hold: false,
+        reports_last_error: true,
+        leaves_after_timeout: true,
+        refusals_before_pause: 2,
+        knows_methods: true,
+        reads_error_texts: true,
+        ..Self::SERVICE
+    };
+    /// For a client agent.
+    #[doc(hidden)]
+    pub const CONSUL_AGENT: Self = Self {
+        holds_refused_dials: false,
+        fills_hold: true,
+        retries_rejected_writes: true,
+        holds_at_leaders_limit: false,
+        retries_unavailable: true,
+        checks_routes: true,
+        ..Self::CONSUL
+    };
+    /// For a client that was given its servers by name. It stays with one of them.
+    #[doc(hidden)]
+    pub const CONSUL_NAMED: Self =
+        Self { rebalances: false, dials_each_server: true, retries_rejected_writes: true, ..Self::CONSUL };
+    /// For a server that forwards to its leader.
+    #[doc(hidden)]
+    pub const CONSUL_LEADER: Self = Self {
+        holds_empty_list: true,
+        fills_hold: true,
+        retries_rejected_writes: true,
+        follows_leader: true,
+        ..Self::CONSUL
+    };
+
+    /// Returns true if an error proves that the call was not applied. A text does so only as a whole, because other errors quote names that
+    /// a user chose. The text of a token's own limit equals none of these texts and has no advice, so it is neither held nor repeated.
+    pub(super) fn proves_refusal(&self, cause: &Cause) -> bool {
+        match cause {
+            Cause::Answered(_) if self.reads_error_texts => {
+                cause.is_no_leader() || self.retries_rejected_writes && cause.is_rejection() || self.is_deposed(cause)
+            }
+            // A server sends this code before it does anything.
+            #[cfg(feature = "grpc")]
+            Cause::Grpc(Fact::Answered, status) => {
+                self.service_config.is_some() && status.code() == tonic::Code::ResourceExhausted
+            }
+            _ => false,
+        }
+    }
+
+    fn is_deposed(&self, cause: &Cause) -> bool {
+        self.follows_leader
+            && cause.original_text().is_some_and(|text| NOT_LEADING.iter().any(|end| text.ends_with(end)))
+    }
+
+    pub(super) fn advice_of_text(&self, cause: &Cause) -> Advice {
+        let is_leaders_limit = matches!(cause, Cause::Answered(text) if *text == WireText::RATE_LIMITED_AT_LEADER);
+        if cause.is_datacenter_down() || is_leaders_limit && !self.holds_at_leaders_limit {
+            Advice::Report
+        } else if self.is_deposed(cause) {
+            Advice::TryLater
+        } else {
+            cause.advice(Operation::Read)
+        }
+    }
+
+    /// Returns the pauses of a call that servers refuse. Like those of Consul's agent, they begin at a sixteenth of the hold time.
+    pub(crate) fn refusal_pauses(&self, hold: Duration) -> Option<Backoff> {
+        (self.reads_error_texts && !self.follows_leader).then_some(Backoff { first: hold / 16, most: hold })
+    }
+
+    /// Returns true if the attempt was a wait for a server or a leader, so that its duration counts towards the hold time. Consul's own
+    /// callers wait on their old connection for as long as two dials to a paused server take, so the first of those does not count.
+    pub(crate) fn was_held(&self, cause: &Cause) -> bool {
+        let is_paused = self.reads_error_texts && matches!(cause, Cause::Dial(_)) && !cause.is_refused();
+        !self.follows_leader && !is_paused && (cause.fact() != Fact::Lost || matches!(cause, Cause::Frozen(_)))
+    }
+
+    /// Returns the name of a pause's span.
+    pub(crate) fn name_of_pause(&self, cause: &Cause) -> &'static str {
+        if self.follows_leader && matches!(cause, Cause::NoRoute(_)) {
+            "wait for a leader"
+        } else {
+            "pause before retry"
+        }
+    }
+
+    /// Returns true if this failure of a read leads to a check of the other servers, and so does not move the caller by itself.
+    pub(crate) fn checks_route_after(&self, cause: &Cause) -> bool {
+        self.checks_routes && matches!(cause, Cause::Answered(text) if *text == WireText::DATACENTER_NOT_AVAILABLE)
+    }
+
+    /// Returns the text that Consul's peers expect of a gRPC call that has found no server.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn text_of(&self, reason: crate::NoRoute) -> WireText {
+        if self.checks_routes { WireText::NO_SERVERS } else { reason.text() }
+    }
+}
+
+impl Cause {
+    /// Returns true if the server, or a server to which it forwarded the call, has rejected it without applying it.
+    pub(super) fn is_rejection(&self) -> bool {
+        NOT_APPLIED.iter().any(|known| self.original_text() == Some(known.as_str()))
+    }
+
+    /// Returns true if the server that was called says that it cannot serve calls now, for another reason than a limit.
+    pub(super) fn is_unable_to_serve(&self) -> bool {
+        let asks_for_another = matches!(self, Self::Answered(text) if text.advice() == Advice::AskAnother);
+        self.is_not_forwarded() || asks_for_another && !self.is_rejection()
+    }
+}

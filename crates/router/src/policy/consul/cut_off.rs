@@ -1,0 +1,92 @@
+//! Makes leader checks, and moves reads and streams away from a server that is cut off.
+use std::{collections::BTreeMap, future::pending, sync::Arc};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use proconsul_msgpack::{GoStr, from_slice};
+use tokio::sync::{Notify, futures::OwnedNotified};
+
+use crate::{
+    Call, Cause, Outcome, Peer, Pick, Policy, ServerId, TRIAL_TIME, liveness::now, router::Inner, transport::NetRpcCall,
+};
+
+/// The call of a leader check. Every server handles it itself, without a token and outside its rate limits. Its request is
+/// `{"AllowStale": true}`.
+pub const LEADER_CHECK: Call<'static> = Call {
+    method: "Status.Leader",
+    body: b"\x81\xaaAllowStale\xc3",
+    timeout: Some(TRIAL_TIME),
+    repeatable: true,
+    caller: None,
+};
+
+/// Reads the result of a [`LEADER_CHECK`] for [`LeaderStatus::checked`](crate::LeaderStatus::checked).
+pub fn has_leader(result: &Result<Bytes, Cause>) -> Option<bool> {
+    match result {
+        Ok(reply) => from_slice::<GoStr>(reply).ok().map(|address| !address.is_empty()),
+        Err(cause) => {
+            matches!(Policy::CONSUL.outcome_of(cause, TRIAL_TIME), Outcome::Failed | Outcome::Frozen).then_some(false)
+        }
+    }
+}
+
+/// A signal for each server at which reads or streams wait.
+#[derive(Default)]
+pub(crate) struct CutOffs(Mutex<BTreeMap<ServerId, Arc<Notify>>>);
+
+impl CutOffs {
+    /// Waits for the server's removal, or for the next check that finds it cut off. Earlier checks do not count, as it may have recovered.
+    pub(crate) fn wait(&self, server: ServerId) -> OwnedNotified {
+        Arc::clone(self.0.lock().entry(server).or_default()).notified_owned()
+    }
+
+    /// Wakes the waiters of a server, and returns their number.
+    pub(crate) fn signal(&self, server: ServerId) -> usize {
+        let Some(signal) = self.0.lock().remove(&server) else { return 0 };
+        let waiters = Arc::strong_count(&signal) - 1;
+        signal.notify_waiters();
+        waiters
+    }
+
+    /// Drops the signals that have no waiter.
+    pub(crate) fn prune(&self) {
+        self.0.lock().retain(|_, signal| Arc::strong_count(signal) > 1);
+    }
+}
+
+/// Asks a server for its leader, and moves its waiters if it is cut off.
+pub(crate) async fn check(inner: &Inner, pick: Pick) {
+    let check = NetRpcCall::probe(LEADER_CHECK);
+    let result = inner.probe(&pick, &check.call, &check).await;
+    // A server that is slow to respond may well have a leader.
+    let is_slow = matches!(&result, Err(cause @ (Cause::TimedOut(_) | Cause::Dial(_))) if !cause.is_refused());
+    let is_cut_off = inner.directory.lock().leader_checked(&pick, has_leader(&result).filter(|_| !is_slow), now());
+    let moved = if is_cut_off { inner.cut_offs.signal(pick.id) } else { 0 };
+    if moved > 0 {
+        inner.metrics.moved.increment(moved as u64);
+        let server = &pick.server;
+        tracing::warn!(%server, moved, "a server is cut off from its leader; its reads and streams move to another server");
+    }
+}
+
+/// A stream's use of a server. Like a blocking query, it keeps that server under leader checks.
+struct InUse<'r>(&'r Inner, Pick);
+
+impl Drop for InUse<'_> {
+    fn drop(&mut self) {
+        self.0.directory.lock().ended(&self.1, Outcome::Abandoned, now());
+    }
+}
+
+impl Inner {
+    /// Resolves when a stream that its reader can start again should leave its server, because that server is cut off or removed.
+    pub(crate) async fn until_stream_moves(&self, server: &Peer) -> Cause {
+        let picked = self.directory.lock().pick_at(&server.datacenter, server.address, now());
+        // A server that has left closes its connections itself.
+        let Ok(mut pick) = picked else { return pending().await };
+        self.directory.lock().waits(&mut pick);
+        let in_use = InUse(self, pick);
+        self.cut_offs.wait(in_use.1.id).await;
+        if self.directory.lock().listed(&in_use.1).is_some() { Cause::CutOff } else { Cause::Unlisted }
+    }
+}

@@ -1,0 +1,143 @@
+//! The service config of Consul's agents as a policy of the engine, for [`GrpcOptions::retries`](crate::grpc::GrpcOptions::retries). Pure.
+use std::time::Duration;
+
+use tonic::Code;
+
+use crate::{Backoff, Cause, Policy, transport::Fact};
+
+/// Number of attempts of a call, the first one included; as in Consul's agents.
+pub const ATTEMPTS_MAX: u32 = 5;
+
+/// Longest pauses between attempts: one second, then two, and so on to five; each pause is random up to that. As in Consul's agents.
+pub const ATTEMPT_PAUSES: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(5) };
+
+/// Header in which a server sets the pause before the next attempt, in milliseconds. Any other value forbids the attempt.
+const PUSHBACK_KEY: &str = "grpc-retry-pushback-ms";
+
+/// Paths of methods that may be called twice without harm. Consul's agents have the same list.
+const REPEATABLE: [&str; 13] = [
+    "/hashicorp.consul.connectca.ConnectCAService/WatchRoots",
+    "/hashicorp.consul.dataplane.DataplaneService/GetEnvoyBootstrapParams",
+    "/hashicorp.consul.dataplane.DataplaneService/GetSupportedDataplaneFeatures",
+    "/hashicorp.consul.dns.DNSService/Query",
+    "/hashicorp.consul.internal.peering.PeeringService/PeeringList",
+    "/hashicorp.consul.internal.peering.PeeringService/PeeringRead",
+    "/hashicorp.consul.internal.peering.PeeringService/TrustBundleListByService",
+    "/hashicorp.consul.internal.peering.PeeringService/TrustBundleRead",
+    "/hashicorp.consul.internal.peerstream.PeerStreamService/StreamResources",
+    "/hashicorp.consul.serverdiscovery.ServerDiscoveryService/WatchServers",
+    "/partition.PartitionService/List",
+    "/partition.PartitionService/Read",
+    "/subscribe.StateChangeSubscription/Subscribe",
+];
+
+/// Returns true for those of Consul's methods that change nothing.
+pub(crate) fn only_reads(path: &str) -> bool {
+    let resource_method = path.strip_prefix("/hashicorp.consul.resource.ResourceService/");
+    REPEATABLE.contains(&path) || matches!(resource_method, Some("Read" | "List" | "ListByOwner" | "WatchList"))
+}
+
+/// Returns true for those of Consul's reads whose response is a stream of changes.
+pub(crate) fn is_subscription(path: &str) -> bool {
+    only_reads(path) && (path.contains("/Watch") || path.ends_with("/Subscribe"))
+}
+
+/// The service config, as it applies to one call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ServiceConfig {
+    retries: bool,
+    /// The method is one of [`REPEATABLE`].
+    is_listed: bool,
+    /// The caller has declared that the request may run twice.
+    is_declared: bool,
+}
+
+impl ServiceConfig {
+    /// Returns the policy of a call, and whether the call is repeatable.
+    pub(crate) fn policy(path: &str, is_declared: bool, retries: bool) -> (Policy, bool) {
+        let is_listed = REPEATABLE.contains(&path);
+        let service_config = Some(Self { retries, is_listed, is_declared });
+        (Policy { service_config, ..Policy::SERVICE }, is_declared || is_listed)
+    }
+
+    /// Returns the pause before the next attempt after `made` ones; `None`: there is none. `random` is any number.
+    pub(crate) fn pause(self, cause: &Cause, made: u32, random: u64) -> Option<Duration> {
+        let (code, pushback) = match cause {
+            Cause::NoRoute(_) | Cause::TimedOut(_) => return None,
+            _ if made >= ATTEMPTS_MAX => return None,
+            _ if cause.fact() == Fact::Lost && self.is_declared => return Some(Duration::ZERO),
+            Cause::Grpc(_, status) => (status.code(), status.metadata().get(PUSHBACK_KEY)),
+            _ => (Code::Unavailable, None),
+        };
+        if !self.retries || !may_retry(self.is_listed, code) {
+            return None;
+        }
+        if let Some(pushback) = pushback {
+            return Some(Duration::from_millis(pushback.to_str().ok()?.parse::<u32>().ok()?.into()));
+        }
+        let nanos = u64::try_from(ATTEMPT_PAUSES.pause(made, 0).as_nanos()).unwrap_or(u64::MAX);
+        Some(Duration::from_nanos(random % nanos.max(1)))
+    }
+}
+
+/// Returns whether a method that ended with `code` may be attempted again. A server sends `RESOURCE_EXHAUSTED` before it does anything,
+/// so that a retry is right for every method.
+fn may_retry(is_listed: bool, code: Code) -> bool {
+    match code {
+        Code::ResourceExhausted => true,
+        Code::Cancelled
+        | Code::Unknown
+        | Code::DeadlineExceeded
+        | Code::FailedPrecondition
+        | Code::Aborted
+        | Code::OutOfRange
+        | Code::Internal
+        | Code::Unavailable => is_listed,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_proto::methods;
+    use tonic::Status;
+
+    use super::*;
+
+    const LISTED: ServiceConfig = ServiceConfig { retries: true, is_listed: true, is_declared: false };
+
+    #[test]
+    fn repeatable_methods_exist_here_or_in_consul_enterprise() {
+        for path in REPEATABLE {
+            assert!(path.starts_with("/partition.") || methods::find(path).is_some(), "{path}");
+        }
+    }
+
+    #[test]
+    fn only_resource_exhausted_is_repeated_for_every_method() {
+        for code in (0..=16).map(Code::from_i32) {
+            assert_eq!(may_retry(false, code), code == Code::ResourceExhausted, "{code:?}");
+        }
+        assert!(may_retry(true, Code::Unavailable) && may_retry(true, Code::Unknown));
+        assert!(!may_retry(true, Code::PermissionDenied) && !may_retry(true, Code::Unimplemented));
+    }
+
+    #[test]
+    fn pauses_are_any_up_to_one_that_doubles_and_end_after_five_attempts() {
+        let cause = Cause::Grpc(Fact::Answered, Status::unavailable(""));
+        let randoms = || (0..2000_u64).map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let longest =
+            |made| Some(randoms().filter_map(|it| LISTED.pause(&cause, made, it)).max()?.as_millis().div_ceil(1000));
+        assert_eq!([1, 2, 3, 4, 5].map(longest), [Some(1), Some(2), Some(4), Some(5), None]);
+    }
+
+    #[test]
+    fn a_server_says_when_to_come_again_or_not_to() {
+        let said = |text: &'static str| {
+            let mut status = Status::resource_exhausted("");
+            status.metadata_mut().insert(PUSHBACK_KEY, text.parse().unwrap());
+            LISTED.pause(&Cause::Grpc(Fact::Answered, status), 1, 7)
+        };
+        assert_eq!(["250", "-1", "soon"].map(said), [Some(Duration::from_millis(250)), None, None]);
+    }
+}

@@ -1,0 +1,93 @@
+//! Keeps a caller's view from going back. Its stale reads stay with one server, and another server's reply counts only if it is as current.
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hasher},
+};
+
+use proconsul_msgpack::{Decoder, from_slice};
+
+use crate::{Cause, Outgoing, ServerId, attempts::Attempt, picker::Fitness};
+
+/// Number of queries whose last index is remembered at least. Twice as many are remembered at most.
+const QUERIES_MAX: usize = 4096;
+
+/// The index and the server of the latest reply to each stale query. A query that is not repeated is forgotten with its generation.
+#[derive(Default)]
+pub(crate) struct SeenIndexes([HashMap<u64, (u64, ServerId)>; 2]);
+
+impl SeenIndexes {
+    fn get(&self, query: u64) -> Option<(u64, ServerId)> {
+        self.0.iter().find_map(|generation| generation.get(&query).copied())
+    }
+
+    fn set(&mut self, query: u64, seen: (u64, ServerId)) {
+        if self.0[0].len() >= QUERIES_MAX {
+            self.0[1] = std::mem::take(&mut self.0[0]);
+        }
+        self.0[0].insert(query, seen);
+    }
+}
+
+/// Returns a hash of what a stale read asks for, whether it blocks or not. `None`: the request is no stale read.
+pub(crate) fn stale_query(call: &Outgoing<'_>) -> Option<u64> {
+    let mut hasher = BuildHasherDefault::<DefaultHasher>::default().build_hasher();
+    hasher.write(call.method.as_bytes());
+    let mut is_stale = false;
+    for (name, value) in fields(call.body) {
+        is_stale |= name == b"AllowStale" && value == [0xc3];
+        if name != b"MinQueryIndex" && name != b"MaxQueryTime" {
+            hasher.write(value);
+        }
+    }
+    is_stale.then(|| hasher.finish())
+}
+
+impl Attempt<'_> {
+    /// Rejects the reply of a server that lags behind what the caller has seen, as long as another server may do better. A lower index from
+    /// the same server is accepted, because it stems from a restore.
+    pub(crate) fn check_current(&self, reply: &[u8]) -> Result<(), Cause> {
+        let call = self.call;
+        let is_second_query = call.stays && self.has_rival();
+        if call.stale_query.is_none() && !is_second_query {
+            return Ok(());
+        }
+        let Some(index) = number(reply, "Index") else { return Ok(()) };
+        let lags = if call.request.waits {
+            // A blocking query that was rejected without a rival would begin its wait again.
+            is_second_query && index < number(call.request.body, "MinQueryIndex").unwrap_or(call.seen_index)
+        } else {
+            let seen = call.stale_query.and_then(|query| call.router.seen_indexes.lock().get(query));
+            let has_other =
+                || matches!(call.alternative_to(self.pick.id), Fitness::Fresh | Fitness::Behind | Fitness::Suspected);
+            seen.is_some_and(|(seen, server)| index < seen && server != self.pick.id)
+                && (self.has_rival() || has_other())
+        };
+        if lags {
+            tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
+            call.driver.attempts().lags(self.pick.id);
+            return Err(Cause::Avoided);
+        }
+        if let Some(query) = call.stale_query {
+            call.router.seen_indexes.lock().set(query, (index, self.pick.id));
+        }
+        Ok(())
+    }
+}
+
+fn number(structure: &[u8], field: &str) -> Option<u64> {
+    from_slice(fields(structure).find(|(name, _)| *name == field.as_bytes())?.1).ok()
+}
+
+/// Returns the names and the encoded values of a structure's fields. The names that matter here are short, so their header is one byte.
+fn fields(structure: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    let mut rest = match structure {
+        [0x80..=0x8f, rest @ ..] | [0xde, _, _, rest @ ..] => rest,
+        _ => &[],
+    };
+    let mut next_value = move || {
+        let mut decoder = Decoder::new(rest);
+        decoder.skip().ok()?;
+        rest.split_off(..decoder.position())
+    };
+    std::iter::from_fn(move || Some((next_value()?.get(1..)?, next_value()?)))
+}
