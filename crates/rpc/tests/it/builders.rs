@@ -65,7 +65,7 @@ async fn a_client_with_a_mistake_is_not_built() {
         (Client::builder().servers(["127.0.0.1:1", "127.0.0.1"]), "\"127.0.0.1\" has no address"),
         (Client::builder().servers([server.address()]), "no server has port 0"),
         (Client::builder().in_memory(&server).token("two\nlines"), "visible ASCII"),
-        (Client::builder().in_memory(&server).tls(certificates), "not `tls`"),
+        (Client::builder().in_memory(&server).tls(certificates), "no TLS with `in_memory`"),
     ] {
         assert_says(builder.build().await, text);
     }

@@ -1,8 +1,8 @@
 //! The choice of a server for each call: policies, changing lists, and health.
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::stream;
-use proconsul_rpc::{Balance, Client};
+use proconsul_rpc::{Balance, CallOptions, Client};
 use tokio::time::sleep;
 use tonic_health::ServingStatus;
 
@@ -168,4 +168,46 @@ async fn clients_use_different_parts_of_a_very_long_list() {
     };
     let first = servers().await;
     assert!(first.len() == 256 && first != servers().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_heavy_server_keeps_its_share_of_a_very_long_list() {
+    let world = World::new(2).await;
+    let machines = world.machines.clone();
+    let list = (0..501).map(|number| (address(number), if number == 500 { 55_555 } else { 1000 })).collect();
+    let builder = Client::builder().discover_weighted(stream::iter([list]));
+    let builder =
+        builder.connect_with(move |at, route| Arc::clone(&machines[usize::from(at == address(500))]).dial(route));
+    let client = builder.build().await.unwrap();
+    let mut calls_to_heavy = 0;
+    for _ in 0..300 {
+        calls_to_heavy += Job::write(0).send(&client, System::NetRpc).await.unwrap();
+    }
+    assert!((22..=40).contains(&calls_to_heavy), "{calls_to_heavy}");
+}
+
+#[tokio::test]
+async fn clients_agree_on_keys_however_they_spell_their_servers_and_however_many_there_are() {
+    // The first call with a key dials that key's server.
+    let server_of_key = async |builder: proconsul_rpc::ClientBuilder, key: u8| {
+        let (dialled, mut dials) = tokio::sync::mpsc::unbounded_channel();
+        let builder = builder.connect_with(move |address, _| {
+            dialled.send(address).unwrap();
+            std::future::pending::<std::io::Result<tokio::io::DuplexStream>>()
+        });
+        let client = builder.build().await.unwrap().with_options(CallOptions::new().key([key]));
+        tokio::select! {
+            result = Job::write(0).send(&client, System::NetRpc) => panic!("{result:?}"),
+            address = dials.recv() => address.unwrap(),
+        }
+    };
+    let spelled = |host: &str| Client::builder().servers((1..=3).map(|port| format!("{host}:{port}")));
+    let long = || Client::builder().discover_weighted(stream::iter([(0..500).map(|it| (address(it), 1)).collect()]));
+    for key in 0..12 {
+        assert_eq!(
+            server_of_key(spelled("127.0.0.1"), key).await,
+            server_of_key(spelled("http://127.0.0.1"), key).await
+        );
+        assert_eq!(server_of_key(long(), key).await, server_of_key(long(), key).await);
+    }
 }

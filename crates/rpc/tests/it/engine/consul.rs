@@ -1,51 +1,103 @@
-//! The policies of Consul's callers, on real sessions: a slow link is no outage, and a silent datacenter is one.
-use std::sync::Arc;
+//! The policies of Consul's callers, on real sessions: neither a slow link nor a pause is an outage.
+use std::{io, sync::Arc};
 
-use futures_util::{StreamExt, future::BoxFuture, stream};
-use proconsul_mux::{Route, driver::dial::DialError};
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, join_all, try_join_all},
+    stream,
+};
+use proconsul_mux::{
+    Route,
+    driver::dial::{DialError, Step},
+};
 use proconsul_proto_public::pbserverdiscovery::{
     WatchServersRequest, server_discovery_service_client::ServerDiscoveryServiceClient,
     server_discovery_service_server::ServerDiscoveryServiceServer,
 };
 use proconsul_router::{
-    Area, Connect, Destination, Directory, Io, NoRoute, Order, Outgoing, Peer, Policy, RouteError, Router,
-    RouterOptions, RpcSession, RpcSessionOptions, ServerMeta, Session,
+    Area, Cause, Connect, Destination, Directory, Io, Order, Outgoing, Peer, Policy, Router, RouterOptions, RpcSession,
+    RpcSessionOptions, SendError, SendOptions, ServerMeta, Session,
 };
+use proconsul_rpc::CallError;
 use tokio::time::{sleep, timeout};
 
 use super::{http2::Feed, world::*};
 
-struct OverLink(Arc<Machine>);
+struct OverLinks(Vec<Arc<Machine>>);
 
-impl Connect for OverLink {
+impl Connect for OverLinks {
     fn connect<'a>(&'a self, to: &'a Peer) -> BoxFuture<'a, Result<Arc<dyn Session>, Arc<DialError>>> {
         Box::pin(async {
             Ok(Arc::new(RpcSession::dial(self.open(to, Route::RpcMulti), &RpcSessionOptions::default()).await?) as _)
         })
     }
 
-    fn open<'a>(&'a self, _: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
-        Box::pin(async move { Ok(Box::new(Arc::clone(&self.0).dial(route).await.unwrap()) as _) })
+    fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
+        let failed =
+            |error: io::Error| DialError { server: to.address.to_string(), step: Step::Connect, cause: error.into() };
+        let machine = Arc::clone(&self.0[usize::from(to.address.port() - 1)]);
+        Box::pin(async move { Ok(Box::new(machine.dial(route).await.map_err(failed)?) as _) })
     }
 }
 
 /// Returns the router of a client agent of `dc2`, or of a server in another datacenter.
-fn router(world: &World, is_agent: bool) -> Router {
-    let (own, area, policy) =
-        if is_agent { ("dc2", Area::Lan, Policy::CONSUL_AGENT) } else { ("dc1", Area::Wan, Policy::CONSUL) };
-    let connect = OverLink(Arc::clone(&world.machines[0]));
-    let router =
-        Router::with_policy(Directory::new(own, "near", Order::Balanced, 1), connect, RouterOptions::default(), policy);
-    router.upsert(area, ServerMeta::at("dc2", "far", address(0)));
+pub(super) fn router(world: &World, is_agent: bool) -> Router {
+    let (own, policy) = if is_agent { ("dc2", Policy::CONSUL_AGENT) } else { ("dc1", Policy::CONSUL) };
+    let connect = OverLinks(world.machines.clone());
+    let directory = Directory::new(own, "near", Order::Balanced, 1);
+    let router = Router::with_policy(
+        if is_agent { directory.sticky() } else { directory },
+        connect,
+        RouterOptions::default(),
+        policy,
+    );
+    list(&router, world, &Vec::from_iter(0..world.machines.len()));
     let maintained = router.clone();
     tokio::spawn(async move { maintained.run().await });
     router
 }
 
-async fn send(router: &Router, job: Job) -> Result<(), RouteError> {
+/// Makes a net/rpc call, and returns the number of its server.
+pub(super) async fn send(router: &Router, job: Job) -> Result<usize, CallError> {
     let body = &proconsul_msgpack::to_vec(&job).unwrap();
     let call = Outgoing { method: "Jobs.Run", body, repeatable: job.is_repeatable, ..Outgoing::default() };
-    router.call(Destination::Datacenter("dc2"), call).await.map(drop)
+    match router.send(Destination::Datacenter("dc2"), call, SendOptions::default()).await {
+        Ok(reply) => Ok(proconsul_msgpack::from_slice(&reply).unwrap()),
+        Err(SendError { cause: Cause::Answered(text), .. }) => Err(CallError::Failed(text.into())),
+        Err(error) if error.may_have_run() => Err(CallError::MayHaveRun(error.into())),
+        Err(error) => Err(CallError::NotRun(error.into())),
+    }
+}
+
+/// Makes a read, and returns the index of its reply. These servers never block.
+pub(super) async fn read(router: &Router, query: Query) -> Option<u64> {
+    let body = &proconsul_msgpack::to_vec(&query).unwrap();
+    let call = Outgoing {
+        method: "Jobs.Read",
+        body,
+        repeatable: true,
+        waits: query.min_query_index > 0,
+        ..Outgoing::default()
+    };
+    let reply = router.call(Destination::Datacenter("dc2"), call).await.ok()?;
+    Some(proconsul_msgpack::from_slice::<Indexed>(&reply).unwrap().index)
+}
+
+/// Replaces the servers of a router that [`router`] has made.
+pub(super) fn list(router: &Router, world: &World, listed: &[usize]) {
+    let area = if router.has_datacenter("dc1") { Area::Wan } else { Area::Lan };
+    for number in 0..world.machines.len() {
+        let server = ServerMeta::at("dc2", &format!("far{number}"), address(number));
+        if listed.contains(&number) { router.upsert(area, server) } else { router.remove(area, "dc2", &server.name) }
+    }
+}
+
+const STALE: Query = Query { allow_stale: true, min_query_index: 0 };
+
+async fn with_indexes(indexes: &[u64]) -> World {
+    let world = World::new(indexes.len() as u8).await;
+    world.machines.iter().zip(indexes).for_each(|(machine, index)| machine.state.lock().index = *index);
+    world
 }
 
 #[tokio::test(start_paused = true)]
@@ -57,7 +109,7 @@ async fn distant_servers_and_datacenters_serve_every_call_once() {
         let router = router(&world, is_agent);
         for millis in round_trips {
             world.set_links(|link| link.round_trip = MS * millis);
-            let write = async || send(&router, Job::write(0)).await.unwrap();
+            let write = async || assert!(send(&router, Job::write(0)).await.is_ok());
             meanwhile(send(&router, Job::read(9000)), SECOND * 4, write).await.unwrap();
         }
         assert_eq!(world.runs().len(), 4);
@@ -70,50 +122,113 @@ async fn an_upload_on_a_narrow_link_does_not_make_its_datacenter_look_down() {
     world.set_links(|link| link.bytes_per_second = Some(10_000));
     let router = router(&world, false);
     let upload = send(&router, Job { padding: "x".repeat(400_000), ..Job::write(0) });
-    meanwhile(upload, SECOND * 8, async || send(&router, Job::read(0)).await.unwrap()).await.unwrap();
+    meanwhile(upload, SECOND * 8, async || assert!(send(&router, Job::read(0)).await.is_ok())).await.unwrap();
     assert_eq!(world.runs().len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn silent_servers_fail_reads_within_seconds_and_a_silent_datacenter_then_at_once() {
-    for (is_agent, limits) in [(true, [SECOND * 8; 2]), (false, [SECOND * 6, MS])] {
+async fn calls_outlast_a_pause_of_their_only_server() {
+    for is_agent in [true, false] {
         let world = World::new(1).await;
         let router = router(&world, is_agent);
         send(&router, Job::read(0)).await.unwrap();
         world.machines[0].freeze(true);
-        for limit in [limits[0]].into_iter().chain([limits[1]; 6]) {
-            let (result, time) = timed(send(&router, Job::read(0))).await;
-            let is_down = matches!(result.unwrap_err(), RouteError::NoRoute(NoRoute::NoServer));
-            assert!(is_down != is_agent && time < limit, "{time:?}");
-            sleep(SECOND * 7).await;
-        }
-        world.machines[0].freeze(false);
-        drop(send(&router, Job::read(0)).await);
-        sleep(MS * 1100).await;
-        send(&router, Job::read(0)).await.unwrap();
+        // The later calls find the connection silent, and wait for its successor.
+        let calls =
+            [(0, Job::read(0)), (0, Job::write(0)), (8, Job::read(0)), (8, Job::write(0))].map(async |(delay, job)| {
+                sleep(SECOND * delay).await;
+                send(&router, job).await
+            });
+        meanwhile(try_join_all(calls), SECOND * 25, async || world.machines[0].freeze(false)).await.unwrap();
+        assert_eq!(world.runs().len(), 5);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscription_leaves_a_server_that_calls_suspect_only_if_there_is_another() {
-    for has_other in [true, false] {
+async fn suspicion_moves_no_subscription_and_no_agent() {
+    let world = World::new(2).await;
+    let feed = ServerDiscoveryServiceServer::new(Feed(Box::new(|| stream::pending().boxed())));
+    let server = proconsul_rpc::Server::builder().grpc(feed).in_memory().await.unwrap();
+    world.machines[0].state.lock().server = Some(server);
+    let router = router(&world, true);
+    let mut client = ServerDiscoveryServiceClient::new(router.consul_grpc("dc2", Default::default()));
+    let mut subscribe = async || client.watch_servers(WatchServersRequest::default()).await.unwrap().into_inner();
+    let mut items = subscribe().await;
+    world.machines[0].freeze(true);
+    let during_pause = async {
+        send(&router, Job::read(0)).await.unwrap();
+        // Only the first server has the method.
+        meanwhile(subscribe(), SECOND * 10, async || {
+            assert!(*router.stalls().borrow());
+            world.machines[0].freeze(false);
+        })
+        .await
+    };
+    let (ended, _second) = tokio::join!(timeout(SECOND * 30, items.message()), during_pause);
+    assert!(ended.is_err() && !*router.stalls().borrow(), "{ended:?}");
+    assert!(router.view().iter().any(|server| server.position == 0 && server.address == Some(address(0))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn stale_reads_of_another_datacenter_stay_with_one_server() {
+    let world = with_indexes(&[9, 5, 9]).await;
+    let router = router(&world, false);
+    for _ in 0..100 {
+        assert_eq!(read(&router, STALE).await, Some(9));
+    }
+    assert_eq!(world.machines[1].state.lock().dials, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_leaves_its_paused_server_only_for_one_that_is_as_current() {
+    for (indexes, has_current) in [([9, 5, 9], true), ([9, 5, 5], false)] {
+        for (query, delay) in [(STALE, 0), (STALE, 2), (Query { min_query_index: 8, ..STALE }, 0)] {
+            let world = with_indexes(&indexes).await;
+            let router = router(&world, true);
+            read(&router, STALE).await.unwrap();
+            world.machines[0].freeze(true);
+            let reading = async {
+                // Another call has found the pause by then.
+                drop(timeout(SECOND * delay, send(&router, Job::write(9000))).await);
+                timed(read(&router, query)).await
+            };
+            let (index, time) = meanwhile(reading, SECOND * 10, async || world.machines[0].freeze(false)).await;
+            assert_eq!((index, time < SECOND * 2), (Some(9), has_current), "{indexes:?}, {time:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lower_index_is_accepted_after_a_restore_and_from_the_last_servers() {
+    let world = with_indexes(&[9, 5, 5]).await;
+    let router = router(&world, true);
+    read(&router, STALE).await.unwrap();
+    world.machines[0].state.lock().index = 7;
+    assert_eq!(read(&router, STALE).await, Some(7));
+    world.machines[0].kill();
+    assert_eq!(timeout(SECOND, read(&router, STALE)).await, Ok(Some(5)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_subscriptions_and_calls_share_one_pause_between_dials() {
+    for system in SYSTEMS {
         let world = World::new(1).await;
-        let feed = ServerDiscoveryServiceServer::new(Feed(Box::new(|| stream::pending().boxed())));
-        let server = proconsul_rpc::Server::builder().grpc(feed).in_memory().await.unwrap();
-        world.machines[0].state.lock().server = Some(server);
+        world.set_links(|link| link.has_proxy = true);
+        world.machines[0].kill();
         let router = router(&world, true);
-        let mut client = ServerDiscoveryServiceClient::new(router.consul_grpc("dc2", Default::default()));
-        let mut items = client.watch_servers(WatchServersRequest::default()).await.unwrap().into_inner();
-        // The stream's own probes become rare meanwhile.
-        assert!(timeout(SECOND * 14, items.message()).await.is_err());
-        world.set_links(|link| link.round_trip = SECOND * 2);
-        let add = async || {
-            if has_other {
-                router.upsert(Area::Lan, ServerMeta::at("dc2", "other", address(1)));
+        let channel = router.consul_grpc("dc2", Default::default());
+        let callers = join_all((0..200).map(async |number| {
+            loop {
+                sleep(MS * (100 + number)).await;
+                let mut client = ServerDiscoveryServiceClient::new(channel.clone());
+                match system {
+                    System::Grpc => drop(client.watch_servers(WatchServersRequest::default()).await.unwrap_err()),
+                    System::NetRpc => drop(send(&router, Job::read(0)).await.unwrap_err()),
+                }
             }
-        };
-        let call = meanwhile(send(&router, Job::write(0)), MS, add);
-        let (ended, _) = tokio::join!(timeout(SECOND, items.message()), call);
-        assert_eq!(ended.is_ok(), has_other);
+        }));
+        assert!(timeout(SECOND * 10, callers).await.is_err());
+        let dials = world.machines[0].state.lock().dials;
+        assert!((10..=50).contains(&dials), "{dials} dials of {system:?}");
     }
 }

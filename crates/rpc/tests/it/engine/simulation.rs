@@ -2,12 +2,13 @@
 use std::{env, sync::Arc, time::Duration};
 
 use fastrand::Rng;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use proconsul_router::Router;
 use proconsul_rpc::{Balance, CallError, Client};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::world::*;
+use super::{consul, world::*};
 
 /// Runs of `cargo test`. CI's step `seeds` makes more.
 const QUICK_SEEDS: u64 = 60;
@@ -29,6 +30,8 @@ enum Invariant {
     WatchEndsOnCurrentValue,
     HandlersGoWithTheirCaller,
     CutStreamNeverLooksComplete,
+    ReadsDoNotGoBack,
+    FailingServerGetsFewCalls,
 }
 
 /// Deliberate bugs of a client, put around the engine. Each has to break one invariant.
@@ -43,6 +46,8 @@ enum Bug {
     WatchStopsAtError,
     DetachesCalls,
     TakesErrorForEnd,
+    BalancesStaleReads,
+    IgnoresErrors,
 }
 
 /// The faults of a run, which decide what can be expected of its calls.
@@ -56,6 +61,10 @@ enum Weather {
     OneHealthy,
     /// Every handler loses its connection.
     AllFail,
+    /// Servers lag, and pause.
+    Lagging,
+    /// One server fails every call at once.
+    OneFailsFast,
 }
 
 #[derive(Debug)]
@@ -78,6 +87,8 @@ struct Simulation {
     random: Rng,
     log: Vec<String>,
     index: u64,
+    /// With this router of an agent or of a forwarding server, net/rpc calls follow Consul's policy.
+    consul: Option<Router>,
 }
 
 fn run(seed: u64, bug: Option<Bug>) -> Result<(), Violation> {
@@ -88,13 +99,22 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<(), Violation> {
         let mut random = Rng::with_seed(seed);
         let (weather, servers) = match seed % 100 {
             0 => (Weather::AllFail, random.u8(1..=2)),
+            number if number % 10 == 3 => (Weather::Lagging, random.u8(2..=3)),
+            number if number % 20 == 7 => (Weather::OneFailsFast, random.u8(2..=3)),
             number if number % 4 == 1 => (Weather::Slow, 1),
             number if number % 4 == 2 => (Weather::OneHealthy, random.u8(2..=3)),
             _ => (Weather::Chaos, random.u8(1..=3)),
         };
-        let mut simulation =
-            Simulation { world: World::new(servers).await, weather, bug, random, log: Vec::new(), index: 0 };
-        let result = simulation.run().await;
+        let world = World::new(servers).await;
+        let is_agent = weather != Weather::OneFailsFast && random.bool();
+        let consul = (weather == Weather::Lagging || random.u8(..3) == 0).then(|| consul::router(&world, is_agent));
+        let log = vec![format!("Consul's policy: {}, of an agent: {is_agent}", consul.is_some())];
+        let mut simulation = Simulation { world, weather, bug, random, log, index: 0, consul };
+        let result = match weather {
+            Weather::Lagging => simulation.read_from_lagging_servers().await,
+            Weather::OneFailsFast => simulation.call_beside_a_failing_server().await,
+            _ => simulation.run().await,
+        };
         result.map_err(|(invariant, seen)| (invariant, format!("{seen}\n{weather:?}\n{}", simulation.log.join("\n"))))
     })
 }
@@ -144,10 +164,64 @@ impl Simulation {
             Invariant::RetriesStayWithinBudget,
             &self.world.runs().len(),
         )?;
+        // Two pauses between dials a second, their shorter beginnings, and a probe a second.
+        let dials = self.world.machines.iter().map(|machine| machine.state.lock().dials).max().unwrap_or_default();
+        require(dials <= 20 + 5 * duration.as_secs() as usize, Invariant::RetriesStayWithinBudget, &("dials", dials))?;
         match watched {
             Some(items) => self.check_watch(&items).await,
             None => Ok(()),
         }
+    }
+
+    /// One caller makes successive stale reads, while its servers apply changes late and pause.
+    async fn read_from_lagging_servers(&mut self) -> Result<(), Violation> {
+        let router = self.consul.clone().unwrap();
+        let allow_stale = self.bug != Some(Bug::BalancesStaleReads);
+        let mut seen = Vec::new();
+        let reads = async {
+            for _ in 0..40 {
+                seen.push(consul::read(&router, Query { allow_stale, ..Query::default() }).await);
+                sleep(MS * 300).await;
+            }
+        };
+        let faults = async {
+            for _ in 0..3 {
+                self.change_value();
+                sleep(MS * self.random.u32(..1500)).await;
+                let number = self.random.usize(..self.world.machines.len());
+                let pause = MS * self.random.u32(500..9000);
+                self.log.push(format!("server {number} pauses for {pause:?}"));
+                self.world.machines[number].freeze(true);
+                sleep(pause / 2).await;
+                self.change_value();
+                sleep(pause / 2).await;
+                self.world.machines[number].freeze(false);
+            }
+        };
+        tokio::join!(reads, faults);
+        require(seen[0].is_some() && seen.is_sorted(), Invariant::ReadsDoNotGoBack, &seen)
+    }
+
+    async fn call_beside_a_failing_server(&mut self) -> Result<(), Violation> {
+        const CALLS: usize = 120;
+        let servers = self.world.machines.len();
+        self.world.machines[0].state.lock().fails = true;
+        let balance =
+            self.random.choice([Balance::StickyWrites, Balance::LatencyAndLoad, Balance::RoundRobin]).unwrap();
+        let balance = if self.bug == Some(Bug::IgnoresErrors) { Balance::FirstListed } else { balance };
+        let client = self.world.builder().balance(balance).build().await.unwrap();
+        let system = self.random.choice(SYSTEMS).unwrap();
+        let job = Job::read(self.random.u32(1..50));
+        let calls = stream::repeat(job).take(CALLS).map(|job| send(job, &client, self.consul.as_ref(), system));
+        let failed: Vec<_> = calls.buffered(self.random.usize(1..=4)).map(|result| result.is_err()).collect().await;
+        let counts: Vec<_> =
+            failed.chunks(CALLS / 2).map(|half| half.iter().filter(|failed| **failed).count()).collect();
+        let share = CALLS / 2 / servers;
+        require(
+            counts[0] <= share && counts[1] <= share / 3,
+            Invariant::FailingServerGetsFewCalls,
+            &(balance, system, counts),
+        )
     }
 
     async fn client(&mut self) -> Client {
@@ -164,7 +238,8 @@ impl Simulation {
     }
 
     fn call(&mut self, id: usize, client: Client, system: System) -> impl Future<Output = Call> + use<> {
-        let Self { random, bug, weather, .. } = self;
+        let Self { random, bug, weather, consul, .. } = self;
+        let consul = consul.clone();
         let bug = *bug;
         let is_patient = random.u8(..6) > 0;
         let is_repeatable = *weather == Weather::AllFail || random.bool();
@@ -175,7 +250,11 @@ impl Simulation {
             id,
             is_repeatable: is_repeatable || bug == Some(Bug::RepeatsWrites),
             millis: if is_patient { random.choice([1, 300, 2000]).unwrap() } else { 3_600_000 },
-            error: PASSED_ON.get(random.usize(..PASSED_ON.len() * 4)).map(|text| (*text).to_owned()),
+            // Under Consul's policy, some of these texts rightly cause retries.
+            error: PASSED_ON
+                .get(random.usize(..PASSED_ON.len() * 4))
+                .filter(|_| consul.is_none())
+                .map(|text| (*text).to_owned()),
             padding: "x".repeat(if random.u8(..12) == 0 { 30_000 } else { 0 }),
             reply_bytes: 0,
         };
@@ -184,7 +263,7 @@ impl Simulation {
             job.millis,
             job.padding.len()
         ));
-        let send = async move {
+        let sending = async move {
             if bug == Some(Bug::RetriesWithoutBudget) {
                 for _ in 0..8 {
                     drop(timeout(MS * 100, job.clone().send(&client, system)).await);
@@ -196,14 +275,14 @@ impl Simulation {
                     echoed.filter(|item| std::future::ready(item.is_ok() || bug != Some(Bug::TakesErrorForEnd)));
                 return Ok(echoed.try_collect::<Vec<_>>().await? == [1, 2, 3]);
             }
-            job.send(&client, system).await.map(|_| true).map_err(|error| match error {
+            send(job, &client, consul.as_ref(), system).await.map(|_| true).map_err(|error| match error {
                 CallError::Failed(text) if bug == Some(Bug::TrustsErrorTexts) && text.contains("refused") => {
                     CallError::NotRun(text.into())
                 }
                 error => error,
             })
         };
-        let send = Box::pin(send);
+        let send = Box::pin(sending);
         async move {
             sleep(delay).await;
             let began = Instant::now();
@@ -247,6 +326,7 @@ impl Simulation {
         self.index += 1;
         for machine in self.world.machines.iter().filter(|_| self.random.bool()) {
             machine.value.set_at(self.index, self.index);
+            machine.state.lock().index = self.index;
         }
     }
 
@@ -255,7 +335,7 @@ impl Simulation {
         let (first, kinds) = match self.weather {
             Weather::Slow => (0, 2),
             Weather::OneHealthy => (1, 7),
-            Weather::Chaos | Weather::AllFail => (0, 8),
+            _ => (0, 8),
         };
         let servers = self.world.machines.len();
         let number = self.random.usize(first..servers);
@@ -274,6 +354,7 @@ impl Simulation {
                 let listed: Vec<_> = (0..servers).filter(|number| *number < first || self.random.bool()).collect();
                 self.log.push(format!("{listed:?}"));
                 self.world.list(&listed);
+                self.consul.iter().for_each(|router| consul::list(router, &self.world, &listed));
             }
         }
     }
@@ -319,6 +400,13 @@ impl Simulation {
     }
 }
 
+async fn send(job: Job, client: &Client, consul: Option<&Router>, system: System) -> Result<usize, CallError> {
+    match consul {
+        Some(router) if system == System::NetRpc => consul::send(router, job).await,
+        _ => job.send(client, system).await,
+    }
+}
+
 /// Returns true if the condition holds within 40 s, which is less than any handler's deadline.
 async fn eventually(holds: impl Fn() -> bool) -> bool {
     let wait = async {
@@ -356,6 +444,8 @@ fn each_check_finds_its_deliberate_bug() {
         (Bug::WatchStopsAtError, Invariant::WatchEndsOnCurrentValue),
         (Bug::DetachesCalls, Invariant::HandlersGoWithTheirCaller),
         (Bug::TakesErrorForEnd, Invariant::CutStreamNeverLooksComplete),
+        (Bug::BalancesStaleReads, Invariant::ReadsDoNotGoBack),
+        (Bug::IgnoresErrors, Invariant::FailingServerGetsFewCalls),
     ] {
         assert!((0..SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|(broken, _)| broken == invariant)), "{bug:?}");
     }

@@ -36,7 +36,8 @@ async fn a_watch_leaves_a_removed_stopping_or_frozen_server() {
         assert_eq!(timeout(limit, changes.changed()).await.expect(fault).unwrap() as usize, 1 - first);
         world.machines[first].freeze(false);
         world.list(&[0, 1]);
-        assert!(timeout(SECOND * 700, changes.changed()).await.is_err(), "it does not return after: {fault}");
+        let returned = timeout(SECOND * 700, changes.changed()).await;
+        assert_eq!(returned.is_ok(), fault == "freeze", "a watch returns only after a mere suspicion: {fault}");
     }
 }
 

@@ -87,6 +87,20 @@ impl Job {
     }
 }
 
+/// The request of a read, with the fields of Consul's.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Query {
+    pub(crate) allow_stale: bool,
+    pub(crate) min_query_index: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Indexed {
+    pub(crate) index: u64,
+}
+
 /// One run of a handler.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Run {
@@ -113,6 +127,10 @@ pub(crate) struct State {
     pub(crate) queries: usize,
     /// A layer refuses every call.
     pub(crate) refuses: bool,
+    /// Every handler fails at once.
+    pub(crate) fails: bool,
+    /// Index of the state that stale reads see.
+    pub(crate) index: u64,
     /// Every handler takes the connections down with it.
     pub(crate) crashes: bool,
     /// The link has been slow or frozen, so nobody knows when the client hears of a stop.
@@ -124,7 +142,7 @@ pub(crate) struct State {
 impl Machine {
     /// Starts the server, and kills the one before it.
     pub(crate) async fn start(self: &Arc<Self>) {
-        let [runs, watches, admits] = [(); 3].map(|()| Arc::clone(self));
+        let [runs, watches, reads, admits] = [(); 4].map(|()| Arc::clone(self));
         let admit =
             move |call: Incoming| if admits.state.lock().refuses { Err(Denied::new("not now")) } else { Ok(call) };
         let server = Server::builder()
@@ -135,6 +153,9 @@ impl Machine {
             .service(Method::watch("Jobs.Value", move |_, _: u8| {
                 watches.state.lock().queries += 1;
                 ready(Ok(watches.value.clone()))
+            }))
+            .service(Method::once("Jobs.Read", move |_, _: Query| {
+                ready(Ok(Indexed { index: reads.state.lock().index }))
             }))
             .service(EchoServer::from_arc(Arc::clone(self)))
             .grpc(DnsServiceServer::from_arc(Arc::clone(self)))
@@ -175,6 +196,9 @@ impl Machine {
             let gone_since =
                 state.unlisted_since.into_iter().chain(state.stopped_since.filter(|_| !state.was_slow)).min();
             state.runs.push(Run { job: job.id, gone_since });
+            if state.fails {
+                return Err("no database".to_owned());
+            }
             if state.crashes {
                 self.cut();
             }
