@@ -1,6 +1,6 @@
 //! The benchmark of bad days. All clients call the same three servers at the same time, and one server fails.
 mod client; // a balanced client at a fixed rate
-mod server; // a server that can be slowed down and stopped
+mod server; // a server that can be slowed down, broken and stopped
 
 use std::{thread::sleep, time::Duration};
 
@@ -36,6 +36,8 @@ enum Fault {
     Frozen,
     Killed,
     Restarted,
+    /// The server fails every call at once.
+    Failing,
 }
 
 /// Prints a row for each fault. A row has one round for each server, because a client may prefer one of them.
@@ -45,7 +47,7 @@ pub fn measure() -> Result<()> {
     println!("Failed calls of {calls}, and p99 in ms. A failed call counts as its deadline of {:?}.\n", PACE.deadline);
     let names = CLIENTS.map(|(system, protocol)| format!(" {system}, {protocol} |"));
     println!("| one server is |{}\n|---|{}", names.concat(), "--:|".repeat(CLIENTS.len()));
-    for fault in [Fault::Healthy, Fault::Slow, Fault::Frozen, Fault::Killed, Fault::Restarted] {
+    for fault in [Fault::Healthy, Fault::Slow, Fault::Frozen, Fault::Killed, Fault::Restarted, Fault::Failing] {
         let mut latencies = CLIENTS.map(|_| Vec::new());
         for victim in 0..SERVERS {
             round(fault, victim, &mut latencies)?;
@@ -79,6 +81,7 @@ fn round(fault: Fault, victim: usize, latencies: &mut [Vec<Duration>]) -> Result
     match fault {
         Fault::Healthy => {}
         Fault::Slow => server.send("delay 200")?,
+        Fault::Failing => server.send("fail")?,
         Fault::Frozen => server.signal(Signal::STOP)?,
         Fault::Killed => server.signal(Signal::KILL)?,
         Fault::Restarted => {

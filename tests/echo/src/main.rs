@@ -56,7 +56,7 @@ struct Options {
 /// The Go program has the same arguments and commands. Each exits when its input closes.
 #[derive(Subcommand)]
 enum Role {
-    /// Measures failed calls and p99 while one of three servers is slow, frozen, killed or restarted.
+    /// Measures failed calls and p99 while one of three servers is slow, frozen, killed, restarted, or fails every call at once.
     BadDays,
     /// Measures the gRPC echo on proconsul-mesh, and on tonic behind two Envoy sidecars.
     Mesh(mesh::Options),

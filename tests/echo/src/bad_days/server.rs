@@ -1,9 +1,9 @@
-//! A server of both RPC systems that can be slowed down and stopped.
+//! A server of both RPC systems that can be slowed down, broken and stopped.
 use std::{
     convert::Infallible,
     io,
     net::SocketAddr,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use proconsul_rpc::{GrpcHandler, Server};
 use tokio::runtime::Runtime;
 use tonic::{
+    Status,
     body::Body,
     codegen::{BoxFuture, http},
     server::NamedService,
@@ -25,15 +26,22 @@ use crate::systems::{
 /// Time that a call takes. It is not zero, so that a fault finds calls in flight.
 static DELAY_MILLIS: AtomicU64 = AtomicU64::new(10);
 
-async fn work() {
+/// Every call fails at once, as on a server that has lost its database.
+static FAILS: AtomicBool = AtomicBool::new(false);
+
+async fn work() -> Result<(), &'static str> {
+    if FAILS.load(Relaxed) {
+        return Err("no database");
+    }
     tokio::time::sleep(Duration::from_millis(DELAY_MILLIS.load(Relaxed))).await;
+    Ok(())
 }
 
 struct Delayed;
 
 impl Echo for Delayed {
     async fn echo(&self, payload: Bytes) -> proconsul_rpc::Result<Bytes> {
-        work().await;
+        work().await?;
         Ok(payload)
     }
 }
@@ -45,8 +53,10 @@ impl NamedService for Delayed {
 impl GrpcHandler for Delayed {
     fn call(&self, request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
         Box::pin(async {
-            work().await;
-            with_tonic::EchoServer.call(request).await
+            match work().await {
+                Ok(()) => with_tonic::EchoServer.call(request).await,
+                Err(text) => Ok(Status::unavailable(text).into_http()),
+            }
         })
     }
 }
@@ -56,8 +66,10 @@ pub fn serve(address: SocketAddr) -> Result<()> {
     let server = runtime.block_on(Server::builder().service(EchoServer::new(Delayed)).grpc(Delayed).bind(address))?;
     println!("{}", server.address());
     for line in io::stdin().lines() {
-        match line?.strip_prefix("delay ") {
+        let line = line?;
+        match line.strip_prefix("delay ") {
             Some(millis) => DELAY_MILLIS.store(millis.parse()?, Relaxed),
+            None if line == "fail" => FAILS.store(true, Relaxed),
             None => break,
         }
     }
