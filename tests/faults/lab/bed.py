@@ -15,8 +15,8 @@ from faults.lab.checks import wait_for
 from faults.lab.msgpack import Json
 from faults.lab.namespaces import isolate_mounts, isolate_network
 from faults.lab.network import Host
-from faults.lab.processes import run, work_dir
-from faults.lab.relay import RAFT, Choice, Relays
+from faults.lab.processes import raise_priority, run, work_dir
+from faults.lab.relay import GRPC, RAFT, YAMUX, Choice, Relays
 from faults.lab.servers import is_consul
 
 _LAG_BYTES, _LAG_BYTES_PER_SECOND = 500_000, 8000
@@ -125,6 +125,7 @@ class Bed:
     """Moves this process into new namespaces. Create it before any thread, and start nodes on the main thread."""
 
     def __init__(self, binary: Path) -> None:
+        raise_priority()
         isolate_mounts()
         isolate_network()
         # Data is in memory, because a stall of the machine's one disk would hit all nodes at once.
@@ -157,11 +158,33 @@ class Bed:
         self.nodes.append(Node(binary or self.binary, f"{role}{number}", number, conf))
         return self.nodes[-1]
 
-    def pinning(
-        self, callers: Sequence[Node], server: Node, servers: Sequence[Node]
-    ) -> contextlib.AbstractContextManager[None]:
-        """The callers reach only one of the servers. Callers that settle there have no reason to leave afterwards."""
-        return self.relays.refusing(dialled_by(callers, [other for other in servers if other is not server]))
+    def called(self, callers: Sequence[Node], servers: Sequence[Node], protocol: int) -> Node:
+        """The server that got most of the callers' latest requests in a protocol."""
+        links = [link for link in self.relays.chosen(dialled_by(callers, servers)) if link.protocol == protocol]
+        latest = [target for _, target in sorted((at, link.target) for link in links for at in link.requests)[-5:]]
+        return max(servers, key=lambda server: latest.count(server.ip))
+
+    @contextlib.contextmanager
+    def pinning(self, callers: Sequence[Node], servers: Sequence[Node], leads: bool) -> Iterator[Node]:
+        """Yields the server of the callers' subscriptions, as a leader or a follower. Only it accepts their net/rpc.
+
+        Callers that settle there have no reason to leave afterwards. The server cannot be chosen in advance, because
+        Consul does not move its subscriptions away from a server that refuses connections.
+        """
+        own = self.called(callers, servers, GRPC)
+        others = [server for server in servers if server is not own]
+
+        def has_its_role() -> bool:
+            if ((leader := healthy_leader(servers)) is own) == leads:
+                return True
+            successor = (own if leads else others[0]).data.joinpath("node-id").read_text().strip()
+            leader.call("POST", f"operator/raft/transfer-leader?id={successor}")
+            return False
+
+        wait_for(f"{own.name} {'leads' if leads else 'follows'}", has_its_role, SETUP_SECONDS, pause=1)
+        elsewhere = dialled_by(callers, others)
+        with self.relays.refusing(lambda link: link.protocol == YAMUX and elsewhere(link)):
+            yield own
 
     @contextlib.contextmanager
     def lagging(self, follower: Node, leader: Node) -> Iterator[None]:

@@ -130,10 +130,13 @@ class Relays:
 
     def _admit(self, link: Link, back: Address) -> None:
         self.links.append(link)
-        if any(choice(link) for choice in tuple(self._refusals)):
+        if self._is_refused(link):
             link.ends[0].close()
         else:
             background(lambda: self._serve(link, back))
+
+    def _is_refused(self, link: Link) -> bool:
+        return any(choice(link) for choice in tuple(self._refusals))
 
     def _serve(self, link: Link, back: Address) -> None:
         with (
@@ -155,6 +158,8 @@ class Relays:
             while piece := source.recv(_PIECE_BYTES):
                 if source is link.ends[0]:
                     link.requests += [time.monotonic()] * link.counter.feed(piece)
+                    if self._is_refused(link):  # by its protocol, which was unknown when it was admitted
+                        link.cut()
                 self._hold(link, len(piece))
                 if not link.is_lost:
                     sink.sendall(piece)

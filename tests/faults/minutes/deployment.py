@@ -7,8 +7,8 @@ from pathlib import Path
 from urllib.parse import quote
 
 from faults.lab import CALL_ERRORS
-from faults.lab.bed import Bed, Node, between, bulky, dialled_by, federate, instance, leader_first
-from faults.lab.relay import YAMUX, Choice
+from faults.lab.bed import Bed, Node, between, bulky, federate, instance, leader_first
+from faults.lab.relay import YAMUX
 from faults.minutes.history import Fault, History
 
 SERVICE = "web"
@@ -38,7 +38,7 @@ class Datacenter:
 
 
 class Deployment:
-    """Both programs begin alike: the agents call one chosen server, which forwards to one chosen server of dc2."""
+    """Both programs begin alike: the agents call one server, which forwards to one follower of dc2."""
 
     def __init__(self, binary: Path, history: History) -> None:
         self.bed = Bed(binary)
@@ -48,24 +48,23 @@ class Deployment:
         self.near, self.far = self.datacenters[0], self.datacenters[-1]
         self.agents = [self.bed.client(self.near.servers) for _ in range(2)]
         self.agent, self.subscriber = self.agents
+        self.agent.start()
+        if self.far is not self.near:
+            federate(self.near.servers, self.far.servers)
+        self.agent.registered()
         with contextlib.ExitStack() as pins:
-            own = self.near.servers[0 if history.own_leads else 1]
-            pins.enter_context(self.bed.pinning(self.agents, own, self.near.servers))
-            for agent in self.agents:
-                agent.start()
-            if self.far is not self.near:
-                pins.enter_context(self.bed.pinning(self.near.servers, self.far.servers[1], self.far.servers))
-                federate(self.near.servers, self.far.servers)
-            self._settle()
+            for datacenter in self.datacenters:
+                datacenter.leader().insist("PUT", "catalog/register", instance(SERVICE))
+                self.agent.insist("GET", f"health/service/{SERVICE}?dc={datacenter.name}&cached")
+                is_near = datacenter is self.near
+                callers = self.agents if is_near else self.near.servers
+                pins.enter_context(self.bed.pinning(callers, datacenter.servers, is_near and history.own_leads))
+                self.agent.insist("GET", f"catalog/service/{SERVICE}?dc={datacenter.name}&stale")
+            self.subscriber.start()
+            self.subscriber.registered()
+            self._subscribe()
 
-    def _settle(self) -> None:
-        for datacenter in self.datacenters:
-            datacenter.servers[0].insist("PUT", "catalog/register", instance(SERVICE))
-        for agent in self.agents:
-            agent.registered()
-        for datacenter in self.datacenters:
-            self.agent.insist("GET", f"catalog/service/{SERVICE}?dc={datacenter.name}&stale")
-            self.agent.insist("GET", f"health/service/{SERVICE}?dc={datacenter.name}&index=1&wait=1s")
+    def _subscribe(self) -> None:
         for number in range(_IDLE_SUBSCRIPTIONS):
             self.agent.insist("GET", f"health/service/idle{number}?cached")
         for number in range(_FROZEN_SUBSCRIPTIONS):
@@ -117,7 +116,7 @@ class Deployment:
             return [self.subscriber]
         is_far = role.startswith("far-")
         datacenter = self.far if is_far else self.near
-        own = self._called(dialled_by(self.near.servers if is_far else [self.agent], datacenter.servers))
+        own = self.bed.called(self.near.servers if is_far else [self.agent], datacenter.servers, YAMUX)
         match role.removeprefix("far-"):
             case "own":
                 return [own]
@@ -135,9 +134,3 @@ class Deployment:
             own, leader = self._nodes("own"), self._nodes("leader")
             return own, self._nodes("spare") if own == leader else leader
         return [self.agent], self._nodes(link.removeprefix("agent-"))
-
-    def _called(self, choice: Choice) -> Node:
-        """The server that got most of the latest requests on some connections."""
-        links = [link for link in self.bed.relays.chosen(choice) if link.protocol == YAMUX]
-        latest = [target for _, target in sorted((at, link.target) for link in links for at in link.requests)[-5:]]
-        return max(self.bed.nodes, key=lambda node: latest.count(node.ip))

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 
 from faults.build import build, executable
 from faults.lab import Checks
+from faults.lab.processes import raise_priority
 from faults.lab.trials import side_by_side
 from faults.options import Options
 from faults.proxies.cases import CASES
@@ -37,6 +38,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(options: Options) -> int:
     libraries = Libraries(options.peer or build("--peer", "--workspace", "--example", "proxy_peer"))
+    raise_priority()
     checks = Checks()
     if paths := [path for path in PATHS if path.peer in options.only]:
         _compare(libraries, paths, checks)

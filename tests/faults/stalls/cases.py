@@ -66,14 +66,14 @@ def frozen_subscriber(bed: Bed, _consul: Path) -> Finding:
 
 def short_pause(bed: Bed, consul: Path) -> Finding:
     """A short pause of its server does not move an agent's watch to a server that lags."""
-    server = bed.server(consul, autopilot={"server_stabilization_time": "1h"})
-    agent = _agent_of(bed, [server])
-    server.insist("PUT", "catalog/register", instance("web", "first"))
-    laggard = bed.server(consul, bootstrap_expect=0, retry_join=[server.ip]).registered()
-    wait_for("the new server has caught up", lambda: laggard.call("GET", "catalog/service/web?stale"), SETUP_SECONDS)
-    wait_for("the agent knows the new server", lambda: len(agent.call("GET", "agent/members")) == 3)
-    with bed.lagging(laggard, server):
+    servers = leader_first(bed.servers(consul))
+    agent = _agent_of(bed, servers)
+    agent.insist("PUT", "catalog/register", instance("web", "first"))
+    server = _settled(bed, agent, servers, leads=True)
+    laggard, third = (other for other in servers if other is not server)
+    with bed.relays.refusing(dialled_by([agent], [third])), bed.lagging(laggard, server):
         server.insist("PUT", "catalog/register", instance("web", "second"))
+        until(lambda: len(_nodes(agent, "web?index=1")) == 2, 10)
         if (nodes := _nodes(agent, "web?index=1")) != ["first", "second"]:
             raise Failure(f"before the pause, the watch has {nodes}")
         index = agent.http("GET", "health/service/web?index=1").index
@@ -220,13 +220,18 @@ def _agent_of(bed: Bed, servers: list[Node], binary: Path | None = None) -> Node
 def _agent_at_a_follower(bed: Bed) -> tuple[Node, Node, Node]:
     """Returns a client agent, the follower that it calls, and the leader."""
     servers = leader_first(bed.servers())
-    agent = bed.client(servers)
-    with bed.pinning([agent], servers[1], servers):
-        agent.start()
-        agent.registered().insist("PUT", "kv/config", "first")
+    agent = _agent_of(bed, servers)
+    return agent, _settled(bed, agent, servers, leads=False), leader_first(servers)[0]
+
+
+def _settled(bed: Bed, agent: Node, servers: list[Node], leads: bool) -> Node:
+    """Returns the server that has the agent's calls and subscriptions."""
+    agent.insist("GET", "health/service/web?cached")
+    with bed.pinning([agent], servers, leads) as server:
+        agent.insist("PUT", "kv/config", "first")
     # An agent may hold a refused dial against a server for a while, and then would have nowhere to go.
     time.sleep(5)
-    return agent, servers[1], servers[0]
+    return server
 
 
 def _agents_and_a_far_server(bed: Bed, agent_binary: Path | None = None) -> tuple[Node, Node, Node]:
