@@ -308,9 +308,12 @@ async fn start_behind(link: Link) -> (Arc<Plumber>, tokio::sync::watch::Sender<L
 
 #[tokio::test(start_paused = true)]
 async fn unread_streams_leave_room_for_other_calls_and_streams_on_a_narrow_link() {
-    for (is_upload, streams, item_bytes) in [(false, 1, 100), (false, 8, 500_000), (true, 1, 100), (true, 8, 500_000)] {
+    let cases = [(false, 1, 100), (false, 8, 500_000), (true, 1, 100), (true, 8, 500_000)];
+    // The delays depend on how chunks and pongs interleave, so one rate proves little.
+    for (rate, (is_upload, streams, item_bytes)) in [15_600, 16_000].map(|rate| cases.map(|case| (rate, case))).concat()
+    {
         let (plumber, _link, pipes) =
-            start_behind(Link { round_trip: SECOND / 20, bytes_per_second: Some(16_000), ..Link::default() }).await;
+            start_behind(Link { round_trip: SECOND / 20, bytes_per_second: Some(rate), ..Link::default() }).await;
         let mut unread = Vec::new();
         for _ in 0..streams {
             let opened = match is_upload {

@@ -22,6 +22,9 @@ const DELAY_ACCEPTED: Duration = Duration::from_millis(50);
 /// Factor by which the limit grows in a round trip without any sign of a queue.
 const GROWTH: usize = 4;
 
+/// The same factor after the base has been raised. The new base may be a queue on a narrow link, which a larger factor would multiply.
+const CAUTIOUS_GROWTH: usize = 2;
+
 pub(super) struct Pacing {
     limit: usize,
     /// Bytes that no pong has confirmed.
@@ -32,6 +35,7 @@ pub(super) struct Pacing {
     probes: VecDeque<Probe>,
     /// The round trip of the empty link.
     base: Duration,
+    growth: usize,
 }
 
 /// A ping behind a chunk.
@@ -55,6 +59,7 @@ impl Pacing {
             unprobed_since: now,
             probes: VecDeque::new(),
             base: Duration::MAX,
+            growth: GROWTH,
         }
     }
 
@@ -65,11 +70,14 @@ impl Pacing {
     fn adapt(&mut self, probe: Probe, round_trip: Duration) {
         // When the route becomes longer, the limit falls to its minimum, and the base is then measured anew.
         let was_empty = self.limit == LIMIT_BYTES_MIN && probe.in_flight <= 2 * LIMIT_BYTES_MIN;
+        if was_empty && round_trip > self.base {
+            self.growth = CAUTIOUS_GROWTH;
+        }
         self.base = if was_empty { round_trip } else { self.base.min(round_trip) };
         let accepted = self.base.max(DELAY_ACCEPTED);
         let delay = round_trip - self.base;
         let capacity = if delay < accepted / 4 {
-            probe.in_flight * GROWTH
+            probe.in_flight * self.growth
         } else {
             (probe.in_flight as f64 * (self.base + accepted).div_duration_f64(round_trip)) as usize
         };
