@@ -253,7 +253,7 @@ impl<'de> Deserializer<'de> {
 
     #[inline]
     fn visit_map<V: Visitor<'de>>(&mut self, len: u64, visitor: V) -> Result<V::Value> {
-        if len > 0 {
+        if len > 0 && !memory::plain_is_free() {
             memory::charge(memory::MAP_BYTES)?;
         }
         self.within(Parts { left: len * 2, keyed: true, many: true }, |items| visitor.visit_map(items))

@@ -31,7 +31,7 @@ mod value; // values of any type
 extern crate self as proconsul_msgpack;
 
 pub use carrier::{Carrier, same_unknown_fields};
-pub use de::memory::{REQUEST_MEMORY_BYTES_MAX, decoding_message, decoding_request, decoding_within};
+pub use de::memory::{REQUEST_MEMORY_BYTES_MAX, decoding_message, decoding_request, decoding_within, expanding_up_to};
 pub use de::{DEPTH_MAX, Decoder, EXPANSION_BYTES_MAX, EXPANSION_FREE, RAW_VALUE, from_slice};
 pub use error::{DecodeError, EncodeError, Kind};
 pub use go_str::GoStr;
@@ -39,7 +39,7 @@ pub use go_str::GoStr;
 pub use proconsul_msgpack_derive::Wire;
 pub use rest::{Rest, Verbatim};
 pub use scan::{Scan, Scanner};
-pub use ser::{BRIEF_BYTES_MAX, encode_briefly, encode_into, long_raw_header, to_vec};
+pub use ser::{encode_into, long_raw_header, to_vec};
 pub use shape::{Arm, FieldShape, Layout, NumberSet, OneOf, Shape, Shaped, StructShape, WordSet};
 pub use shared::{SHARED_BYTES_MIN, from_bytes};
 pub use skip::SKIP_DEPTH_MAX;

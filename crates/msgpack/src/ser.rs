@@ -1,8 +1,5 @@
 //! Encodes values to bytes: the dialect's encoder rules as a serde serializer.
 
-use std::cell::Cell;
-
-use proconsul_budget::Scoped;
 use serde::ser::{self, Serialize};
 
 use crate::error::EncodeError;
@@ -28,34 +25,6 @@ pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
 pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<()> {
     let start = out.len();
     value.serialize(Encoder { out }).inspect_err(|_| out.truncate(start))
-}
-
-/// Bytes after which [`encode_briefly`] gives up.
-#[doc(hidden)]
-pub const BRIEF_BYTES_MAX: usize = 256 * 1024;
-
-thread_local! {
-    /// The address of the buffer of [`encode_briefly`], and its greatest length. A `Serialize` may encode into other buffers meanwhile.
-    static BRIEF: Cell<Option<(usize, usize)>> = const { Cell::new(None) };
-}
-
-/// As [`encode_into`], but returns `None` at the first element of a list or map after [`BRIEF_BYTES_MAX`]. It gives up by an error and
-/// not by unwinding, so it poisons no lock that a `Serialize` holds.
-#[doc(hidden)]
-#[inline]
-pub fn encode_briefly<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Option<Result<()>> {
-    let _restore = Scoped::set(&BRIEF, (std::ptr::from_ref(out).addr(), out.len() + BRIEF_BYTES_MAX));
-    Some(encode_into(out, value)).filter(|result| result.is_ok() || BRIEF.get().is_some())
-}
-
-/// Fails, and clears [`BRIEF`], if `out` is over its length.
-#[inline(never)]
-fn check_brief(out: &Vec<u8>) -> Result<()> {
-    if BRIEF.get().is_some_and(|(buffer, end)| buffer == std::ptr::from_ref(out).addr() && out.len() > end) {
-        BRIEF.set(None);
-        return Err(EncodeError::TooLong(out.len()));
-    }
-    Ok(())
 }
 
 /// A serde serializer that appends to a buffer.
@@ -412,9 +381,6 @@ impl<'a> Items<'a> {
             *count += 1;
         }
         let start = self.out.len();
-        if start > BRIEF_BYTES_MAX {
-            check_brief(self.out)?;
-        }
         value.serialize(Encoder { out: self.out })?;
         proconsul_budget::spend_on_bytes(self.out.len() - start);
         Ok(())

@@ -3,11 +3,11 @@
 use serde::de::value::BorrowedBytesDeserializer;
 use serde::de::{self, DeserializeSeed, Visitor};
 
-use super::{Deserializer, EXPANSION_BYTES_MAX, EXPANSION_FREE, Result, memory};
+use super::{Deserializer, EXPANSION_FREE, Result, memory};
 use crate::error::DecodeError;
 use crate::value::stored::is_decoding_stored;
 
-/// Size in bytes up to which an element of stored data does not count towards [`EXPANSION_BYTES_MAX`]: the size of strings and untyped
+/// Size in bytes up to which an element of stored data does not count towards [`crate::EXPANSION_BYTES_MAX`]: the size of strings and untyped
 /// values, which Go may write in one byte. It writes a structure with all its fields.
 const STORED_FREE_BYTES: usize = 64;
 
@@ -41,7 +41,7 @@ impl<'de> Items<'_, 'de> {
     }
 
     /// Reads one part. If the peer chooses the number of parts, memory far above the encoded size counts towards
-    /// [`EXPANSION_BYTES_MAX`].
+    /// [`crate::EXPANSION_BYTES_MAX`].
     #[inline]
     fn part<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
         let is_free = const { !std::mem::needs_drop::<T::Value>() } && !self.parts.keyed && memory::plain_is_free();
@@ -69,7 +69,7 @@ impl<'de> Items<'_, 'de> {
             return Ok(());
         }
         self.de.expansion += excess;
-        if self.de.expansion > EXPANSION_BYTES_MAX { Err(DecodeError::TooSparse) } else { Ok(()) }
+        if memory::is_too_sparse(self.de.expansion) { Err(DecodeError::TooSparse) } else { Ok(()) }
     }
 }
 

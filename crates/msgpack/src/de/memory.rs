@@ -7,7 +7,7 @@ use std::cell::Cell;
 
 use proconsul_budget::Scoped;
 
-use crate::error::DecodeError;
+use crate::{EXPANSION_BYTES_MAX, error::DecodeError};
 
 /// Memory of one decoded request, at most, without the content of its strings. Structures count with their size, and each element
 /// of a list or map with at least 128 bytes. So a request has at most 524,288 elements.
@@ -24,6 +24,8 @@ thread_local! {
     static LEFT: Cell<Option<usize>> = const { Cell::new(None) };
     /// Set within [`decoding_message`].
     static PLAIN_IS_FREE: Cell<Option<()>> = const { Cell::new(None) };
+    /// Takes the place of [`EXPANSION_BYTES_MAX`] within [`expanding_up_to`].
+    static EXPANSION_MAX: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
 /// Runs `decode` on a caller's request. Its decoders fail with [`DecodeError::TooLarge`] beyond [`REQUEST_MEMORY_BYTES_MAX`].
@@ -44,12 +46,24 @@ pub fn decoding_within(bytes_max: usize, decode: &dyn Fn() -> Result<(), DecodeE
 }
 
 /// Runs `decode` as [`decoding_request`] does, with a limit of `bytes_max`, which does not count the elements of lists that own no
-/// allocation, such as numbers. [`EXPANSION_FREE`](crate::EXPANSION_FREE) bounds their memory.
+/// allocation, such as numbers. [`EXPANSION_FREE`](crate::EXPANSION_FREE) bounds their memory. A map counts only its entries.
 #[doc(hidden)]
 #[inline]
 pub fn decoding_message<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
     let _restore = (Scoped::set(&LEFT, bytes_max), Scoped::set(&PLAIN_IS_FREE, ()));
     decode()
+}
+
+/// Runs `decode` with a limit of `bytes_max` in place of a lower [`EXPANSION_BYTES_MAX`].
+#[doc(hidden)]
+#[inline]
+pub fn expanding_up_to<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
+    let _restore = Scoped::set(&EXPANSION_MAX, bytes_max);
+    decode()
+}
+
+pub(super) fn is_too_sparse(expansion_bytes: usize) -> bool {
+    expansion_bytes > EXPANSION_BYTES_MAX && EXPANSION_MAX.get().is_none_or(|max| expansion_bytes > max)
 }
 
 #[inline]
