@@ -19,11 +19,25 @@ pub trait Encode {
     /// # Errors
     /// The codec cannot write the value; `out` may then hold a part of the value.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), EncodeError>;
+
+    /// Appends the value in the compact form of `proconsul-rpc`, or returns false if it has none.
+    #[doc(hidden)]
+    fn encode_compact(&self, _out: &mut Vec<u8>) -> Result<bool, EncodeError> {
+        Ok(false)
+    }
 }
 
 impl<T: serde::Serialize + ?Sized> Encode for T {
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         proconsul_msgpack::encode_into(out, self)
+    }
+
+    fn encode_compact(&self, out: &mut Vec<u8>) -> Result<bool, EncodeError> {
+        // Consul's structures keep their dialect. The test is a constant, so a server does not contain a second encoder for each reply.
+        if std::any::type_name::<T>().starts_with("proconsul_structs::") {
+            return Ok(false);
+        }
+        Ok(proconsul_compact::encode_into(out, self)? == proconsul_compact::Outcome::Written)
     }
 }
 

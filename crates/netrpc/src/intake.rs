@@ -107,10 +107,13 @@ impl Partial {
     #[inline]
     fn look(&mut self, bytes: &[u8], methods: &MethodTable) -> Look {
         let own_max = methods.own_body_bytes_max;
+        let counted = |length| if own_max.is_some() { proconsul_compact::counted_bytes(bytes, length) } else { length };
         if let Body::Scanned { scanner, scanned } = &mut self.body {
             match scanner.feed(bytes.get(*scanned..).unwrap_or_default()) {
-                Ok(Scan::More) if bytes.len() > own_max.unwrap_or(BODY_BYTES_MAX) => return too_large(own_max),
-                Ok(Scan::Complete { used }) if own_max.is_some_and(|max| *scanned + used > max) => {
+                Ok(Scan::More) if counted(bytes.len()) > own_max.unwrap_or(BODY_BYTES_MAX) => {
+                    return too_large(own_max);
+                }
+                Ok(Scan::Complete { used }) if own_max.is_some_and(|max| counted(*scanned + used) > max) => {
                     return too_large(own_max);
                 }
                 Ok(Scan::More) => {

@@ -1,6 +1,6 @@
 //! Reads the trait of a service. Every mistake becomes an error at the tokens that cause it.
 use proc_macro2::{Span, TokenStream};
-use quote::ToTokens;
+use quote::{ToTokens, quote_spanned};
 use syn::{
     Attribute, Error, FnArg, GenericArgument, Ident, ItemTrait, LitStr, Pat, PathArguments, Result, ReturnType,
     Signature, TraitItem, TraitItemFn, Type, ext::IdentExt, parse::Parser, parse_quote_spanned, spanned::Spanned,
@@ -25,10 +25,14 @@ pub(crate) struct Method {
     pub(crate) is_repeatable: bool,
     /// The receiver is `self: Arc<Self>`.
     pub(crate) takes_arc: bool,
+    /// Its calls run in their connection's task.
+    pub(crate) is_inline: bool,
     pub(crate) returns: Returns,
     pub(crate) parameters: Vec<Parameter>,
     /// The whole return type.
     pub(crate) output: Type,
+    /// The trait that turns the return type into a `Result`.
+    pub(crate) outcome: TokenStream,
     /// The type that the client receives.
     pub(crate) reply: Type,
     /// The type of the error, with the option `typed_error`.
@@ -49,6 +53,7 @@ struct Options {
     repeatable: bool,
     watch: bool,
     typed_error: bool,
+    inline: bool,
 }
 
 pub(crate) enum Parameter {
@@ -68,13 +73,19 @@ impl Service {
         })?;
         let mut name = item.ident.unraw().to_string();
         let mut standard_msgpack = None;
+        let mut is_inline = false;
         let read_option = syn::meta::parser(|option| {
+            if option.path.is_ident("inline") {
+                is_inline = true;
+                return Ok(());
+            }
             if option.path.is_ident("standard_msgpack") {
                 standard_msgpack = Some(option.path.span());
                 return Ok(());
             }
             if !option.path.is_ident("name") {
-                return Err(option.error("beside `standard_msgpack`, the only option of a service is `name = \"…\"`"));
+                let text = "beside `inline` and `standard_msgpack`, the only option of a service is `name = \"…\"`";
+                return Err(option.error(text));
             }
             name = wire_name(&option.value()?.parse()?)?;
             Ok(())
@@ -87,7 +98,7 @@ impl Service {
             let TraitItem::Fn(function) = member else {
                 return Err(Error::new_spanned(member, "a service has only methods: move this item out of the trait"));
             };
-            let method = Method::read(&name, function)?;
+            let method = Method::read(&name, is_inline, function)?;
             let is_new = methods.iter().all(|other| other.wire_name != method.wire_name);
             let text = format!("two methods are named `{}`: rename one with `#[rpc(name = \"…\")]`", method.wire_name);
             require(is_new, &method.item.sig.ident, &text)?;
@@ -103,7 +114,7 @@ impl Service {
 }
 
 impl Method {
-    fn read(service: &str, mut item: TraitItemFn) -> Result<Self> {
+    fn read(service: &str, is_inline: bool, mut item: TraitItemFn) -> Result<Self> {
         let options = take_options(&mut item.attrs)?;
         let signature = &item.sig;
         require(signature.asyncness.is_some(), signature.fn_token, "a method of a service is `async fn`")?;
@@ -116,23 +127,25 @@ impl Method {
             "the client has a function `new`: rename the method, and keep its name with `#[rpc(name = \"New\")]`";
         require(signature.ident != "new", &signature.ident, text)?;
 
-        let text = "a method returns `Result<Reply>`; without a reply, `Result<()>`";
-        let ReturnType::Type(_, output) = &signature.output else {
-            return Err(Error::new_spanned(&signature.ident, text));
+        let output = &match &signature.output {
+            ReturnType::Type(_, output) => Type::clone(output),
+            ReturnType::Default => parse_quote_spanned!(signature.ident.span()=> ()),
         };
-        require(matches!(ungrouped(output), Type::Path(_)), output, text)?;
         let (returns, reply) = returned(output, &options)?;
-        let error = options
-            .typed_error
-            .then(|| parse_quote_spanned!(output.span()=> <#output as ::proconsul_rpc::__private::Fallible>::Error));
+        let error = options.typed_error.then(
+            || parse_quote_spanned!(output.span()=> <#output as ::proconsul_rpc::__private::Outcome<true>>::Error),
+        );
+        require(error.is_none() || !is_plain(output), output, "a `typed_error` method returns `Result<Reply, Error>`")?;
         let is_repeatable = options.repeatable || options.watch;
         Ok(Self {
             wire_name: format!("{service}.{}", options.name.unwrap_or_else(|| upper_camel_case(&signature.ident))),
             is_repeatable,
             takes_arc: takes_arc(signature)?,
+            is_inline: is_inline || options.inline,
             returns,
             parameters: parameters(signature, is_repeatable)?,
-            output: Type::clone(output),
+            output: output.clone(),
+            outcome: outcome(output),
             reply,
             error,
             item,
@@ -140,9 +153,33 @@ impl Method {
     }
 }
 
-/// Returns what a method returns, and the type of each reply. The compiler resolves an alias of `Result`.
+/// Returns true for a return type that is evidently no `Result`. For these, the client's documentation shows the user's own type.
+fn is_plain(output: &Type) -> bool {
+    const NAMES: &str =
+        "Streaming Watched Option Vec String bool char f32 f64 i8 i16 i32 i64 i128 isize u8 u16 u32 u64 u128 usize";
+    !matches!(ungrouped(output), Type::Path(_) | Type::Macro(_) | Type::Paren(_))
+        || NAMES.split(' ').any(|name| is_named(output, name))
+}
+
+/// Returns the trait that turns a return type into a `Result`. Only the compiler can tell an alias of `Result` from a plain value.
+fn outcome(output: &Type) -> TokenStream {
+    let private = quote_spanned!(output.span()=> ::proconsul_rpc::__private);
+    if is_plain(output) {
+        quote_spanned!(output.span()=> #private::Outcome<false>)
+    } else if first_type_in(output, "Result").is_some() {
+        quote_spanned!(output.span()=> #private::Outcome<true>)
+    } else {
+        quote_spanned!(output.span()=> #private::Outcome<{
+            #[allow(unused_imports)]
+            use #private::NotResult as _;
+            #private::Is::<#output>::RESULT
+        }>)
+    }
+}
+
+/// Returns what a method returns, and the type of each reply.
 fn returned(output: &Type, options: &Options) -> Result<(Returns, Type)> {
-    let first = generic_types(output).next().unwrap_or(output);
+    let first = generic_types(output).next().filter(|_| !is_plain(output)).unwrap_or(output);
     match (options.watch, first_type_in(first, "Watched"), first_type_in(first, "Streaming")) {
         (true, Some(value), _) => Ok((Returns::Watched, value.clone())),
         (true, None, _) => Err(Error::new_spanned(first, "a `watch` method returns `Result<Watched<Value>>`")),
@@ -156,9 +193,12 @@ fn returned(output: &Type, options: &Options) -> Result<(Returns, Type)> {
         (false, None, None) => {
             let text = "a reply needs a concrete type; a stream of replies is `Result<Streaming<Item>>`";
             require(!matches!(first, Type::ImplTrait(_)), first, text)?;
-            let aliased =
-                || parse_quote_spanned!(output.span()=> <#output as ::proconsul_rpc::__private::Fallible>::Reply);
-            Ok((Returns::Reply, first_type_in(output, "Result").cloned().unwrap_or_else(aliased)))
+            let text = "a reply is decoded by the client, so it needs an owned type, such as `String` for `&str`";
+            require(!matches!(first, Type::Reference(_)), first, text)?;
+            let evident = if is_plain(output) { Some(output) } else { first_type_in(output, "Result") };
+            let outcome = outcome(output);
+            let resolved = || parse_quote_spanned!(output.span()=> <#output as #outcome>::Reply);
+            Ok((Returns::Reply, evident.cloned().unwrap_or_else(resolved)))
         }
     }
 }
@@ -173,9 +213,11 @@ fn take_options(attributes: &mut Vec<Attribute>) -> Result<Options> {
                 Some("repeatable") => options.repeatable = true,
                 Some("watch") => options.watch = true,
                 Some("typed_error") => options.typed_error = true,
+                Some("inline") => options.inline = true,
                 _ => {
-                    return Err(option
-                        .error("the options of a method are `typed_error`, `repeatable`, `watch` and `name = \"…\"`"));
+                    let text =
+                        "the options of a method are `inline`, `typed_error`, `repeatable`, `watch` and `name = \"…\"`";
+                    return Err(option.error(text));
                 }
             }
             Ok(())

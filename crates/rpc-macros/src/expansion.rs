@@ -1,6 +1,6 @@
 //! Writes the trait of a service, its server and its client.
 use proc_macro2::{Span, TokenStream};
-use quote::{format_ident, quote, quote_spanned};
+use quote::{ToTokens, format_ident, quote, quote_spanned};
 use syn::{Attribute, Ident, Type, ext::IdentExt, parse_quote, spanned::Spanned};
 
 use crate::declaration::{Method, Parameter, Returns, Service};
@@ -19,9 +19,13 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
     let visibility = &item.vis;
     let server = format_ident!("{name}Server");
     let client = format_ident!("{name}Client");
+    // The parameter would hide a type of the user's with the same name.
+    let is_taken = item.to_token_stream().to_string().contains("Implementation");
+    let implementation = format_ident!("{}Implementation", if is_taken { "__" } else { "" });
+    let lints = allowed_lints(&item.attrs);
     let server_doc = format!("Serves an implementation of [`{name}`].");
     let client_doc = format!("Calls the methods of [`{name}`]. Clones share their connections.");
-    let handlers = service.methods.iter().map(|method| handler(name, &client, method));
+    let handlers = service.methods.iter().map(|method| handler(name, &implementation, &client, method));
     let calls = service.methods.iter().map(client_method);
     let signatures = service.methods.iter().map(|method| signature(service, method));
     let rows = service.methods.iter().map(|method| {
@@ -43,8 +47,8 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
     let mock = is_free("mock").then(|| {
         quote! {
             /// Returns a client whose calls go to `service`, in memory.
-            #visibility async fn mock<Implementation: #name>(
-                service: impl ::proconsul_rpc::IntoShared<Implementation, #server<Implementation>>,
+            #visibility async fn mock<#implementation: #name>(
+                service: impl ::proconsul_rpc::IntoShared<#implementation, #server<#implementation>>,
             ) -> ::core::result::Result<Self, ::proconsul_rpc::BuildError> {
                 ::proconsul_rpc::Client::mock(#server::from_arc(service.into_shared())).await.map(Self)
             }
@@ -57,22 +61,23 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
 
         #[doc = #server_doc]
         #[allow(dead_code)]
-        #visibility struct #server<Implementation>(::std::sync::Arc<Implementation>);
+        #visibility struct #server<#implementation>(::std::sync::Arc<#implementation>);
 
         #[allow(dead_code)]
-        impl<Implementation: #name> #server<Implementation> {
+        impl<#implementation: #name> #server<#implementation> {
             /// Wraps an implementation, or an `Arc` of one.
-            #visibility fn new(service: impl ::proconsul_rpc::IntoShared<Implementation, Self>) -> Self {
+            #visibility fn new(service: impl ::proconsul_rpc::IntoShared<#implementation, Self>) -> Self {
                 Self(service.into_shared())
             }
 
             /// Wraps an implementation that the program keeps using.
-            #visibility fn from_arc(service: ::std::sync::Arc<Implementation>) -> Self {
+            #visibility fn from_arc(service: ::std::sync::Arc<#implementation>) -> Self {
                 Self(service)
             }
         }
 
-        impl<Implementation: #name> ::proconsul_rpc::Service for #server<Implementation> {
+        #lints
+        impl<#implementation: #name> ::proconsul_rpc::Service for #server<#implementation> {
             fn methods(self) -> ::std::vec::Vec<::proconsul_rpc::Method> {
                 ::std::vec![#(#handlers),*]
             }
@@ -84,6 +89,7 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
         #visibility struct #client(::proconsul_rpc::Client);
 
         #[allow(dead_code)]
+        #lints
         impl #client {
             /// Calls the servers of `client`.
             #visibility fn new(client: &::proconsul_rpc::Client) -> Self {
@@ -102,7 +108,7 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
     }
 }
 
-/// Returns the method with a future that is `Send`. Implementations still write `async fn`.
+/// Returns the method with a future that is `Send`. #implementations still write `async fn`.
 fn declaration(method: &Method) -> TokenStream {
     let attributes = &method.item.attrs;
     let output = &method.output;
@@ -143,10 +149,11 @@ fn signature(service: &Service, method: &Method) -> TokenStream {
     let requests = optional(requests(method).map(|(_, item)| item));
     let reply = traced(&method.reply);
     let error = optional(method.error.as_ref());
+    let lints = allowed_lints(&method.item.attrs);
     let conditions = attributes(method, &["cfg"]);
     let constant = signature_name(method);
     quote! {
-        #(#conditions)*
+        #(#conditions)* #lints
         const #constant: &'static #private::Signature = {
             use #private::NotOption as _;
             &#private::Signature {
@@ -164,13 +171,15 @@ fn signature(service: &Service, method: &Method) -> TokenStream {
 }
 
 /// Returns the expression of the method's row and handler.
-fn handler(service: &Ident, client: &Ident, method: &Method) -> TokenStream {
+fn handler(service: &Ident, implementation: &Ident, client: &Ident, method: &Method) -> TokenStream {
     // These names cannot clash with the names of the user's arguments. Errors about them point at the user's return type.
     let at_output = Span::mixed_site().located_at(method.output.span());
     let [this, context, requests, result, error] =
         ["service", "context", "requests", "result", "error"].map(|name| Ident::new(name, at_output));
     let server = quote!(self);
-    let reply = &method.reply;
+    let Method { output, outcome, reply, .. } = method;
+    let lints = allowed_lints(&method.item.attrs);
+    let inline = method.is_inline.then(|| quote!(.inline()));
     let function = &method.item.sig.ident;
     let conditions = attributes(method, &["cfg"]);
     let constant = signature_name(method);
@@ -184,7 +193,7 @@ fn handler(service: &Ident, client: &Ident, method: &Method) -> TokenStream {
     let pattern = if arguments(method).0.is_empty() { quote!(_) } else { argument_value(method) };
     let convert = match &method.error {
         Some(ty) => {
-            quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::typed_error::<#ty>(#client::#constant, #error))
+            quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::typed_error::<#ty>(#error))
         }
         None => quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::boxed_error(#error)),
     };
@@ -201,15 +210,16 @@ fn handler(service: &Ident, client: &Ident, method: &Method) -> TokenStream {
     let constructor = Ident::new(constructor, at_output);
     quote_spanned! {at_output=>
         #(#conditions)*
+        #lints
         {
             let #this = ::std::sync::Arc::clone(&#server.0);
             ::proconsul_rpc::__private::#constructor::<#argument, #reply, _>(*#client::#constant, move |#context, #pattern, #requests| {
                 let #this = ::std::sync::Arc::clone(&#this);
                 async move {
-                    let #result = <Implementation as #service>::#function(#receiver, #(#passed),*).await;
-                    ::proconsul_rpc::__private::Fallible::into_result(#result) #convert_items .map_err(#convert)
+                    let #result = <#implementation as #service>::#function(#receiver, #(#passed),*).await;
+                    <#output as #outcome>::into_result(#result) #convert_items .map_err(#convert)
                 }
-            })
+            }) #inline
         }
     }
 }
@@ -222,6 +232,7 @@ fn client_method(method: &Method) -> TokenStream {
         let text = format!("Calls `{wire_name}`.");
         kept.push(parse_quote!(#[doc = #text]));
     }
+    let lints = allowed_lints(&method.item.attrs);
     let parameters = method.parameters.iter().filter_map(|parameter| match parameter {
         Parameter::Context => None,
         Parameter::Argument(name, ty) => Some(quote!(#name: #ty)),
@@ -245,7 +256,7 @@ fn client_method(method: &Method) -> TokenStream {
         (Returns::Watched, _) => {
             let watching = call("watch", None);
             return quote_spanned! {at_output=>
-                #(#kept)*
+                #(#kept)* #lints
                 pub fn #function(&self, #(#parameters),*) -> ::proconsul_rpc::Changes<#reply, #error> {
                     #watching
                 }
@@ -259,7 +270,7 @@ fn client_method(method: &Method) -> TokenStream {
         ),
     };
     quote_spanned! {at_output=>
-        #(#kept)*
+        #(#kept)* #lints
         pub async fn #function(&self, #(#parameters),*) -> ::core::result::Result<#output, #error> {
             #sending.await
         }
@@ -302,4 +313,11 @@ fn arguments(method: &Method) -> (Vec<&Ident>, Vec<&Type>) {
 
 fn attributes<'m>(method: &'m Method, names: &'m [&str]) -> impl Iterator<Item = &'m Attribute> {
     method.item.attrs.iter().filter(|attribute| names.iter().any(|name| attribute.path().is_ident(name)))
+}
+
+/// Returns the attributes `allow` and `expect`, for generated code that repeats the user's names. That code need not fulfil an expectation.
+fn allowed_lints(attributes: &[Attribute]) -> TokenStream {
+    let lints = attributes.iter().filter(|it| it.path().is_ident("allow") || it.path().is_ident("expect"));
+    let lists = lints.filter_map(|attribute| Some(&attribute.meta.require_list().ok()?.tokens));
+    quote!(#(#[allow(#lists)])*)
 }

@@ -40,7 +40,7 @@ pub use self::{
 #[cfg(feature = "grpc")]
 pub use self::{channel::Channel, grpc_settings::GrpcClientSettings};
 use self::{netrpc::Head, options::ClientTimeout};
-use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, error_texts, method::encode};
+use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, error_texts};
 
 /// A client of a group of equivalent servers. Clones share their connections, which close with the last clone.
 ///
@@ -106,7 +106,7 @@ impl Client {
         method: &'static str,
         argument: &dyn Encode,
     ) -> impl Future<Output = Result<R, CallError>> + Send + use<'c, R> {
-        self.call_encoded(Head::plain(method, false), encode(argument))
+        self.call_by_name(Head::plain(method, false), argument)
     }
 
     /// Calls a method that may run twice. The call also goes to another server if its connection fails, or its server is
@@ -119,7 +119,7 @@ impl Client {
         method: &'static str,
         argument: &dyn Encode,
     ) -> impl Future<Output = Result<R, CallError>> + Send + use<'c, R> {
-        self.call_encoded(Head::plain(method, true), encode(argument))
+        self.call_by_name(Head::plain(method, true), argument)
     }
 
     /// Follows the value that a method with `#[rpc(watch)]` returns for this argument.

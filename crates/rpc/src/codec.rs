@@ -1,11 +1,16 @@
-//! The two forms of MessagePack in which a service's messages can travel.
+//! The forms in which a service's messages can travel.
+//!
+//! A service declares one of two forms of MessagePack, which every peer may use. Peers that are built with this crate use the compact form
+//! instead. A compact message says so in its first bytes, so a decoder needs to know only the declared form.
 #[cfg(feature = "standard-msgpack")]
 mod standard; // rmp-serde, within limits
 
-use proconsul_msgpack::{DecodeError, EncodeError, REQUEST_MEMORY_BYTES_MAX, decoding_message};
+use proconsul_compact::{Budget, ELEMENT_BYTES, Outcome, byte_strings, digest, has_two_forms, is_compact};
+use proconsul_msgpack::{DecodeError, EncodeError, REQUEST_MEMORY_BYTES_MAX, decoding_message, expanding_up_to};
+use proconsul_netrpc::client::REPLY_BYTES_MAX;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::Result;
+use crate::{BoxError, Result};
 
 /// Default limit on the encoded size of a net/rpc request, and of an item of a stream.
 pub const MESSAGE_BYTES_MAX: usize = proconsul_netrpc::BODY_BYTES_MAX;
@@ -16,8 +21,8 @@ pub(crate) const MESSAGE_BYTES_CEILING: usize = proconsul_netrpc::server::HELD_B
 /// Capacity with which a message is encoded. Most need no more.
 pub(crate) const MESSAGE_BYTES: usize = 256;
 
-const TOO_MANY_ELEMENTS: &str =
-    "it has too many strings, lists and map entries: send it in parts, or raise the server's netrpc_message_bytes_max";
+/// The remedy for a value that only the compact form carries.
+pub(crate) const UPGRADE_THE_PEER: &str = "build the peer with proconsul-rpc 0.1.5 or later";
 
 /// The form of a service's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,9 +32,82 @@ pub enum Codec {
     /// As `rmp_serde::to_vec_named` writes it.
     #[cfg(feature = "standard-msgpack")]
     Standard,
+    /// The form of `proconsul-compact`. A message with a type of `proconsul-msgpack` keeps Consul's dialect.
+    Compact,
+    /// The same for a service that declares standard MessagePack.
+    #[cfg(feature = "standard-msgpack")]
+    CompactOrStandard,
+}
+
+/// Who has sent a message, with the receiver's `netrpc_message_bytes_max`. The memory that the message may take follows from both.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Limit {
+    Request(usize),
+    Reply(usize),
+}
+
+impl Limit {
+    /// Returns the memory that a message may take beyond 16 times its size: four times the size that it may have.
+    #[inline]
+    fn memory_bytes(self) -> usize {
+        let (setting, scale) = match self {
+            Self::Request(setting) => (setting, 1),
+            Self::Reply(setting) => (setting, REPLY_BYTES_MAX / MESSAGE_BYTES_MAX),
+        };
+        setting.max(MESSAGE_BYTES_MAX).saturating_mul(scale * (REQUEST_MEMORY_BYTES_MAX / MESSAGE_BYTES_MAX))
+    }
+
+    #[inline]
+    fn budget(self) -> Budget {
+        match self {
+            Self::Request(_) => Budget::of_request(self.memory_bytes()),
+            Self::Reply(_) => Budget::of_reply(self.memory_bytes()),
+        }
+    }
+
+    #[cold]
+    fn exceeded(self) -> BoxError {
+        let memory = self.memory_bytes();
+        let (what, whose) = match self {
+            Self::Request(_) => (
+                format!("has too many strings, lists and map entries (above {}), or ", memory / ELEMENT_BYTES),
+                "server",
+            ),
+            Self::Reply(_) => (String::new(), "client"),
+        };
+        let remedy = format!("send it in parts, or raise the {whose}'s netrpc_message_bytes_max");
+        format!("it {what}would take more than {} MiB of memory: {remedy}", memory >> 20).into()
+    }
 }
 
 impl Codec {
+    /// Returns the form for a peer that has, or has not, agreed on the compact one.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn agreed(self, is_compact: bool) -> Self {
+        match (self, is_compact) {
+            (Self::Consul | Self::Compact, true) => Self::Compact,
+            (Self::Consul | Self::Compact, false) => Self::Consul,
+            #[cfg(feature = "standard-msgpack")]
+            (_, true) => Self::CompactOrStandard,
+            #[cfg(feature = "standard-msgpack")]
+            (_, false) => Self::Standard,
+        }
+    }
+
+    /// Returns the form that the service declares.
+    #[inline]
+    pub(crate) fn declared(self) -> Self {
+        self.agreed(false)
+    }
+
+    /// Returns the form of all that is sent back for this request.
+    #[inline]
+    pub(crate) fn replying_to(self, request: &[u8]) -> Self {
+        self.agreed(is_compact(request))
+    }
+
     /// Encodes one value.
     pub fn encode(self, value: &impl Serialize) -> Result<Vec<u8>, EncodeError> {
         let mut bytes = Vec::with_capacity(MESSAGE_BYTES);
@@ -37,34 +115,136 @@ impl Codec {
         Ok(bytes)
     }
 
-    pub(crate) fn encode_into(self, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), EncodeError> {
-        match self {
-            Self::Consul => proconsul_msgpack::encode_into(out, value),
+    fn encode_into(self, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), EncodeError> {
+        if self != self.declared() && proconsul_compact::encode_into(out, value)? == Outcome::Written {
+            return Ok(());
+        }
+        match self.declared() {
             #[cfg(feature = "standard-msgpack")]
-            Self::Standard => standard::encode(out, value, usize::MAX),
+            Self::Standard => standard::encode(out, value),
+            _ => proconsul_msgpack::encode_into(out, value).map_err(with_remedy),
         }
     }
 
-    /// Decodes what a server has sent.
+    /// Appends a message, unless its receiver would take it for another value.
+    ///
+    /// A UUID or an address is longer in the compact form. So a message above `bytes_max` goes in the declared form, if that carries it.
     #[inline]
+    pub(crate) fn encode_message<T: Serialize + DeserializeOwned>(
+        self,
+        out: &mut Vec<u8>,
+        value: &T,
+        bytes_max: usize,
+    ) -> Result<(), EncodeError> {
+        let start = out.len();
+        self.check(value)?;
+        self.encode_into(out, value)?;
+        if out.len() - start > bytes_max
+            && is_compact(&out[start..])
+            && let Some(declared) = self.declared().encode_if_exact(value)
+        {
+            out.truncate(start);
+            out.extend(declared);
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn encode_if_exact<T: Serialize + DeserializeOwned>(self, value: &T) -> Option<Vec<u8>> {
+        let encoded = self.encode(value).ok()?;
+        (digest(&self.decode::<T>(&encoded).ok()?) == digest(value)).then_some(encoded)
+    }
+
+    /// Fails if a declared form would turn one of the value's byte strings into a text, as it does in an untagged enum.
+    ///
+    /// A value that a Rust peer would refuse to decode is sent, because a peer in another language may read it.
+    #[inline]
+    pub(crate) fn check<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), EncodeError> {
+        if self != self.declared() {
+            return Ok(());
+        }
+        let sent = byte_strings(value, false);
+        let arriving = |codec: Self| {
+            let decoded: T = codec.decode_message(&codec.encode(value).ok()?, Limit::Reply(0)).ok()?;
+            Some(byte_strings(&decoded, false).all)
+        };
+        // The type itself may drop a byte string, in any form.
+        if sent.has_text
+            && arriving(self).is_some_and(|count| count < sent.all && Some(count) < arriving(self.agreed(true)))
+        {
+            let text = "the peer would take a byte string or a UUID for a text, and so read another variant";
+            return Err(EncodeError::Custom(format!("{text}: give the enum a tag, or {UPGRADE_THE_PEER}").into()));
+        }
+        Ok(())
+    }
+
+    /// Fails for an argument with an address under `tag`, `untagged` or `flatten`, which a server reads only in the compact form.
+    ///
+    /// A UUID that is UTF-8 fails there in the same way. It is sent all the same, because a Go server reads it.
+    pub(crate) fn check_argument<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), EncodeError> {
+        let arrives = |codec: Self| codec.encode(value).is_ok_and(|encoded| codec.decode::<T>(&encoded).is_ok());
+        let is_suspect = self == self.declared() && has_two_forms(value) && !byte_strings(value, false).has_text;
+        if is_suspect && self.encode(value).is_ok() && !arrives(self) && arrives(self.agreed(true)) {
+            let text = "MessagePack cannot carry a type such as an address under `tag`, `untagged` or `flatten`";
+            return Err(EncodeError::Custom(format!("{text}: {UPGRADE_THE_PEER}").into()));
+        }
+        Ok(())
+    }
+
+    /// Decodes what a server has sent, with the default limit.
     pub fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T> {
-        match self {
-            Self::Consul => Ok(proconsul_msgpack::from_slice(bytes)?),
-            #[cfg(feature = "standard-msgpack")]
-            Self::Standard => standard::decode(bytes, usize::MAX),
-        }
+        self.decode_within(bytes, Limit::Reply(MESSAGE_BYTES_MAX))
     }
 
-    /// Decodes what a client has sent. The memory that this may take grows with the server's limit on messages.
+    /// Decodes a type without `Serialize`.
     #[inline]
-    pub(crate) fn decode_request<T: DeserializeOwned>(self, bytes: &[u8], message_bytes_max: usize) -> Result<T> {
-        let memory = message_bytes_max.max(MESSAGE_BYTES_MAX) * (REQUEST_MEMORY_BYTES_MAX / MESSAGE_BYTES_MAX);
-        match self {
-            Self::Consul => decoding_message(memory, || proconsul_msgpack::from_slice(bytes))
-                .map_err(|error| if error == DecodeError::TooLarge { TOO_MANY_ELEMENTS.into() } else { error.into() }),
-            #[cfg(feature = "standard-msgpack")]
-            Self::Standard => standard::decode(bytes, memory),
+    pub(crate) fn decode_within<T: DeserializeOwned>(self, bytes: &[u8], limit: Limit) -> Result<T> {
+        self.decode_by(bytes, limit, |bytes, budget| proconsul_compact::decode(bytes, budget))
+    }
+
+    /// Decodes an argument, a reply or an item.
+    #[inline]
+    pub(crate) fn decode_message<T: Serialize + DeserializeOwned>(self, bytes: &[u8], limit: Limit) -> Result<T> {
+        self.decode_by(bytes, limit, |bytes, budget| proconsul_compact::decode_verified(bytes, budget))
+    }
+
+    #[inline]
+    fn decode_by<T: DeserializeOwned>(
+        self,
+        bytes: &[u8],
+        limit: Limit,
+        compact: impl FnOnce(&[u8], Budget) -> Result<T, proconsul_compact::DecodeError>,
+    ) -> Result<T> {
+        if !is_compact(bytes) {
+            return self.decode_declared(bytes, limit);
         }
+        compact(bytes, limit.budget())
+            .map_err(|error| if error.is_too_large() { limit.exceeded() } else { error.into() })
+    }
+
+    fn decode_declared<T: DeserializeOwned>(self, bytes: &[u8], limit: Limit) -> Result<T> {
+        let decode = || expanding_up_to(limit.memory_bytes(), || proconsul_msgpack::from_slice(bytes));
+        let decoded = match (self.declared(), limit) {
+            #[cfg(feature = "standard-msgpack")]
+            (Self::Standard, _) => return standard::decode(bytes, limit),
+            (_, Limit::Request(_)) => decoding_message(limit.memory_bytes(), decode),
+            (_, Limit::Reply(_)) => decode(),
+        };
+        decoded.map_err(|error| match error {
+            DecodeError::TooLarge | DecodeError::TooSparse => limit.exceeded(),
+            other => other.into(),
+        })
+    }
+}
+
+/// Adds the remedy to an error of Consul's dialect.
+pub(crate) fn with_remedy(error: EncodeError) -> EncodeError {
+    match error {
+        EncodeError::TooWide => {
+            let remedy = format!("{UPGRADE_THE_PEER}, or declare the service with `standard_msgpack`");
+            EncodeError::Custom(format!("{error} in Consul's dialect: {remedy}").into())
+        }
+        other => other,
     }
 }
 

@@ -1,12 +1,19 @@
 //! Errors of calls and of builders.
+mod outcome; // what a handler returns
 mod typed; // the error of a method that declares its error type
 
 use std::{error::Error, fmt, io};
 
 use proconsul_router::{Cause, ErrorChain};
 
-pub use self::typed::TypedError;
-pub(crate) use self::typed::{Failure, FromFailure};
+pub(crate) use self::{
+    outcome::ErrorText,
+    typed::{Failure, FromFailure},
+};
+pub use self::{
+    outcome::{Outcome, boxed_error},
+    typed::TypedError,
+};
 use crate::OwnProtocol;
 
 /// Any error. `?` and `"text".into()` convert to it.

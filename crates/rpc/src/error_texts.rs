@@ -47,7 +47,12 @@ pub(crate) fn undecodable(signature: &Signature, why: impl Display) -> Fault {
 pub(crate) fn is_undecodable_in_0_1_3(method: &str, error: &CallError) -> bool {
     let CallError::MayHaveRun(cause) = error else { return false };
     let text = cause.to_string();
-    text.starts_with(&format!("{REFUSED}the argument of {method} cannot be decoded")) && !text.contains(DECLARED)
+    is_undecodable(method, &text) && !text.contains(DECLARED)
+}
+
+/// Returns true for the text of that refusal, by a server of any version.
+pub(crate) fn is_undecodable(method: &str, text: &str) -> bool {
+    text.starts_with(&format!("{REFUSED}the argument of {method} cannot be decoded"))
 }
 
 /// Returns the error of a call that a layer has ended while or after its handler ran.

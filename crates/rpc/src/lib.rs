@@ -3,7 +3,7 @@
 #[cfg(feature = "tls")]
 mod certificates; // TLS from files, from memory, and for tests
 mod client; // the client and its builder
-mod codec; // Consul's dialect of MessagePack, and the standard one
+mod codec; // the compact form, and two forms of MessagePack
 #[doc(hidden)]
 pub mod connections; // the released path of `proconsul-connections`
 mod context; // what a handler knows about its call
@@ -65,8 +65,8 @@ pub use proconsul_router::ServerView;
 /// }
 /// ```
 ///
-/// A method is an `async fn` that takes `&self` or `self: Arc<Self>`, and returns a `Result` whose error converts to [`BoxError`]. One
-/// argument and the reply may be a [`Streaming`]. Other arguments and
+/// A method is an `async fn` that takes `&self` or `self: Arc<Self>`, and returns a plain value, or a `Result` whose error converts to
+/// [`BoxError`]. The client's method always returns a `Result`. One argument and the reply may be a [`Streaming`]. Other arguments and
 /// replies are serde types ([`Message`]). A parameter `&`[`Context`] is filled in by the server.
 ///
 /// | option | effect |
@@ -74,6 +74,7 @@ pub use proconsul_router::ServerView;
 /// | `repeatable` | The method may run twice, so the client sends it to another server after any failure of the connection. |
 /// | `watch` | The method returns a [`Watched`] value, and the client gets its [`Changes`]. |
 /// | `typed_error` | The error is a serde type with `Display`, and the client gets its value in a [`TypedError`]. |
+/// | `inline` | The call runs in its connection's task, without a task of its own. Only for handlers that never compute or block for long. On the service, it applies to all methods. |
 /// | `standard_msgpack` | On the service, with the feature `standard-msgpack`: messages are standard MessagePack. |
 /// | `name = "…"` | The name on the wire. The default is the Rust name in upper camel case, as in `KV.Put`. |
 ///
@@ -109,9 +110,10 @@ pub mod __private {
     pub use crate::{
         client::{Upload, call, open, upload, watch},
         codec::Codec,
+        error::{Outcome, boxed_error},
         method::{
-            Fallible, Is, NoArgument, NotOption, Parameter, Returns, Signature, boxed_error, replying, streaming,
-            typed_error, watching,
+            Is, NoArgument, NotOption, NotResult, Parameter, Returns, Signature, replying, streaming, typed_error,
+            watching,
         },
         schema::Traced,
         server::Requests,
@@ -122,6 +124,8 @@ pub mod __private {
 /// For the command `proconsul rpc` and the fuzz targets; not part of the interface.
 #[doc(hidden)]
 pub mod wire {
+    pub use proconsul_compact::is_compact;
+
     pub use crate::{
         codec::Codec,
         method::{

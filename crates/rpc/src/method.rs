@@ -16,14 +16,14 @@ use serde::{
 
 pub use self::{
     handler::{ErrorBody, replying, streaming, typed_error, watching},
-    signature::{Is, NotOption, Parameter, Returns, Signature},
+    signature::{Is, NotOption, NotResult, Parameter, Returns, Signature},
 };
 pub(crate) use self::{
     handler::{Failure, Invocation},
     replies::Items,
 };
 use crate::{
-    BoxError, Context, Result, Watched,
+    Context, Result, Watched,
     codec::{Codec, MESSAGE_BYTES},
 };
 
@@ -179,30 +179,4 @@ impl<Implementation, S: Service> IntoShared<Implementation, S> for Arc<Implement
     fn into_shared(self) -> Self {
         self
     }
-}
-
-/// The parts of a `Result`, which the macro cannot see behind an alias.
-#[diagnostic::on_unimplemented(message = "a method returns `Result<Reply>` or an alias of it, and `{Self}` is neither")]
-pub trait Fallible {
-    /// The type of `Ok`.
-    type Reply;
-    /// The type of `Err`.
-    type Error;
-
-    /// Returns itself.
-    fn into_result(self) -> Result<Self::Reply, Self::Error>;
-}
-
-impl<T, E> Fallible for Result<T, E> {
-    type Reply = T;
-    type Error = E;
-
-    fn into_result(self) -> Self {
-        self
-    }
-}
-
-/// Converts the error of a handler. The macro calls it with the span of the user's return type.
-pub fn boxed_error(error: impl Into<BoxError>) -> BoxError {
-    error.into()
 }

@@ -1,12 +1,16 @@
 //! The methods of a service with their types, for tools and for a test of compatibility.
 mod compare; // the changes between two schemas that break a peer
 mod probe; // asks a type's `Deserialize` what it expects
+mod sample; // a value without a type
+mod sampler; // finds values that a type accepts
+mod scalars; // the values that a scalar is tried with
 pub(crate) mod text; // the model of a schema, and its text
 mod tracer; // describes types by probing them
+mod written; // asks a type's `Serialize`
 
 use std::{env, fmt, fs, path::Path, str::FromStr};
 
-use self::text::Definition;
+use self::text::{Definition, FORMAT_2};
 pub use self::{probe::Traced, text::SchemaError};
 use crate::method::Signature;
 
@@ -19,9 +23,9 @@ const UPDATE: &str = "UPDATE_SCHEMA";
 /// The methods of a service, with the names and types of their arguments, replies and errors. `Display` and `FromStr` use a text with one
 /// line for each of them.
 ///
-/// The types come from their `Deserialize`, and need no other derive. A type that serde reads without saying what it expects is `any`,
-/// and fails the comparison until it is [allowed](Self::allow_unchecked): enums with `tag` or `untagged`, structs with `flatten`, and
-/// `serde_json::Value`.
+/// The types come from their `Deserialize` and `Serialize`, which are run with samples, and need no other derive. A type that hides its
+/// content fails the comparison until it is [allowed](Self::allow_unchecked): enums with `tag` or `untagged`, structs with `flatten`,
+/// `serde_json::Value`, and enums that travel as numbers or strings.
 ///
 /// ```
 /// use proconsul_rpc::{Result, Schema};
@@ -42,6 +46,8 @@ pub struct Schema {
     /// The methods, and then the structs and enums.
     #[doc(hidden)]
     pub definitions: Vec<Definition>,
+    /// False for a text of 0.1.4, which does not say what `Serialize` writes, nor which values are refused.
+    is_format_2: bool,
     unchecked: Vec<String>,
 }
 
@@ -60,10 +66,10 @@ impl Schema {
     }
 
     pub(crate) fn of_methods(signatures: &[Signature]) -> Self {
-        Self { definitions: tracer::describe(signatures), unchecked: Vec::new() }
+        Self { definitions: tracer::describe(signatures), is_format_2: true, unchecked: Vec::new() }
     }
 
-    /// Accepts that changes at one place are not found, because its type is or contains `any`. The failed comparison names the place.
+    /// Accepts that changes at one place are not found, because its type hides its content. The failed comparison names the place.
     ///
     /// ```
     /// let schema: proconsul_rpc::Schema = "method Shop.Note\n  argument event any\n  reply unit".parse()?;
@@ -114,6 +120,12 @@ impl Schema {
         Err(format!("these changes would break a peer:\n- {}", changes.join("\n- ")).into())
     }
 
+    /// Returns true if a server that gives this schema reads the compact form. Both came with one version.
+    #[doc(hidden)]
+    pub fn has_compact_server(&self) -> bool {
+        self.is_format_2
+    }
+
     /// Returns the method, struct or enum with this name.
     #[doc(hidden)]
     pub fn find(&self, name: &str) -> Option<&Definition> {
@@ -123,6 +135,9 @@ impl Schema {
 
 impl fmt::Display for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_format_2 {
+            writeln!(f, "{FORMAT_2}")?;
+        }
         self.definitions.iter().try_for_each(|definition| definition.fmt(f))
     }
 }
@@ -131,6 +146,7 @@ impl FromStr for Schema {
     type Err = SchemaError;
 
     fn from_str(text: &str) -> Result<Self, SchemaError> {
-        text::parse(text).map(|definitions| Self { definitions, unchecked: Vec::new() })
+        let is_format_2 = text.lines().any(|line| line.trim() == FORMAT_2);
+        text::parse(text).map(|definitions| Self { definitions, is_format_2, unchecked: Vec::new() })
     }
 }

@@ -1,24 +1,18 @@
 //! Values that blocking queries wait for, and the form of such a query on the wire.
-use std::{
-    fmt,
-    hash::{DefaultHasher, Hasher},
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proconsul_msgpack::EncodeError;
-use proconsul_netrpc::{Encode, Fault};
+use proconsul_netrpc::Fault;
 use proconsul_router::TimeLimits;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::{codec::Codec, method::encode};
+use crate::{Message, codec::Codec};
 
 /// A value whose changes clients can follow. Return a clone of it from a method with `#[rpc(watch)]`. Clones are the same value.
 ///
-/// A change is encoded once, however many clients wait. A client gets the latest value, and may miss the values in between.
+/// A change is encoded once in each form, however many clients wait. A client gets the latest value, and may miss the values in between.
 ///
 /// A client that moves to another server gets that server's value if it differs. If the servers replicate their state, number its
 /// versions with [`set_at`](Self::set_at): the client then waits for a server that is behind, and never goes back in time.
@@ -27,9 +21,21 @@ pub struct Watched<T>(Arc<Shared<T>>);
 struct Shared<T> {
     /// Locked while a change is published, so that changes are published in their order.
     value: Mutex<T>,
+    /// Locked only briefly, and after `value`, so that a query does not wait for the encoding of a change.
+    current: Mutex<Publication<T>>,
+}
+
+struct Publication<T> {
+    version: Version,
+    /// The forms that clients have asked for.
+    forms: Vec<Form<T>>,
+}
+
+struct Form<T> {
+    codec: Codec,
+    /// Only a method knows that `T` is a [`Message`].
+    encode: fn(Codec, Version, &T) -> Published,
     published: watch::Sender<Published>,
-    /// The same for a service with another codec, from its first query on.
-    recoded: OnceLock<(Codec, watch::Sender<Published>)>,
 }
 
 struct Published {
@@ -43,7 +49,7 @@ struct Published {
 pub(crate) struct Version {
     /// The user's number of the version, or 0.
     pub(crate) index: u64,
-    /// A hash of the encoded value. It is 0 only before a client's first value.
+    /// A hash of the value. It is 0 only before a client's first value.
     pub(crate) digest: u64,
 }
 
@@ -87,43 +93,34 @@ impl<A> Query<A> {
 pub(crate) const JITTER_PART: u32 = 16;
 
 /// The reply of a blocking query.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Current<V> {
-    pub(crate) index: u64,
-    pub(crate) digest: u64,
     pub(crate) value: V,
+    pub(crate) digest: u64,
+    pub(crate) index: u64,
+}
+
+impl Version {
+    /// Servers that were built with different compilers may hash differently. A client then sees one value twice when it moves.
+    fn of(index: u64, value: &impl Serialize) -> Self {
+        Self { index, digest: proconsul_compact::digest(value).unwrap_or(u64::MAX).max(1) }
+    }
 }
 
 impl Published {
-    fn new(codec: Codec, index: u64, value: &impl Serialize) -> Self {
-        match Self::encode(codec, index, value) {
-            Ok((digest, reply)) => Self { version: Version { index, digest }, reply: Ok(reply.into()) },
-            Err(error) => Self { version: Version { index, digest: u64::MAX }, reply: Err(Fault::unencodable(&error)) },
-        }
-    }
-
-    /// Returns the digest and the reply. The value comes first in the reply, so that it is encoded once and in place.
-    fn encode(codec: Codec, index: u64, value: &impl Serialize) -> Result<(u64, Vec<u8>), EncodeError> {
-        let mut reply = b"\x83\xa5Value".to_vec();
-        codec.encode_into(&mut reply, value)?;
-        // Servers that were built with different compilers may hash differently. A client then sees one value twice when it moves.
-        let mut hasher = DefaultHasher::new();
-        hasher.write(&reply);
-        let digest = hasher.finish().max(1);
-        for (key, number) in [("Digest", digest), ("Index", index)] {
-            reply.extend(encode(key)?);
-            number.encode(&mut reply)?;
-        }
-        Ok((digest, reply))
+    fn new<T: Message>(codec: Codec, version: Version, value: &T) -> Self {
+        let Version { index, digest } = version;
+        let reply = codec.check(value).and_then(|()| codec.encode(&Current { value, digest, index }));
+        Self { version, reply: reply.map(Bytes::from).map_err(|error| Fault::unencodable(&error)) }
     }
 }
 
 impl<T: Serialize> Watched<T> {
     /// Creates a watched value.
     pub fn new(value: T) -> Self {
-        let published = watch::Sender::new(Published::new(Codec::Consul, 0, &value));
-        Self(Arc::new(Shared { value: Mutex::new(value), published, recoded: OnceLock::new() }))
+        let current = Publication { version: Version::of(0, &value), forms: Vec::new() };
+        Self(Arc::new(Shared { value: Mutex::new(value), current: Mutex::new(current) }))
     }
 
     /// Returns a copy of the value.
@@ -134,7 +131,7 @@ impl<T: Serialize> Watched<T> {
         self.0.value.lock().clone()
     }
 
-    /// Replaces the value. Clients hear of it only if it differs from theirs.
+    /// Replaces the value. Clients hear of it only if it differs from theirs. The order within a map or a `HashSet` is no difference.
     pub fn set(&self, value: T) {
         self.update(|current| *current = value);
     }
@@ -160,30 +157,40 @@ impl<T: Serialize> Watched<T> {
     }
 
     fn index(&self) -> u64 {
-        self.0.published.borrow().version.index
+        self.0.current.lock().version.index
     }
 
     fn publish(&self, index: u64, value: &T) {
-        self.0.published.send_replace(Published::new(Codec::Consul, index, value));
-        if let Some((codec, published)) = self.0.recoded.get() {
-            published.send_replace(Published::new(*codec, index, value));
+        let version = Version::of(index, value);
+        let forms: Vec<_> = {
+            let mut current = self.0.current.lock();
+            if std::mem::replace(&mut current.version, version) == version {
+                return;
+            }
+            current.forms.iter().map(|form| (form.codec, form.encode, form.published.clone())).collect()
+        };
+        for (codec, encode, published) in forms {
+            published.send_replace(encode(codec, version, value));
         }
     }
+}
 
+impl<T: Message> Watched<T> {
     pub(crate) fn subscribe(&self, codec: Codec, seen: Version, wait: Duration) -> Subscription {
-        let published = match self.0.recoded.get() {
-            _ if codec == Codec::Consul => &self.0.published,
-            Some((_, published)) => published,
-            None => {
-                let value = self.0.value.lock();
-                &self
-                    .0
-                    .recoded
-                    .get_or_init(|| (codec, watch::Sender::new(Published::new(codec, self.index(), &*value))))
-                    .1
-            }
-        };
-        Subscription { published: published.subscribe(), seen, wait }
+        let published = self.receiver(codec).unwrap_or_else(|| {
+            let value = self.0.value.lock();
+            self.receiver(codec).unwrap_or_else(|| {
+                let version = self.0.current.lock().version;
+                let (published, receiver) = watch::channel(Published::new(codec, version, &*value));
+                self.0.current.lock().forms.push(Form { codec, encode: Published::new, published });
+                receiver
+            })
+        });
+        Subscription { published, seen, wait }
+    }
+
+    fn receiver(&self, codec: Codec) -> Option<watch::Receiver<Published>> {
+        self.0.current.lock().forms.iter().find(|form| form.codec == codec).map(|form| form.published.subscribe())
     }
 }
 
@@ -201,7 +208,7 @@ impl<T: Serialize + Default> Default for Watched<T> {
 
 impl<T> fmt::Debug for Watched<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watched").field("version", &self.0.published.borrow().version).finish_non_exhaustive()
+        f.debug_struct("Watched").field("version", &self.0.current.lock().version).finish_non_exhaustive()
     }
 }
 

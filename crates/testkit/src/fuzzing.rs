@@ -57,7 +57,7 @@ pub use netrpc::netrpc_header;
 pub use outside::{http2_paths, outside_seeds, outside_services, response_head};
 pub use peering::peering;
 pub use raft::{consul_boltdb, consul_wal, raft_log, raft_seeds, raft_wire};
-pub use rpc::{rpc_arguments, rpc_frames, rpc_schema};
+pub use rpc::{rpc_arguments, rpc_compact, rpc_frames, rpc_schema};
 pub use snapshot::{snapshot_archive, snapshot_state};
 pub use structures::{structure, structures};
 pub use traceparent::traceparent;
@@ -83,6 +83,7 @@ pub const TARGETS: &[Target] = &[
     target!(msgpack_request),
     target!(netrpc_header),
     target!(rpc_arguments),
+    target!(rpc_compact),
     target!(rpc_frames),
     target!(rpc_schema),
     target!(traceparent),

@@ -30,8 +30,8 @@ const BUDGETS: &[Budget] = &[
     Budget { name: "structs", is_core: false, packages: 20, has_c: false },
     Budget { name: "stream", is_core: false, packages: 8, has_c: false },
     Budget { name: "netrpc", is_core: false, packages: 36, has_c: false },
-    Budget { name: "rpc", is_core: false, packages: 61, has_c: false },
-    Budget { name: "mesh", is_core: false, packages: 157, has_c: true },
+    Budget { name: "rpc", is_core: false, packages: 62, has_c: false },
+    Budget { name: "mesh", is_core: false, packages: 158, has_c: true },
     Budget { name: "xds-stream", is_core: false, packages: 25, has_c: false },
     Budget { name: "grpc-server", is_core: false, packages: 68, has_c: false },
     Budget { name: "acl", is_core: false, packages: 9, has_c: false },
@@ -41,8 +41,8 @@ const BUDGETS: &[Budget] = &[
     Budget { name: "mux", is_core: false, packages: 81, has_c: true },
     Budget { name: "gossip", is_core: false, packages: 63, has_c: true },
     Budget { name: "raft", is_core: false, packages: 86, has_c: false },
-    Budget { name: "router", is_core: false, packages: 96, has_c: true },
-    Budget { name: "client", is_core: false, packages: 101, has_c: true },
+    Budget { name: "router", is_core: false, packages: 97, has_c: true },
+    Budget { name: "client", is_core: false, packages: 102, has_c: true },
 ];
 
 /// The package through which build scripts call a C compiler.

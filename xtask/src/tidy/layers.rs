@@ -30,6 +30,7 @@ const FAMILIES: &[(&str, &[Crate])] = &[
             ("proconsul-convert", Some(3)),
             ("proconsul-otlp", Some(5)),
             ("proconsul-trace", Some(2)),
+            ("proconsul-compact", Some(2)),
             ("proconsul-proto", Some(2)),
             ("proconsul-proto-public", Some(2)),
             ("proconsul-structs", Some(2)),

@@ -1,16 +1,24 @@
-//! The bodies of a net/rpc call, without the copies that a large one does not need.
+//! The argument of a net/rpc call, in the form that the server of each attempt understands.
 //!
-//! serde only lends a byte string to an encoder or a visitor, so a `Bytes` inside a message is always copied. A `Bytes` that is the whole
-//! message is recognized by its type.
-use std::{any::Any, cell::Cell, sync::Arc};
+//! serde only lends a byte string to an encoder or a visitor, so a `Bytes` inside a message is copied once on each side. A `Bytes` that is
+//! the whole message is recognized by its type, and is not copied.
+use std::{
+    any::Any,
+    cell::Cell,
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
-use proconsul_msgpack::EncodeError;
-use proconsul_netrpc::{Form, Payload, Payloads};
+use proconsul_compact::{Budget, byte_string_head, counted_bytes, is_compact};
+use proconsul_msgpack::{EncodeError, long_raw_header};
+use proconsul_netrpc::{Encode, Form, Payload, Payloads};
 
 use crate::{
-    Message,
-    codec::{Codec, MESSAGE_BYTES},
+    CallError, Message,
+    codec::{Codec, MESSAGE_BYTES, with_remedy},
     method::{Returns, Signature, arguments},
 };
 
@@ -26,26 +34,111 @@ thread_local! {
 }
 
 /// The encoded argument of a call, which its layers and its attempts share.
-pub(super) type Body = Arc<dyn Payloads>;
+pub(super) type Body = Arc<dyn Argument>;
 
-/// Encodes the argument of a generated client's call.
-pub(super) fn encode(signature: &Signature, argument: &impl Message) -> Result<Payload, EncodeError> {
-    let mut payload = match (argument as &dyn Any).downcast_ref::<Bytes>() {
-        Some(bytes) if bytes.len() >= SHARED_BYTES_MIN && signature.codec == Codec::Consul => Payload {
-            start: proconsul_msgpack::long_raw_header(bytes.len())?,
-            tail: Some(bytes.clone()),
-            form: Form::default(),
-        },
-        _ => {
-            let mut encoded = Vec::with_capacity(EXPECTED_BYTES.get());
-            signature.codec.encode_into(&mut encoded, argument)?;
-            EXPECTED_BYTES.set(encoded.len().clamp(MESSAGE_BYTES, EXPECTED_BYTES_MAX).next_power_of_two());
-            payload_of(encoded, Form::default())
+pub(super) trait Argument: Payloads {
+    /// Returns true if an attempt has gone to a server without the compact form.
+    fn has_met_older_server(&self) -> bool;
+}
+
+/// Only a server of 0.1.3 gets a payload that has one form.
+impl Argument for Payload {
+    fn has_met_older_server(&self) -> bool {
+        true
+    }
+}
+
+struct Forms<F> {
+    compact: Payload,
+    /// Encoded when an attempt needs it.
+    declared: LazyLock<Result<Payload, String>, F>,
+    is_declared_used: AtomicBool,
+}
+
+impl<F: FnOnce() -> Result<Payload, String> + Send> Payloads for Forms<F> {
+    fn payload(&self, is_compact: bool) -> Result<&Payload, String> {
+        if is_compact {
+            return Ok(&self.compact);
         }
+        self.is_declared_used.store(true, Relaxed);
+        self.declared.as_ref().map_err(String::clone)
+    }
+}
+
+impl<F: FnOnce() -> Result<Payload, String> + Send> Argument for Forms<F> {
+    fn has_met_older_server(&self) -> bool {
+        self.is_declared_used.load(Relaxed)
+    }
+}
+
+type Encoded = Result<Payload, EncodeError>;
+
+fn forms(compact: Encoded, declared: impl FnOnce() -> Encoded + Send + 'static, max: usize) -> Result<Body, CallError> {
+    let compact = checked(compact, max).map_err(|why| CallError::NotRun(why.into()))?;
+    let declared = LazyLock::new(move || checked(declared(), max));
+    Ok(Arc::new(Forms { compact, declared, is_declared_used: AtomicBool::new(false) }))
+}
+
+#[inline]
+fn checked(encoded: Encoded, max: usize) -> Result<Payload, String> {
+    let payload = encoded.map_err(|error| format!("the argument cannot be encoded: {error}"))?;
+    match counted_bytes(first_part(&payload), payload.bytes()) {
+        bytes if bytes <= max => Ok(payload),
+        bytes => Err(format!(
+            "the argument has {bytes} bytes, and the limit is {max}: send it in parts, or raise netrpc_message_bytes_max on both sides"
+        )),
+    }
+}
+
+/// Returns the body of a generated client's call. It keeps the argument, in case an attempt goes to an older server.
+pub(super) fn of_method(signature: &'static Signature, argument: impl Message, max: usize) -> Result<Body, CallError> {
+    let compact = encode(signature, true, &argument, max);
+    forms(compact, move || encode(signature, false, &argument, max), max)
+}
+
+/// Returns the body of a watch's query, which is only borrowed.
+pub(super) fn of_query(codec: Codec, form: Form, query: &impl Message, max: usize) -> Result<Body, CallError> {
+    let [compact, declared] = [true, false].map(|is_compact| encode_message(codec.agreed(is_compact), query, max));
+    let with_form = move |payload| Payload { form, ..payload };
+    forms(compact.map(with_form), move || declared.map(with_form), max)
+}
+
+/// Returns the body of a call by name, whose argument is only borrowed.
+pub(super) fn of_borrowed(argument: &dyn Encode, max: usize) -> Result<Body, CallError> {
+    let declared = crate::method::encode(argument).map(payload_of).map_err(with_remedy);
+    let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
+    let compact = argument.encode_compact(&mut encoded).and_then(|is_written| match &declared {
+        Ok(declared) if !is_written || encoded.len() > max.max(declared.bytes()) => Ok(declared.clone()),
+        Err(error) if !is_written => Err(error.clone()),
+        _ => Ok(payload_of(encoded)),
+    });
+    forms(compact, move || declared, max)
+}
+
+fn encode(signature: &Signature, is_compact: bool, argument: &impl Message, max: usize) -> Encoded {
+    let shared = (argument as &dyn Any).downcast_ref::<Bytes>().filter(|bytes| bytes.len() >= SHARED_BYTES_MIN);
+    let behind = |start, bytes: &Bytes| Payload { start, tail: Some(bytes.clone()), form: Form::default() };
+    let mut payload = match shared {
+        Some(bytes) if is_compact => behind(byte_string_head(bytes.len())?, bytes),
+        Some(bytes) if signature.codec == Codec::Consul => behind(long_raw_header(bytes.len())?, bytes),
+        _ => encode_message(signature.codec.agreed(is_compact), argument, max)?,
     };
-    let first_part = payload.tail.as_deref().filter(|_| payload.start.is_empty()).unwrap_or(&payload.start);
-    payload.form = form_of(signature, first_part);
+    payload.form = form_of(signature, first_part(&payload));
     Ok(payload)
+}
+
+fn encode_message(codec: Codec, message: &impl Message, max: usize) -> Encoded {
+    let mut encoded = Vec::with_capacity(EXPECTED_BYTES.get());
+    codec.check_argument(message)?;
+    codec.encode_message(&mut encoded, message, max)?;
+    EXPECTED_BYTES.set(encoded.len().clamp(MESSAGE_BYTES, EXPECTED_BYTES_MAX).next_power_of_two());
+    Ok(payload_of(encoded))
+}
+
+/// Returns the first part, which has at least the head of the value.
+#[inline]
+fn first_part(payload: &Payload) -> &[u8] {
+    payload.tail.as_deref().filter(|_| payload.start.is_empty()).unwrap_or(&payload.start)
 }
 
 /// Returns the form of a generated client's call. It has the number of arguments, unless `body` shows that there is one.
@@ -58,11 +151,11 @@ pub(super) fn form_of(signature: &Signature, body: &[u8]) -> Form {
 
 /// Returns the payload of an encoded argument. The connection writes a large one from where it is.
 #[inline]
-pub(super) fn payload_of(encoded: Vec<u8>, form: Form) -> Payload {
+pub(super) fn payload_of(encoded: Vec<u8>) -> Payload {
     if encoded.len() < SHARED_BYTES_MIN {
-        Payload { start: encoded, tail: None, form }
+        Payload { start: encoded, ..Payload::default() }
     } else {
-        Payload { start: Vec::new(), tail: Some(encoded.into()), form }
+        Payload { tail: Some(encoded.into()), ..Payload::default() }
     }
 }
 
@@ -75,9 +168,12 @@ pub(super) fn joined(payload: &Payload) -> Vec<u8> {
 pub(super) fn share_reply<R: Message>(codec: Codec, reply: &Bytes) -> Option<R> {
     let mut shared = None::<R>;
     let place = (&mut shared as &mut dyn Any).downcast_mut::<Option<Bytes>>()?;
-    if reply.len() >= SHARED_BYTES_MIN && codec == Codec::Consul {
-        *place = proconsul_msgpack::from_slice(reply).ok().map(|content| reply.slice_ref(content));
-    }
+    let content: Option<&[u8]> = match reply.len() {
+        ..SHARED_BYTES_MIN => None,
+        _ if is_compact(reply) => proconsul_compact::decode(reply, Budget::of_reply(0)).ok(),
+        _ => (codec == Codec::Consul).then(|| proconsul_msgpack::from_slice(reply).ok()).flatten(),
+    };
+    *place = content.map(|content| reply.slice_ref(content));
     shared
 }
 
@@ -86,14 +182,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_byte_string_is_shared_and_has_its_usual_encoding() {
-        for length in [0, SHARED_BYTES_MIN - 4, SHARED_BYTES_MIN, 65_535, 65_536] {
+    fn a_large_byte_string_is_shared_in_both_forms() {
+        let signature = Signature::plain::<Bytes, ()>("A.B", false, Returns::Reply);
+        for (length, is_compact) in
+            [0, 16_000, SHARED_BYTES_MIN, 65_535, 65_536].map(|it| [(it, false), (it, true)]).concat()
+        {
             let is_large = length >= SHARED_BYTES_MIN;
             let bytes = Bytes::from(vec![7; length]);
-            let encoded = Bytes::from(Codec::Consul.encode(&bytes).unwrap());
-            let body = encode(&Signature::plain::<Bytes, ()>("A.B", false, Returns::Reply), &bytes).unwrap();
+            let body = encode(&signature, is_compact, &bytes, usize::MAX).unwrap();
             assert_eq!(body.tail.as_deref().map(<[u8]>::as_ptr), is_large.then_some(bytes.as_ptr()));
-            assert!(body.bytes() == encoded.len() && joined(&body) == encoded);
+            let encoded = Bytes::from(joined(&body));
+            assert!(Codec::Consul.decode::<Bytes>(&encoded).unwrap() == bytes);
+            assert!(is_compact || encoded == Codec::Consul.encode(&bytes).unwrap());
 
             let reply = share_reply::<Bytes>(Codec::Consul, &encoded);
             assert!(reply == is_large.then_some(bytes));

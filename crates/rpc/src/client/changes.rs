@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::{
     Client,
-    body::{form_of, payload_of},
+    body::{form_of, of_query},
     netrpc::{Head, QueryKind},
 };
 use crate::{
@@ -113,12 +113,9 @@ impl<A: Message> Follower<A> {
 
     async fn ask<V: Message, E: FromFailure>(&mut self) -> Result<Current<V>, E> {
         let kind = if self.query.seen() == Version::default() { QueryKind::First } else { QueryKind::Waiting };
-        let body = self.client.body(self.head.codec.encode(&self.query).map(|query| payload_of(query, self.form)));
-        self.client
-            .call_with(Head { query: Some(kind), seen_index: self.query.index, ..self.head }, body, |head, reply| {
-                head.decode(reply)
-            })
-            .await
+        let body = of_query(self.head.codec, self.form, &self.query, self.client.0.servers.message_bytes_max);
+        let head = Head { query: Some(kind), seen_index: self.query.index, ..self.head };
+        self.client.call_with(head, body, |head, reply, max| head.decode(reply, max)).await
     }
 }
 

@@ -3,8 +3,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use proconsul_msgpack::EncodeError;
-use proconsul_netrpc::{Extras, Form, Payload};
+use proconsul_netrpc::{Encode, Extras, Payload};
 use proconsul_router::{Destination, INSECURE_METHODS, RequestExtras, SendOptions, TimeLimits};
 use serde::de::DeserializeOwned;
 
@@ -15,8 +14,8 @@ use super::{
     streams::Opened,
 };
 use crate::{
-    CallError, Message,
-    codec::Codec,
+    BoxError, CallError, Message,
+    codec::{Codec, Limit, UPGRADE_THE_PEER},
     error::{Failure, FromFailure},
     error_texts,
     layers::FOREIGN_RESPONSE,
@@ -62,10 +61,15 @@ impl Head {
         Self { codec: signature.codec, has_streams: signature.streams() != 0, ..plain }
     }
 
-    pub(super) fn decode<R: DeserializeOwned>(&self, reply: &[u8]) -> Result<R, Failure> {
-        self.codec
-            .decode(reply)
-            .map_err(|error| Failure::unknown(format!("the reply of {} cannot be decoded: {error}", self.method)))
+    /// Decodes a reply or an item. `max` is the client's limit on messages.
+    #[inline]
+    pub(super) fn decode<R: Message>(&self, reply: &[u8], max: usize) -> Result<R, Failure> {
+        self.codec.decode_message(reply, Limit::Reply(max)).map_err(|error| self.undecodable(&error))
+    }
+
+    #[cold]
+    fn undecodable(&self, error: &BoxError) -> Failure {
+        Failure::unknown(format!("the reply of {} cannot be decoded: {error}", self.method))
     }
 
     /// Returns the body without its last argument, if that is optional and not the only one.
@@ -77,43 +81,32 @@ impl Head {
             if self.query.is_some() { arguments::split_query(&body)? } else { [&[], &body[..], &[]] };
         let argument = arguments::join(&arguments::split(argument, arity.all)?, arity.all - 1);
         arity.all -= 1;
-        Some(payload_of([before, &argument, after].concat(), form))
+        Some(Payload { form, ..payload_of([before, &argument, after].concat()) })
     }
 }
 
 /// Makes the call of a generated client.
 pub fn call<'c, A: Message, R: Message, E: FromFailure>(
     client: &'c Client,
-    signature: &Signature,
+    signature: &'static Signature,
     argument: A,
 ) -> impl Future<Output = Result<R, E>> + Send + use<'c, A, R, E> {
-    let decode = |head: &Head, reply: &Bytes| share_reply(head.codec, reply).map_or_else(|| head.decode(reply), Ok);
-    client.call_with(Head::of(signature), client.body(body::encode(signature, &argument)), decode)
+    let body = body::of_method(signature, argument, client.0.servers.message_bytes_max);
+    client.call_with(Head::of(signature), body, |head, reply, max| {
+        share_reply(head.codec, reply).map_or_else(|| head.decode(reply, max), Ok)
+    })
 }
 
 impl Client {
     /// Makes a call by name.
-    pub(super) fn call_encoded<R: DeserializeOwned, E: FromFailure>(
-        &self,
+    pub(super) fn call_by_name<'c, R: DeserializeOwned>(
+        &'c self,
         head: Head,
-        body: Result<Vec<u8>, EncodeError>,
-    ) -> impl Future<Output = Result<R, E>> {
-        let body = self.body(body.map(|body| payload_of(body, Form::default())));
-        self.call_with(head, body, |head, reply| head.decode(reply))
-    }
-
-    /// Checks an encoded argument.
-    pub(super) fn body(&self, encoded: Result<Payload, EncodeError>) -> Result<Body, CallError> {
-        let max = self.0.servers.message_bytes_max;
-        let why = match encoded {
-            Ok(payload) if payload.bytes() <= max => return Ok(Arc::new(payload)),
-            Ok(payload) => format!(
-                "the argument has {} bytes, and the limit is {max}: send it in parts, or raise netrpc_message_bytes_max on both sides",
-                payload.bytes()
-            ),
-            Err(error) => format!("the argument cannot be encoded: {error}"),
-        };
-        Err(CallError::NotRun(why.into()))
+        argument: &dyn Encode,
+    ) -> impl Future<Output = Result<R, CallError>> + use<'c, R> {
+        self.call_with(head, body::of_borrowed(argument, self.0.servers.message_bytes_max), |head, reply, max| {
+            head.codec.decode_within(reply, Limit::Reply(max)).map_err(|error| head.undecodable(&error))
+        })
     }
 
     /// Makes a call with one reply.
@@ -121,10 +114,10 @@ impl Client {
         &self,
         head: Head,
         body: Result<Body, CallError>,
-        decode: fn(&Head, &Bytes) -> Result<R, Failure>,
+        decode: fn(&Head, &Bytes, usize) -> Result<R, Failure>,
     ) -> Result<R, E> {
         let reply = match self.send(head, body?).await {
-            Ok(Returned::Reply(reply)) => decode(&head, &reply),
+            Ok(Returned::Reply(reply)) => decode(&head, &reply, self.0.servers.message_bytes_max),
             Ok(Returned::Stream(_)) => Err(Failure::unknown(FOREIGN_RESPONSE)),
             Err(failure) => Err(failure),
         };
@@ -156,7 +149,7 @@ impl Servers {
         extras.header =
             Extras { token: self.token(&options), metadata: std::mem::take(&mut options.metadata), ..extras.header };
         loop {
-            extras.payloads = Some(Arc::clone(&body));
+            extras.payloads = Some(Arc::clone(&body) as _);
             // These methods have no session, which would take the payloads.
             let plain = INSECURE_METHODS.contains(&method).then(|| body.payload(false).ok().map(body::joined));
             let plain = plain.flatten().unwrap_or_default();
@@ -180,9 +173,24 @@ impl Servers {
             };
             let is_too_long = error_texts::is_undecodable_in_0_1_3(method, &failure.error);
             let shortened = is_too_long.then(|| head.shortened(body.payload(false).ok()?));
-            body = Arc::new(shortened.flatten().ok_or(failure)?);
+            body = match shortened.flatten() {
+                Some(shortened) => Arc::new(shortened),
+                None if body.has_met_older_server() => return Err(advising_upgrade(method, failure)),
+                None => return Err(failure),
+            };
         }
     }
+}
+
+/// Adds the remedy to an older server's refusal of an argument, which may be one that only the compact form carries.
+fn advising_upgrade(method: &str, mut failure: Failure) -> Failure {
+    if let CallError::NotRun(cause) | CallError::MayHaveRun(cause) = &mut failure.error
+        && error_texts::is_undecodable(method, &cause.to_string())
+    {
+        let needs = "for an address or a UUID under `tag`, `untagged` or `flatten`";
+        *cause = format!("{cause}; {needs}, {UPGRADE_THE_PEER}").into();
+    }
+    failure
 }
 
 /// Returns the time limit of a watch's query: the server's wait with its jitter, and the time for a failover.

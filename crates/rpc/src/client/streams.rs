@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     Message, Result, Streaming,
-    codec::Codec,
+    codec::{Codec, MESSAGE_BYTES},
     error::{DeadlinePassed, Failure, FromFailure},
     error_texts,
     method::Signature,
@@ -62,7 +62,7 @@ impl Opened {
 /// The requests of a call, if it has a stream of them.
 pub struct Upload(Option<EncodeRequests>);
 
-type EncodeRequests = Box<dyn FnOnce(Codec) -> Streaming<Bytes> + Send + Sync>;
+type EncodeRequests = Box<dyn FnOnce(Codec, usize) -> Streaming<Bytes> + Send + Sync>;
 
 impl Upload {
     /// For a method without a stream of requests.
@@ -70,7 +70,15 @@ impl Upload {
 
     /// Encodes each request when its turn comes.
     pub fn of<T: Message>(_signature: &Signature, requests: Streaming<T>) -> Self {
-        Self(Some(Box::new(|codec| Streaming::new(requests.map(move |request| Ok(codec.encode(&request?)?.into()))))))
+        Self(Some(Box::new(|codec, max| {
+            Streaming::new(requests.map(move |request| {
+                let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
+                let request = request?;
+                codec.check_argument(&request)?;
+                codec.encode_message(&mut encoded, &request, max)?;
+                Ok(encoded.into())
+            }))
+        })))
     }
 }
 
@@ -83,7 +91,7 @@ impl fmt::Debug for Upload {
 /// Makes the call of a generated client with a stream of replies.
 pub async fn open<A: Message, R: Message, E: FromFailure>(
     client: &Client,
-    signature: &Signature,
+    signature: &'static Signature,
     argument: A,
     upload: Upload,
 ) -> Result<Streaming<R, E>, E> {
@@ -96,7 +104,7 @@ pub async fn open<A: Message, R: Message, E: FromFailure>(
 /// Makes the call of a generated client with a stream of requests and one reply.
 pub async fn upload<A: Message, R: Message, E: FromFailure>(
     client: &Client,
-    signature: &Signature,
+    signature: &'static Signature,
     argument: A,
     upload: Upload,
 ) -> Result<R, E> {
@@ -111,6 +119,7 @@ type Reader = Frames<ReadHalf<RpcStream>>;
 
 struct Replies {
     head: Head,
+    message_bytes_max: usize,
     /// `None` after a complete end.
     frames: Option<Reader>,
     deadline: Option<Pin<Box<Sleep>>>,
@@ -124,29 +133,31 @@ struct Replies {
 impl Replies {
     async fn open(
         client: &Client,
-        signature: &Signature,
+        signature: &'static Signature,
         argument: impl Message,
         upload: Upload,
     ) -> Result<Self, Failure> {
         let head = Head::of(signature);
-        let body = client.body(body::encode(signature, &argument))?;
+        let max = client.0.servers.message_bytes_max;
+        let body = body::of_method(signature, argument, max)?;
         let Opened { mut io, read_ahead, deadline, .. } = match client.send(head, body).await? {
             Returned::Stream(opened) if opened.reply == OPENED => *opened,
             _ => return Err(Failure::unknown(format!("the server's version of {} has no stream", head.method))),
         };
-        let max = client.0.servers.message_bytes_max;
+        let codec = head.codec.agreed(io.is_compact());
         io.pace();
         let (reader, writer) = tokio::io::split(io);
         let _runtime = client.0.servers.runtime.enter();
         let uploading = upload.0.map(|encode| {
             let (sender, replies_ended) = oneshot::channel();
             let uploading =
-                keep_uploading(send_requests(encode(head.codec), writer, max), replies_ended, client.clone());
+                keep_uploading(send_requests(encode(codec, max), writer, max), replies_ended, client.clone());
             tokio::spawn(Span::current().instrument(uploading));
             sender
         });
         Ok(Self {
             head,
+            message_bytes_max: max,
             frames: Some(Frames::new(reader, read_ahead, max)),
             deadline: deadline.map(|deadline| Box::pin(sleep_until(deadline))),
             error_value: None,
@@ -158,9 +169,13 @@ impl Replies {
     #[inline]
     fn poll_next<R: Message, E: FromFailure>(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<R, E>>> {
         let budget = ready!(coop::poll_proceed(cx));
-        let reply = match self.frames.as_mut().and_then(|frames| frames.buffered_item(|item| self.head.decode(item))) {
+        let reply = match self
+            .frames
+            .as_mut()
+            .and_then(|frames| frames.buffered_item(|item| self.head.decode(item, self.message_bytes_max)))
+        {
             Some(reply) => Some(reply),
-            None => ready!(self.poll_item(cx)).transpose().map(|item| self.head.decode(&item?)),
+            None => ready!(self.poll_item(cx)).transpose().map(|item| self.head.decode(&item?, self.message_bytes_max)),
         };
         budget.made_progress();
         Poll::Ready(reply.map(|reply| reply.map_err(|failure| E::from_failure(self.head.codec, failure))))

@@ -1,5 +1,5 @@
 //! Standard MessagePack by `rmp-serde`, within the limits that Consul's dialect has.
-use std::{cell::Cell, fmt, io};
+use std::{cell::Cell, fmt};
 
 use proconsul_msgpack::{DEPTH_MAX, EncodeError};
 use serde::{
@@ -7,40 +7,22 @@ use serde::{
     de::{DeserializeOwned, DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor},
 };
 
-use super::TOO_MANY_ELEMENTS;
+use super::{ELEMENT_BYTES, Limit};
 use crate::Result;
 
-/// Memory that an element counts, as in Consul's dialect.
-const ELEMENT_BYTES: usize = 128;
-
-/// Appends a value. It fails with [`EncodeError::TooLong`] if there is more to write once `out` is longer than `end`.
-pub(super) fn encode(out: &mut Vec<u8>, value: &impl Serialize, end: usize) -> Result<(), EncodeError> {
+/// Appends a value.
+pub(super) fn encode(out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), EncodeError> {
     let start = out.len();
-    rmp_serde::encode::write_named(&mut Limited { out, end }, value).map_err(|error| {
-        let length = out.len();
+    rmp_serde::encode::write_named(out, value).map_err(|error| {
         out.truncate(start);
-        if length > end { EncodeError::TooLong(length) } else { serde::ser::Error::custom(error) }
+        serde::ser::Error::custom(error)
     })
 }
 
-struct Limited<'a> {
-    out: &'a mut Vec<u8>,
-    end: usize,
-}
-
-impl io::Write for Limited<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.out.len() > self.end { Err(io::ErrorKind::FileTooLarge.into()) } else { self.out.write(bytes) }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// Decodes one value. `rmp-serde` does not limit memory, and nests deeper than a task's stack allows, so a first pass checks both.
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], memory_bytes_max: usize) -> Result<T> {
-    let census = Census { elements_left: &Cell::new(memory_bytes_max / ELEMENT_BYTES), depth: 0 };
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], limit: Limit) -> Result<T> {
+    let elements = if let Limit::Request(_) = limit { limit.memory_bytes() / ELEMENT_BYTES } else { usize::MAX };
+    let census = Census { elements_left: &Cell::new(elements), limit, depth: 0 };
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
     census.deserialize(&mut deserializer)?;
     if census.deserialize(&mut deserializer).is_ok() {
@@ -53,6 +35,7 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], memory_bytes_max: usize)
 #[derive(Clone, Copy)]
 struct Census<'a> {
     elements_left: &'a Cell<usize>,
+    limit: Limit,
     depth: u16,
 }
 
@@ -65,7 +48,8 @@ impl Census<'_> {
     }
 
     fn count<E: Error>(self) -> Result<(), E> {
-        self.elements_left.set(self.elements_left.get().checked_sub(1).ok_or_else(|| E::custom(TOO_MANY_ELEMENTS))?);
+        self.elements_left
+            .set(self.elements_left.get().checked_sub(1).ok_or_else(|| E::custom(self.limit.exceeded()))?);
         Ok(())
     }
 }

@@ -1,7 +1,11 @@
 //! The error of a method that declares its error type.
 use bytes::Bytes;
 
-use crate::{BoxError, CallError, Message, codec::Codec, method::ErrorBody};
+use crate::{
+    BoxError, CallError, MESSAGE_BYTES_MAX, Message,
+    codec::{Codec, Limit},
+    method::ErrorBody,
+};
 
 /// The error of a method with `#[rpc(typed_error)]`.
 ///
@@ -74,7 +78,9 @@ impl FromFailure for CallError {
 
 impl<E: Message> FromFailure for TypedError<E> {
     fn from_failure(codec: Codec, Failure { error, value }: Failure) -> Self {
-        let body = value.filter(|_| matches!(error, CallError::Failed(_))).and_then(|value| codec.decode(&value).ok());
+        let body = value
+            .filter(|_| matches!(error, CallError::Failed(_)))
+            .and_then(|value| codec.decode_message(&value, Limit::Reply(MESSAGE_BYTES_MAX)).ok());
         body.map_or(Self::Call(error), |ErrorBody { value }| Self::Declared(value))
     }
 }

@@ -3,7 +3,10 @@
 //! No argument travels as an empty map, one as it is, and several as a list. So `[1, 2]` may be one argument or two. A generated client
 //! says which in the header's key `Arguments`. Go's clients and those of 0.1.3 do not, and then the first reading that decodes is taken.
 //! The body is rewritten before the layers, so that a layer never authorizes another argument than the handler gets.
-use proconsul_msgpack::{Scan, Scanner};
+//!
+//! The compact form writes nil, lists and the empty map as MessagePack does. It differs in its envelope, and in where a value ends.
+use proconsul_compact::{Budget, Parts, is_compact};
+use proconsul_msgpack::{REQUEST_MEMORY_BYTES_MAX, Scan, Scanner};
 use proconsul_netrpc::Arity;
 
 const NIL: u8 = 0xc0;
@@ -12,13 +15,18 @@ const NO_ARGUMENT: &[u8] = &[0x80];
 /// Most arguments of a method, and most keys of a watch's query that are searched for its argument.
 const PARTS_MAX: usize = 16;
 
+/// Splits bytes after their first value.
+type SplitFirst<'s> = &'s dyn Fn(&[u8]) -> Option<(&[u8], &[u8])>;
+
 /// Returns true if one argument with this encoding could be taken for none or for several.
 pub(crate) fn is_ambiguous(body: &[u8]) -> bool {
+    let body = Parts::value_of(body).unwrap_or(body);
     body == NO_ARGUMENT || list(body).is_some()
 }
 
 /// Returns true if the body certainly needs no rewriting. It looks only at the first bytes.
 pub(crate) fn is_as_declared(body: &[u8], sent: Option<Arity>, declared: Arity) -> bool {
+    let body = if sent.is_none() { Parts::value_of(body).unwrap_or(body) } else { body };
     match (sent, declared.all) {
         (Some(sent), all) => sent.all == all,
         // Consul's dialect cannot skip every value, so a longer body may have to be replaced.
@@ -28,22 +36,48 @@ pub(crate) fn is_as_declared(body: &[u8], sent: Option<Arity>, declared: Arity) 
     }
 }
 
-/// Returns the body with the declared number of arguments, or `None` if it stays as it is. `fits` says whether a body decodes.
+/// Returns the body with the declared number of arguments, or `None` if it stays as it is. With `is_query`, the arguments are within the
+/// query of a watch. `fits` says whether a message decodes as the arguments.
 ///
 /// # Errors
 /// One side requires an argument that the other does not have.
 pub fn adapt(
     body: &[u8],
+    is_query: bool,
     sent: Option<Arity>,
     declared: Arity,
     fits: &dyn Fn(&[u8]) -> bool,
 ) -> Result<Option<Vec<u8>>, String> {
+    if !is_compact(body) {
+        let pieces = if is_query { split_query(body) } else { Some([&[], body, &[]]) };
+        let Some([before, arguments, after]) = pieces else { return Ok(None) };
+        let adapted = adapt_value(arguments, sent, declared, fits, &value)?;
+        return Ok(adapted.map(|arguments| [before, &arguments, after].concat()));
+    }
+    let parts = Parts::of(body, Budget::of_request(REQUEST_MEMORY_BYTES_MAX)).map_err(|error| error.to_string())?;
+    let pieces = if is_query { parts.split_field("Argument") } else { Some([&[], parts.value(), &[]]) };
+    let Some([before, arguments, after]) = pieces else { return Ok(None) };
+    let fits = |arguments: &[u8]| parts.with_value(&[arguments]).is_ok_and(|message| fits(&message));
+    let adapted = adapt_value(arguments, sent, declared, &fits, &|bytes| parts.split_first(bytes))?;
+    adapted
+        .map(|arguments| parts.with_value(&[before, &arguments, after]))
+        .transpose()
+        .map_err(|error| error.to_string())
+}
+
+fn adapt_value(
+    body: &[u8],
+    sent: Option<Arity>,
+    declared: Arity,
+    fits: &dyn Fn(&[u8]) -> bool,
+    first: SplitFirst<'_>,
+) -> Result<Option<Vec<u8>>, String> {
     if is_as_declared(body, sent, declared) {
         return Ok(None);
     }
-    let Some(sent) = sent else { return Ok(guess(body, declared, fits)) };
+    let Some(sent) = sent else { return Ok(guess(body, declared, fits, first)) };
     if sent.all >= declared.required && sent.required <= declared.all {
-        return Ok(split(body, sent.all).map(|arguments| join(&arguments, declared.all)));
+        return Ok(split_by(body, sent.all, first).map(|arguments| join(&arguments, declared.all)));
     }
     // One side may have a tuple where the other has several arguments, or `()` where the other has none.
     let is_unit = sent.all == 0 && declared.all == 1;
@@ -57,7 +91,7 @@ pub fn adapt(
 }
 
 /// Finds the arguments of a caller that has not said how many it sends.
-fn guess(body: &[u8], declared: Arity, fits: &dyn Fn(&[u8]) -> bool) -> Option<Vec<u8>> {
+fn guess(body: &[u8], declared: Arity, fits: &dyn Fn(&[u8]) -> bool, first: SplitFirst<'_>) -> Option<Vec<u8>> {
     // The handler ignores such a body, but a layer may read it: Go clients have their token there.
     if declared.all == 0 && fits(body) {
         return None;
@@ -68,7 +102,7 @@ fn guess(body: &[u8], declared: Arity, fits: &dyn Fn(&[u8]) -> bool) -> Option<V
     // A list in place of the only argument is more likely a mistake than a newer caller, unless the rest of the list is nil.
     let is_plausible =
         |parts: &Vec<&[u8]>| declared.all > 1 || (parts.len() > 1 && parts[1..].iter().all(|part| *part == [NIL]));
-    let several = list(body).and_then(|(length, rest)| values(rest, length)).filter(is_plausible);
+    let several = list(body).and_then(|(length, rest)| values(rest, length, first)).filter(is_plausible);
     let readings = match &several {
         Some(parts) if parts.len() > 1 && declared.all > 1 => [several, one, none],
         _ if declared.all > 1 => [none, one, several],
@@ -83,14 +117,18 @@ fn guess(body: &[u8], declared: Arity, fits: &dyn Fn(&[u8]) -> bool) -> Option<V
     readings.first().map(|parts| join(parts, declared.all))
 }
 
-/// Returns the encoded arguments of a body that has `count` of them.
+/// Returns the encoded arguments of a body in MessagePack that has `count` of them.
 pub(crate) fn split(body: &[u8], count: u8) -> Option<Vec<&[u8]>> {
+    split_by(body, count, &value)
+}
+
+fn split_by<'b>(body: &'b [u8], count: u8, first: SplitFirst<'_>) -> Option<Vec<&'b [u8]>> {
     match count {
         0 => Some(Vec::new()),
         1 => Some(vec![body]),
         _ => list(body)
             .filter(|(length, _)| *length == usize::from(count))
-            .and_then(|(length, rest)| values(rest, length)),
+            .and_then(|(length, rest)| values(rest, length, first)),
     }
 }
 
@@ -131,16 +169,16 @@ fn list(body: &[u8]) -> Option<(usize, &[u8])> {
     }
 }
 
-fn values(mut bytes: &[u8], count: usize) -> Option<Vec<&[u8]>> {
+fn values<'b>(mut bytes: &'b [u8], count: usize, first: SplitFirst<'_>) -> Option<Vec<&'b [u8]>> {
     let next = |_| {
-        let (first, rest) = value(bytes)?;
+        let (value, rest) = first(bytes)?;
         bytes = rest;
-        Some(first)
+        Some(value)
     };
     (0..count).map(next).collect()
 }
 
-/// Splits `bytes` after their first value.
+/// The [`SplitFirst`] of MessagePack.
 fn value(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let Ok(Scan::Complete { used }) = Scanner::standard().feed(bytes) else { return None };
     bytes.split_at_checked(used)

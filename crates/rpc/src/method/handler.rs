@@ -1,6 +1,5 @@
 //! Turns the user's typed handlers into functions of bytes.
 use std::{
-    fmt::Display,
     future::Future,
     pin::pin,
     sync::{
@@ -12,13 +11,14 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proconsul_netrpc::Fault;
-use serde::{Serialize, de::DeserializeOwned};
+use proconsul_msgpack::EncodeError;
+use proconsul_netrpc::{Fault, client::REPLY_BYTES_MAX};
 
 use super::{Method, Signature};
 use crate::{
     BoxError, Context, Message, Result, Streaming, Watched,
-    codec::{Codec, MESSAGE_BYTES},
+    codec::{Codec, Limit, MESSAGE_BYTES},
+    error::ErrorText,
     error_texts,
     inherited::Scope,
     layers::Reply,
@@ -50,14 +50,17 @@ pub(super) struct Responder {
 
 impl Responder {
     pub(super) fn failure(self, error: &BoxError) -> Failure {
-        let value = error.downcast_ref::<Declared>().and_then(|declared| declared.value.clone());
+        let value = error.downcast_ref::<Declared>().and_then(|declared| {
+            let log = |error: &_| tracing::error!(method = self.method, %error, "a typed error cannot be encoded");
+            (declared.encode)(self.codec).inspect_err(log).ok().map(Bytes::from)
+        });
         Failure { fault: error_texts::of_handler(self.method, error), value }
     }
 
     /// Appends a value.
     #[inline]
-    pub(super) fn encode(self, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), Fault> {
-        self.codec.encode_into(out, value).map_err(|error| {
+    pub(super) fn encode(self, out: &mut Vec<u8>, value: &impl Message, bytes_max: usize) -> Result<(), Fault> {
+        self.codec.encode_message(out, value, bytes_max).map_err(|error| {
             tracing::error!(method = self.method, %error, "a reply cannot be encoded");
             Fault::unencodable(&error)
         })
@@ -68,10 +71,10 @@ impl Responder {
 struct ReplyCapacity(AtomicUsize);
 
 impl ReplyCapacity {
-    fn encode(&self, responder: Responder, reply: &impl Serialize) -> Result<Bytes, Fault> {
+    fn encode(&self, responder: Responder, reply: &impl Message) -> Result<Bytes, Fault> {
         let expected = self.0.load(Relaxed);
         let mut encoded = Vec::with_capacity(expected);
-        responder.encode(&mut encoded, reply)?;
+        responder.encode(&mut encoded, reply, REPLY_BYTES_MAX)?;
         let capacity = encoded.len().clamp(MESSAGE_BYTES, EXPECTED_BYTES_MAX).next_power_of_two();
         if capacity != expected {
             self.0.store(capacity, Relaxed);
@@ -93,11 +96,20 @@ impl From<Fault> for Failure {
 }
 
 /// A typed error on its way from the handler to the wire.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[error("{text}")]
 struct Declared {
     text: String,
-    value: Option<Bytes>,
+    encode: Box<EncodeLater>,
+}
+
+/// Encodes a value once the form of its call is known.
+type EncodeLater = dyn Fn(Codec) -> Result<Vec<u8>, EncodeError> + Send + Sync;
+
+impl std::fmt::Debug for Declared {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Declared").field("text", &self.text).finish_non_exhaustive()
+    }
 }
 
 /// The body of an error's response. Other errors have an empty map there, which a bare value could be taken for.
@@ -109,12 +121,15 @@ pub struct ErrorBody<E> {
 }
 
 /// Converts a typed error. If its value cannot be encoded, the client gets the text.
-pub fn typed_error<E: Message + Display>(signature: &Signature, error: E) -> BoxError {
+pub fn typed_error<E: Message + ErrorText>(error: E) -> BoxError {
     let text = error.to_string();
-    let value = signature.codec.encode(&ErrorBody { value: error });
-    let value =
-        value.inspect_err(|error| tracing::error!(method = signature.name, %error, "a typed error cannot be encoded"));
-    Box::new(Declared { text, value: value.ok().map(Bytes::from) })
+    // The lock only makes the value `Sync`.
+    let body = Mutex::new(ErrorBody { value: error });
+    let encode = move |codec: Codec| {
+        let body = body.lock();
+        codec.check(&*body).and_then(|()| codec.encode(&*body))
+    };
+    Box::new(Declared { text, encode: Box::new(encode) })
 }
 
 /// Makes a method with one reply.
@@ -176,13 +191,13 @@ where
 }
 
 /// Makes a method whose arguments are an `A`, within a body that is a `B`.
-fn method<A: Message, B: DeserializeOwned>(
+fn method<A: Message, B: Message>(
     signature: Signature,
     handle: impl Fn(Responder, Invocation, B) -> Handling + Send + Sync + 'static,
 ) -> Method {
     let start = move |invocation: Invocation, body: &[u8]| {
-        let responder = Responder { method: signature.name, codec: signature.codec };
-        let decoded = signature.codec.decode_request(body, invocation.message_bytes_max);
+        let responder = Responder { method: signature.name, codec: signature.codec.replying_to(body) };
+        let decoded = signature.codec.decode_message(body, Limit::Request(invocation.message_bytes_max));
         let body = decoded.map_err(|error| error_texts::undecodable(&signature, error))?;
         Ok(handle(responder, invocation, body))
     };
@@ -192,5 +207,7 @@ fn method<A: Message, B: DeserializeOwned>(
 /// Returns true if `body` is an `A`. Consul's dialect reads an empty map as an empty list too, but here it stands for no argument.
 fn fits<A: Message>(codec: Codec, body: &[u8], message_bytes_max: usize) -> bool {
     let is_list = |value: &A| matches!(codec.encode(value).as_deref(), Ok([0x90 | 0xa0]));
-    codec.decode_request::<A>(body, message_bytes_max).is_ok_and(|value| body != [0x80] || !is_list(&value))
+    codec
+        .decode_message::<A>(body, Limit::Request(message_bytes_max))
+        .is_ok_and(|value| body != [0x80] || !is_list(&value))
 }

@@ -105,7 +105,7 @@ impl Batch {
                 Poll::Ready(Some(reply)) => reply.map_err(|error| responder.failure(&error))?,
             };
             begin_item(&mut self.frames);
-            responder.encode(&mut self.frames, &reply)?;
+            responder.encode(&mut self.frames, &reply, item_bytes_max)?;
             end_item(&mut self.frames[self.complete..], item_bytes_max).map_err(error_texts::aborted)?;
             self.complete = self.frames.len();
             items += 1;

@@ -88,3 +88,16 @@ pub trait NotOption {
 }
 
 impl<T> NotOption for Is<T> {}
+
+impl<T, E> Is<Result<T, E>> {
+    /// See [`Is`].
+    pub const RESULT: bool = true;
+}
+
+/// As [`NotOption`], for a `Result`.
+pub trait NotResult {
+    /// See [`Is`].
+    const RESULT: bool = false;
+}
+
+impl<T> NotResult for Is<T> {}

@@ -6,7 +6,10 @@ use std::collections::BTreeSet;
 
 use super::{
     Schema,
-    text::{DENY_UNKNOWN_FIELDS, Definition, Member, OTHER, REPEATABLE, Role, STANDARD_MSGPACK, Type},
+    text::{
+        ACCEPTS, CONTENT, DENY_UNKNOWN_FIELDS, Definition, Member, OPAQUE, OTHER, PRESET, REPEATABLE, Role, SKIPPED,
+        STANDARD_MSGPACK, Type, UNASKED, UNWRITTEN, WRITES, WRITTEN, values,
+    },
 };
 
 pub(super) fn breaking_changes(old: &Schema, new: &Schema) -> Vec<String> {
@@ -45,17 +48,29 @@ impl<'s> Comparison<'s> {
     /// Reports the places whose types hide their content. Equal texts prove nothing there.
     fn opaque_types(&mut self) {
         for definition in &self.new.definitions {
-            for member in definition.members.iter().filter(|member| is_opaque(&member.ty)) {
+            for member in &definition.members {
                 let name = if member.role.has_name() { member.name.clone() } else { member.role.to_string() };
                 let place = format!("{}.{name}", definition.name);
-                if !self.new.unchecked.contains(&place) {
-                    let advice = format!(
-                        "changes cannot be found, because serde does not describe this type (as with `tag`, `untagged` and `flatten`); \
-                         use a plain enum or struct, or test the type yourself and add `.allow_unchecked({place:?})`"
+                if member.ty.has_any() || member.json_type().has_any() {
+                    self.unchecked(
+                        &place,
+                        "serde does not describe this type (as with `tag`, `untagged` and `flatten`)",
                     );
-                    self.report(&place, &advice);
+                } else if member.has(OPAQUE) {
+                    self.unchecked(&place, "this type gives its own meaning to a few numbers or strings");
                 }
             }
+            if definition.has(UNASKED) && definition.members.iter().any(|it| it.is_optional() && !it.ty.has_any()) {
+                self.unchecked(&definition.name, "no value could be made that shows which fields `Serialize` skips");
+            }
+        }
+    }
+
+    fn unchecked(&mut self, place: &str, why: &str) {
+        if !self.new.unchecked.iter().any(|allowed| allowed == place) {
+            let advice =
+                format!("use a plain enum or struct, or test the type yourself and add `.allow_unchecked({place:?})`");
+            self.report(place, &format!("changes cannot be found, because {why}; {advice}"));
         }
     }
 
@@ -76,8 +91,8 @@ impl<'s> Comparison<'s> {
             (Role::Error, "typed error"),
         ];
         for (role, what) in parts {
-            match (old.type_of(role), new.type_of(role)) {
-                (Some(old), Some(new)) => self.types(place, what, old, new, role == Role::Error),
+            match (old.all(role).next(), new.all(role).next()) {
+                (Some(old), Some(new)) => self.members(place, what, old, new, role == Role::Error),
                 (Some(_), None) if role != Role::Reply => self.report(place, &format!("it no longer has a {what}")),
                 (None, Some(_)) if !matches!(role, Role::Reply | Role::Error) => {
                     self.report(place, &format!("it now has a {what}"))
@@ -97,7 +112,7 @@ impl<'s> Comparison<'s> {
             } else if before.name != now.name && old.member(&now.name).is_some() {
                 self.report(place, &format!("the argument `{}` has moved", now.name));
             } else {
-                self.types(place, &format!("argument `{}`", now.name), &before.ty, &now.ty, false);
+                self.members(place, &format!("argument `{}`", now.name), before, now, false);
             }
         }
         for (method, word) in [(old, "removed"), (new, "new")] {
@@ -107,8 +122,37 @@ impl<'s> Comparison<'s> {
         }
     }
 
-    fn types(&mut self, place: &str, what: &str, old: &'s Type, new: &'s Type, is_error: bool) {
-        if !self.have_one_shape(old, new, is_error) {
+    /// Compares what two versions read and write at one place.
+    fn members(&mut self, place: &str, what: &str, old: &Member, new: &Member, is_error: bool) {
+        if !self.types(place, what, &old.ty, &new.ty, is_error)
+            || !self.has_all_flags()
+            || !self.types(place, what, &old.json_type(), &new.json_type(), is_error)
+        {
+            return;
+        }
+        let differs = |flag| old.has(flag) != new.has(flag) || values(&old.flags, flag).ne(values(&new.flags, flag));
+        if differs(ACCEPTS) {
+            let [before, now] = [old, new].map(|member| match Vec::from_iter(values(&member.flags, ACCEPTS)) {
+                restrictions if restrictions.is_empty() => "every value".to_owned(),
+                restrictions => format!("`{}`", restrictions.join(" ")),
+            });
+            self.report(place, &format!("the {what} accepted {before}, and accepts {now}"));
+        }
+        if [CONTENT, UNWRITTEN, WRITES, WRITTEN].into_iter().any(differs) {
+            self.report(place, &format!("`Serialize` writes the {what} differently"));
+        } else if differs(PRESET) && (old.has(SKIPPED) || new.has(SKIPPED)) {
+            self.report(place, &format!("the {what} is skipped for a value that a peer does not have as its default"));
+        }
+    }
+
+    fn has_all_flags(&self) -> bool {
+        self.old.is_format_2 && self.new.is_format_2
+    }
+
+    /// Returns false after it has reported that two types differ.
+    fn types(&mut self, place: &str, what: &str, old: &Type, new: &Type, is_error: bool) -> bool {
+        let have_one_shape = self.have_one_shape(old, new, is_error);
+        if !have_one_shape {
             let describe = |schema: &Schema, ty: &Type| {
                 schema.find(&ty.name).map_or(ty.to_string(), |found| format!("{} {ty}", found.role))
             };
@@ -117,10 +161,11 @@ impl<'s> Comparison<'s> {
                 &format!("the {what} was {}, and is {}", describe(self.old, old), describe(self.new, new)),
             );
         }
+        have_one_shape
     }
 
     /// Compares two types down to their structs and enums, which are compared later.
-    fn have_one_shape(&mut self, old: &'s Type, new: &'s Type, is_error: bool) -> bool {
+    fn have_one_shape(&mut self, old: &Type, new: &Type, is_error: bool) -> bool {
         if let (Some(old), Some(new)) = (self.old.find(&old.name), self.new.find(&new.name)) {
             if old.role == new.role && self.seen.insert((&old.name, &new.name, is_error)) {
                 self.due.push((old, new, is_error));
@@ -132,6 +177,23 @@ impl<'s> Comparison<'s> {
             && old.parts.iter().zip(&new.parts).all(|(old, new)| self.have_one_shape(old, new, is_error))
     }
 
+    /// Returns true if a value of one type could be meant as a value of the other, whatever the types are named.
+    fn resemble(&self, old: &Type, new: &Type) -> bool {
+        let (old, new) = (without_option(old), without_option(new));
+        match (self.old.find(&old.name), self.new.find(&new.name)) {
+            (Some(old), Some(new)) if old.role == new.role => {
+                let mut shared = old.members.iter().filter_map(|member| new.member(&member.name));
+                let types = |definition: &'s Definition| definition.members.iter().map(|member| &member.ty);
+                old.name == new.name || shared.next().is_some() || types(old).eq(types(new))
+            }
+            _ => {
+                old.name == new.name
+                    && old.parts.len() == new.parts.len()
+                    && old.parts.iter().zip(&new.parts).all(|(old, new)| self.resemble(old, new))
+            }
+        }
+    }
+
     fn definitions(&mut self, old: &'s Definition, new: &'s Definition, is_error: bool) {
         let place = &new.name;
         let only_in = |one: &'s Definition, other: &'s Definition| {
@@ -140,11 +202,13 @@ impl<'s> Comparison<'s> {
         for before in &old.members {
             let what = format!("{} `{}`", before.role, before.name);
             if let Some(now) = new.member(&before.name) {
-                self.types(place, &what, &before.ty, &now.ty, is_error);
+                self.members(place, &what, before, now, is_error);
                 if before.is_optional() && !now.is_optional() {
                     self.report(place, &format!("the {what} no longer has a default"));
+                } else if !before.is_optional() && now.has(SKIPPED) && !before.has(SKIPPED) {
+                    self.report(place, &format!("the {what} is now skipped for some values, and old peers require it"));
                 }
-            } else if let Some(now) = only_in(new, old).find(|now| now.ty == before.ty) {
+            } else if let Some(now) = only_in(new, old).find(|now| self.resemble(&before.ty, &now.ty)) {
                 // Also where both are optional, the value would be lost without an error.
                 self.report(place, &format!("the {what} seems renamed to `{}`", now.name));
             }
@@ -155,19 +219,25 @@ impl<'s> Comparison<'s> {
                     self.report(place, &format!("the {word} {} `{}` {harm}", member.role, member.name));
                 }
             }
+            let is_unknown = |name: &&str| other.member(name).is_none() && !other.only_writes(name);
+            if other.has(DENY_UNKNOWN_FIELDS) && self.has_all_flags() {
+                for name in values(&one.flags, WRITES).filter(is_unknown) {
+                    self.report(place, &format!("the {word} field `{name}` is refused by `deny_unknown_fields`"));
+                }
+            }
         }
     }
 }
 
-fn is_opaque(ty: &Type) -> bool {
-    ty.name == "any" || ty.parts.iter().any(is_opaque)
+fn without_option(ty: &Type) -> &Type {
+    ty.parts.first().filter(|_| ty.name == "option").unwrap_or(ty)
 }
 
 /// Says what goes wrong with a field or a variant that the version `other` does not have.
 fn harm_of_absence(member: &Member, other: &Definition, is_error: bool) -> Option<&'static str> {
     match member.role {
         // An error that cannot be decoded arrives as its text.
-        Role::Variant if is_error || (other.has(OTHER) && member.ty.name == "unit") => None,
+        Role::Variant if is_error || (other.has(OTHER) && !member.has_content()) => None,
         Role::Variant => Some("cannot be decoded by a peer without it"),
         _ if !member.is_optional() => Some("has no default"),
         _ => other.has(DENY_UNKNOWN_FIELDS).then_some("is refused by `deny_unknown_fields`"),

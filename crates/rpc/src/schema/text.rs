@@ -1,6 +1,7 @@
 //! The model of a schema, and its text.
 //!
 //! ```text
+//! # format 2
 //! method Jobs.Find repeatable
 //!   argument name string
 //!   reply option<Job>
@@ -9,7 +10,8 @@
 //! ```
 //!
 //! A line is a word that says what it declares, a name, a type, and flags. In a name, `%` and two hex digits stand for a byte that has a
-//! meaning in this text or in a terminal. Unknown flags are kept, so that a later version can add some.
+//! meaning in this text or in a terminal. Unknown flags are kept, so that a later version can add some. A flag may have a value after
+//! `=`. Format 1, of version 0.1.4, has no first line and only the first five flags below; its readers can read format 2.
 #![expect(missing_docs, reason = "the names are the words of the text")]
 use std::fmt::{self, Display, Write};
 
@@ -20,6 +22,31 @@ pub(super) const DEFAULT: &str = "default";
 pub(super) const DENY_UNKNOWN_FIELDS: &str = "deny_unknown_fields";
 /// An enum takes unknown variants without content.
 pub(super) const OTHER: &str = "other";
+/// The type in JSON and in the compact form, if it differs.
+pub(super) const JSON: &str = "json";
+/// The [tried values](super::scalars) that a part of the type accepts, if it refuses some.
+pub(super) const ACCEPTS: &str = "accepts";
+/// The type may be an enum that travels as a number or a string.
+pub(super) const OPAQUE: &str = "opaque";
+/// A value in JSON that the type accepts.
+pub(super) const EXAMPLE: &str = "example";
+/// A variant has content, although its type is `unit`.
+pub(super) const CONTENT: &str = "content";
+/// `Serialize` leaves a field out for some value.
+pub(super) const SKIPPED: &str = "skipped";
+/// `Serialize` leaves a field out for every value, or refuses a variant.
+pub(super) const UNWRITTEN: &str = "unwritten";
+/// The kind of value that `Serialize` writes, if `Deserialize` reads another.
+pub(super) const WRITTEN: &str = "written";
+/// A field that a struct writes and does not read, or the name that a variant is written with.
+pub(super) const WRITES: &str = "writes";
+/// The default of a field, unless it is empty: a number, a bool, a checksum, or `?`.
+pub(super) const PRESET: &str = "preset";
+/// No value of a struct could be made, so its `Serialize` was not asked.
+pub(super) const UNASKED: &str = "unasked";
+
+/// The first line of a schema that has all these flags.
+pub(super) const FORMAT_2: &str = "# format 2";
 
 /// The types that have no definition, except numbers.
 pub(super) const BUILT_IN: [&str; 10] =
@@ -104,6 +131,16 @@ impl Definition {
         self.flags.iter().any(|own| own == flag)
     }
 
+    /// Returns a value in JSON, for a struct that does not accept every combination of its fields.
+    pub fn example(&self) -> Option<&str> {
+        values(&self.flags, EXAMPLE).next()
+    }
+
+    /// Returns true for a field that the struct writes, and does not read.
+    pub fn only_writes(&self, name: &str) -> bool {
+        values(&self.flags, WRITES).any(|written| written == name)
+    }
+
     pub fn all(&self, role: Role) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(move |member| member.role == role)
     }
@@ -120,13 +157,42 @@ impl Definition {
 impl Member {
     /// Returns true for an argument or a field that a peer may leave out.
     pub fn is_optional(&self) -> bool {
-        self.flags.iter().any(|flag| flag == DEFAULT)
+        self.has(DEFAULT)
     }
+
+    pub fn has(&self, flag: &str) -> bool {
+        self.flags.iter().any(|own| own == flag)
+    }
+
+    /// Returns false for a variant that is written as its name alone.
+    pub fn has_content(&self) -> bool {
+        self.ty.name != "unit" || self.has(CONTENT)
+    }
+
+    /// Returns the type that it has in JSON and in the compact form.
+    pub fn json_type(&self) -> Type {
+        let parsed = values(&self.flags, JSON).find_map(|text| parse_type(text, 0));
+        parsed.map_or_else(|| self.ty.clone(), |(ty, _)| ty)
+    }
+
+    /// Returns a value in JSON, if the type does not show which values it accepts.
+    pub fn example(&self) -> Option<&str> {
+        values(&self.flags, EXAMPLE).next()
+    }
+}
+
+/// Returns the values of the flags `name=value`.
+pub(super) fn values<'f>(flags: &'f [String], name: &'f str) -> impl Iterator<Item = &'f str> {
+    flags.iter().filter_map(move |flag| flag.strip_prefix(name)?.strip_prefix('='))
 }
 
 impl Type {
     pub fn named(name: impl Into<String>) -> Self {
         Self { name: name.into(), parts: Vec::new() }
+    }
+
+    pub(super) fn has_any(&self) -> bool {
+        self.name == "any" || self.parts.iter().any(Self::has_any)
     }
 }
 
@@ -139,14 +205,14 @@ impl Display for Role {
 impl Display for Definition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let end = |f: &mut fmt::Formatter<'_>, flags: &[String]| {
-            flags.iter().try_for_each(|flag| write!(f, " {}", Escaped(flag)))?;
+            flags.iter().try_for_each(|flag| write!(f, " {}", Escaped(flag, "%")))?;
             writeln!(f)
         };
-        write!(f, "{} {}", self.role, Escaped(&self.name))?;
+        write!(f, "{} {}", self.role, Escaped(&self.name, IN_NAMES))?;
         end(f, &self.flags)?;
         for Member { role, name, ty, flags } in &self.members {
             match role.has_name() {
-                true => write!(f, "  {role} {} {ty}", Escaped(name))?,
+                true => write!(f, "  {role} {} {ty}", Escaped(name, IN_NAMES))?,
                 false => write!(f, "  {role} {ty}")?,
             }
             end(f, flags)?;
@@ -157,7 +223,7 @@ impl Display for Definition {
 
 impl Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Escaped(&self.name).fmt(f)?;
+        Escaped(&self.name, IN_NAMES).fmt(f)?;
         for (position, part) in self.parts.iter().enumerate() {
             write!(f, "{}{part}", if position == 0 { '<' } else { ',' })?;
         }
@@ -165,8 +231,11 @@ impl Display for Type {
     }
 }
 
-/// Writes a name. The empty name is a `%` alone.
-struct Escaped<'a>(&'a str);
+/// The punctuation that is escaped in a name.
+const IN_NAMES: &str = "%<>,";
+
+/// Writes a word, with this punctuation escaped. The empty word is a `%` alone.
+struct Escaped<'a>(&'a str, &'static str);
 
 impl Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -174,7 +243,7 @@ impl Display for Escaped<'_> {
             return f.write_char('%');
         }
         self.0.chars().try_for_each(|letter| {
-            if letter.is_alphanumeric() || (letter.is_ascii_graphic() && !"%<>,".contains(letter)) {
+            if letter.is_alphanumeric() || (letter.is_ascii_graphic() && !self.1.contains(letter)) {
                 return f.write_char(letter);
             }
             letter.encode_utf8(&mut [0; 4]).bytes().try_for_each(|byte| write!(f, "%{byte:02x}"))

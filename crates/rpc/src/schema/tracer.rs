@@ -1,12 +1,19 @@
 //! Describes methods and their types, by [probing](super::probe) every part of each type.
+//!
+//! A type may have two forms: a UUID is bytes in MessagePack, and a string in JSON and in the compact form. So each type is traced twice.
+//! The first trace gives the lines of the schema, and the second adds flags to them.
 use std::collections::BTreeMap;
 
 use super::{
-    probe::{Finding, Step, TEXTS, Traced},
+    probe::{Finding, Place, Step},
+    sample::Sample,
+    sampler::{Sampler, empty_container, is_flattened},
+    scalars,
     text::{
-        BUILT_IN, DEFAULT, DENY_UNKNOWN_FIELDS, DEPTH_MAX, Definition, Member, OTHER, REPEATABLE, Role,
-        STANDARD_MSGPACK, Type,
+        ACCEPTS, BUILT_IN, CONTENT, DEFAULT, DENY_UNKNOWN_FIELDS, DEPTH_MAX, Definition, EXAMPLE, JSON, Member, OPAQUE,
+        OTHER, REPEATABLE, Role, STANDARD_MSGPACK, Type,
     },
+    written,
 };
 use crate::{
     codec::Codec,
@@ -18,40 +25,42 @@ const UNKNOWN: &str = "\0";
 
 /// Returns the methods in their order, and then their structs and enums by name.
 pub(super) fn describe(signatures: &[Signature]) -> Vec<Definition> {
-    let mut tracer = Tracer::default();
-    let mut definitions: Vec<_> = signatures.iter().map(|signature| tracer.method(signature)).collect();
-    definitions.extend(tracer.types.into_values());
+    let [mut definitions, readable] = [false, true].map(|is_readable| {
+        let mut tracer = Tracer { is_readable, ..Tracer::default() };
+        let methods: Vec<_> = signatures.iter().map(|signature| tracer.method(signature)).collect();
+        methods.into_iter().chain(tracer.types.into_values()).collect::<Vec<_>>()
+    });
+    for second in readable {
+        match definitions.iter_mut().find(|first| first.name == second.name) {
+            Some(first) => merge(first, second),
+            None => definitions.push(second),
+        }
+    }
     definitions
+}
+
+/// Adds what the second trace has found to a definition of the first. A field is optional only if it is so in both.
+fn merge(first: &mut Definition, second: Definition) {
+    first.flags = second.flags;
+    for member in &mut first.members {
+        let Some(other) = second.members.iter().find(|it| (it.role, &it.name) == (member.role, &member.name)) else {
+            continue;
+        };
+        let is_optional = member.is_optional();
+        member.flags = other.flags.iter().filter(|flag| *flag != DEFAULT || is_optional).cloned().collect();
+        if other.ty != member.ty {
+            member.flags.insert(member.is_optional().into(), format!("{JSON}={}", other.ty));
+        }
+    }
 }
 
 #[derive(Default)]
 struct Tracer {
+    is_readable: bool,
+    sampler: Sampler,
     /// Names in the schema, by the names that Rust and serde give a type.
     names: BTreeMap<(&'static str, String), String>,
     types: BTreeMap<String, Definition>,
-}
-
-/// A place inside a type.
-#[derive(Clone)]
-struct Place {
-    root: Traced,
-    path: Vec<Step>,
-}
-
-impl Place {
-    fn then(&self, step: Step) -> Self {
-        Self { root: self.root, path: [&self.path[..], &[step]].concat() }
-    }
-
-    fn probe(&self) -> Finding {
-        self.root.probe(&self.path)
-    }
-
-    /// Returns the place of a container's part, with the first text that gets past the earlier parts.
-    fn part(&self, position: usize) -> Option<Self> {
-        let places = TEXTS.into_iter().map(|text| self.then(Step::Part(position, text)));
-        places.into_iter().find(|place| !matches!(place.probe(), Finding::Nothing))
-    }
 }
 
 fn flags<const N: usize>(flags: [(bool, &str); N]) -> Vec<String> {
@@ -61,8 +70,12 @@ fn flags<const N: usize>(flags: [(bool, &str); N]) -> Vec<String> {
 impl Tracer {
     fn method(&mut self, signature: &Signature) -> Definition {
         let mut member = |role, name: &str, root, is_option| {
-            let ty = self.trace(&Place { root, path: Vec::new() }, "", &[]);
-            Member { role, name: name.to_owned(), ty, flags: flags([(is_option, DEFAULT)]) }
+            let place = Place::root(root, self.is_readable);
+            let mut member = self.member(role, name, &place, "", is_option);
+            if self.is_readable {
+                member.flags.extend(written::of_root(&mut self.sampler, &place));
+            }
+            member
         };
         let returns = match signature.returns {
             Returns::Reply => Role::Reply,
@@ -84,18 +97,43 @@ impl Tracer {
         Definition { role: Role::Method, name: signature.name.to_owned(), flags, members }
     }
 
-    /// Returns the type at `place`. `variant` names a struct that has no name of its own. `outer` has the containers since the last
-    /// struct or enum: one that contains itself has no name to refer to, so it is `any` there.
-    fn trace(&mut self, place: &Place, variant: &str, outer: &[&'static str]) -> Type {
+    /// Describes the type at `place`. It gets an example if its line does not show which values it accepts.
+    fn member(&mut self, role: Role, name: &str, place: &Place, variant: &str, is_optional: bool) -> Member {
+        let mut found = Vec::new();
+        let ty = self.trace(place, variant, &[], &mut found);
+        if self.is_readable && (ty.has_any() || !found.is_empty()) {
+            found.extend(self.sampler.filled(place).map(|sample| format!("{EXAMPLE}={sample}")));
+        }
+        Member { role, name: name.to_owned(), ty, flags: [flags([(is_optional, DEFAULT)]), found].concat() }
+    }
+
+    /// Returns the type at `place`, and adds a flag to `found` for each part that refuses values. `variant` names a struct that has no
+    /// name of its own. `outer` has the containers since the last struct or enum: one that contains itself has no name to refer to, so it
+    /// is `any` there.
+    fn trace(&mut self, place: &Place, variant: &str, outer: &[&'static str], found: &mut Vec<String>) -> Type {
         match place.probe() {
-            Finding::Scalar(name) => Type::named(name),
-            Finding::Container { name, parts, rust } if outer.len() < DEPTH_MAX && !outer.contains(&rust) => {
-                if name == "map" && place.part(0).is_some_and(|key| matches!(key.probe(), Finding::Identifier)) {
-                    return Type::named("any");
+            Finding::Scalar(name) => {
+                if let Some(restriction) = self.is_readable.then(|| scalars::restriction(place, name)).flatten() {
+                    found.push(format!("{ACCEPTS}={}", restriction.accepted));
+                    found.extend(flags([(restriction.hides_meaning, OPAQUE)]));
+                }
+                Type::named(name)
+            }
+            Finding::Container { name, parts, rust }
+                if outer.len() < DEPTH_MAX && !outer.contains(&rust) && !is_flattened(place, name) =>
+            {
+                if self.is_readable && empty_container(name).is_some_and(|empty| !place.accepts(&empty)) {
+                    found.push(format!("{ACCEPTS}=non-empty"));
+                }
+                // A set would drop the repeated elements of a peer's list.
+                if self.is_readable && name == "list" && rust.split('<').next().is_some_and(|it| it.ends_with("Set")) {
+                    found.push(format!("{ACCEPTS}=distinct"));
                 }
                 let outer = [outer, &[rust]].concat();
-                let mut part =
-                    |position| place.part(position).map_or(Type::named("any"), |part| self.trace(&part, "", &outer));
+                let places = self.sampler.parts(place, name, parts);
+                let mut part = |position| {
+                    places.get(position).map_or(Type::named("any"), |part| self.trace(part, "", &outer, found))
+                };
                 if name.is_empty() {
                     part(0)
                 } else {
@@ -138,48 +176,64 @@ impl Tracer {
     }
 
     fn structure(&mut self, place: &Place, name: String, fields: &[&'static str]) -> Definition {
-        let given = |fields| place.then(Step::Given(fields)).probe();
+        let given = |fields: &Sample| place.then(Step::GiveFields(fields.clone())).probe();
         // Serde complains about a field that is given twice, by its own name and not by an alias, once it has accepted the sample.
         let mut samples = BTreeMap::new();
         let mut own_names = Vec::new();
         for &field in fields {
-            let accepted = TEXTS.into_iter().find_map(|text| match given(vec![(field, text); 2]) {
-                Finding::DuplicateField(own_name) => Some((own_name, text)),
-                _ => None,
-            });
-            samples.extend(accepted);
-            own_names.extend(accepted.is_none_or(|(own_name, _)| own_name == field).then_some(field));
+            let sample = self.sampler.least(&place.then(Step::Field(field)));
+            let twice = sample.clone().map(|sample| given(&Sample::Map(vec![(Sample::text(field), sample); 2])));
+            if !matches!(twice, Some(Finding::DuplicateField(own_name)) if own_name != field) {
+                own_names.push(field);
+                samples.extend(sample.map(|sample| (field, sample)));
+            }
         }
         // Serde names the first required field that is missing. Behind a required field without a sample, only the type can tell.
-        let mut required = Vec::new();
+        let mut required = Sample::Map(Vec::new());
         let unknown_from = loop {
-            match given(required.clone()) {
+            match given(&required) {
                 Finding::Accepted => break own_names.len(),
-                Finding::MissingField(field) => match samples.remove_entry(field) {
-                    Some(sample) => required.push(sample),
+                Finding::MissingField(field) => match samples.remove(field) {
+                    Some(sample) => required = required.with_field(field, Some(sample)),
                     None => break own_names.iter().position(|name| *name == field).unwrap_or(0),
                 },
                 _ => break 0,
             }
         };
-        let member = |(position, field): (usize, &'static str)| {
-            let ty = self.trace(&place.then(Step::Named(field)), "", &[]);
-            let has_default =
-                required.iter().all(|(name, _)| *name != field) && (position < unknown_from || ty.name == "option");
-            Member { role: Role::Field, name: field.to_owned(), ty, flags: flags([(has_default, DEFAULT)]) }
+        let member = |(position, &field): (usize, &&'static str)| {
+            let place = place.then(Step::Field(field));
+            // With `deserialize_with` the type is a wrapper, and serde requires the field.
+            let is_option = || matches!(place.then(Step::TypeName).probe(), Finding::TypeName(it) if it.starts_with("core::option::"));
+            let has_default = required.field(field).is_none() && (position < unknown_from || is_option());
+            self.member(Role::Field, field, &place, "", has_default)
         };
-        let members = own_names.into_iter().enumerate().map(member).collect();
-        let is_closed = matches!(given(vec![(UNKNOWN, "")]), Finding::UnknownField);
-        Definition { role: Role::Struct, name, flags: flags([(is_closed, DENY_UNKNOWN_FIELDS)]), members }
+        let members = own_names.iter().enumerate().map(member).collect();
+        let is_closed = matches!(given(&Sample::named(UNKNOWN, Sample::Nil)), Finding::UnknownField);
+        let flags = flags([(is_closed, DENY_UNKNOWN_FIELDS)]);
+        let mut definition = Definition { role: Role::Struct, name, flags, members };
+        if self.is_readable {
+            written::of_struct(&mut self.sampler, place, &own_names, &mut definition);
+            // The fields of an enum with `tag` and `content` are valid only together.
+            if !place.accepts(&required) {
+                definition.flags.extend(self.sampler.least(place).map(|sample| format!("{EXAMPLE}={sample}")));
+            }
+        }
+        definition
     }
 
     fn enumeration(&mut self, place: &Place, name: String, variants: &[&'static str]) -> Definition {
         let member = |&variant: &&'static str| {
-            let ty = self.trace(&place.then(Step::Named(variant)), &format!("{name}::{variant}"), &[]);
-            Member { role: Role::Variant, name: variant.to_owned(), ty, flags: Vec::new() }
+            let content = place.then(Step::Variant(variant));
+            let mut member = self.member(Role::Variant, variant, &content, &format!("{name}::{variant}"), false);
+            if self.is_readable {
+                let has_content = matches!(place.give(&Sample::text(variant)), Finding::Nothing);
+                member.flags.extend(flags([(member.ty.name == "unit" && has_content, CONTENT)]));
+                member.flags.extend(written::of_variant(&mut self.sampler, place, variant));
+            }
+            member
         };
         let members = variants.iter().map(member).collect();
-        let is_open = matches!(place.then(Step::Named(UNKNOWN)).probe(), Finding::Scalar("unit"));
+        let is_open = matches!(place.then(Step::Variant(UNKNOWN)).probe(), Finding::Scalar("unit"));
         Definition { role: Role::Enum, name, flags: flags([(is_open, OTHER)]), members }
     }
 }

@@ -51,7 +51,8 @@ async fn a_bad_call_costs_only_itself_and_its_error_says_whether_it_has_run() {
         assert_not_run(client.call::<()>("Lab.Sleep", &"a text").await, "the argument of Lab.Sleep cannot be decoded");
         assert_not_run(client.call::<()>("Lab.Nothing", &()).await, "can't find method Lab.Nothing");
         assert_not_run(lab.fail("x".repeat(BODY_BYTES_MAX)).await, "send it in parts");
-        assert_not_run(client.call::<()>("Lab.Fail", &u128::MAX).await, "cannot be encoded");
+        let before_1970 = std::time::UNIX_EPOCH - MINUTE;
+        assert_not_run(client.call::<()>("Lab.Fail", &before_1970).await, "cannot be encoded");
         assert_unknown(client.call::<u8>("Lab.Name", &()).await, "the reply of Lab.Name cannot be decoded");
         assert!(matches!(lab.fail("no".into()).await, Err(CallError::Failed(text)) if text == "no"));
     };

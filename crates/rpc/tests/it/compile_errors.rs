@@ -19,8 +19,10 @@ const CASES: &[(&str, &str)] = &[
     ("#[service]\ntrait A {\nasync fn b(&mut self) -> Result<()>; //\n}", "takes `&self`"),
     ("#[service]\ntrait A {\nasync fn b() -> Result<()>; //\n}", "takes `&self`"),
     ("#[service]\ntrait A {\nasync fn new(&self) -> Result<()>; //\n}", "rename the method"),
-    ("#[service]\ntrait A {\nasync fn b(&self); //\n}", "without a reply, `Result<()>`"),
-    ("#[service]\ntrait A {\nasync fn b(&self)\n-> String; //\n}", "returns `Result<Reply>`"),
+    ("#[service]\ntrait A {\nasync fn b(&self)\n-> &'static str; //\n}", "a reply is decoded by the client"),
+    ("#[service]\ntrait A {\n#[rpc(typed_error)]\nasync fn b(&self) -> u8; //\n}", "returns `Result<Reply, Error>`"),
+    ("#[service]\ntrait A {\nasync fn b(&self) -> Result<(), ()>; //\n}", "without `#[rpc(typed_error)]`"),
+    ("#[service]\ntrait A {\n#[rpc(typed_error)]\nasync fn b(&self) -> Result<(), ()>; //\n}", "needs `Display`"),
     ("#[service]\ntrait A {\nasync fn b(&self,\nc: &str, //\n) -> Result<()>;\n}", "`String` for `&str`"),
     ("#[service]\ntrait A {\nasync fn b(&self,\n_: u8, //\n) -> Result<()>;\n}", "an argument needs a name"),
     ("#[service]\ntrait A {\n#[rpc(idempotent)] //\nasync fn b(&self) -> Result<()>;\n}", "`repeatable`, `watch` and"),
@@ -130,5 +132,13 @@ fn the_names_of_arguments_do_not_clash_with_generated_code() {
     let program = "#[service]\npub trait A {\nasync fn r#type(&self, service: u8, context: u8, reply: u8, requests: u8, error: u8, c: &Context) -> Result<()>;\n\
         async fn mock(&self) -> Result<()>;\nasync fn with_options(&self) -> Result<()>;\n\
         #[cfg(false)]\nasync fn absent(&self) -> Result<()>;\n}";
+    assert_eq!(errors(program), [""; 0]);
+}
+
+#[test]
+fn a_users_type_is_not_hidden_and_allowed_lints_reach_the_generated_code() {
+    let program = "#[deny(warnings)]\npub mod a {\nuse super::*;\npub type Implementation = u8;\n#[service]\npub trait A {\n\
+        #[allow(non_snake_case)]\nasync fn getOne(&self, theKey: Implementation) -> Implementation;\n}\n\
+        #[service]\n#[allow(non_snake_case)]\npub trait B {\nasync fn getTwo(&self, theKey: u8);\n}\n}";
     assert_eq!(errors(program), [""; 0]);
 }

@@ -15,12 +15,16 @@ mod grpc; // tonic's services, health and reflection
 mod jobs; // the example
 mod layers; // tower on both sides
 mod netrpc_memory; // the bound on request bytes, on net/rpc
+mod older_peers; // peers without the compact form
 mod options; // options of one call, and inherited deadlines
+mod plain_replies; // methods that return no `Result`
 mod schema; // schemas, and breaking changes
+mod schema_changes; // pairs of versions of one field
 mod standard; // standard MessagePack, and Python
 mod stream_ends; // when a stream is complete, and how long its halves live
 mod streams; // streams and typed errors
 mod tasks; // handlers that compute, block or panic
 mod tls; // certificates, and protocols of the user's own
+mod values; // a value arrives as it was sent
 mod versions; // old and new programs together
 mod watches; // blocking queries

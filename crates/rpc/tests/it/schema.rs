@@ -66,6 +66,7 @@ trait Forest {
     async fn clear(&self) -> Done;
 }
 
+/// As version 0.1.4 has written it.
 const FOREST: &str = "\
 method Forest.Find repeatable
   argument from u32
@@ -94,9 +95,24 @@ struct Tree
 #[test]
 fn a_schema_has_the_types_that_serde_reads() {
     let schema = Schema::of::<ForestClient>();
-    assert_eq!(schema.to_string(), FOREST);
-    assert_eq!(FOREST.parse::<Schema>().unwrap(), schema);
+    let expected = [
+        ("method Forest.Find", "# format 2\nmethod Forest.Find"),
+        ("tuple<u8,u64>", "tuple<u8,u64> accepts=1..255 example=[1,1]"),
+        ("Kind>> default", r#"Kind>> default accepts=mail example={"a@example.com":{"Photo":{"data":[]}}}"#),
+        ("owner string", r#"owner string accepts=mail example="a@example.com""#),
+        ("flat any", "flat any example={}"),
+        ("list<any>", "list<any> example=[[]]"),
+    ];
+    let expected = expected.iter().fold(FOREST.to_owned(), |text, (line, with_flags)| text.replace(line, with_flags));
+    assert_eq!(schema.to_string(), expected);
+    assert_eq!(expected.parse::<Schema>().unwrap(), schema);
     assert!("method A.B\n  reply list<u8".parse::<Schema>().unwrap_err().to_string().starts_with("line 2"));
+}
+
+#[test]
+fn a_file_of_0_1_4_passes_for_the_types_that_it_was_written_from() {
+    let schema = Schema::of::<ForestClient>().allow_unchecked("Tree.flat").allow_unchecked("Tree.nested");
+    assert_eq!(schema.breaking_changes(&FOREST.parse().unwrap()), [""; 0]);
 }
 
 #[test]

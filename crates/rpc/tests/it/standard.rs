@@ -67,6 +67,10 @@ async fn depth_and_memory_are_limited() {
     let deep = (0..200).fold(Value::Nil, |inner, _| Value::List(vec![inner]));
     assert_not_run(client.call::<()>("Files.Rare", &deep).await, "nested deeper");
     assert_not_run(client.call::<()>("Files.Rare", &vec![(); 530_000]).await, "too many");
+    // With a Go string, a message is MessagePack, as from Python.
+    let text = proconsul_msgpack::GoStr::default();
+    assert_not_run(client.call::<()>("Files.Rare", &(&text, deep)).await, "decoded: it is nested deeper");
+    assert_not_run(client.call::<()>("Files.Rare", &vec![text; 530_000]).await, "too many");
 }
 
 #[tokio::test]

@@ -1,17 +1,66 @@
-//! What the services of `proconsul-rpc` read: frames of streams, lists of arguments, and schemas.
+//! What the services of `proconsul-rpc` read: compact messages, frames of streams, lists of arguments, and schemas.
 use std::{
+    collections::BTreeMap,
     pin::pin,
     task::{Context, Poll, Waker},
 };
 
+use bytes::Bytes;
+use proconsul_compact::{Budget, Parts, decode, decode_verified};
 use proconsul_netrpc::Arity;
 use proconsul_rpc::{
     Schema,
     wire::{Codec, Frames, adapt, split_query},
 };
-use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 const ITEM_BYTES_MAX: usize = 1000;
+
+/// Has a part for each way in which serde reads a value.
+#[derive(Serialize, Deserialize)]
+enum Tree {
+    Leaf,
+    Numbers(u8, i128, f32),
+    Keyed(BTreeMap<i8, Bytes>),
+    Node { name: String, children: Vec<Tree>, extra: Option<Buffered> },
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Buffered {
+    Text(String),
+    Data(Bytes),
+    Fields { flag: bool },
+}
+
+/// Decodes a message in the compact form, with and without a type. The first byte is the length of the table of shapes, which comes last.
+///
+/// # Panics
+/// A decoded value is not one value to the skipper, or changes when it is encoded and decoded again.
+pub fn rpc_compact(data: &[u8]) {
+    let Some((&table_bytes, content)) = data.split_first() else { return };
+    let length = |bytes: usize| u32::try_from(bytes).unwrap_or(0).to_be_bytes();
+    let value_bytes = content.len().saturating_sub(table_bytes.into());
+    let message = [&[0xc9][..], &length(content.len() + 4), &[0x50], &length(value_bytes), content].concat();
+    let budget = Budget::of_request(1 << 20);
+    drop(decode::<IgnoredAny>(data, budget));
+
+    let tree = decode_verified::<Tree>(&message, budget);
+    if decode::<serde_json::Value>(&message, budget).is_ok() || tree.is_ok() {
+        let is_one_value = |parts: Parts<'_>| parts.split_first(parts.value()).is_some_and(|(_, rest)| rest.is_empty());
+        assert!(Parts::of(&message, budget).is_ok_and(is_one_value));
+    }
+    if let Ok(Ok(encoded)) = tree.map(|tree| Codec::Compact.encode(&tree)) {
+        let again = decode_verified::<Tree>(&encoded, Budget::of_reply(usize::MAX)).ok();
+        assert_eq!(again.and_then(|tree| Codec::Compact.encode(&tree).ok()), Some(encoded));
+    }
+    for is_query in [false, true] {
+        let declared = Arity { all: 2, required: 0 };
+        if let Ok(Some(adapted)) = adapt(&message, is_query, None, declared, &|_| true) {
+            assert!(Parts::value_of(&adapted).is_some());
+        }
+    }
+}
 
 /// Reads the frames of a stream. The first byte is the number of bytes that were read ahead, which must not matter.
 ///
@@ -50,7 +99,10 @@ pub fn rpc_arguments(data: &[u8]) {
     };
     let fits = |body: &[u8]| Codec::Standard.decode::<(IgnoredAny, Option<u8>)>(body).is_ok();
     for sent in [None, Some(arity(*sent))] {
-        if let Ok(Some(adapted)) = adapt(body, sent, arity(*declared), &fits) {
+        if let Ok(Some(adapted)) = adapt(body, false, sent, arity(*declared), &fits) {
+            assert!(is_value(&adapted) || !is_value(body));
+        }
+        if let Ok(Some(adapted)) = adapt(body, true, sent, arity(*declared), &fits) {
             assert!(is_value(&adapted) || !is_value(body));
         }
     }

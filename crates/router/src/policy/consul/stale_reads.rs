@@ -75,6 +75,9 @@ impl Attempt<'_> {
 }
 
 fn number(structure: &[u8], field: &str) -> Option<u64> {
+    if proconsul_compact::is_compact(structure) {
+        return proconsul_compact::number_field(structure, field);
+    }
     from_slice(fields(structure).find(|(name, _)| *name == field.as_bytes())?.1).ok()
 }
 

@@ -9,7 +9,9 @@ use serde::de::DeserializeOwned;
 
 use super::{Requests, memory::CallCharge};
 use crate::{
-    Context, Incoming, Method, Next, Response, Result, error_texts,
+    Context, Incoming, Method, Next, Response, Result,
+    codec::Limit,
+    error_texts,
     layers::{Reply, Stopped},
     method::{Failure, Invocation, Returns, arguments},
     server::incoming::Request,
@@ -44,21 +46,16 @@ impl NetRpcRequest {
             return Ok(());
         };
         let Method { signature, arity, .. } = &*self.method;
-        let parts = match signature.returns {
-            Returns::Watched => arguments::split_query(&self.body),
-            Returns::Reply | Returns::Replies => Some([&[], &self.body[..], &[]]),
-        };
-        let Some([before, argument, after]) = parts else { return Ok(()) };
-        let adapted =
-            arguments::adapt(argument, sent, *arity, &|body| fits(signature.codec, body, self.message_bytes_max));
-        if let Some(argument) = adapted.map_err(|why| error_texts::undecodable(signature, why))? {
-            self.body = [before, &argument, after].concat().into();
+        let fits = |body: &[u8]| fits(signature.codec, body, self.message_bytes_max);
+        let adapted = arguments::adapt(&self.body, signature.returns == Returns::Watched, sent, *arity, &fits);
+        if let Some(body) = adapted.map_err(|why| error_texts::undecodable(signature, why))? {
+            self.body = body.into();
         }
         Ok(())
     }
 
     pub(crate) fn argument<T: DeserializeOwned>(&self) -> Option<T> {
-        self.method.signature.codec.decode_request(&self.body, self.message_bytes_max).ok()
+        self.method.signature.codec.decode_within(&self.body, Limit::Request(self.message_bytes_max)).ok()
     }
 
     /// Sends the request through the layers to its handler.

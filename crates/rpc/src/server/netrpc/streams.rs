@@ -27,7 +27,7 @@ use tokio::{
 use super::Settings;
 use crate::{
     Denied, Message, Method, Result, Streaming,
-    codec::Codec,
+    codec::{Codec, Limit},
     error_texts,
     layers::{FOREIGN_RESPONSE, Reply},
     method::Failure,
@@ -114,7 +114,7 @@ impl Link {
         }
         match frames.next().await? {
             Frame::Item(item) => {
-                let decoded = self.codec.decode_request(&item, max);
+                let decoded = self.codec.decode_message(&item, Limit::Request(max));
                 Ok(Some(decoded.map_err(|error| format!("a request of the stream cannot be decoded: {error}"))?))
             }
             Frame::End => Ok(None),

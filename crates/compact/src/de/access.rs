@@ -1,0 +1,184 @@
+//! The parts of lists, maps, records and enums, for serde's access traits.
+use std::mem::needs_drop;
+
+use proconsul_msgpack::EXPANSION_FREE;
+use serde::{
+    Deserialize, Deserializer,
+    de::{DeserializeSeed, EnumAccess, Error, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor},
+};
+
+use super::{Budget, Decoder, Result, name::Name, text};
+use crate::{
+    DecodeError, marker as m,
+    reader::{self, Head},
+};
+
+/// Length up to which a record's name is free. Every record of a shape repeats its names, which a message has only once.
+const FREE_NAME_BYTES: usize = 64;
+
+/// The elements of a list, or the fields of a record by position.
+pub(super) struct Elements<'a, 'de, const IS_OPEN: bool> {
+    pub(super) decoder: &'a mut Decoder<'de>,
+    pub(super) left: usize,
+}
+
+impl<'de, const IS_OPEN: bool> SeqAccess<'de> for Elements<'_, 'de, IS_OPEN> {
+    type Error = DecodeError;
+
+    #[inline]
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
+        if self.left == 0 {
+            return Ok(None);
+        }
+        self.left -= 1;
+        if const { !IS_OPEN || !(needs_drop::<T::Value>() || size_of::<T::Value>() > EXPANSION_FREE) } {
+            return seed.deserialize(&mut *self.decoder).map(Some);
+        }
+        let before = self.decoder.reader.rest.len();
+        let value = seed.deserialize(&mut *self.decoder)?;
+        let encoded = before - self.decoder.reader.rest.len();
+        self.decoder.budget.charge_element(size_of::<T::Value>(), encoded, needs_drop::<T::Value>())?;
+        Ok(Some(value))
+    }
+
+    /// A declared length is not trusted beyond the bytes that have arrived.
+    #[inline]
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.left.min(self.decoder.reader.rest.len()))
+    }
+}
+
+/// A byte string as a list of numbers.
+pub(super) struct ByteList<'a> {
+    pub(super) bytes: &'a [u8],
+    pub(super) budget: &'a mut Budget,
+}
+
+impl<'de> SeqAccess<'de> for ByteList<'_> {
+    type Error = DecodeError;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
+        let Some(&byte) = self.bytes.split_off_first() else { return Ok(None) };
+        self.budget.charge_element(size_of::<T::Value>(), 1, false)?;
+        seed.deserialize(byte.into_deserializer()).map(Some)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.bytes.len())
+    }
+}
+
+/// The entries of a map, or the fields of a record by name.
+pub(super) struct Entries<'a, 'de> {
+    decoder: &'a mut Decoder<'de>,
+    /// The remaining names of a record.
+    names: Option<&'de [u8]>,
+    /// The number of values that are not read yet.
+    left: usize,
+    /// The key of the next value has been read.
+    has_key: bool,
+    /// The visitor keeps every entry, so they count towards the budget.
+    is_open: bool,
+}
+
+impl<'a, 'de> Entries<'a, 'de> {
+    pub(super) fn new(decoder: &'a mut Decoder<'de>, head: Head<'de>, is_open: bool) -> Result<Self> {
+        let (left, names) = match head {
+            Head::Record(number) => decoder.reader.shape(number).map(|shape| (shape.count, Some(shape.names)))?,
+            Head::Map(count) => (count, None),
+            Head::Nil | Head::UnitStruct => (0, None),
+            other => return Err(other.unexpected(if is_open { "a map" } else { "a structure" })),
+        };
+        Ok(Self { decoder, names, left, has_key: false, is_open })
+    }
+
+    pub(super) fn skip_rest(self) -> Result<()> {
+        let keys = if self.names.is_some() { 0 } else { self.left.saturating_sub(self.has_key.into()) };
+        self.decoder.reader.skip(self.left.saturating_add(keys))
+    }
+
+    pub(super) fn into_variant(self) -> Result<Self> {
+        if self.left == 1 { Ok(self) } else { Err(Error::invalid_length(self.left, &"a map of one variant")) }
+    }
+
+    /// Reads the next key if it is a string.
+    fn name(&mut self) -> Result<Option<Name<'de>>> {
+        let Decoder { reader, budget, key_at, .. } = &mut *self.decoder;
+        let name = match (&mut self.names, reader.rest.first()) {
+            (Some(names), _) => {
+                let name = reader::name(names)?;
+                budget.charge(name.len().saturating_sub(FREE_NAME_BYTES))?;
+                name
+            }
+            (None, Some(m::FIXSTR..=m::FIXSTR_LAST | m::STR8..=m::STR32)) => reader::name(&mut reader.rest)?,
+            (None, _) => {
+                *key_at = reader.rest.len();
+                return Ok(None);
+            }
+        };
+        text(name).map(|name| Some(Name(name)))
+    }
+
+    #[inline]
+    fn key<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<K::Value> {
+        self.has_key = true;
+        match self.name()? {
+            Some(name) => seed.deserialize(name),
+            None => seed.deserialize(&mut *self.decoder),
+        }
+    }
+}
+
+impl<'de> MapAccess<'de> for Entries<'_, 'de> {
+    type Error = DecodeError;
+
+    #[inline]
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>> {
+        if self.left == 0 { Ok(None) } else { self.key(seed).map(Some) }
+    }
+
+    #[inline]
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
+        self.left = self.left.saturating_sub(1);
+        self.has_key = false;
+        let before = self.decoder.reader.rest.len();
+        let value = seed.deserialize(&mut *self.decoder)?;
+        if self.is_open {
+            self.decoder.budget.charge_element(size_of::<V::Value>(), before - self.decoder.reader.rest.len(), true)?;
+        }
+        Ok(value)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.left.min(self.decoder.reader.rest.len()))
+    }
+}
+
+impl<'a, 'de> EnumAccess<'de> for Entries<'a, 'de> {
+    type Error = DecodeError;
+    type Variant = &'a mut Decoder<'de>;
+
+    fn variant_seed<V: DeserializeSeed<'de>>(mut self, seed: V) -> Result<(V::Value, Self::Variant)> {
+        Ok((self.key(seed)?, self.decoder))
+    }
+}
+
+impl<'de> VariantAccess<'de> for &mut Decoder<'de> {
+    type Error = DecodeError;
+
+    fn unit_variant(self) -> Result<()> {
+        Deserialize::deserialize(self)
+    }
+
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value> {
+        seed.deserialize(self)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
+        self.deserialize_tuple(length, visitor)
+    }
+
+    fn struct_variant<V: Visitor<'de>>(self, fields: &'static [&'static str], visitor: V) -> Result<V::Value> {
+        self.deserialize_struct("", fields, visitor)
+    }
+}

@@ -1,0 +1,27 @@
+//! The compact form in which the clients and servers of `proconsul-rpc` exchange serde values.
+//!
+//! It carries what `serde_json` carries, and also byte strings, NaN, 128-bit numbers and maps with any key. The names of a struct's
+//! fields are written once for each message, so a reader of another version still finds its fields by name. `docs/develop/versions.md` has the
+//! bytes. Not here: the agreement on the form, and the forms of other peers.
+//!
+//! ```
+//! use proconsul_compact::{Budget, decode, encode_into};
+//!
+//! let mut message = Vec::new();
+//! encode_into(&mut message, &(u128::MAX, "text"))?;
+//! assert_eq!(decode::<(u128, String)>(&message, Budget::of_request(1024))?, (u128::MAX, "text".into()));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+mod de; // decodes a message
+mod error; // why a message cannot be decoded
+mod marker; // the first byte of each kind of value
+mod message; // the envelope, and the parts of a message that is not decoded
+mod reader; // reads the heads of values, and the table of shapes
+mod ser; // encodes a message
+mod survey; // the digest and the byte strings of a value
+
+pub use de::{Budget, ELEMENT_BYTES, decode, decode_verified};
+pub use error::DecodeError;
+pub use message::{ENVELOPE_BYTES, Parts, byte_string_head, counted_bytes, is_compact, number_field};
+pub use ser::{Outcome, encode_into};
+pub use survey::{ByteStrings, byte_strings, digest, has_two_forms};

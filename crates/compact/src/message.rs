@@ -1,0 +1,142 @@
+//! The envelope of a message, and the parts of a message that is not decoded.
+//!
+//! ```text
+//! c9 | length of the rest, without the next byte (u32) | 50 | length of the value (u32) | value | table of shapes
+//! ```
+//!
+//! To MessagePack this is one extension value. So a message says which form it has, and net/rpc finds its end without reading it.
+use proconsul_msgpack::{EncodeError, REQUEST_MEMORY_BYTES_MAX};
+
+use crate::{
+    Budget, DecodeError,
+    error::Cause,
+    marker,
+    reader::{Head, Reader},
+};
+
+const EXTENSION32: u8 = 0xc9;
+
+/// The type of the extension. A later form takes another number.
+const TYPE: u8 = 0x50;
+
+/// Length of what precedes the value.
+pub const ENVELOPE_BYTES: usize = 10;
+
+/// Length of the part of the envelope that the extension's length does not count.
+const EXTENSION_HEAD_BYTES: usize = 6;
+
+/// Returns true if `bytes` begin as a message in the compact form.
+#[inline]
+pub fn is_compact(bytes: &[u8]) -> bool {
+    matches!(bytes, [EXTENSION32, _, _, _, _, TYPE, ..])
+}
+
+/// Returns what a message of `length` bytes that begins with `start` counts towards a limit on its size. The envelope is free, so that a
+/// value that fits as MessagePack fits in this form too.
+#[inline]
+pub fn counted_bytes(start: &[u8], length: usize) -> usize {
+    if is_compact(start) { length.saturating_sub(ENVELOPE_BYTES) } else { length }
+}
+
+/// Returns the beginning of a message that is one byte string, for a caller that sends the `length` bytes from where they are.
+///
+/// # Errors
+/// [`EncodeError::TooLong`].
+pub fn byte_string_head(length: usize) -> Result<Vec<u8>, EncodeError> {
+    let head = [&[marker::BYTES32][..], &be_length(length)?].concat();
+    Ok([&envelope(head.len() + length, 0)?[..], &head].concat())
+}
+
+/// Returns the unsigned number in one field of a message that is a struct, without decoding the other fields.
+pub fn number_field(message: &[u8], name: &str) -> Option<u64> {
+    let [_, mut field, _] = Parts::of(message, Budget::of_reply(REQUEST_MEMORY_BYTES_MAX)).ok()?.split_field(name)?;
+    if let Head::Uint(number) = Head::read(&mut field).ok()? { Some(number) } else { None }
+}
+
+#[inline]
+pub(crate) fn envelope(value_bytes: usize, table_bytes: usize) -> Result<[u8; ENVELOPE_BYTES], EncodeError> {
+    let mut envelope = [EXTENSION32, 0, 0, 0, 0, TYPE, 0, 0, 0, 0];
+    envelope[1..5].copy_from_slice(&be_length(ENVELOPE_BYTES - EXTENSION_HEAD_BYTES + value_bytes + table_bytes)?);
+    envelope[6..].copy_from_slice(&be_length(value_bytes)?);
+    Ok(envelope)
+}
+
+#[inline]
+pub(crate) fn be_length(length: usize) -> Result<[u8; 4], EncodeError> {
+    u32::try_from(length).map(u32::to_be_bytes).map_err(|_| EncodeError::TooLong(length))
+}
+
+/// Returns the value and the table of a message.
+#[inline]
+pub(crate) fn open(message: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
+    let opened = message.split_first_chunk::<ENVELOPE_BYTES>().and_then(|(envelope, rest)| {
+        let number = |at: usize| envelope[at..].first_chunk().map(|bytes| u32::from_be_bytes(*bytes) as usize);
+        let is_whole = is_compact(envelope) && number(1)? == message.len() - EXTENSION_HEAD_BYTES;
+        rest.split_at_checked(number(EXTENSION_HEAD_BYTES)?).filter(|_| is_whole)
+    });
+    opened.ok_or_else(|| Cause::Envelope.into())
+}
+
+/// A message whose value is taken apart without being decoded. Values refer only to the table, so they can be dropped and moved.
+#[derive(Debug)]
+pub struct Parts<'m> {
+    value: &'m [u8],
+    table: &'m [u8],
+    reader: Reader<'m>,
+}
+
+impl<'m> Parts<'m> {
+    /// Returns the encoded value of a message, without reading its table.
+    #[inline]
+    pub fn value_of(message: &[u8]) -> Option<&[u8]> {
+        is_compact(message).then(|| open(message).ok()).flatten().map(|(value, _)| value)
+    }
+
+    /// Reads the envelope and the table.
+    ///
+    /// # Errors
+    /// They are malformed, or the table exceeds `budget`.
+    pub fn of(message: &'m [u8], mut budget: Budget) -> Result<Self, DecodeError> {
+        let (value, table) = open(message)?;
+        Ok(Self { value, table, reader: Reader::new(value, table, &mut budget)? })
+    }
+
+    /// Returns the encoded value.
+    pub fn value(&self) -> &'m [u8] {
+        self.value
+    }
+
+    /// Splits a piece of the message after its first value.
+    pub fn split_first<'b>(&self, bytes: &'b [u8]) -> Option<(&'b [u8], &'b [u8])> {
+        let rest = self.reader.skip_in(bytes).ok()?;
+        Some((&bytes[..bytes.len() - rest.len()], rest))
+    }
+
+    /// Splits the value, which is a struct or a map, into what comes before the value of `name`, that value, and what follows.
+    pub fn split_field(&self, name: &str) -> Option<[&'m [u8]; 3]> {
+        let mut rest = self.value;
+        let (count, mut names) = match Head::read(&mut rest).ok()? {
+            Head::Record(number) => self.reader.shape(number).ok().map(|shape| (shape.count, Some(shape.names)))?,
+            Head::Map(count) => (count, None),
+            _ => return None,
+        };
+        for _ in 0..count {
+            let Head::Str(key) = Head::read(names.as_mut().unwrap_or(&mut rest)).ok()? else { return None };
+            let (field, after) = self.split_first(rest)?;
+            if key == name.as_bytes() {
+                return Some([&self.value[..self.value.len() - rest.len()], field, after]);
+            }
+            rest = after;
+        }
+        None
+    }
+
+    /// Returns the message with another value, which consists of these pieces.
+    ///
+    /// # Errors
+    /// [`EncodeError::TooLong`].
+    pub fn with_value(&self, pieces: &[&[u8]]) -> Result<Vec<u8>, EncodeError> {
+        let envelope = envelope(pieces.iter().map(|piece| piece.len()).sum(), self.table.len())?;
+        Ok([&[&envelope[..]], pieces, &[self.table]].concat().concat())
+    }
+}

@@ -1,0 +1,185 @@
+//! Reads the heads of values, and the table of shapes.
+//!
+//! A shape is the list of the names of a record's fields. The table has the shapes one after the other, each as a list of strings.
+use crate::{Budget, DecodeError, error::Cause, marker as m};
+
+type Result<T> = std::result::Result<T, DecodeError>;
+
+/// A whole scalar, or the beginning of a container.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Head<'de> {
+    Nil,
+    UnitStruct,
+    Bool(bool),
+    Uint(u64),
+    Int(i64),
+    WideUint(&'de [u8; 16]),
+    WideInt(&'de [u8; 16]),
+    F32(f32),
+    F64(f64),
+    Str(&'de [u8]),
+    Bytes(&'de [u8]),
+    List(usize),
+    Map(usize),
+    /// The number of its shape.
+    Record(usize),
+}
+
+impl<'de> Head<'de> {
+    /// Reads a head from the front of `rest`. Inlined into a caller that wants one kind, it shrinks to that kind's bytes.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub(crate) fn read(rest: &mut &'de [u8]) -> Result<Self> {
+        let &[byte] = take(rest)?;
+        Ok(match byte {
+            ..=m::FIXINT_MAX => Self::Uint(byte.into()),
+            m::FIXMAP..m::FIXLIST => Self::Map(usize::from(byte - m::FIXMAP)),
+            m::FIXLIST..m::FIXSTR => Self::List(usize::from(byte - m::FIXLIST)),
+            m::FIXSTR..=m::FIXSTR_LAST => Self::Str(content(usize::from(byte - m::FIXSTR), rest)?),
+            m::NIL => Self::Nil,
+            m::UNIT_STRUCT => Self::UnitStruct,
+            m::FALSE => Self::Bool(false),
+            m::TRUE => Self::Bool(true),
+            m::BYTES8 => Self::Bytes(content(length::<1>(rest)?, rest)?),
+            m::BYTES16 => Self::Bytes(content(length::<2>(rest)?, rest)?),
+            m::BYTES32 => Self::Bytes(content(length::<4>(rest)?, rest)?),
+            m::F32 => Self::F32(f32::from_be_bytes(*take(rest)?)),
+            m::F64 => Self::F64(f64::from_be_bytes(*take(rest)?)),
+            m::U8 => Self::Uint(u8::from_be_bytes(*take(rest)?).into()),
+            m::U16 => Self::Uint(u16::from_be_bytes(*take(rest)?).into()),
+            m::U32 => Self::Uint(u32::from_be_bytes(*take(rest)?).into()),
+            m::U64 => Self::Uint(u64::from_be_bytes(*take(rest)?)),
+            m::I8 => Self::Int(i8::from_be_bytes(*take(rest)?).into()),
+            m::I16 => Self::Int(i16::from_be_bytes(*take(rest)?).into()),
+            m::I32 => Self::Int(i32::from_be_bytes(*take(rest)?).into()),
+            m::I64 => Self::Int(i64::from_be_bytes(*take(rest)?)),
+            m::RECORD8 => Self::Record(length::<1>(rest)?),
+            m::RECORD16 => Self::Record(length::<2>(rest)?),
+            m::RECORD32 => Self::Record(length::<4>(rest)?),
+            m::U128 => Self::WideUint(take(rest)?),
+            m::I128 => Self::WideInt(take(rest)?),
+            m::STR8 => Self::Str(content(length::<1>(rest)?, rest)?),
+            m::STR16 => Self::Str(content(length::<2>(rest)?, rest)?),
+            m::STR32 => Self::Str(content(length::<4>(rest)?, rest)?),
+            m::LIST16 => Self::List(length::<2>(rest)?),
+            m::LIST32 => Self::List(length::<4>(rest)?),
+            m::MAP16 => Self::Map(length::<2>(rest)?),
+            m::MAP32 => Self::Map(length::<4>(rest)?),
+            m::NEGATIVE_FIXINT.. => Self::Int(i64::from(byte as i8)),
+            _ => return Err(Cause::NoValue(byte).into()),
+        })
+    }
+
+    /// Returns the error for a type that wants something else. It does not repeat a string, which may be a secret.
+    #[cold]
+    pub(crate) fn unexpected(self, expected: &str) -> DecodeError {
+        let found = match self {
+            Self::Nil => "nil",
+            Self::Bool(_) => "a bool",
+            Self::Uint(_) | Self::Int(_) | Self::WideUint(_) | Self::WideInt(_) => "an integer",
+            Self::F32(_) | Self::F64(_) => "a float",
+            Self::Str(_) => "a string",
+            Self::Bytes(_) => "a byte string",
+            Self::List(_) => "a list",
+            Self::Map(_) => "a map",
+            Self::UnitStruct | Self::Record(_) => "a structure",
+        };
+        Cause::Text(format!("expected {expected}, found {found}")).into()
+    }
+}
+
+#[inline]
+fn take<'de, const N: usize>(rest: &mut &'de [u8]) -> Result<&'de [u8; N]> {
+    let Some((taken, after)) = rest.split_first_chunk() else { return Err(Cause::Incomplete.into()) };
+    *rest = after;
+    Ok(taken)
+}
+
+#[inline]
+fn length<const N: usize>(rest: &mut &[u8]) -> Result<usize> {
+    Ok(take::<N>(rest)?.iter().fold(0, |length, &byte| length << 8 | usize::from(byte)))
+}
+
+#[inline]
+fn content<'de>(length: usize, rest: &mut &'de [u8]) -> Result<&'de [u8]> {
+    let Some((content, after)) = rest.split_at_checked(length) else { return Err(Cause::Incomplete.into()) };
+    *rest = after;
+    Ok(content)
+}
+
+/// Reads one name of a shape.
+#[inline]
+pub(crate) fn name<'de>(names: &mut &'de [u8]) -> Result<&'de [u8]> {
+    match Head::read(names)? {
+        Head::Str(name) => Ok(name),
+        _ => Err(Cause::Table.into()),
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Shape<'de> {
+    /// The encoded names.
+    pub(crate) names: &'de [u8],
+    pub(crate) count: usize,
+    /// The addresses of the fields and of the visitor's name that this shape was last compared with.
+    pub(crate) compared_with: (usize, usize),
+    /// That visitor can read the record by position.
+    pub(crate) is_positional: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Reader<'de> {
+    /// What is left of the value.
+    pub(crate) rest: &'de [u8],
+    pub(crate) shapes: Vec<Shape<'de>>,
+}
+
+impl<'de> Reader<'de> {
+    pub(crate) fn new(value: &'de [u8], mut table: &'de [u8], budget: &mut Budget) -> Result<Self> {
+        let mut shapes = Vec::new();
+        while !table.is_empty() {
+            let Head::List(count) = Head::read(&mut table)? else { return Err(Cause::Table.into()) };
+            let from_names = table;
+            for _ in 0..count {
+                name(&mut table)?;
+            }
+            budget.charge(size_of::<Shape<'_>>())?;
+            let names = &from_names[..from_names.len() - table.len()];
+            shapes.push(Shape { names, count, compared_with: (0, 0), is_positional: false });
+        }
+        Ok(Self { rest: value, shapes })
+    }
+
+    /// Reads the next head. It is not inlined, so that generic callers stay small.
+    #[inline(never)]
+    pub(crate) fn head(&mut self) -> Result<Head<'de>> {
+        Head::read(&mut self.rest)
+    }
+
+    #[inline]
+    pub(crate) fn shape(&self, number: usize) -> Result<&Shape<'de>> {
+        self.shapes.get(number).ok_or_else(|| Cause::NoShape(number).into())
+    }
+
+    /// Skips `count` values.
+    pub(crate) fn skip(&mut self, count: usize) -> Result<()> {
+        for _ in 0..count {
+            self.rest = self.skip_in(self.rest)?;
+        }
+        Ok(())
+    }
+
+    /// Returns what follows the first value of `bytes`. It does not recurse, and each step consumes a byte.
+    pub(crate) fn skip_in<'b>(&self, mut bytes: &'b [u8]) -> Result<&'b [u8]> {
+        let mut left = 1_usize;
+        while left > 0 {
+            let parts = match Head::read(&mut bytes)? {
+                Head::List(count) => count,
+                Head::Map(count) => count.saturating_mul(2),
+                Head::Record(number) => self.shape(number)?.count,
+                _ => 0,
+            };
+            left = (left - 1).saturating_add(parts);
+        }
+        Ok(bytes)
+    }
+}

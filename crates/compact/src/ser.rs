@@ -1,0 +1,425 @@
+//! Encodes a message.
+mod put; // scalars and the heads of containers
+mod shapes; // numbers the lists of field names
+
+use std::{any::type_name, cell::Cell, fmt::Display, io::Write};
+
+use proconsul_msgpack::{DEPTH_MAX, EncodeError};
+use serde::{
+    Serialize, Serializer,
+    ser::{self, Error},
+};
+
+use self::{
+    put::Counted,
+    shapes::{Node, Shapes},
+};
+use crate::{ENVELOPE_BYTES, marker as m, message::envelope};
+
+type Result<T = ()> = std::result::Result<T, EncodeError>;
+
+/// What [`encode_into`] has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The message is appended.
+    Written,
+    /// Nothing is appended. The value has a type of `proconsul-msgpack`, such as a Go string, which only Consul's dialect carries exactly.
+    NeedsDialect,
+}
+
+/// Appends the message of `value` to `out`. After an error `out` is as long as before.
+///
+/// # Errors
+/// The value is nested deeper than a decoder allows, is longer than 4 GiB, or its `Serialize` fails.
+pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<Outcome> {
+    let mut encoder = Encoder::begin(out);
+    let result = encoder.value(value);
+    encoder.finish(result)
+}
+
+/// Returns true for a type of `proconsul-msgpack`, also behind a pointer. These write their JSON form to a human-readable format, and
+/// that form replaces invalid UTF-8 and drops unknown fields.
+pub(crate) fn is_of_dialect(type_name: &str) -> bool {
+    type_name.contains("proconsul_msgpack::")
+}
+
+struct Encoder<'o> {
+    out: &'o mut Vec<u8>,
+    /// The position of the envelope.
+    start: usize,
+    shapes: Shapes,
+    depth: u16,
+    /// The type whose `Serialize` was called last.
+    current: &'static str,
+    needs_dialect: Cell<bool>,
+}
+
+impl<'o> Encoder<'o> {
+    fn begin(out: &'o mut Vec<u8>) -> Self {
+        let start = out.len();
+        out.extend_from_slice(&[0; ENVELOPE_BYTES]);
+        Self { out, start, shapes: Shapes::borrow(), depth: 0, current: "", needs_dialect: Cell::new(false) }
+    }
+
+    fn finish(self, result: Result) -> Result<Outcome> {
+        let Self { out, start, shapes, needs_dialect, .. } = self;
+        let value_end = out.len();
+        shapes.give_back(out);
+        let envelope = result.and_then(|()| envelope(value_end - start - ENVELOPE_BYTES, out.len() - value_end));
+        match envelope {
+            Ok(envelope) if !needs_dialect.get() => {
+                out[start..][..ENVELOPE_BYTES].copy_from_slice(&envelope);
+                Ok(Outcome::Written)
+            }
+            other => {
+                out.truncate(start);
+                if needs_dialect.get() { Ok(Outcome::NeedsDialect) } else { other.map(|_| Outcome::Written) }
+            }
+        }
+    }
+
+    #[inline]
+    fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
+        self.current = type_name::<T>();
+        value.serialize(self)
+    }
+
+    #[inline]
+    fn enter(&mut self) -> Result {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX { Err(too_deep()) } else { Ok(()) }
+    }
+
+    /// Begins a variant with content, which is a record with one field.
+    fn enter_variant(&mut self, variant: &'static str) -> Result {
+        let node = self.shapes.then(Node::ROOT, variant);
+        let number = self.shapes.number(node)?;
+        put::head(self.out, Counted::Record, number)?;
+        self.enter()
+    }
+
+    #[inline]
+    fn items(&mut self, kind: Counted, length: Option<usize>, levels: u16) -> Result<Items<'_, 'o>> {
+        self.enter()?;
+        let declared = length.unwrap_or(0);
+        let start = self.out.len();
+        put::head(self.out, kind, declared)?;
+        Ok(Items { head: start..self.out.len(), encoder: self, kind, declared, count: 0, levels })
+    }
+
+    #[inline]
+    fn fields(&mut self, levels: u16) -> Result<Fields<'_, 'o>> {
+        self.enter()?;
+        let start = self.out.len();
+        self.out.extend_from_slice(&[m::RECORD8, 0]);
+        Ok(Fields { encoder: self, start, node: Node::ROOT, levels })
+    }
+}
+
+#[cold]
+fn too_deep() -> EncodeError {
+    Error::custom(format_args!("it is nested deeper than {DEPTH_MAX} levels: send a deep tree as a list of its nodes"))
+}
+
+macro_rules! integers {
+    ($($method:ident($type:ty) => $put:ident,)*) => {$(
+        #[inline]
+        fn $method(self, number: $type) -> Result {
+            put::$put(self.out, number.into());
+            Ok(())
+        }
+    )*};
+}
+
+impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
+    type Ok = ();
+    type Error = EncodeError;
+    type SerializeSeq = Items<'a, 'o>;
+    type SerializeTuple = Items<'a, 'o>;
+    type SerializeTupleStruct = Items<'a, 'o>;
+    type SerializeTupleVariant = Items<'a, 'o>;
+    type SerializeMap = Items<'a, 'o>;
+    type SerializeStruct = Fields<'a, 'o>;
+    type SerializeStructVariant = Fields<'a, 'o>;
+
+    /// The module `de` says why this is true.
+    fn is_human_readable(&self) -> bool {
+        if is_of_dialect(self.current) {
+            self.needs_dialect.set(true);
+        }
+        true
+    }
+
+    integers! {
+        serialize_i8(i8) => int,
+        serialize_i16(i16) => int,
+        serialize_i32(i32) => int,
+        serialize_i64(i64) => int,
+        serialize_i128(i128) => wide_int,
+        serialize_u8(u8) => uint,
+        serialize_u16(u16) => uint,
+        serialize_u32(u32) => uint,
+        serialize_u64(u64) => uint,
+        serialize_u128(u128) => wide_uint,
+    }
+
+    #[inline]
+    fn serialize_bool(self, value: bool) -> Result {
+        self.out.push(if value { m::TRUE } else { m::FALSE });
+        Ok(())
+    }
+
+    #[inline]
+    fn serialize_f32(self, number: f32) -> Result {
+        put::marked(self.out, m::F32, number.to_be_bytes());
+        Ok(())
+    }
+
+    #[inline]
+    fn serialize_f64(self, number: f64) -> Result {
+        put::marked(self.out, m::F64, number.to_be_bytes());
+        Ok(())
+    }
+
+    fn serialize_char(self, letter: char) -> Result {
+        self.serialize_str(letter.encode_utf8(&mut [0; 4]))
+    }
+
+    #[inline]
+    fn serialize_str(self, text: &str) -> Result {
+        put::text(self.out, text)
+    }
+
+    /// Formats in place, where serde's default would allocate a string.
+    fn collect_str<T: Display + ?Sized>(self, value: &T) -> Result {
+        let start = self.out.len();
+        self.out.extend_from_slice(&[m::STR8, 0]);
+        write!(self.out, "{value}").map_err(EncodeError::custom)?;
+        let length = self.out.len() - start - 2;
+        match u8::try_from(length) {
+            Ok(length) => self.out[start + 1] = length,
+            Err(_) => put::replace_head(self.out, start..start + 2, Counted::Str, length)?,
+        }
+        Ok(())
+    }
+
+    fn serialize_bytes(self, bytes: &[u8]) -> Result {
+        put::string(self.out, Counted::Bytes, bytes)
+    }
+
+    #[inline]
+    fn serialize_none(self) -> Result {
+        self.out.push(m::NIL);
+        Ok(())
+    }
+
+    /// `Some(None)` is nil, as in JSON. Types that tell a missing field from a null rely on that.
+    #[inline]
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
+        self.value(value)
+    }
+
+    #[inline]
+    fn serialize_unit(self) -> Result {
+        self.serialize_none()
+    }
+
+    fn serialize_unit_struct(self, _: &'static str) -> Result {
+        self.out.push(m::UNIT_STRUCT);
+        Ok(())
+    }
+
+    #[inline]
+    fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Result {
+        self.serialize_str(variant)
+    }
+
+    #[inline]
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Result {
+        self.value(value)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        value: &T,
+    ) -> Result {
+        self.enter_variant(variant)?;
+        self.value(value)?;
+        self.depth -= 1;
+        Ok(())
+    }
+
+    #[inline]
+    fn serialize_seq(self, length: Option<usize>) -> Result<Items<'a, 'o>> {
+        self.items(Counted::List, length, 1)
+    }
+
+    #[inline]
+    fn serialize_tuple(self, length: usize) -> Result<Items<'a, 'o>> {
+        self.items(Counted::List, Some(length), 1)
+    }
+
+    fn serialize_tuple_struct(self, _: &'static str, length: usize) -> Result<Items<'a, 'o>> {
+        self.items(Counted::List, Some(length), 1)
+    }
+
+    fn serialize_tuple_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        length: usize,
+    ) -> Result<Items<'a, 'o>> {
+        self.enter_variant(variant)?;
+        self.items(Counted::List, Some(length), 2)
+    }
+
+    #[inline]
+    fn serialize_map(self, length: Option<usize>) -> Result<Items<'a, 'o>> {
+        self.items(Counted::Map, length, 1)
+    }
+
+    #[inline]
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Fields<'a, 'o>> {
+        self.fields(1)
+    }
+
+    fn serialize_struct_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        _: usize,
+    ) -> Result<Fields<'a, 'o>> {
+        self.enter_variant(variant)?;
+        self.fields(2)
+    }
+}
+
+/// Writes a list or a map. It corrects the head at the end if the length was unknown or wrong.
+struct Items<'a, 'o> {
+    encoder: &'a mut Encoder<'o>,
+    kind: Counted,
+    head: std::ops::Range<usize>,
+    declared: usize,
+    count: usize,
+    /// The levels of depth that end with it.
+    levels: u16,
+}
+
+impl Items<'_, '_> {
+    #[inline]
+    fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
+        self.count += 1;
+        self.encoder.value(value)
+    }
+
+    #[inline]
+    fn finish(self) -> Result {
+        self.encoder.depth -= self.levels;
+        if self.count == self.declared {
+            return Ok(());
+        }
+        put::replace_head(self.encoder.out, self.head, self.kind, self.count)
+    }
+}
+
+macro_rules! lists {
+    ($($trait:ident $method:ident,)*) => {$(
+        impl ser::$trait for Items<'_, '_> {
+            type Ok = ();
+            type Error = EncodeError;
+
+            #[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
+                self.item(value)
+            }
+
+            #[inline]
+            fn end(self) -> Result {
+                self.finish()
+            }
+        }
+    )*};
+}
+
+lists! {
+    SerializeSeq serialize_element,
+    SerializeTuple serialize_element,
+    SerializeTupleStruct serialize_field,
+    SerializeTupleVariant serialize_field,
+}
+
+impl ser::SerializeMap for Items<'_, '_> {
+    type Ok = ();
+    type Error = EncodeError;
+
+    #[inline]
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
+        self.item(key)
+    }
+
+    #[inline]
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
+        self.encoder.value(value)
+    }
+
+    #[inline]
+    fn end(self) -> Result {
+        self.finish()
+    }
+}
+
+/// Writes a record. Its shape is known only at its end, because fields may be skipped.
+struct Fields<'a, 'o> {
+    encoder: &'a mut Encoder<'o>,
+    start: usize,
+    /// The names so far.
+    node: Node,
+    levels: u16,
+}
+
+impl Fields<'_, '_> {
+    #[inline]
+    fn finish(self) -> Result {
+        let Self { encoder, start, node, levels } = self;
+        encoder.depth -= levels;
+        if node == Node::ROOT {
+            return put::replace_head(encoder.out, start..start + 2, Counted::Map, 0);
+        }
+        let number = encoder.shapes.number(node)?;
+        match u8::try_from(number) {
+            Ok(number) => encoder.out[start + 1] = number,
+            Err(_) => put::replace_head(encoder.out, start..start + 2, Counted::Record, number)?,
+        }
+        Ok(())
+    }
+}
+
+macro_rules! records {
+    ($($trait:ident,)*) => {$(
+        impl ser::$trait for Fields<'_, '_> {
+            type Ok = ();
+            type Error = EncodeError;
+
+            #[inline]
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result {
+                self.node = self.encoder.shapes.then(self.node, name);
+                self.encoder.value(value)
+            }
+
+            #[inline]
+            fn end(self) -> Result {
+                self.finish()
+            }
+        }
+    )*};
+}
+
+records! {
+    SerializeStruct,
+    SerializeStructVariant,
+}

@@ -1,0 +1,141 @@
+//! Writes scalars and the heads of containers.
+use std::ops::Range;
+
+use super::Result;
+use crate::{marker as m, message::be_length};
+
+/// Room that is reserved behind a string for the rest of its message. Otherwise the next byte would double a large buffer, and copy it.
+const SPARE_BYTES: usize = 4096;
+
+/// What a head with a number begins.
+#[derive(Clone, Copy)]
+pub(super) enum Counted {
+    Str,
+    Bytes,
+    List,
+    Map,
+    Record,
+}
+
+#[inline]
+pub(super) fn marked<const N: usize>(out: &mut Vec<u8>, marker: u8, bytes: [u8; N]) {
+    let mut whole = [marker; 17];
+    whole[1..=N].copy_from_slice(&bytes);
+    out.extend_from_slice(&whole[..=N]);
+}
+
+#[inline]
+pub(super) fn uint(out: &mut Vec<u8>, number: u64) {
+    match u8::try_from(number) {
+        Ok(small @ ..=m::FIXINT_MAX) => out.push(small),
+        _ => large_uint(out, number),
+    }
+}
+
+#[inline(never)]
+fn large_uint(out: &mut Vec<u8>, number: u64) {
+    if let Ok(small) = u8::try_from(number) {
+        marked(out, m::U8, [small]);
+    } else if let Ok(small) = u16::try_from(number) {
+        marked(out, m::U16, small.to_be_bytes());
+    } else if let Ok(small) = u32::try_from(number) {
+        marked(out, m::U32, small.to_be_bytes());
+    } else {
+        marked(out, m::U64, number.to_be_bytes());
+    }
+}
+
+#[inline]
+pub(super) fn int(out: &mut Vec<u8>, number: i64) {
+    match u64::try_from(number) {
+        Ok(positive) => uint(out, positive),
+        Err(_) => negative(out, number),
+    }
+}
+
+#[inline(never)]
+fn negative(out: &mut Vec<u8>, number: i64) {
+    if number >= i64::from(m::NEGATIVE_FIXINT as i8) {
+        out.push(number as u8);
+    } else if let Ok(small) = i8::try_from(number) {
+        marked(out, m::I8, small.to_be_bytes());
+    } else if let Ok(small) = i16::try_from(number) {
+        marked(out, m::I16, small.to_be_bytes());
+    } else if let Ok(small) = i32::try_from(number) {
+        marked(out, m::I32, small.to_be_bytes());
+    } else {
+        marked(out, m::I64, number.to_be_bytes());
+    }
+}
+
+pub(super) fn wide_uint(out: &mut Vec<u8>, number: u128) {
+    match u64::try_from(number) {
+        Ok(narrow) => uint(out, narrow),
+        Err(_) => marked(out, m::U128, number.to_be_bytes()),
+    }
+}
+
+pub(super) fn wide_int(out: &mut Vec<u8>, number: i128) {
+    match (u128::try_from(number), i64::try_from(number)) {
+        (Ok(positive), _) => wide_uint(out, positive),
+        (_, Ok(narrow)) => negative(out, narrow),
+        _ => marked(out, m::I128, number.to_be_bytes()),
+    }
+}
+
+#[inline(never)]
+pub(super) fn text(out: &mut Vec<u8>, text: &str) -> Result {
+    string(out, Counted::Str, text.as_bytes())
+}
+
+#[inline]
+pub(super) fn string(out: &mut Vec<u8>, kind: Counted, bytes: &[u8]) -> Result {
+    head(out, kind, bytes.len())?;
+    if bytes.len() > SPARE_BYTES {
+        out.reserve(bytes.len() + SPARE_BYTES);
+    }
+    out.extend_from_slice(bytes);
+    Ok(())
+}
+
+#[inline]
+pub(super) fn head(out: &mut Vec<u8>, kind: Counted, number: usize) -> Result {
+    match (kind, u8::try_from(number)) {
+        (Counted::Str, Ok(short @ ..32)) => out.push(m::FIXSTR | short),
+        (Counted::List, Ok(short @ ..16)) => out.push(m::FIXLIST | short),
+        (Counted::Map, Ok(short @ ..16)) => out.push(m::FIXMAP | short),
+        (Counted::Str, Ok(short)) => marked(out, m::STR8, [short]),
+        (Counted::Bytes, Ok(short)) => marked(out, m::BYTES8, [short]),
+        (Counted::Record, Ok(short)) => marked(out, m::RECORD8, [short]),
+        _ => return long_head(out, kind, number),
+    }
+    Ok(())
+}
+
+#[inline(never)]
+fn long_head(out: &mut Vec<u8>, kind: Counted, number: usize) -> Result {
+    let (marker16, marker32) = match kind {
+        Counted::Str => (m::STR16, m::STR32),
+        Counted::Bytes => (m::BYTES16, m::BYTES32),
+        Counted::List => (m::LIST16, m::LIST32),
+        Counted::Map => (m::MAP16, m::MAP32),
+        Counted::Record => (m::RECORD16, m::RECORD32),
+    };
+    match u16::try_from(number) {
+        Ok(small) => marked(out, marker16, small.to_be_bytes()),
+        Err(_) => marked(out, marker32, be_length(number)?),
+    }
+    Ok(())
+}
+
+/// Replaces the head at `place`. What follows it moves if the new head has another length.
+pub(super) fn replace_head(out: &mut Vec<u8>, place: Range<usize>, kind: Counted, number: usize) -> Result {
+    let end = out.len();
+    head(out, kind, number)?;
+    let mut written = [0; 5];
+    let written = &mut written[..out.len() - end];
+    written.copy_from_slice(&out[end..]);
+    out.truncate(end);
+    out.splice(place, written.iter().copied());
+    Ok(())
+}

@@ -1,0 +1,308 @@
+//! Walks a value without encoding it: for its digest, and for its byte strings.
+use std::{
+    any::type_name,
+    cell::Cell,
+    hash::{DefaultHasher, Hash, Hasher},
+};
+
+use proconsul_msgpack::EncodeError;
+use serde::{Serialize, Serializer, ser};
+
+use crate::ser::is_of_dialect;
+
+type Result<T = ()> = std::result::Result<T, EncodeError>;
+
+/// Returns a hash of a value that does not depend on the order within its maps and hash sets, nor on a form of the wire. Programs that
+/// were built with different compilers may hash differently.
+///
+/// # Errors
+/// The value's `Serialize` fails.
+pub fn digest<T: Serialize + ?Sized>(value: &T) -> Result<u64> {
+    let mut survey = Survey::<DefaultHasher>::new(true);
+    survey.value(value).map(|()| survey.hasher.finish())
+}
+
+/// The byte strings of a value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ByteStrings {
+    /// Their number.
+    pub all: usize,
+    /// One of them is UTF-8, so it can be taken for a text.
+    pub has_text: bool,
+}
+
+/// Returns true if a part of the value has two forms, one for human-readable formats and one for others, as an address has.
+pub fn has_two_forms<T: Serialize + ?Sized>(value: &T) -> bool {
+    let mut survey = Survey::<NoHash>::new(false);
+    let _an_encoder_reports_it = survey.value(value);
+    survey.has_two_forms.get()
+}
+
+/// Counts the byte strings that a value writes to a format that is human-readable, or is not. It stops where `Serialize` fails.
+pub fn byte_strings<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -> ByteStrings {
+    let mut survey = Survey::<NoHash>::new(is_human_readable);
+    let _an_encoder_reports_it = survey.value(value);
+    survey.byte_strings
+}
+
+/// With this hasher, the compiler removes the walk over all parts without byte strings.
+#[derive(Default)]
+struct NoHash;
+
+impl Hasher for NoHash {
+    #[inline]
+    fn write(&mut self, _: &[u8]) {}
+
+    #[inline]
+    fn finish(&self) -> u64 {
+        0
+    }
+}
+
+/// Each value begins with its kind, and each container has an end, so that different values give different input to the hasher.
+#[derive(Hash)]
+#[repr(u8)]
+enum Kind {
+    Nil,
+    Some,
+    Bool,
+    Int,
+    Uint,
+    Float,
+    Text,
+    Bytes,
+    Variant,
+    Begin,
+    End,
+}
+
+struct Survey<H> {
+    hasher: H,
+    byte_strings: ByteStrings,
+    is_human_readable: bool,
+    has_two_forms: Cell<bool>,
+    /// The type whose `Serialize` was called last.
+    current: &'static str,
+}
+
+impl<H: Hasher + Default> Survey<H> {
+    fn new(is_human_readable: bool) -> Self {
+        let (hasher, byte_strings, has_two_forms) = Default::default();
+        Self { hasher, byte_strings, is_human_readable, has_two_forms, current: "" }
+    }
+
+    fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
+        self.current = type_name::<T>();
+        value.serialize(self)
+    }
+
+    fn note(&mut self, kind: Kind, content: impl Hash) -> Result {
+        (kind, content).hash(&mut self.hasher);
+        Ok(())
+    }
+
+    fn begin(&mut self, variant: &str) -> Result<Container<'_, H>> {
+        self.note(Kind::Begin, variant)?;
+        Ok(Container { survey: self, outer: None, sum: 0 })
+    }
+}
+
+struct Container<'s, H> {
+    survey: &'s mut Survey<H>,
+    /// The container's hasher, while an unordered part has one of its own.
+    outer: Option<H>,
+    /// The sum of the hashes of the unordered parts.
+    sum: u64,
+}
+
+impl<H: Hasher + Default> Container<'_, H> {
+    fn begin_unordered(&mut self) {
+        self.outer = Some(std::mem::take(&mut self.survey.hasher));
+    }
+
+    fn end_unordered(&mut self) {
+        let inner = std::mem::replace(&mut self.survey.hasher, self.outer.take().unwrap_or_default());
+        self.sum = self.sum.wrapping_add(inner.finish());
+    }
+
+    fn finish(self) -> Result {
+        self.survey.note(Kind::End, self.sum)
+    }
+}
+
+macro_rules! scalars {
+    ($($method:ident($value:ident: $type:ty) => $kind:ident $content:expr,)*) => {$(
+        fn $method(self, $value: $type) -> Result {
+            self.note(Kind::$kind, $content)
+        }
+    )*};
+}
+
+impl<'s, H: Hasher + Default> Serializer for &'s mut Survey<H> {
+    type Ok = ();
+    type Error = EncodeError;
+    type SerializeSeq = Container<'s, H>;
+    type SerializeTuple = Container<'s, H>;
+    type SerializeTupleStruct = Container<'s, H>;
+    type SerializeTupleVariant = Container<'s, H>;
+    type SerializeMap = Container<'s, H>;
+    type SerializeStruct = Container<'s, H>;
+    type SerializeStructVariant = Container<'s, H>;
+
+    fn is_human_readable(&self) -> bool {
+        let has_two_forms = !is_of_dialect(self.current);
+        self.has_two_forms.set(self.has_two_forms.get() || has_two_forms);
+        self.is_human_readable && has_two_forms
+    }
+
+    scalars! {
+        serialize_bool(value: bool) => Bool value,
+        serialize_i8(number: i8) => Int i128::from(number),
+        serialize_i16(number: i16) => Int i128::from(number),
+        serialize_i32(number: i32) => Int i128::from(number),
+        serialize_i64(number: i64) => Int i128::from(number),
+        serialize_i128(number: i128) => Int number,
+        serialize_u8(number: u8) => Uint u128::from(number),
+        serialize_u16(number: u16) => Uint u128::from(number),
+        serialize_u32(number: u32) => Uint u128::from(number),
+        serialize_u64(number: u64) => Uint u128::from(number),
+        serialize_u128(number: u128) => Uint number,
+        serialize_f32(number: f32) => Float f64::from(number).to_bits(),
+        serialize_f64(number: f64) => Float number.to_bits(),
+        serialize_char(letter: char) => Text letter.encode_utf8(&mut [0; 4]),
+        serialize_str(text: &str) => Text text,
+        serialize_unit_struct(_name: &'static str) => Nil (),
+    }
+
+    fn serialize_bytes(self, bytes: &[u8]) -> Result {
+        // A Go string is text to its readers, although it is written as bytes.
+        if !is_of_dialect(self.current) {
+            self.byte_strings.all += 1;
+            self.byte_strings.has_text = self.byte_strings.has_text || str::from_utf8(bytes).is_ok();
+        }
+        self.note(Kind::Bytes, bytes)
+    }
+
+    fn serialize_none(self) -> Result {
+        self.note(Kind::Nil, ())
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
+        self.note(Kind::Some, ())?;
+        self.value(value)
+    }
+
+    fn serialize_unit(self) -> Result {
+        self.note(Kind::Nil, ())
+    }
+
+    fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Result {
+        self.serialize_str(variant)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Result {
+        self.value(value)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        value: &T,
+    ) -> Result {
+        self.note(Kind::Variant, variant)?;
+        self.value(value)
+    }
+
+    /// To serde a set is a list, so only the name of its type shows that its order means nothing.
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Result {
+        let is_set = type_name::<I>().split('<').next().is_some_and(|outer| outer.ends_with("HashSet"));
+        let mut container = self.begin("")?;
+        for element in elements {
+            if is_set {
+                container.begin_unordered();
+            }
+            container.survey.value(&element)?;
+            if is_set {
+                container.end_unordered();
+            }
+        }
+        container.finish()
+    }
+
+    fn serialize_seq(self, _: Option<usize>) -> Result<Container<'s, H>> {
+        self.begin("")
+    }
+
+    fn serialize_tuple(self, _: usize) -> Result<Container<'s, H>> {
+        self.begin("")
+    }
+
+    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Container<'s, H>> {
+        self.begin("")
+    }
+
+    fn serialize_tuple_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Container<'s, H>> {
+        self.begin(variant)
+    }
+
+    fn serialize_map(self, _: Option<usize>) -> Result<Container<'s, H>> {
+        self.begin("{")
+    }
+
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Container<'s, H>> {
+        self.begin("{")
+    }
+
+    fn serialize_struct_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Container<'s, H>> {
+        self.begin(variant)
+    }
+}
+
+macro_rules! ordered {
+    ($($trait:ident $method:ident($($name:ident)?),)*) => {$(
+        impl<H: Hasher + Default> ser::$trait for Container<'_, H> {
+            type Ok = ();
+            type Error = EncodeError;
+
+            fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Result {
+                $(self.survey.note(Kind::Text, $name)?;)?
+                self.survey.value(value)
+            }
+
+            fn end(self) -> Result {
+                self.finish()
+            }
+        }
+    )*};
+}
+
+ordered! {
+    SerializeSeq serialize_element(),
+    SerializeTuple serialize_element(),
+    SerializeTupleStruct serialize_field(),
+    SerializeTupleVariant serialize_field(),
+    SerializeStruct serialize_field(name),
+    SerializeStructVariant serialize_field(name),
+}
+
+impl<H: Hasher + Default> ser::SerializeMap for Container<'_, H> {
+    type Ok = ();
+    type Error = EncodeError;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
+        self.begin_unordered();
+        self.survey.value(key)
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
+        self.survey.value(value)?;
+        self.end_unordered();
+        Ok(())
+    }
+
+    fn end(self) -> Result {
+        self.finish()
+    }
+}

@@ -1,0 +1,98 @@
+//! The values that a scalar is tried with, and which of them its type accepts.
+//!
+//! Committed schemas record the results. So a change of these values needs a new version of the schema's format.
+use super::{probe::Place, sample::Sample};
+
+/// Strings that the usual types with a syntax accept, each with its name in a schema.
+const TEXTS: [(&str, &str); 19] = [
+    ("empty", ""),
+    ("letter", "a"),
+    ("digit", "1"),
+    ("words", "Two words"),
+    ("mail", "a@example.com"),
+    ("host", "example.com"),
+    ("url", "https://example.com/"),
+    ("path", "/a"),
+    ("uuid", "00000000-0000-4000-8000-000000000000"),
+    ("time", "1970-01-01T00:00:00Z"),
+    ("local-time", "1970-01-01T00:00:00"),
+    ("date", "1970-01-01"),
+    ("clock", "00:00:00"),
+    ("duration", "1s"),
+    ("version", "1.0.0"),
+    ("ipv4", "127.0.0.1"),
+    ("ipv6", "::1"),
+    ("socket", "127.0.0.1:1"),
+    ("socket6", "[::1]:1"),
+];
+
+/// Lengths of strings and byte strings: of IDs, hashes and keys, and on both sides of the usual limits.
+const LENGTHS: [usize; 9] = [4, 8, 16, 20, 32, 64, 128, 256, 4096];
+
+/// Integers up to this magnitude are all tried, for a type that refuses one of the others.
+const SMALL_MAX: i128 = 1024;
+
+/// Returns the least and the greatest value of an integer type, within 64 bits.
+fn integer_range(name: &str) -> Option<(i128, i128)> {
+    let (sign, bits) = name.split_at_checked(1)?;
+    let bits = bits.parse::<u32>().ok()?.min(64);
+    Some(if sign == "u" { (0, (1 << bits) - 1) } else { (-1 << (bits - 1), (1 << (bits - 1)) - 1) })
+        .filter(|_| sign != "f")
+}
+
+/// Returns the values to try for the scalar `name`, each with its name in a schema. The empty value comes first.
+pub(super) fn values(name: &str) -> Vec<(String, Sample)> {
+    let by_text = |samples: Vec<Sample>| samples.into_iter().map(|sample| (sample.to_string(), sample)).collect();
+    let of_length = |sample: fn(usize) -> Sample| LENGTHS.map(|length| (format!("{length}-bytes"), sample(length)));
+    let texts = TEXTS.map(|(name, text)| (name.to_owned(), Sample::text(text)));
+    match (name, integer_range(name)) {
+        (_, Some((min, max))) => {
+            let tens = (2..20).map(|power| 10_i128.pow(power));
+            let numbers = [0, 1].into_iter().chain(-SMALL_MAX..0).chain(2..=SMALL_MAX).chain(tens).chain([min, max]);
+            by_text(numbers.filter(|number| (min..=max).contains(number)).map(Sample::Int).collect())
+        }
+        ("unit", _) => by_text(vec![Sample::Nil]),
+        ("bool", _) => by_text(vec![Sample::Bool(false), Sample::Bool(true)]),
+        ("f32" | "f64", _) => by_text([0.0, 1.0, 0.5, -1.0, 1e3, 1e30].map(Sample::Float).into()),
+        ("char", _) => by_text(["a", "1", " ", "é"].map(Sample::text).into()),
+        ("string", _) => texts.into_iter().chain(of_length(|length| Sample::Text("a".repeat(length)))).collect(),
+        ("bytes", _) => {
+            let empty = ("empty".to_owned(), Sample::Bytes(Vec::new()));
+            [empty].into_iter().chain(of_length(|length| Sample::Bytes(vec![1; length]))).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The values that a scalar accepts, if it refuses some.
+pub(super) struct Restriction {
+    pub(super) accepted: String,
+    /// It may be an enum that travels as a number or a string. Nothing shows which variant a value stands for.
+    pub(super) hides_meaning: bool,
+}
+
+pub(super) fn restriction(place: &Place, name: &str) -> Option<Restriction> {
+    let Some((min, max)) = integer_range(name) else {
+        let values = values(name);
+        let accepted: Vec<_> =
+            values.iter().filter(|(_, value)| place.accepts(value)).map(|(name, _)| &**name).collect();
+        let restriction = Restriction { accepted: accepted.join("+"), hides_meaning: accepted.is_empty() };
+        return (accepted.len() < values.len()).then_some(restriction);
+    };
+    let accepts = |number| place.accepts(&Sample::Int(number));
+    if [min, 0, 1, 2, 100, max].into_iter().all(accepts) {
+        return None;
+    }
+    let mut numbers: Vec<_> = values(name)
+        .iter()
+        .filter_map(|(_, value)| if let Sample::Int(it) = value { Some(*it) } else { None })
+        .collect();
+    numbers.sort_unstable();
+    numbers.dedup();
+    let runs = numbers.split(|number| !accepts(*number)).filter_map(|run| match run {
+        [] => None,
+        [only] => Some(only.to_string()),
+        [first, .., last] => Some(format!("{first}..{last}")),
+    });
+    Some(Restriction { accepted: Vec::from_iter(runs).join("+"), hides_meaning: !accepts(max) })
+}

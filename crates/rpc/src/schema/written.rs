@@ -1,0 +1,148 @@
+//! Asks a type's `Serialize`: a sample is read as the whole type, written again, and compared with what was given.
+use super::{
+    probe::{Finding, Place, Step},
+    sample::Sample,
+    sampler::Sampler,
+    scalars,
+    text::{Definition, PRESET, SKIPPED, UNASKED, UNWRITTEN, WRITES, WRITTEN},
+};
+
+/// Returns what is written at `place` after `sample` was read there. `Some(None)`: `Serialize` has failed.
+fn rewritten(sampler: &mut Sampler, place: &Place, sample: Sample) -> Option<Option<Sample>> {
+    let Some(whole) = place.rewrite_root(&sampler.embedded(place, sample)?)? else { return Some(None) };
+    let part = place.path.iter().try_fold(&whole, |outer, step| match (step, outer) {
+        (Step::Inner, _) => Some(outer),
+        (Step::Element, Sample::List(elements)) => elements.first(),
+        (Step::After(earlier), Sample::List(elements)) => elements.get(earlier.len()),
+        (Step::Key, _) => outer.entries().first().map(|(key, _)| key),
+        (Step::Value(_), _) => outer.entries().first().map(|(_, value)| value),
+        (Step::Field(name) | Step::Variant(name), _) => outer.field(name),
+        _ => None,
+    });
+    part.map(|part| Some(part.clone()))
+}
+
+/// Returns the flag for a value that is written as another kind than it is read as, if there is one.
+pub(super) fn other_kind(given: &Sample, written: &Sample) -> Option<String> {
+    let differs = match (given, written) {
+        (Sample::List(given), Sample::List(written)) => {
+            return given.iter().zip(written).find_map(|(given, written)| other_kind(given, written));
+        }
+        // Bytes and a list of numbers are read as each other, and `Some(())` is written as nil.
+        (Sample::List(_) | Sample::Bytes(_), Sample::List(_) | Sample::Bytes(_))
+        | (Sample::Nil, _)
+        | (_, Sample::Nil) => false,
+        _ => given.kind() != written.kind(),
+    };
+    differs.then(|| format!("{WRITTEN}={}", written.kind()))
+}
+
+/// Returns the flag of [`other_kind`] for an argument or a reply.
+pub(super) fn of_root(sampler: &mut Sampler, place: &Place) -> Option<String> {
+    let given = sampler.filled(place)?;
+    other_kind(&given, &rewritten(sampler, place, given.clone())??)
+}
+
+/// Adds the flags that say how a struct's fields are written. `names` has them in the order of the members.
+pub(super) fn of_struct(sampler: &mut Sampler, place: &Place, names: &[&'static str], definition: &mut Definition) {
+    let Some(least) = sampler.least(place) else { return definition.flags.push(UNASKED.to_owned()) };
+    // A struct that is all empty may be skipped as a whole by the struct around it.
+    let filled = names.iter().fold(least.clone(), |fields, name| {
+        let more = fields.with_field(name, sampler.filled(&place.then(Step::Field(name))));
+        if place.accepts(&more) { more } else { fields }
+    });
+    let bases = [filled, least];
+    let Some(whole) = bases.iter().find_map(|base| rewritten(sampler, place, base.clone())?) else {
+        return definition.flags.push(UNASKED.to_owned());
+    };
+    let unread = whole.entries().iter().filter_map(|(key, _)| key.as_text()).filter(|key| !names.contains(key));
+    definition.flags.extend(unread.map(|name| format!("{WRITES}={name}")));
+    for (member, name) in definition.members.iter_mut().zip(names) {
+        let mut field = Field { sampler, place, name, bases: &bases };
+        member.flags.extend(field.flags(member.is_optional()));
+    }
+}
+
+struct Field<'a> {
+    sampler: &'a mut Sampler,
+    /// The place of the struct.
+    place: &'a Place,
+    name: &'static str,
+    /// Samples of the struct.
+    bases: &'a [Sample],
+}
+
+impl Field<'_> {
+    /// Returns what is written for this value, or for a field that was left out. `Some(None)`: it is skipped.
+    fn written(&mut self, value: Option<&Sample>) -> Option<Option<Sample>> {
+        let whole = self
+            .bases
+            .iter()
+            .find_map(|base| rewritten(self.sampler, self.place, base.with_field(self.name, value.cloned()))?);
+        whole.map(|whole| whole.field(self.name).cloned())
+    }
+
+    fn flags(&mut self, is_optional: bool) -> Vec<String> {
+        let place = self.place.then(Step::Field(self.name));
+        let (least, filled) = (self.sampler.least(&place), self.sampler.filled(&place));
+        let [of_least, of_filled] = [&least, &filled].map(|value| self.written(Some(value.as_ref()?)));
+        let of_default = is_optional.then(|| self.written(None)).flatten();
+        let results = [&of_least, &of_filled, &of_default];
+        let mut flags = Vec::new();
+        if let (Some(given), Some(Some(written))) = (&filled, &of_filled) {
+            flags.extend(other_kind(given, written));
+        }
+        if results.contains(&&Some(None)) {
+            flags.push(SKIPPED.to_owned());
+        }
+        if least != filled && of_filled == Some(None) && results.iter().all(|result| !matches!(result, Some(Some(_)))) {
+            flags.push(UNWRITTEN.to_owned());
+            return flags;
+        }
+        let default = match of_default {
+            None => return flags,
+            // A default such as the current time has no value to compare.
+            Some(Some(written)) => Some(written).filter(|first| self.written(None).flatten().as_ref() == Some(first)),
+            Some(None) => self.skipped_value(&place, least),
+        };
+        match default {
+            Some(value) if value.is_empty() => {}
+            Some(value @ (Sample::Bool(_) | Sample::Int(_))) => flags.push(format!("{PRESET}={value}")),
+            Some(value) => flags.push(format!("{PRESET}=#{:08x}", checksum(&value.to_string()))),
+            None => flags.push(format!("{PRESET}=?")),
+        }
+        flags
+    }
+
+    /// Searches the value that the field is skipped for.
+    fn skipped_value(&mut self, place: &Place, least: Option<Sample>) -> Option<Sample> {
+        if self.written(least.as_ref()) == Some(None) {
+            return least;
+        }
+        let values: Vec<_> = match place.probe() {
+            Finding::Scalar(name) => scalars::values(name).into_iter().map(|(_, value)| value).collect(),
+            Finding::Enum { variants, .. } => {
+                variants.iter().filter_map(|it| self.sampler.variant(place, it)).collect()
+            }
+            _ => Vec::new(),
+        };
+        values.into_iter().find(|value| self.written(Some(value)) == Some(None))
+    }
+}
+
+/// FNV-1a. A server shows its schema to callers, who need not learn the text of a default.
+fn checksum(text: &str) -> u32 {
+    text.bytes().fold(0x811c_9dc5, |sum, byte| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+}
+
+/// Returns the flags that say how a variant is written.
+pub(super) fn of_variant(sampler: &mut Sampler, place: &Place, variant: &'static str) -> Option<String> {
+    let given = sampler.variant(place, variant)?;
+    let Some(written) = rewritten(sampler, place, given.clone())? else { return Some(UNWRITTEN.to_owned()) };
+    let name = written.entries().first().map_or(&written, |(key, _)| key).as_text();
+    match (name, given.field(variant), written.field(variant)) {
+        (Some(name), ..) if name != variant => Some(format!("{WRITES}={name}")),
+        (_, Some(given), Some(written)) => other_kind(given, written),
+        _ => other_kind(&given, &written),
+    }
+}
