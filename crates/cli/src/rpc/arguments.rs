@@ -161,7 +161,7 @@ pub(crate) struct CallArguments {
     #[arg(long, conflicts_with = "wire_json")]
     pub(crate) raw: bool,
     /// Use wire JSON, for testing encodings: fields by their names on the wire, durations as nanoseconds, nil
-    /// distinct from empty.
+    /// distinct from empty. For your own services: the values of MessagePack, with bytes in base64.
     #[arg(long)]
     pub(crate) wire_json: bool,
 }

@@ -1,6 +1,7 @@
 //! `proconsul rpc` for services that are built with `proconsul-rpc`. Their server gives the schema.
 mod call; // rpc call, with watches and streams
 mod json; // values between JSON and the wire
+mod packed; // a value with bytes, wide numbers and keys of any type
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 pub(super) use self::call::run as call;
+use self::json::Types;
 use super::{
     Session, TlsArguments,
     arguments::{DescribeArguments, ListArguments, SchemaSource, TIMEOUT},
@@ -116,11 +118,11 @@ pub(super) async fn list(server: &str, arguments: &ListArguments, json: bool) ->
         print::value(&found.map(|method| method.name.as_str()).collect(), true);
         return Ok(());
     }
-    let in_words = |Member { role, name, ty, .. }: &Member| match role {
-        Role::Argument => format!("{name}: {ty}"),
-        Role::Requests | Role::Replies => format!("stream of {ty}"),
-        Role::Reply => ty.to_string(),
-        _ => format!("{role} {ty}"),
+    let in_words = |member: &Member| match (member.role, member.json_type()) {
+        (Role::Argument, ty) => format!("{}: {ty}", member.name),
+        (Role::Requests | Role::Replies, ty) => format!("stream of {ty}"),
+        (Role::Reply, ty) => ty.to_string(),
+        (role, ty) => format!("{role} {ty}"),
     };
     let row = |method: &Definition| {
         let side = |is_input| {
@@ -142,12 +144,14 @@ pub(super) async fn describe(server: &str, arguments: &DescribeArguments, json: 
     let Some(schema) = fetch(server, &arguments.source).await? else {
         return super::describe::run(arguments, json);
     };
-    if arguments.kind.is_some() || arguments.wire_json {
-        bail!("--kind and --wire-json are for Consul's methods, and {server} has its own: leave them out");
+    if arguments.kind.is_some() {
+        bail!("--kind is for Consul's methods, and {server} has its own: leave it out");
     }
     let method = find(&schema, &arguments.method, server)?;
     if arguments.example {
-        json::examples(&schema, method).for_each(|example| print::value(&example, json));
+        Types::of(&schema, arguments.wire_json)
+            .examples(method)
+            .for_each(|example| print::line(&example.to_json(json)));
         return Ok(());
     }
     let mut shown = vec![method];

@@ -48,7 +48,10 @@ impl Disk for Watched<u8> {
     }
 }
 
-const FOLDER: &str = r#"{"Folder":{"entries":["Empty"],"parts":{"-1":"YQ==","2":"/w=="},"size":7}}"#;
+const FOLDER: &str =
+    r#"{"Folder":{"entries":["Empty"],"parts":{"-1":[97],"2":[255]},"size":340282366920938463463374607431768211455}}"#;
+
+const WIRE_FOLDER: &str = r#"{"Folder":{"entries":["Empty"],"parts":{"-1":"YQ==","2":"/w=="},"size":7}}"#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn methods_are_listed_described_and_called_by_the_schema_of_their_server() {
@@ -70,9 +73,11 @@ async fn methods_are_listed_described_and_called_by_the_schema_of_their_server()
         ),
         (&["call", "Disk.Copy", "-d", FOLDER, "--json"], 0, FOLDER),
         (&["call", "KVS.Get", "--reflect", "-d", FOLDER, "--json"], 0, FOLDER),
+        (&["call", "Disk.Copy", "-d", WIRE_FOLDER, "--json", "--wire-json"], 0, WIRE_FOLDER),
+        (&["call", "KVS.Get", "--reflect", "-d", WIRE_FOLDER, "--json", "--wire-json"], 0, WIRE_FOLDER),
         (&["call", "Disk.Copy", "-d", r#"{"entry": "Empty"}"#], 0, r#""Empty""#),
         (&["call", "Disk.Whoami", "--token", "t", "--metadata", "a=b"], 0, r#""tb""#),
-        (&["call", "Disk.Echo", "-d", r#"{} "YQ==" "Yg==""#], 0, "\"YQ==\"\n\"Yg==\""),
+        (&["call", "Disk.Echo", "-d", r#"{} "YQ==" [98]"#], 0, "[97]\n[98]"),
         (&["call", "Disk.Queries", "--watch", "--count", "2"], 0, "1\n2"),
         (&["call", "Disk.Fail", "-d", "[4]"], 3, "4: 4"),
         (&["call", "Disk.Fail", "-d", r#"{"code": 256}"#], 1, "code: expected u8, found 256"),

@@ -7,22 +7,16 @@ use proconsul_netrpc::{
     Arity, Form,
     client::{CallError, REPLY_BYTES_MAX},
 };
-use proconsul_rpc::{
-    Schema,
-    wire::{Codec, Definition, ErrorBody, Frame, Frames, OPENED, Role, STANDARD_MSGPACK},
-};
+use proconsul_rpc::wire::{Codec, Definition, ErrorBody, Frame, Frames, OPENED, Role, STANDARD_MSGPACK, is_compact};
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::mpsc,
     time::{sleep, timeout},
 };
 
-use super::{
-    Target, find,
-    json::{self, Packed},
-};
+use super::{Target, find, json::Types, packed::Packed};
 use crate::{
     print,
     rpc::{
@@ -38,15 +32,15 @@ use crate::{
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The JSON values of `--data`.
-type Input = mpsc::Receiver<serde_json::Result<Value>>;
+type Input = mpsc::Receiver<Result<Packed>>;
 
 struct Call<'a> {
     arguments: &'a CallArguments,
     target: Target<'a>,
-    schema: &'a Schema,
+    types: Types<'a>,
     method: &'a Definition,
     codec: Codec,
-    is_compact: bool,
+    is_one_line: bool,
 }
 
 /// The reply of a watch.
@@ -74,8 +68,10 @@ pub(in crate::rpc) async fn run(arguments: &CallArguments, json: bool, unknown: 
     let streams = u8::from(has(Role::Replies)) * Form::REPLIES + u8::from(has(Role::Requests)) * Form::REQUESTS;
     target.extras.form = Form { arguments: Some(Arity { all: count, required: count }), streams };
     let codec = if method.has(STANDARD_MSGPACK) { Codec::Standard } else { Codec::Consul };
-    let call =
-        Call { arguments, target, schema, method, codec, is_compact: json || arguments.watch || has(Role::Replies) };
+    // `--raw` promises MessagePack.
+    let types = Types::of(schema, arguments.wire_json || arguments.raw);
+    let is_one_line = json || arguments.watch || has(Role::Replies);
+    let call = Call { arguments, target, types, method, codec: codec.agreed(types.is_compact), is_one_line };
 
     let mut input = read_input(&arguments.data)?;
     let given =
@@ -85,8 +81,7 @@ pub(in crate::rpc) async fn run(arguments: &CallArguments, json: bool, unknown: 
         "{} takes one JSON value, with all its arguments",
         arguments.method
     );
-    let body = json::arguments(schema, method, &given).with_context(|| call.invalid())?;
-    let body = codec.encode(&body)?;
+    let body = types.arguments(method, &given).with_context(|| call.invalid())?;
 
     let is_open_ended = arguments.watch || streams != 0;
     let limit =
@@ -114,7 +109,6 @@ fn refuse_flags(arguments: &CallArguments, method: &Definition) -> Result<()> {
         (arguments.index.is_some(), "--index"),
         (arguments.wait.is_some(), "--wait"),
         (arguments.view, "--view"),
-        (arguments.wire_json, "--wire-json"),
         (arguments.watch && method.type_of(Role::Watched).is_none(), "--watch"),
         (arguments.count.is_some() && !arguments.watch && method.type_of(Role::Replies).is_none(), "--count"),
     ];
@@ -131,15 +125,16 @@ fn read_input(argument: &str) -> Result<Input> {
     // Reading the standard input may block for ever, so it has a thread of its own, which is not joined.
     thread::spawn(move || {
         serde_json::Deserializer::from_reader(io::BufReader::new(text))
-            .into_iter()
+            .into_iter::<Box<RawValue>>()
+            .map(|json| Packed::parse(json?.get()))
             .all(|value| sender.blocking_send(value).is_ok())
     });
     Ok(input)
 }
 
 impl<'a> Call<'a> {
-    async fn call(&self, body: &[u8], limit: Option<Duration>, input: Input) -> Result<()> {
-        let (session, reply) = self.ask(None, body, limit).await?;
+    async fn call(&self, body: &Packed, limit: Option<Duration>, input: Input) -> Result<()> {
+        let (session, reply) = self.ask(None, &self.codec.encode(body)?, limit).await?;
         if self.target.extras.form.streams == 0 {
             self.print(&reply)?;
             return Ok(());
@@ -173,11 +168,12 @@ impl<'a> Call<'a> {
 
     /// Returns only if the input is invalid. The stream then has no end frame, so the server does not take it for complete.
     async fn send_requests(&self, mut input: Input, mut writer: impl AsyncWrite + Unpin) -> Result<()> {
-        let Some(ty) = self.method.type_of(Role::Requests) else { return pending().await };
+        let Some(requests) = self.method.all(Role::Requests).next() else { return pending().await };
+        let ty = self.types.type_of(requests);
         loop {
             let frame = match input.recv().await.transpose().context("a request of the stream is not JSON")? {
                 Some(given) => Frame::Item(
-                    self.codec.encode(&json::pack(self.schema, ty, &given).with_context(|| self.invalid())?)?.into(),
+                    self.codec.encode(&self.types.pack(&ty, &given).with_context(|| self.invalid())?)?.into(),
                 ),
                 None => Frame::End,
             };
@@ -203,21 +199,16 @@ impl<'a> Call<'a> {
     }
 
     /// Prints the current value, and with `--watch` each change. Only an error of the first query ends it.
-    async fn watch(&self, argument: &[u8]) -> Result<()> {
+    async fn watch(&self, argument: &Packed) -> Result<()> {
         let count = if self.arguments.watch { self.arguments.count } else { Some(1) };
         let mut seen = (0, 0);
         let mut session = None;
         let mut printed = 0;
         while Some(printed) != count {
-            let query = [
-                b"\x83\xa8Argument".as_slice(),
-                argument,
-                b"\xa5Index",
-                &self.codec.encode(&seen.0)?,
-                b"\xa6Digest",
-                &self.codec.encode(&seen.1)?,
-            ]
-            .concat();
+            let fields =
+                [("Argument", argument.clone()), ("Index", Packed::Uint(seen.0)), ("Digest", Packed::Uint(seen.1))];
+            let query =
+                self.codec.encode(&Packed::Map(fields.map(|(name, value)| (Packed::text(name), value)).into()))?;
             match self.ask(session.take(), &query, None).await {
                 Ok((open, reply)) => {
                     session = Some(open);
@@ -225,7 +216,8 @@ impl<'a> Call<'a> {
                     if index >= seen.0 && (index, digest) != seen {
                         seen = (index, digest);
                         printed += 1;
-                        if !print::try_line(&if self.arguments.raw { hex(&reply) } else { self.as_json(value) }) {
+                        if !print::try_line(&if self.arguments.raw { hex(&reply) } else { self.as_json(&reply, value) })
+                        {
                             break;
                         }
                         continue;
@@ -241,12 +233,18 @@ impl<'a> Call<'a> {
 
     /// Prints a reply; `false` if it could not be written.
     fn print(&self, reply: &[u8]) -> Result<bool> {
-        Ok(print::try_line(&if self.arguments.raw { hex(reply) } else { self.as_json(self.decode(reply)?) }))
+        Ok(print::try_line(&if self.arguments.raw { hex(reply) } else { self.as_json(reply, self.decode(reply)?) }))
     }
 
-    fn as_json(&self, reply: Packed) -> String {
-        let ty = [Role::Reply, Role::Replies, Role::Watched].into_iter().find_map(|role| self.method.type_of(role));
-        print::json(&json::unpack(self.schema, ty, reply), self.is_compact)
+    fn as_json(&self, message: &[u8], reply: Packed) -> String {
+        self.unpack(&[Role::Reply, Role::Replies, Role::Watched], message, reply).to_json(self.is_one_line)
+    }
+
+    /// Converts a value of `message`, whose type the method has in one of these roles. A server may reply in MessagePack to any request.
+    fn unpack(&self, roles: &[Role], message: &[u8], value: Packed) -> Packed {
+        let types = Types { is_compact: is_compact(message), ..self.types };
+        let ty = self.method.members.iter().find(|member| roles.contains(&member.role)).map(|it| types.type_of(it));
+        types.unpack(ty.as_ref(), value)
     }
 
     fn decode<T: DeserializeOwned>(&self, reply: &[u8]) -> Result<T> {
@@ -259,7 +257,7 @@ impl<'a> Call<'a> {
     fn failure(&self, text: &[u8], body: &[u8]) -> anyhow::Error {
         let mut text = print::printable(&String::from_utf8_lossy(text));
         if let Ok(ErrorBody { value }) = self.decode(body) {
-            text = format!("{text}: {}", json::unpack(self.schema, self.method.type_of(Role::Error), value));
+            text = format!("{text}: {}", self.unpack(&[Role::Error], body, value));
         }
         CallError::Answered(text.into()).into()
     }

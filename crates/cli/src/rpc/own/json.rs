@@ -1,5 +1,9 @@
-//! Values between JSON and the wire, by their types in a schema. Bytes are base64, and an enum is `"Variant"` or `{"Variant": content}`.
-use std::fmt;
+//! Values between JSON and the wire, by their types in a schema.
+//!
+//! The JSON is what `serde_json` writes for the type. Where that has no form, NaN and the infinities are strings, and a key that is no
+//! string is JSON inside a string.
+#[cfg(test)]
+mod tests;
 
 use anyhow::{Context, Result, bail, ensure};
 use proconsul_msgpack::base64::{self, Base64};
@@ -7,51 +11,186 @@ use proconsul_rpc::{
     Schema,
     wire::{Definition, Member, Role, Type},
 };
-use serde::{
-    Deserialize, Deserializer, Serialize, Serializer,
-    de::{MapAccess, SeqAccess, Visitor},
-};
-use serde_json::{Map, Value, json};
+
+use super::packed::Packed;
 
 /// Structs and enums that an example spells out, at most. A recursive type would never end.
 const EXAMPLE_TYPES_MAX: usize = 200;
 
-/// A MessagePack value. Unlike JSON it has bytes, and keys of any type.
-#[derive(Debug)]
-pub(super) enum Packed {
-    Json(Value),
-    Bytes(Vec<u8>),
-    List(Vec<Packed>),
-    Map(Vec<(Packed, Packed)>),
-    /// The two codecs write a 128 bit integer differently.
-    Wide(i128),
+const NOT_FINITE: [(&str, f64); 3] = [("NaN", f64::NAN), ("Infinity", f64::INFINITY), ("-Infinity", f64::NEG_INFINITY)];
+
+/// The types of a schema, as one form of the wire has them.
+#[derive(Clone, Copy)]
+pub(super) struct Types<'s> {
+    pub(super) schema: &'s Schema,
+    /// A UUID is a string in the compact form, and bytes in MessagePack.
+    pub(super) is_compact: bool,
+    /// `--wire-json`: bytes are printed in base64.
+    pub(super) is_wire_json: bool,
 }
 
-/// Returns the body of a call. The arguments are an object by their names, or a list. An only argument may stand alone.
-pub(super) fn arguments(schema: &Schema, method: &Definition, given: &Value) -> Result<Packed> {
-    let declared: Vec<_> = method.all(Role::Argument).collect();
-    let as_several = || {
-        let by_name = match given {
-            Value::Object(by_name) => by_name.clone(),
-            Value::Array(values) if values.len() <= declared.len() => {
-                declared.iter().map(|one| one.name.clone()).zip(values.clone()).collect()
-            }
-            _ => bail!("the first JSON value is an object with the arguments {}, or {{}} for none", names(method)),
+impl<'s> Types<'s> {
+    /// Uses the compact form if the server has it, and `--wire-json` does not ask for MessagePack.
+    pub(super) fn of(schema: &'s Schema, is_wire_json: bool) -> Self {
+        Self { schema, is_compact: schema.has_compact_server() && !is_wire_json, is_wire_json }
+    }
+
+    pub(super) fn type_of(self, member: &Member) -> Type {
+        if self.is_compact { member.json_type() } else { member.ty.clone() }
+    }
+
+    /// Returns the body of a call. The arguments are an object by their names, or a list. An only argument may stand alone.
+    pub(super) fn arguments(self, method: &Definition, given: &Packed) -> Result<Packed> {
+        let declared: Vec<_> = method.all(Role::Argument).collect();
+        let as_several = || {
+            let by_name = match given {
+                Packed::Map(by_name) => by_name.clone(),
+                Packed::List(values) if values.len() <= declared.len() => {
+                    declared.iter().map(|one| Packed::text(&one.name)).zip(values.clone()).collect()
+                }
+                _ => bail!("the first JSON value is an object with the arguments {}, or {{}} for none", names(method)),
+            };
+            let values = self.members(method, &by_name)?.into_iter().map(|value| value.unwrap_or(Packed::Null));
+            Ok(match <[_; 1]>::try_from(values.collect::<Vec<_>>()) {
+                Ok([only]) => only,
+                Err(values) if values.is_empty() => Packed::Map(Vec::new()),
+                Err(values) => Packed::List(values),
+            })
         };
-        let values =
-            members(schema, method, &by_name)?.into_iter().map(|value| value.unwrap_or(Packed::Json(Value::Null)));
-        Ok(match <[_; 1]>::try_from(values.collect::<Vec<_>>()) {
-            Ok([only]) => only,
-            Err(values) if values.is_empty() => Packed::Map(Vec::new()),
-            Err(values) => Packed::List(values),
+        let [only] = declared[..] else { return as_several() };
+        let alone = || self.pack_member(only, given);
+        if matches!(given, Packed::Map(entries) if entries.iter().all(|(key, _)| key.as_text() == Some(&only.name))) {
+            as_several().or_else(|error| alone().or(Err(error)))
+        } else {
+            alone().or_else(|error| as_several().or(Err(error)))
+        }
+    }
+
+    /// Returns the arguments or the fields in their order, with `None` for an optional one that is left out.
+    fn members(self, definition: &Definition, given: &[(Packed, Packed)]) -> Result<Vec<Option<Packed>>> {
+        // A reply may have fields that its type only writes.
+        let is_known = |key: &str| definition.member(key).is_some() || definition.only_writes(key);
+        if let Some((unknown, _)) = given.iter().find(|(key, _)| !key.as_text().is_some_and(is_known)) {
+            bail!("{unknown} is not one of {}", names(definition));
+        }
+        let value = |member: &Member| {
+            let given = given.iter().rfind(|(key, _)| key.as_text() == Some(&member.name));
+            let Member { role, name, .. } = member;
+            ensure!(
+                given.is_some() || member.is_optional(),
+                "the {role} {name:?} ({}) is missing",
+                self.type_of(member)
+            );
+            given.map(|(_, given)| self.pack_member(member, given)).transpose()
+        };
+        named(definition).map(value).collect()
+    }
+
+    fn pack_member(self, member: &Member, given: &Packed) -> Result<Packed> {
+        self.pack(&self.type_of(member), given).with_context(|| member.name.clone())
+    }
+
+    /// Converts JSON to a value of type `ty`. The error has the path to the part that does not fit.
+    pub(super) fn pack(self, ty: &Type, given: &Packed) -> Result<Packed> {
+        let list = |types: &[Type], values: &[Packed]| {
+            let parts = types.iter().cycle().zip(values).enumerate();
+            parts.map(|(position, (ty, value))| self.pack(ty, value).context(position)).collect::<Result<_>>()
+        };
+        let unfit = || format!("expected {ty}, found {given}");
+        Ok(match (ty.name.as_str(), &ty.parts[..], given) {
+            ("any", ..)
+            | ("option" | "unit", _, Packed::Null)
+            | ("bool", _, Packed::Bool(_))
+            | ("string" | "char", _, Packed::Text(_)) => given.clone(),
+            ("f32", ..) => Packed::F32(float(given).with_context(unfit)? as f32),
+            ("f64", ..) => Packed::F64(float(given).with_context(unfit)?),
+            ("option", [inner], _) => self.pack(inner, given)?,
+            ("bytes", _, Packed::Text(text)) => {
+                Packed::Bytes(base64::parse(text).context("bytes are a list of numbers, or base64")?)
+            }
+            ("bytes", _, Packed::List(values)) => {
+                let byte = |value: &Packed| if let Packed::Uint(it) = value { u8::try_from(*it).ok() } else { None };
+                Packed::Bytes(values.iter().map(byte).collect::<Option<_>>().with_context(unfit)?)
+            }
+            ("list", element, Packed::List(values)) => Packed::List(list(element, values)?),
+            ("tuple", parts, Packed::List(values)) if parts.len() == values.len() => Packed::List(list(parts, values)?),
+            ("map", [key_type, value_type], Packed::Map(entries)) => {
+                let parsed = |key: &Packed| self.pack(key_type, &Packed::parse(key.as_text().unwrap_or_default())?);
+                let entry = |(key, value): &(Packed, Packed)| {
+                    let packed_key = self.pack(key_type, key).or_else(|error| parsed(key).or(Err(error)))?;
+                    Ok((packed_key, self.pack(value_type, value).with_context(|| key.to_string())?))
+                };
+                Packed::Map(entries.iter().map(entry).collect::<Result<_>>()?)
+            }
+            (name, _, Packed::Int(_) | Packed::Uint(_) | Packed::WideInt(_) | Packed::WideUint(_)) => {
+                integer(name, &given.to_string()).with_context(unfit)?
+            }
+            (name, ..) => match (self.schema.find(name).with_context(unfit)?, given) {
+                (definition @ Definition { role: Role::Struct, .. }, Packed::Map(fields)) => {
+                    let fields = definition.members.iter().zip(self.members(definition, fields)?);
+                    Packed::Map(fields.filter_map(|(field, value)| Some((Packed::text(&field.name), value?))).collect())
+                }
+                (definition @ Definition { role: Role::Enum, .. }, _) => self.pack_variant(definition, given)?,
+                _ => bail!(unfit()),
+            },
         })
-    };
-    let [only] = declared[..] else { return as_several() };
-    let alone = || pack(schema, &only.ty, given).with_context(|| only.name.clone());
-    if given.as_object().is_some_and(|object| object.keys().all(|key| *key == only.name)) {
-        as_several().or_else(|error| alone().or(Err(error)))
-    } else {
-        alone().or_else(|error| as_several().or(Err(error)))
+    }
+
+    /// Converts `"Variant"` or `{"Variant": content}`.
+    fn pack_variant(self, definition: &Definition, given: &Packed) -> Result<Packed> {
+        let (name, content) = match given {
+            Packed::Map(entries) if entries.len() == 1 => (&entries[0].0, Some(&entries[0].1)),
+            _ => (given, None),
+        };
+        let variant = name.as_text().and_then(|name| definition.member(name));
+        let variant = variant.with_context(|| format!("{given} is not one of {}", names(definition)))?;
+        let packed = self.pack_member(variant, content.unwrap_or(&Packed::Null))?;
+        Ok(if content.is_some() { Packed::Map(vec![(name.clone(), packed)]) } else { name.clone() })
+    }
+
+    /// Converts a value to one that JSON can write. Its type tells bytes from strings, which Consul's dialect does not.
+    pub(super) fn unpack(self, ty: Option<&Type>, value: Packed) -> Packed {
+        let (name, parts) = ty.map_or(("any", &[][..]), |ty| (&ty.name, &ty.parts));
+        let not_finite = |number: f64| {
+            let found = NOT_FINITE.iter().find(|(_, it)| *it == number || (it.is_nan() && number.is_nan()));
+            found.map(|(text, _)| Packed::text(text))
+        };
+        match (name, value) {
+            ("option", value) => self.unpack(parts.first(), value),
+            ("bytes", Packed::Text(text)) if !self.is_compact => self.unpack(ty, Packed::Bytes(text.into_bytes())),
+            // Standard MessagePack has a 128-bit number as bytes.
+            (_, Packed::Bytes(bytes)) => match (name, <[u8; 16]>::try_from(&bytes[..])) {
+                ("u128", Ok(bytes)) => Packed::WideUint(u128::from_be_bytes(bytes)),
+                ("i128", Ok(bytes)) => Packed::WideInt(i128::from_be_bytes(bytes)),
+                _ if self.is_wire_json => Packed::Text(Base64(&bytes).to_string()),
+                _ => Packed::Bytes(bytes),
+            },
+            (_, Packed::F32(number)) => not_finite(number.into()).unwrap_or(Packed::F32(number)),
+            (_, Packed::F64(number)) => not_finite(number).unwrap_or(Packed::F64(number)),
+            (_, Packed::List(values)) => {
+                let mut types = parts.iter().cycle();
+                Packed::List(values.into_iter().map(|value| self.unpack(types.next(), value)).collect())
+            }
+            (_, Packed::Map(entries)) => {
+                let definition = self.schema.find(name);
+                let entry = |(key, value)| {
+                    let key = self.unpack(parts.first(), key);
+                    let key = key.as_text().map_or_else(|| key.to_string(), String::from);
+                    let member = definition.and_then(|definition| definition.member(&key));
+                    let ty = member.map(|member| self.type_of(member));
+                    (Packed::Text(key), self.unpack(ty.as_ref().or(parts.get(1)), value))
+                };
+                Packed::Map(entries.into_iter().map(entry).collect())
+            }
+            (_, other) => other,
+        }
+    }
+
+    /// Returns an input of `rpc call`: the arguments, and one request if the method has a stream of them.
+    pub(super) fn examples(self, method: &'s Definition) -> impl Iterator<Item = Packed> {
+        let mut examples = Examples { types: self, outer: Vec::new(), left: EXAMPLE_TYPES_MAX };
+        let arguments = examples.of_definition(method);
+        arguments.into_iter().chain(method.all(Role::Requests).next().and_then(|member| examples.of_member(member)))
     }
 }
 
@@ -63,219 +202,72 @@ fn names(definition: &Definition) -> String {
     format!("{:?}", named(definition).map(|member| &member.name).collect::<Vec<_>>())
 }
 
-/// Returns the arguments or the fields in their order, with `None` for an optional one that is left out.
-fn members(schema: &Schema, definition: &Definition, given: &Map<String, Value>) -> Result<Vec<Option<Packed>>> {
-    if let Some(unknown) = given.keys().find(|key| definition.member(key).is_none()) {
-        bail!("{unknown:?} is not one of {}", names(definition));
-    }
-    let value = |member: &Member| {
-        let given = given.get(&member.name);
-        ensure!(
-            given.is_some() || member.is_optional(),
-            "the {} {:?} ({}) is missing",
-            member.role,
-            member.name,
-            member.ty
-        );
-        given.map(|given| pack(schema, &member.ty, given).with_context(|| member.name.clone())).transpose()
-    };
-    named(definition).map(value).collect()
-}
-
-/// Converts JSON to a value of type `ty`. The error has the path to the part that does not fit.
-pub(super) fn pack(schema: &Schema, ty: &Type, given: &Value) -> Result<Packed> {
-    let list = |types: &[Type], values: &[Value]| {
-        let parts = types.iter().cycle().zip(values).enumerate();
-        parts
-            .map(|(position, (ty, value))| pack(schema, ty, value).context(position))
-            .collect::<Result<_>>()
-            .map(Packed::List)
-    };
-    let text = |name: &str| Packed::Json(name.into());
-    let unfit = || format!("expected {ty}, found {given}");
-    Ok(match (ty.name.as_str(), &ty.parts[..], given) {
-        ("any", ..)
-        | ("option" | "unit", _, Value::Null)
-        | ("bool", _, Value::Bool(_))
-        | ("string" | "char", _, Value::String(_))
-        | ("f32" | "f64", _, Value::Number(_)) => Packed::Json(given.clone()),
-        ("option", [inner], _) => pack(schema, inner, given)?,
-        ("bytes", _, Value::String(text)) => Packed::Bytes(base64::parse(text).context("bytes are written in base64")?),
-        ("list", element, Value::Array(values)) => list(element, values)?,
-        ("tuple", parts, Value::Array(values)) if parts.len() == values.len() => list(parts, values)?,
-        ("map", [key_type, value_type], Value::Object(entries)) => {
-            // A key that is no string is JSON inside the string.
-            let key = |key: &str| {
-                pack(schema, key_type, &key.into())
-                    .or_else(|error| pack(schema, key_type, &key.parse().or(Err(error))?))
-            };
-            let entry = |(name, value): (&String, _)| {
-                Ok((key(name)?, pack(schema, value_type, value).with_context(|| name.clone())?))
-            };
-            Packed::Map(entries.iter().map(entry).collect::<Result<_>>()?)
-        }
-        (name, _, Value::Number(number)) => {
-            let number = number.as_i128().filter(|number| fits_integer(name, *number)).with_context(unfit)?;
-            if name.ends_with("128") { Packed::Wide(number) } else { Packed::Json(given.clone()) }
-        }
-        (name, ..) => match (schema.find(name).with_context(unfit)?, given) {
-            (definition @ Definition { role: Role::Struct, .. }, Value::Object(fields)) => {
-                let fields = definition.members.iter().zip(members(schema, definition, fields)?);
-                Packed::Map(fields.filter_map(|(field, value)| Some((text(&field.name), value?))).collect())
-            }
-            (definition @ Definition { role: Role::Enum, .. }, _) => {
-                let only = given.as_object().filter(|object| object.len() == 1).and_then(|object| object.iter().next());
-                let (name, content) =
-                    only.map_or((given.as_str(), &Value::Null), |(name, content)| (Some(name), content));
-                let variant = name
-                    .and_then(|name| definition.member(name))
-                    .with_context(|| format!("{given} is not one of {}", names(definition)))?;
-                let content = pack(schema, &variant.ty, content).with_context(|| variant.name.clone())?;
-                if only.is_some() { Packed::Map(vec![(text(&variant.name), content)]) } else { text(&variant.name) }
-            }
-            _ => bail!(unfit()),
-        },
-    })
-}
-
-/// Returns true if `name` is an integer type, such as `u8`, that holds `number`.
-fn fits_integer(name: &str, number: i128) -> bool {
-    match name.split_at_checked(1).map(|(sign, bits)| (sign, bits.parse::<u32>())) {
-        Some(("u", Ok(bits))) => number >> bits.min(127) == 0,
-        Some(("i", Ok(bits @ 1..=128))) => matches!(number >> (bits - 1), 0 | -1),
-        _ => false,
+fn float(given: &Packed) -> Option<f64> {
+    match given {
+        Packed::Text(text) => NOT_FINITE.iter().find(|(name, _)| name == text).map(|(_, number)| *number),
+        other => other.to_string().parse().ok(),
     }
 }
 
-/// Converts a value to JSON. Its type tells bytes from strings, which Consul's dialect does not.
-pub(super) fn unpack(schema: &Schema, ty: Option<&Type>, value: Packed) -> Value {
-    let (name, parts) = ty.map_or(("any", &[][..]), |ty| (&ty.name, &ty.parts));
-    let wide = |number: i128| serde_json::to_value(number).unwrap_or_else(|_| number.to_string().into());
-    match (name, value) {
-        ("option", value) => unpack(schema, parts.first(), value),
-        ("bytes", Packed::Json(Value::String(text))) => Base64(text.as_bytes()).to_string().into(),
-        (_, Packed::Bytes(bytes)) => match (name, <[u8; 16]>::try_from(&bytes[..])) {
-            ("u128", Ok(bytes @ [0x80..=0xff, ..])) => u128::from_be_bytes(bytes).to_string().into(),
-            ("u128" | "i128", Ok(bytes)) => wide(i128::from_be_bytes(bytes)),
-            _ => Base64(&bytes).to_string().into(),
-        },
-        (_, Packed::Json(value)) => value,
-        (_, Packed::Wide(number)) => wide(number),
-        (_, Packed::List(values)) => {
-            let mut types = parts.iter().cycle();
-            values.into_iter().map(|value| unpack(schema, types.next(), value)).collect()
+/// Returns the number in `digits`, if `name` is an integer type, such as `u8`, that holds it.
+fn integer(name: &str, digits: &str) -> Option<Packed> {
+    let (sign, bits) = name.split_at_checked(1)?;
+    match (sign, bits.parse::<u32>().ok()?) {
+        ("u", 128) => digits.parse().ok().map(Packed::WideUint),
+        ("i", 128) => digits.parse().ok().map(Packed::WideInt),
+        ("u", bits @ 1..=64) => digits.parse::<u64>().ok().filter(|it| it >> (bits - 1) <= 1).map(Packed::Uint),
+        ("i", bits @ 1..=64) => {
+            digits.parse::<i64>().ok().filter(|it| matches!(it >> (bits - 1), 0 | -1)).map(Packed::Int)
         }
-        (_, Packed::Map(entries)) => {
-            let definition = schema.find(name);
-            let entry = |(key, value)| {
-                let key = unpack(schema, parts.first(), key);
-                let key = key.as_str().map_or_else(|| key.to_string(), String::from);
-                let member = definition.and_then(|definition| definition.member(&key));
-                (key, unpack(schema, member.map(|member| &member.ty).or(parts.get(1)), value))
-            };
-            entries.into_iter().map(entry).collect()
-        }
+        _ => None,
     }
-}
-
-/// Returns an input of `rpc call`: the arguments, and one request if the method has a stream of them.
-pub(super) fn examples(schema: &Schema, method: &Definition) -> impl Iterator<Item = Value> {
-    let mut examples = Examples { schema, outer: Vec::new(), left: EXAMPLE_TYPES_MAX };
-    [examples.of_definition(method)]
-        .into_iter()
-        .chain(method.type_of(Role::Requests).map(|ty| examples.of(ty)))
-        .flatten()
 }
 
 struct Examples<'s> {
-    schema: &'s Schema,
+    types: Types<'s>,
     outer: Vec<&'s str>,
     left: usize,
 }
 
 impl<'s> Examples<'s> {
+    /// Returns the value that the server has found for a type with a syntax of its own.
+    fn given(&self, example: Option<&str>) -> Option<Packed> {
+        Packed::parse(example.filter(|_| self.types.is_compact)?).ok()
+    }
+
+    fn of_member(&mut self, member: &Member) -> Option<Packed> {
+        self.given(member.example()).or_else(|| self.of(&self.types.type_of(member)))
+    }
+
     /// Returns `None` where a type would contain itself.
-    fn of(&mut self, ty: &Type) -> Option<Value> {
+    fn of(&mut self, ty: &Type) -> Option<Packed> {
         Some(match (ty.name.as_str(), &ty.parts[..]) {
-            ("any" | "unit", _) => Value::Null,
-            ("bool", _) => json!(false),
-            ("string" | "bytes", _) => json!(""),
-            ("char", _) => json!("a"),
-            ("map", _) => json!({}),
-            ("option", [inner]) => self.of(inner).into(),
-            ("list", [element]) => self.of(element).into_iter().collect(),
-            ("tuple", parts) => parts.iter().map(|part| self.of(part)).collect::<Option<_>>()?,
-            (name, _) => self.schema.find(name).map_or(Some(json!(0)), |definition| self.of_definition(definition))?,
+            ("any" | "unit", _) => Packed::Null,
+            ("bool", _) => Packed::Bool(false),
+            ("bytes", _) if !self.types.is_wire_json => Packed::List(Vec::new()),
+            ("string" | "bytes", _) => Packed::text(""),
+            ("char", _) => Packed::text("a"),
+            ("map", _) => Packed::Map(Vec::new()),
+            ("option", [inner]) => self.of(inner).unwrap_or(Packed::Null),
+            ("list", [element]) => Packed::List(self.of(element).into_iter().collect()),
+            ("tuple", parts) => Packed::List(parts.iter().map(|part| self.of(part)).collect::<Option<_>>()?),
+            (name, _) => self.types.schema.find(name).map_or(Some(Packed::Uint(0)), |it| self.of_definition(it))?,
         })
     }
 
-    fn of_definition(&mut self, definition: &'s Definition) -> Option<Value> {
+    fn of_definition(&mut self, definition: &'s Definition) -> Option<Packed> {
         self.left = self.left.checked_sub(1).filter(|_| !self.outer.contains(&&*definition.name))?;
         self.outer.push(&definition.name);
-        let example = match definition.role {
-            Role::Enum => named(definition).find_map(|Member { name, ty, .. }| {
-                Some(if ty.name == "unit" { json!(name) } else { json!({ name: self.of(ty)? }) })
+        let given = self.given(definition.example());
+        let mut entry = |member: &Member| Some((Packed::text(&member.name), self.of_member(member)?));
+        let example = given.or_else(|| match definition.role {
+            Role::Enum => named(definition).find_map(|variant| match variant.has_content() {
+                true => Some(Packed::Map(vec![entry(variant)?])),
+                false => Some(Packed::text(&variant.name)),
             }),
-            _ => named(definition).map(|member| Some((&member.name, self.of(&member.ty)?))).collect(),
-        };
+            _ => named(definition).map(entry).collect::<Option<_>>().map(Packed::Map),
+        });
         self.outer.pop();
         example
-    }
-}
-
-impl Serialize for Packed {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Self::Json(value) => value.serialize(serializer),
-            Self::Bytes(bytes) => serializer.serialize_bytes(bytes),
-            Self::List(values) => serializer.collect_seq(values),
-            Self::Map(entries) => serializer.collect_map(entries.iter().map(|(key, value)| (key, value))),
-            Self::Wide(number) => serializer.serialize_i128(*number),
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for Packed {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(PackedVisitor)
-    }
-}
-
-struct PackedVisitor;
-
-macro_rules! scalars {
-    ($($visit:ident($type:ty) => $variant:ident,)*) => {$(
-        fn $visit<E>(self, value: $type) -> Result<Packed, E> {
-            Ok(Packed::$variant(value.into()))
-        }
-    )*};
-}
-
-impl<'de> Visitor<'de> for PackedVisitor {
-    type Value = Packed;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value other than an extension")
-    }
-
-    scalars! {
-        visit_bool(bool) => Json,
-        visit_i64(i64) => Json,
-        visit_u64(u64) => Json,
-        visit_f64(f64) => Json,
-        visit_str(&str) => Json,
-        visit_bytes(&[u8]) => Bytes,
-    }
-
-    fn visit_unit<E>(self) -> Result<Packed, E> {
-        Ok(Packed::Json(Value::Null))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Packed, A::Error> {
-        std::iter::from_fn(|| list.next_element().transpose()).collect::<Result<_, _>>().map(Packed::List)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Packed, A::Error> {
-        std::iter::from_fn(|| map.next_entry().transpose()).collect::<Result<_, _>>().map(Packed::Map)
     }
 }
