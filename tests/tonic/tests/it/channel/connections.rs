@@ -2,10 +2,14 @@
 use std::{
     future::{pending, ready},
     io,
+    pin::pin,
+    sync::Arc,
+    task::{Context, Poll, Wake},
+    thread::Thread,
     time::Duration,
 };
 
-use futures_util::{FutureExt, future::try_join_all};
+use futures_util::{FutureExt, StreamExt, future::try_join_all};
 use proconsul_rpc::{Client, GrpcClientSettings};
 use tokio::{
     runtime::Builder,
@@ -77,7 +81,7 @@ async fn a_silent_connection_that_recovers_takes_the_calls_that_wait_for_its_suc
     say(channel.clone(), "").await.unwrap();
     peer.pause(true);
     let late = sleep(8 * SECOND).then(|()| say(channel.clone(), ""));
-    let recovery = sleep(10 * SECOND).map(|()| Ok(peer.pause(false)));
+    let recovery = sleep(10 * SECOND).map(|()| peer.pause(false)).map(Ok);
     let calls = async { tokio::try_join!(say(channel.clone(), ""), late, recovery) };
     timeout(11 * SECOND, calls).await.unwrap().unwrap();
 }
@@ -122,5 +126,55 @@ fn a_client_whose_runtime_has_rested_does_not_write_to_a_closed_connection() {
         drop(serving);
         // This is the rest, and no wait for an event.
         std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// The first call comes from a thread without a runtime, or from a runtime that then rests.
+#[tokio::test]
+async fn a_channel_is_called_from_any_thread_and_its_connection_stays_with_its_own_runtime() {
+    for has_runtime in [false, true] {
+        let tcp = TcpIncoming::bind(ANY_PORT.parse().unwrap()).unwrap();
+        let channel = channel(Client::builder().servers([tcp.local_addr().unwrap()])).await;
+        tokio::spawn(transport::Server::builder().add_service(echo()).serve_with_incoming(tcp));
+        let mut client = EchoClient::new(channel.clone());
+        let (done, is_done) = tokio::sync::oneshot::channel::<()>();
+        let thread = std::thread::spawn(move || {
+            let _done = done;
+            let mut request =
+                tonic::Request::new(futures_util::stream::repeat(Text { text: "x".repeat(50_000) }).take(3));
+            request.set_timeout(HOUR);
+            let call = async { count(client.chat(request).await?.into_inner()).await };
+            let runtime = has_runtime.then(|| Builder::new_current_thread().enable_all().build().unwrap());
+            let counted = match &runtime {
+                Some(runtime) => runtime.block_on(call),
+                None => block_on(call),
+            };
+            (counted, runtime)
+        });
+        is_done.await.unwrap_err();
+        let (counted, resting) = thread.join().unwrap();
+        assert_eq!(counted.unwrap(), 3);
+        timeout(60 * SECOND, say(channel, "")).await.unwrap().unwrap();
+        resting.into_iter().for_each(tokio::runtime::Runtime::shutdown_background);
+    }
+}
+
+/// Runs a future on this thread, without a runtime.
+fn block_on<F: Future>(future: F) -> F::Output {
+    struct Unpark(Thread);
+
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+
+    let waker = Arc::new(Unpark(std::thread::current())).into();
+    let mut future = pin!(future);
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => std::thread::park(),
+        }
     }
 }
