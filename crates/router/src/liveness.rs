@@ -110,7 +110,6 @@ impl Liveness {
     }
 
     /// Returns true while the connection has passed nothing for so long that new calls need another one. Its own calls go on.
-    #[cfg_attr(not(feature = "grpc"), allow(dead_code))]
     pub(crate) fn needs_successor(&self) -> bool {
         self.is_suspected.load(SeqCst) && self.state.lock().needs_successor
     }

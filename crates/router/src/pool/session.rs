@@ -267,7 +267,10 @@ impl RpcSession {
 
     /// Returns whether the server was given up for its silence.
     pub fn is_frozen(&self) -> bool {
-        self.is_given_up.load(Relaxed) || matches!(self.liveness().standing(), Standing::Silent(_))
+        let liveness = self.liveness();
+        self.is_given_up.load(Relaxed)
+            || liveness.needs_successor()
+            || matches!(liveness.standing(), Standing::Silent(_))
     }
 
     /// Closes the session, and waits until it is closed. Calls in progress fail.
