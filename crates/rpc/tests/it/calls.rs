@@ -171,3 +171,20 @@ async fn the_error_of_a_layer_after_the_handler_never_passes_for_a_refusal() {
     assert_unknown(lab.name().await, "by another server");
     assert_unknown(lab.fail("no".into()).await, "by another server");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_error_of_a_call_that_a_layer_has_forwarded_is_no_refusal() {
+    let leader = Node::new("leader").builder().in_memory().await.unwrap();
+    let to_leader = leader.client().await.unwrap();
+    let forward = move |call: proconsul_rpc::Incoming| {
+        let to_leader = to_leader.clone();
+        async move {
+            let argument = call.argument::<proconsul_msgpack::Value>();
+            to_leader.call::<()>("Lab.Fail", &argument).await.map(|()| call)
+        }
+    };
+    let follower = Node::new("follower").builder().layer(tower::filter::AsyncFilterLayer::new(forward));
+    let follower = follower.in_memory().await.unwrap();
+    let client = follower.client().await.unwrap();
+    assert_unknown(client.call::<()>("Lab.Fail", &"written, and failed").await, "written, and failed");
+}
