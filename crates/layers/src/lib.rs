@@ -48,6 +48,7 @@ mod request_limits; // rate limits of a server
 mod request_memory; // bound on the request bytes of a whole server
 mod slow_calls; // list of the slowest recent calls
 mod stack; // order of the layers
+mod standby; // wakes an idle worker while a handler blocks
 mod trace; // the span of each call
 
 pub use caller_limits::{CALLER_BUCKETS_MAX, CallerLimits, CallerRates, Charge};
@@ -62,4 +63,6 @@ pub use request_limits::{LimitMode, REQUEST_BURST_SECONDS, RequestLimits, Reques
 pub use request_memory::{MemoryCharge, RequestMemory};
 pub use slow_calls::{SLOW_CALLS_CLEANUP_INTERVAL, SLOW_CALLS_MAX, SLOW_CALLS_WINDOW, SlowCall, SlowCalls};
 pub use stack::{Stack, StackLayer, stack};
+#[doc(hidden)]
+pub use standby::Standby;
 pub use trace::{Trace, TraceFuture, TraceLayer};

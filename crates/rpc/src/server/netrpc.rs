@@ -22,7 +22,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use proconsul_layers::{RpcType, Stack, StackLayer, Trace, TraceLayer};
+use proconsul_layers::{RpcType, Stack, StackLayer, Standby, Trace, TraceLayer};
 use proconsul_netrpc::{Answer, Arity, Call, Fault, Form, Park, Parked, Registry, ReplyTo, server::Server};
 use proconsul_trace::Span;
 use proconsul_types::{Listener, MethodRow, Operation, Secret, Stop};
@@ -92,6 +92,7 @@ struct Methods {
     is_serving: Box<dyn Fn(&str) -> bool + Send + Sync>,
     layers: Option<Next<Incoming>>,
     stop: watch::Receiver<Stop>,
+    standby: Standby,
 }
 
 impl NetRpc {
@@ -129,7 +130,7 @@ impl NetRpc {
         Ok(Self {
             server: Server::new((), Arc::new(registry), limits).with_memory(memory::bound(&settings)),
             stack: StackLayer::new(rows.len(), RpcType::NetRpc, Arc::default(), Arc::default()),
-            methods: Arc::new(Methods { handlers, settings, is_serving, layers, stop }),
+            methods: Arc::new(Methods { handlers, settings, is_serving, layers, stop, standby: Standby::default() }),
         })
     }
 
@@ -248,7 +249,11 @@ impl Dispatch {
             let allowance = self.allowance.get_or_insert_with(|| Allowance::new(&methods.settings));
             let stream;
             (stream, request.requests) = StreamCall::admit(allowance, method, call.info.method, context.deadline)?;
-            let opening = stream.start(context.revoked(), methods.respond(request, arguments, context).boxed());
+            let opening = stream.start(
+                &self.methods.standby,
+                context.revoked(),
+                methods.respond(request, arguments, context).boxed(),
+            );
             return Ok(Dispatched::Inline(Box::pin(
                 opening.map(|opened| opened.or_else(|failure| answer(Err(failure)))),
             )));
@@ -256,7 +261,7 @@ impl Dispatch {
         let responding = methods.respond(request, arguments, context).map(answer);
         Ok(match method.is_inline {
             true => Dispatched::Inline(Box::pin(responding)),
-            false => Dispatched::InTask(OwnedTask(tokio::spawn(Span::current().instrument(responding)))),
+            false => Dispatched::InTask(spawn_call(&self.methods.standby, responding)),
         })
     }
 }
@@ -316,6 +321,12 @@ impl Methods {
             result => result,
         }
     }
+}
+
+/// Starts the task of a call.
+#[inline]
+fn spawn_call<T: Send + 'static>(standby: &Standby, call: impl Future<Output = T> + Send + 'static) -> OwnedTask<T> {
+    OwnedTask(tokio::spawn(standby.around(Span::current().instrument(call))))
 }
 
 /// Returns the refusal of a caller whose version of the method has other streams.

@@ -140,19 +140,27 @@ async fn a_panic_in_the_drop_of_a_cancelled_handler_spares_other_calls() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+/// The server has a runtime of its own, so that no activity of the client wakes its workers.
+#[tokio::test]
 async fn a_handler_that_blocks_holds_up_no_other_call() {
-    beside_a_waiting_call(false, async |worker, work| {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let worker = Arc::new(Worker::default());
+    let binding = Server::builder().service(WorkServer::new(Arc::clone(&worker))).bind(ANY_PORT);
+    let server = runtime.spawn(binding).await.unwrap().unwrap();
+    let work = WorkClient::new(&Client::connect(server.address()).await.unwrap());
+    // Whether the other worker is awake depends on timing.
+    for _ in 0..20 {
         let (release, gate) = mpsc::channel();
         *worker.gate.lock() = Some(gate);
         let beside = async {
-            worker.until_running(2).await;
-            work.with_options(CallOptions::new().timeout(MINUTE / 2)).nothing().await.unwrap();
+            worker.until_running(1).await;
+            let result = work.with_options(CallOptions::new().timeout(MINUTE / 3)).nothing().await;
             release.send(()).unwrap();
+            result
         };
-        tokio::join!(work.block(), beside).0.unwrap();
-    })
-    .await;
+        tokio::try_join!(work.block(), beside).unwrap();
+    }
+    runtime.shutdown_background();
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,9 +13,8 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream};
-use proconsul_layers::RequestMemory;
+use proconsul_layers::{RequestMemory, Standby};
 use proconsul_netrpc::{Answer, Fault, Park, Parked, ReplyTo, server::Duplex};
-use proconsul_trace::Span;
 use proconsul_types::{MethodRow, Rejected};
 use tokio::{
     io::AsyncWriteExt,
@@ -24,7 +23,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::Settings;
+use super::{Settings, spawn_call};
 use crate::{
     Denied, Message, Method, Result, Streaming,
     codec::{Codec, Limit},
@@ -206,14 +205,15 @@ impl StreamCall {
     }
 
     /// Starts the call's task, and waits until the stream is to open. `revoked` is ready when the caller loses its permission.
-    pub(super) fn start(
+    pub(super) fn start<R: Future<Output = Denied> + Send + Unpin + 'static>(
         self,
-        revoked: impl Future<Output = Denied> + Send + Unpin + 'static,
+        standby: &Standby,
+        revoked: R,
         running: Running,
-    ) -> impl Future<Output = Result<Answer, Failure>> {
+    ) -> impl Future<Output = Result<Answer, Failure>> + use<R> {
         let Self { writing, duplex, place } = self;
         let (opens, opening) = oneshot::channel();
-        let mut task = OwnedTask(tokio::spawn(Span::current().instrument(writing.run(revoked, running, opens))));
+        let mut task = spawn_call(standby, writing.run(revoked, running, opens));
         async move {
             if opening.await.is_ok() {
                 return Ok(Answer::Later(Box::new(OpenStream { duplex, _task: task, _place: place })));
