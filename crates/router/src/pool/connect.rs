@@ -107,6 +107,6 @@ impl RequestExtras {
     /// Returns the body of the response that `cause` stands for.
     pub fn body_of(&self, cause: &Cause) -> Option<Bytes> {
         let Responded { error, body, .. } = self.failed.lock().take()?;
-        matches!(cause, Cause::Answered(text) if error.to_string() == text.as_str()).then_some(body)
+        matches!(cause, Cause::Answered(text) if error.to_str_lossy() == text.as_str()).then_some(body)
     }
 }
