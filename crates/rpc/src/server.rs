@@ -27,7 +27,6 @@ pub(crate) use self::{caller::Caller, listener::unix_path, port::Port};
 use crate::{BuildError, Client};
 
 /// Time for which a stop waits until cancelled handlers have been dropped. One that blocks cannot be cancelled.
-#[cfg(feature = "grpc")]
 const CANCELLATION_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A running server. Dropping it closes its listeners and connections at once; [`stop`](Self::stop) lets calls finish first.
@@ -89,8 +88,12 @@ impl Server {
             self.port.stop(Stop::Now);
             self.port.ended().await;
         }
-        #[cfg(feature = "grpc")]
-        let _still_blocked = tokio::time::timeout(CANCELLATION_TIME_MAX, self.port.grpc.tasks.closed()).await;
+        let handlers_dropped = async {
+            self.port.netrpc.calls_ended().await;
+            #[cfg(feature = "grpc")]
+            self.port.grpc.tasks.closed().await;
+        };
+        let _still_blocked = tokio::time::timeout(CANCELLATION_TIME_MAX, handlers_dropped).await;
     }
 }
 

@@ -243,10 +243,11 @@ where
         self.make_room_for_held_reads(now);
         self.settle_memory(now, cx);
         self.pump_paced();
-        if self.go_away == GoAway::Acknowledged && !self.closing && self.is_drained() {
-            self.go_away.finish(&mut self.session);
-        }
         self.flush(now, cx)?;
+        if self.go_away == GoAway::Acknowledged && !self.closing && self.unsent.len() == 0 && self.is_drained() {
+            self.go_away.finish(&mut self.session);
+            self.flush(now, cx)?;
+        }
         if self.is_closing() && self.unsent.len() == 0 {
             // Pending calls are dropped: their responses could not be sent any more.
             self.turn.calls = Calls::default();

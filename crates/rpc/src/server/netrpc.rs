@@ -10,6 +10,7 @@
 mod memory; // charges calls to the server's bound on memory
 mod request; // a request on its way through the layers
 mod streams; // calls with streams
+mod tasks; // the tasks of calls
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +23,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use proconsul_layers::{RpcType, Stack, StackLayer, Standby, Trace, TraceLayer};
+use proconsul_layers::{RpcType, Stack, StackLayer, Trace, TraceLayer};
 use proconsul_netrpc::{Answer, Arity, Call, Fault, Form, Park, Parked, Registry, ReplyTo, server::Server};
 use proconsul_trace::Span;
 use proconsul_types::{Listener, MethodRow, Operation, Secret, Stop};
@@ -34,6 +35,7 @@ pub use self::streams::Requests;
 use self::{
     memory::{AllowanceWhenFull, CallCharge},
     streams::{Allowance, StreamCall},
+    tasks::CallTasks,
 };
 use crate::{
     BuildError, Context, Incoming, Limits, MESSAGE_BYTES_MAX, Method, Next, Schema,
@@ -92,7 +94,7 @@ struct Methods {
     is_serving: Box<dyn Fn(&str) -> bool + Send + Sync>,
     layers: Option<Next<Incoming>>,
     stop: watch::Receiver<Stop>,
-    standby: Standby,
+    tasks: CallTasks,
 }
 
 impl NetRpc {
@@ -130,8 +132,13 @@ impl NetRpc {
         Ok(Self {
             server: Server::new((), Arc::new(registry), limits).with_memory(memory::bound(&settings)),
             stack: StackLayer::new(rows.len(), RpcType::NetRpc, Arc::default(), Arc::default()),
-            methods: Arc::new(Methods { handlers, settings, is_serving, layers, stop, standby: Standby::default() }),
+            methods: Arc::new(Methods { handlers, settings, is_serving, layers, stop, tasks: CallTasks::default() }),
         })
+    }
+
+    /// Waits until the tasks of all calls have dropped their handlers.
+    pub(super) async fn calls_ended(&self) {
+        self.methods.tasks.ended().await;
     }
 
     /// Returns the server for the connection of `caller`.
@@ -250,7 +257,7 @@ impl Dispatch {
             let stream;
             (stream, request.requests) = StreamCall::admit(allowance, method, call.info.method, context.deadline)?;
             let opening = stream.start(
-                &self.methods.standby,
+                &self.methods.tasks,
                 context.revoked(),
                 methods.respond(request, arguments, context).boxed(),
             );
@@ -261,7 +268,7 @@ impl Dispatch {
         let responding = methods.respond(request, arguments, context).map(answer);
         Ok(match method.is_inline {
             true => Dispatched::Inline(Box::pin(responding)),
-            false => Dispatched::InTask(spawn_call(&self.methods.standby, responding)),
+            false => Dispatched::InTask(self.methods.tasks.spawn(responding)),
         })
     }
 }
@@ -321,12 +328,6 @@ impl Methods {
             result => result,
         }
     }
-}
-
-/// Starts the task of a call.
-#[inline]
-fn spawn_call<T: Send + 'static>(standby: &Standby, call: impl Future<Output = T> + Send + 'static) -> OwnedTask<T> {
-    OwnedTask(tokio::spawn(standby.around(Span::current().instrument(call))))
 }
 
 /// Returns the refusal of a caller whose version of the method has other streams.

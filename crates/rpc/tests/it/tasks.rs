@@ -175,3 +175,18 @@ async fn only_inline_calls_share_a_task() {
     }
     assert!(tasks[0] == tasks[1] && tasks[1] != tasks[2] && tasks[2] != tasks[3], "{tasks:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_returns_when_its_cancelled_handlers_are_dropped() {
+    for _ in 0..20 {
+        let worker = Arc::new(Worker::default());
+        let server = Server::builder().service(WorkServer::new(Arc::clone(&worker))).in_memory().await.unwrap();
+        let work = WorkClient::new(&server.client().await.unwrap());
+        let stopping = async {
+            worker.until_running(1).await;
+            server.stop(Duration::ZERO).await;
+            assert_eq!(*worker.running.borrow(), 0);
+        };
+        tokio::join!(work.count(), stopping).0.unwrap_err();
+    }
+}

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream};
-use proconsul_layers::{RequestMemory, Standby};
+use proconsul_layers::RequestMemory;
 use proconsul_netrpc::{Answer, Fault, Park, Parked, ReplyTo, server::Duplex};
 use proconsul_types::{MethodRow, Rejected};
 use tokio::{
@@ -23,7 +23,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{Settings, spawn_call};
+use super::{CallTasks, Settings};
 use crate::{
     Denied, Message, Method, Result, Streaming,
     codec::{Codec, Limit},
@@ -207,13 +207,13 @@ impl StreamCall {
     /// Starts the call's task, and waits until the stream is to open. `revoked` is ready when the caller loses its permission.
     pub(super) fn start<R: Future<Output = Denied> + Send + Unpin + 'static>(
         self,
-        standby: &Standby,
+        tasks: &CallTasks,
         revoked: R,
         running: Running,
     ) -> impl Future<Output = Result<Answer, Failure>> + use<R> {
         let Self { writing, duplex, place } = self;
         let (opens, opening) = oneshot::channel();
-        let mut task = spawn_call(standby, writing.run(revoked, running, opens));
+        let mut task = tasks.spawn(writing.run(revoked, running, opens));
         async move {
             if opening.await.is_ok() {
                 return Ok(Answer::Later(Box::new(OpenStream { duplex, _task: task, _place: place })));
@@ -270,6 +270,15 @@ struct Writer {
     is_within_frame: bool,
     /// The frame that ends the replies is written.
     has_ended: bool,
+}
+
+/// A handler may panic while it is dropped at its deadline or after a denial. Its client must not wait for more frames.
+impl Drop for Writer {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.duplex.cut();
+        }
+    }
 }
 
 impl Writer {
