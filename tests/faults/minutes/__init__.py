@@ -24,7 +24,7 @@ _STAGGER_SECONDS = 6
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seeds", type=numbers, default=range(1, 101), help="as in 7,20-29 (default: 1-100)")
     parser.add_argument("--faults", type=numbers, help="shorten each history to the faults with these numbers")
-    parser.add_argument("--jobs", type=positive, default=10, help="seeds at a time (default: 10)")
+    parser.add_argument("--jobs", type=positive, default=8, help="seeds at a time (default: 8)")
 
 
 def numbers(text: str) -> list[int]:
@@ -41,6 +41,10 @@ class _Comparison:
     consuls: list[judge.Run] = field(default_factory=list)
     faults: list[str] = field(default_factory=list)
 
+    @property
+    def is_starved(self) -> bool:
+        return any(run["starved"] > judge.STARVED_SHARE for run in self.ours + self.consuls)
+
 
 def main(options: Options) -> int:
     if not (consul := options.consul):
@@ -53,11 +57,16 @@ def main(options: Options) -> int:
         lambda history: _compare(history, options.binary, consul), histories, options.jobs, _STAGGER_SECONDS
     ):
         comparisons.append(comparison)
-        lines = [f"seed {history.seed}: {history}", *comparison.faults]
+        lines = [f"seed {history.seed}{' (starved)' * comparison.is_starved}: {history}", *comparison.faults]
         if not comparison.faults:
             dismissed = judge.sightings(comparison.ours[:1], comparison.consuls[:1])
             lines += [f"not repeated: {line}" for line in judge.summary({k: v[0] for k, v in dismissed.items()})]
         checks.check(not comparison.faults, "\n       ".join(lines))
+    starved = sum(comparison.is_starved for comparison in comparisons)
+    checks.check(
+        starved <= len(comparisons) // 10,
+        f"{starved} of {len(comparisons)} seeds were starved of CPU time; beyond a tenth, lower --jobs",
+    )
     measured = [comparison for comparison in comparisons if comparison.ours]
     print(f"In the first round of {len(measured)} seeds:")
     print(_totals("proconsul", [comparison.ours[0] for comparison in measured]))

@@ -9,6 +9,8 @@ from collections.abc import Iterator, Sequence
 from typing import TypedDict
 
 SIGHTINGS, ROUNDS_MAX = 3, 4
+STARVED_SHARE = 0.25
+"""Beyond it, both programs fail calls for want of a core, and the failures of Consul would excuse any of ours."""
 FACTOR = 2
 DIALS_MIN = 6
 """Consul counts as having made this many dials: one for each agent and server. It often makes none at all."""
@@ -29,6 +31,8 @@ class Run(TypedDict):
     """The evidence for each kind of anomaly."""
     load: dict[str, Load]
     """During the whole history, and during each fault."""
+    starved: float
+    """The largest share of the history's time for which a thread of a node has waited for a core."""
 
 
 def differences(run: Run, references: Sequence[Run]) -> Iterator[tuple[str, str]]:

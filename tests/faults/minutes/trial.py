@@ -10,6 +10,7 @@ from pathlib import Path
 from faults.lab import CALL_ERRORS
 from faults.lab.bed import dialled_by
 from faults.lab.checks import Failure
+from faults.lab.processes import core_waits
 from faults.lab.trials import be_trial
 from faults.minutes.callers import Beacon, Journal, Keyring, Locks, View, Writer
 from faults.minutes.deployment import SERVICE, Deployment
@@ -51,7 +52,7 @@ def run(binary: Path, history: History) -> Run:
         check_views,
     ]
     pool = ThreadPoolExecutor(len(scheduled) + len(watches))
-    journal.origin = time.monotonic()
+    journal.origin, waits = time.monotonic(), _core_waits(deployment)
     endless = [pool.submit(view.watch) for view in watches]
     tasks: list[Future[None]] = [pool.submit(task) for task in scheduled]
     wait(tasks, history.seconds + _GRACE_SECONDS)
@@ -60,6 +61,7 @@ def run(binary: Path, history: History) -> Run:
             task.result()
 
     outcomes = journal.outcomes()
+    starved = max(seconds - waits.get(thread, 0) for thread, seconds in _core_waits(deployment).items()) / journal.now()
     load = {"the history": _load(deployment, journal, 0, history.seconds)}
     load |= {f"fault #{fault.number}": _load(deployment, journal, fault.start, fault.end) for fault in history.faults}
     if not load["the history"]["attempts"]:
@@ -71,7 +73,13 @@ def run(binary: Path, history: History) -> Run:
             writer.audit()
         locks.audit()
         keyring.audit(near.leader())
-    return {"calls": outcomes, "anomalies": dict(journal.anomalies), "load": load}
+    return {"calls": outcomes, "anomalies": dict(journal.anomalies), "load": load, "starved": starved}
+
+
+def _core_waits(deployment: Deployment) -> dict[Path, float]:
+    return {
+        thread: seconds for node in deployment.bed.nodes for thread, seconds in core_waits(node.process.pid).items()
+    }
 
 
 def _apply(deployment: Deployment, journal: Journal, fault: Fault) -> None:

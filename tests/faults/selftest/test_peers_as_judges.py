@@ -17,6 +17,7 @@ def run(calls: dict[str, str] | None = None, anomaly: str = "", load: tuple[int,
         "calls": calls or {},
         "anomalies": {anomaly: "seen"} if anomaly else {},
         "load": {"the history": {"calls": load[0], "dials": load[1], "attempts": load[2]}},
+        "starved": 0,
     }
 
 
