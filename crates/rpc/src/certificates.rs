@@ -1,7 +1,7 @@
 //! Certificates for TLS: from files, from memory, from a rustls configuration, or from a CA for tests.
 mod loaded; // the rustls configurations of a running server or client
 
-use std::{panic::AssertUnwindSafe, path::PathBuf, sync::Arc};
+use std::{fmt, net::SocketAddr, panic::AssertUnwindSafe, path::PathBuf, sync::Arc};
 
 use proconsul_tls::{
     Automatic, Policy, Tls,
@@ -53,6 +53,17 @@ enum Source {
     SystemRoots,
     RustlsServer(Arc<AssertUnwindSafe<ServerConfig>>),
     RustlsClient(Arc<AssertUnwindSafe<ClientConfig>>),
+    RustlsClientPerServer(ConfigPerServer),
+}
+
+/// Returns a client's configuration for the server at an address.
+#[derive(Clone)]
+struct ConfigPerServer(Arc<AssertUnwindSafe<Box<dyn Fn(SocketAddr) -> ClientConfig + Send + Sync>>>);
+
+impl fmt::Debug for ConfigPerServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ConfigPerServer")
+    }
 }
 
 /// The name that a client requires in a server's certificate.
@@ -117,6 +128,19 @@ impl Certificates {
     /// [`domain_name`](Self::domain_name).
     pub fn rustls_client(config: impl Into<Arc<ClientConfig>>) -> Self {
         Self::new(Source::RustlsClient(Arc::new(AssertUnwindSafe(Arc::unwrap_or_clone(config.into())))))
+    }
+
+    /// As [`rustls_client`](Self::rustls_client), for servers with different identities. `config_for` is called before each handshake,
+    /// with the server's address.
+    ///
+    /// ```
+    /// # use proconsul_rpc::{Certificates, rustls::ClientConfig};
+    /// fn by_port(stable: ClientConfig, canary: ClientConfig) -> Certificates {
+    ///     Certificates::rustls_client_per_server(move |server| if server.port() == 7001 { &canary } else { &stable }.clone())
+    /// }
+    /// ```
+    pub fn rustls_client_per_server(config_for: impl Fn(SocketAddr) -> ClientConfig + Send + Sync + 'static) -> Self {
+        Self::new(Source::RustlsClientPerServer(ConfigPerServer(Arc::new(AssertUnwindSafe(Box::new(config_for))))))
     }
 
     fn new(source: Source) -> Self {

@@ -86,7 +86,6 @@ pub use proconsul_tls::PeerCertificate;
 pub use proconsul_trace as trace;
 pub use proconsul_yamux::Config as YamuxConfig;
 pub use schema::{Schema, SchemaError, ServiceClient};
-#[doc(hidden)]
 pub use server::guard;
 pub use server::{Incoming, Listener, OwnConnection, Server, ServerBuilder};
 pub use stream::{ItemSender, Streaming};

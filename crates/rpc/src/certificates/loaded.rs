@@ -1,11 +1,11 @@
 //! The rustls configurations of a running server or client.
-use std::{io, sync::Arc};
+use std::{io, net::SocketAddr, panic::AssertUnwindSafe, sync::Arc};
 
 use proconsul_mux::H2;
 use proconsul_tls::{Dial, Incoming, Outgoing, Policy, Settings, Tls};
-use tokio_rustls::rustls::{ClientConfig, ServerConfig, pki_types::ServerName};
+use tokio_rustls::rustls::{ServerConfig, pki_types::ServerName};
 
-use super::{Certificates, RequiredName, Source};
+use super::{Certificates, ConfigPerServer, RequiredName, Source};
 use crate::{BoxError, BuildError};
 
 const DEFAULT_DATACENTER: &str = "dc1";
@@ -30,7 +30,7 @@ pub(crate) struct ServerTls {
 
 /// The TLS of a client's connections.
 pub(crate) struct ClientTls {
-    configs: Configs<ClientConfig>,
+    configs: Configs<ConfigPerServer>,
     server_name: RequiredName,
 }
 
@@ -71,7 +71,11 @@ impl Certificates {
             }
         }
         let configs = match &self.source {
-            Source::RustlsClient(config) => self.fixed(&config.0)?,
+            Source::RustlsClient(config) => {
+                let config = Arc::clone(config);
+                self.fixed(&ConfigPerServer(Arc::new(AssertUnwindSafe(Box::new(move |_| config.0.clone())))))?
+            }
+            Source::RustlsClientPerServer(configs) => self.fixed(configs)?,
             Source::GivenCas | Source::SystemRoots => {
                 let internal_rpc = Policy { verify_server_hostname: true, ..self.policy() };
                 self.read(Settings { internal_rpc, ..Settings::default() })?
@@ -143,8 +147,8 @@ impl ClientTls {
         self.configs.reloadable()
     }
 
-    /// Returns the configuration and the name for a handshake with `host` that offers the names `alpn`.
-    pub(crate) fn dial(&self, host: &str, is_url: bool, alpn: &[&str]) -> io::Result<Dial> {
+    /// Returns the configuration and the name for a handshake with `host` at `address` that offers the names `alpn`.
+    pub(crate) fn dial(&self, host: &str, address: SocketAddr, is_url: bool, alpn: &[&str]) -> io::Result<Dial> {
         let name = parse_name(match &self.server_name {
             RequiredName::Default if !is_url => DEFAULT_SERVER_NAME,
             RequiredName::Default | RequiredName::Host => host,
@@ -155,7 +159,7 @@ impl ClientTls {
                 let dial = tls.outgoing(Outgoing::TypeByte { dc: DEFAULT_DATACENTER }).map_err(io::Error::other)?;
                 Arc::unwrap_or_clone(dial.ok_or_else(|| io::Error::other("there is no CA"))?.config)
             }
-            Configs::Fixed(config) => ClientConfig::clone(config),
+            Configs::Fixed(configs) => (configs.0.0)(address),
         };
         config.alpn_protocols = encode_alpn(alpn);
         Ok(Dial { config: Arc::new(config), name })

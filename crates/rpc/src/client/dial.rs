@@ -91,7 +91,7 @@ impl Dialler {
             // Consul's server port knows gRPC only by a name of its own.
             let consuls_name = row_of(route).and_then(|row| row.alpn).filter(|_| target.scheme == Scheme::None);
             let alpn: Vec<_> = [H2].into_iter().chain(consuls_name).filter(|_| is_grpc).collect();
-            let dial = tls.dial(target.host(), target.scheme == Scheme::Https, &alpn)?;
+            let dial = tls.dial(target.host(), to.address, target.scheme == Scheme::Https, &alpn)?;
             io.write_all(tls_byte().filter(|_| !is_grpc).as_slice()).await?;
             io = Box::new(InWords(connect_tls(dial, io).await?));
         }
@@ -126,7 +126,7 @@ impl Dialler {
         };
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
-            let via = Via::TypeByte(tls.dial(target.host(), target.scheme == Scheme::Https, &[])?);
+            let via = Via::TypeByte(tls.dial(target.host(), to.address, target.scheme == Scheme::Https, &[])?);
             return Ok(Box::new(InWords(
                 dial_from(self.source, &address, route, &via, self.timeout).await.map_err(failed)?,
             )));

@@ -1,7 +1,44 @@
 //! A permission check in front of every way into a server, which also ends the calls that lose their permission.
 //!
 //! Layers cannot do this: plain HTTP, health and the user's own protocols do not pass them, and they see a stream only when it opens.
-//! Only `Status.Ping` is exempt, as the pings of yamux and HTTP/2 are.
+//! Only `Status.Ping` is exempt, as the pings of yamux and HTTP/2 are. `proconsul-mesh` enforces intentions with a guard.
+//!
+//! `ServerBuilder::guard` installs a [`Guard`], and needs the features `grpc` and `tls`. A guarded server denies every connection without
+//! a client certificate, upgrades no HTTP/1 connection, and removes the header `x-forwarded-client-cert`, in which a caller could claim
+//! another identity.
+//!
+//! ```
+//! use proconsul_rpc::{Denied, guard::{CallHead, Guard}};
+//! use tokio::sync::watch;
+//!
+//! /// Admits one pinned certificate, until it is revoked.
+//! struct Pinned {
+//!     certificate: Vec<u8>,
+//!     is_revoked: std::sync::atomic::AtomicBool,
+//!     changes: watch::Sender<()>,
+//! }
+//!
+//! impl Pinned {
+//!     fn revoke(&self) {
+//!         self.is_revoked.store(true, std::sync::atomic::Ordering::SeqCst);
+//!         self.changes.send_replace(()); // Open streams are checked again, and end.
+//!     }
+//! }
+//!
+//! impl Guard for Pinned {
+//!     fn identify(&self, certificate: &[u8]) -> Option<String> {
+//!         (certificate == self.certificate).then(|| "shop".to_owned())
+//!     }
+//!
+//!     fn check(&self, _service: &str, _call: Option<&dyn CallHead>) -> Result<(), Denied> {
+//!         if self.is_revoked.load(std::sync::atomic::Ordering::SeqCst) { Err(Denied::new("revoked")) } else { Ok(()) }
+//!     }
+//!
+//!     fn changes(&self) -> watch::Receiver<()> {
+//!         self.changes.subscribe()
+//!     }
+//! }
+//! ```
 #[cfg(feature = "grpc")]
 mod http; // gRPC and plain HTTP
 
@@ -15,12 +52,17 @@ use tokio::sync::watch;
 pub(super) use self::http::guarded_if;
 use crate::{Context, Denied};
 
-/// Decides which service may make which call.
+/// Decides which service may make which call. Its methods run in the tasks of connections, so they must not block.
 pub trait Guard: Send + Sync {
-    /// Returns the service that owns a certificate, given as DER, which the handshake has verified.
+    /// Returns the service that owns a certificate, given as DER, which the handshake has verified. It is called once for each
+    /// connection, and `None` denies all its calls.
     fn identify(&self, certificate: &[u8]) -> Option<String>;
 
-    /// Decides on one call of `service` or, without a call, on all that it may send on a connection.
+    /// Decides on one call of `service` or, without a call, on all that it may send on a connection of a protocol of your own. It is
+    /// called before the layers, and again for each open call after a [change](Self::changes).
+    ///
+    /// # Errors
+    /// [`Denied`]: the caller gets its text, with `NotRun`, `PERMISSION_DENIED` or status 403.
     fn check(&self, service: &str, call: Option<&dyn CallHead>) -> Result<(), Denied>;
 
     /// Returns a receiver that is notified after every later change of the decisions.
@@ -77,12 +119,12 @@ impl ConnectionGuard {
 }
 
 fn unidentified() -> Denied {
-    Denied::new("the connection has no certificate of a service in the mesh")
+    Denied::new("the connection has no certificate of a known service")
 }
 
 impl Context {
     /// Returns the name of the calling service, from its verified certificate. It is always known on a server that `proconsul-mesh` has
-    /// registered with a mesh identity, and on no other.
+    /// registered with a mesh identity. With another [`Guard`], it is the result of [`Guard::identify`], and without a guard it is `None`.
     ///
     /// ```
     /// fn greeting(context: &proconsul_rpc::Context) -> String {

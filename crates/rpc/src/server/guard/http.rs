@@ -39,6 +39,8 @@ impl Handler for GuardedHandler {
         };
         // An upgraded connection would be out of the guard's reach.
         request.extensions_mut().remove::<hyper::upgrade::OnUpgrade>();
+        // Handlers that were written for a sidecar trust this header, because a sidecar removes what the caller has put into it.
+        request.headers_mut().remove("x-forwarded-client-cert");
         let mut responding = self.0.call_when_ready(request.map(|body| permit.guard_body(body, false)));
         Box::pin(poll_fn(move |cx| {
             Poll::Ready(Ok(match ready!(permit.poll(cx, |cx| responding.poll_unpin(cx))) {
