@@ -1,7 +1,9 @@
 //! The local agent's HTTP API.
+mod pool; // the connections and watches that all users of an agent share
 mod request; // one request, and the meaning of its errors
+mod retries; // pauses after failures, and first reads
 mod settings; // the `CONSUL_*` variables
-mod watch; // blocking queries, and pauses after failures
+mod watch; // blocking queries
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -10,7 +12,8 @@ use proconsul_rpc::ServerBuilder;
 use self::settings::Settings;
 pub(crate) use self::{
     request::{Reply, Request, Session, check_name, or_default},
-    watch::{Retries, Watch},
+    retries::Retries,
+    watch::Watch,
 };
 use crate::{Error, Lookup, Mesh, Registration};
 
@@ -28,7 +31,10 @@ use crate::{Error, Lookup, Mesh, Registration};
 pub struct Agent(Arc<Settings>);
 
 impl Agent {
-    /// Reads the settings from the environment, as Consul's commands do. It reads the files once, and does not connect yet.
+    /// Reads the settings from the environment, as Consul's commands do. It does not connect yet.
+    ///
+    /// The token file is read again for each request, and the TLS files for each connection. Agents with equal settings share their
+    /// connections and watches.
     ///
     /// | variable | meaning |
     /// |---|---|
@@ -43,7 +49,7 @@ impl Agent {
     /// [`Error::Setting`]: a value or a file cannot be used, or a namespace or a partition of Consul Enterprise is set.
     pub fn from_env() -> Result<Self, Error> {
         let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
-        Ok(Self(Arc::new(Settings::read(variable)?)))
+        Ok(Self(Settings::read(variable)?))
     }
 
     /// Takes the variables of [`from_env`](Self::from_env) from a list, and ignores the environment.
@@ -60,7 +66,7 @@ impl Agent {
     ) -> Result<Self, Error> {
         let variables: BTreeMap<String, String> =
             variables.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
-        Ok(Self(Arc::new(Settings::read(|name| variables.get(name).cloned())?)))
+        Ok(Self(Settings::read(|name| variables.get(name).cloned())?))
     }
 
     /// Begins to register `server` as an instance of `service`. The token needs `service:write` on that service.
@@ -68,7 +74,7 @@ impl Agent {
         Registration::new(self.clone(), None, service.into(), server)
     }
 
-    /// Returns a client of the passing instances of `service`, when it is awaited. They may be any gRPC servers, or servers of
+    /// Returns a client of the healthy instances of `service`, when it is awaited. They may be any gRPC servers, or servers of
     /// `proconsul-rpc`. The token needs `service:read` on the service, and `node:read`.
     pub fn client(&self, service: impl Into<String>) -> Lookup {
         Lookup::new(self.clone(), None, service.into())
@@ -80,6 +86,11 @@ impl Agent {
     /// As [`Mesh::join`].
     pub async fn join(&self, service: impl Into<String>) -> Result<Mesh, Error> {
         Box::pin(Mesh::through(self.clone(), service.into())).await
+    }
+
+    /// Returns the token of the next request, which changes with the token file.
+    pub(crate) fn token(&self) -> Option<hyper::header::HeaderValue> {
+        self.0.token()
     }
 }
 

@@ -1,11 +1,15 @@
-//! A service's discovery chain, which shows the config entries that only a proxy can follow.
+//! A service's discovery chain, which the servers compile from its config entries.
 use std::collections::BTreeSet;
 
 use proconsul_types::intention::is_inbound_callout;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::agent::{Reply, Request, Watch};
+use crate::{
+    Error,
+    agent::{Reply, Request},
+    identity::ServiceName,
+};
 
 #[derive(Deserialize)]
 pub(crate) struct Chain {
@@ -13,79 +17,111 @@ pub(crate) struct Chain {
     compiled: Value,
 }
 
+/// The instances of one service or subset, in one datacenter.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Target {
+    pub(crate) service: ServiceName,
+    /// The subset's filter, or empty.
+    pub(crate) filter: String,
+    /// A warning takes an instance out of the subset.
+    pub(crate) only_passing: bool,
+}
+
+/// One branch of a splitter, or all calls.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Split {
+    /// The share of the calls, in percent.
+    pub(crate) weight: f64,
+    /// The target of the branch's resolver, followed by those of its failover.
+    pub(crate) targets: Vec<Target>,
+}
+
 impl Chain {
     pub(crate) fn request(service: &str) -> Request {
         Request::new("discovery-chain/", service).by_reader("read the config entries of", service)
     }
 
-    /// Returns the name of a required Envoy extension by which another service decides on inbound calls.
-    pub(crate) fn required_callout(&self) -> Option<String> {
-        let extensions = self.compiled["EnvoyExtensions"].as_array()?;
-        extensions.iter().filter(|extension| extension["Required"] == true).find_map(|extension| {
+    pub(crate) fn read(reply: &Reply) -> Result<Self, Error> {
+        reply.json()
+    }
+
+    /// Returns the name of an Envoy extension by which a sidecar could keep callers out. `Required` plays no part: it only says what
+    /// happens if the extension cannot be applied.
+    pub(crate) fn deciding_extension(&self) -> Option<String> {
+        items(&self.compiled["EnvoyExtensions"]).find_map(|extension| {
             let argument = |name: &str| {
                 let (_, value) =
                     extension["Arguments"].as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
                 value.as_str()
             };
+            let is_inbound = |listener| {
+                matches!(argument("ProxyType"), None | Some("" | "connect-proxy"))
+                    && argument(listener) != Some("outbound")
+            };
             let name = extension["Name"].as_str()?;
-            is_inbound_callout(name.as_bytes(), "connect-proxy", argument).then(|| name.to_owned())
+            let decides = match name {
+                "builtin/wasm" => is_inbound("ListenerType"),
+                // A script can stop a request only by the method `respond`.
+                "builtin/lua" => {
+                    is_inbound("Listener") && argument("Script").is_none_or(|text| text.contains("respond"))
+                }
+                _ => is_inbound_callout(name.as_bytes(), "connect-proxy", argument),
+            };
+            decides.then(|| name.to_owned())
         })
     }
 
-    /// Returns the kinds of settings by which a sidecar would choose other instances than a client of this crate.
-    fn ignored_by_clients(&self) -> BTreeSet<&'static str> {
+    /// Returns the branches that get calls. Of a router it takes the last route, which the servers add for the requests that match no
+    /// other. Targets in peers are left out.
+    ///
+    /// The servers have already followed redirects and default subsets, and have flattened nested splitters.
+    pub(crate) fn splits(&self) -> Result<Vec<Split>, Error> {
+        let node = |name: &Value| &self.compiled["Nodes"][text(name)];
+        let start = node(&self.compiled["StartNode"]);
+        let start = items(&start["Routes"]).next_back().map_or(start, |route| node(&route["NextNode"]));
+        if start["Type"] != "splitter" {
+            return Ok(vec![Split { weight: 100.0, targets: self.targets_of(start)? }]);
+        }
+        let branches =
+            items(&start["Splits"]).map(|split| (split["Weight"].as_f64().unwrap_or(0.0), &split["NextNode"]));
+        let branches = branches.filter(|(weight, _)| *weight > 0.0);
+        branches.map(|(weight, next)| Ok(Split { weight, targets: self.targets_of(node(next))? })).collect()
+    }
+
+    fn targets_of(&self, node: &Value) -> Result<Vec<Target>, Error> {
+        let resolver = &node["Resolver"];
+        let ids = [&resolver["Target"]].into_iter().chain(items(&resolver["Failover"]["Targets"]));
+        let targets =
+            ids.map(|id| &self.compiled["Targets"][text(id)]).filter(|target| text(&target["Peer"]).is_empty());
+        let read = |target: &Value| {
+            let name =
+                target["Service"].as_str().ok_or_else(|| Error::Response("a discovery chain lacks a target".into()))?;
+            Ok(Target {
+                service: ServiceName { name: name.to_owned(), datacenter: text(&target["Datacenter"]).to_owned() },
+                filter: text(&target["Subset"]["Filter"]).to_owned(),
+                only_passing: target["Subset"]["OnlyPassing"] == true,
+            })
+        };
+        targets.map(read).collect()
+    }
+
+    /// Returns the kinds of settings that a sidecar follows, and a client of this crate does not.
+    pub(crate) fn ignored_by_clients(&self) -> BTreeSet<&'static str> {
         let all = |field: &str| self.compiled[field].as_object().into_iter().flat_map(|map| map.values());
-        let is_redirected = all("Targets").any(|target| target["Service"] != self.compiled["ServiceName"]);
-        let routes = all("Nodes").any(|node| node["Type"] == "router");
-        let splits = all("Nodes").any(|node| node["Type"] == "splitter");
-        let resolves = all("Nodes").any(|node| node["Type"] == "resolver" && node["Resolver"]["Default"] != true);
-        let has_gateway = |target: &Value| matches!(target["MeshGateway"]["Mode"].as_str(), Some("local" | "remote"));
+        let has_gateway = |target: &Value| matches!(text(&target["MeshGateway"]["Mode"]), "local" | "remote");
         let found = [
-            ("service-router", routes),
-            ("service-splitter", splits),
-            ("service-resolver", resolves || (is_redirected && !routes && !splits)),
+            ("service-router", all("Nodes").any(|node| node["Type"] == "router")),
             ("mesh gateway", all("Targets").any(has_gateway)),
-            ("peer", all("Targets").any(|target| target["Peer"].as_str().is_some_and(|peer| !peer.is_empty()))),
+            ("peer", all("Targets").any(|target| !text(&target["Peer"]).is_empty())),
         ];
         found.into_iter().filter_map(|(kind, is_found)| is_found.then_some(kind)).collect()
     }
 }
 
-/// Warns when a service gets config entries that its client ignores.
-pub(crate) struct RoutingWarnings {
-    watch: Watch,
-    service: String,
-    reported: BTreeSet<&'static str>,
+fn items(list: &Value) -> impl DoubleEndedIterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
-impl RoutingWarnings {
-    /// Warns of the present entries. A chain that cannot be read does not keep a client from working.
-    pub(crate) async fn start(watch: Watch, service: String) -> Self {
-        let mut warnings = Self { watch, service, reported: BTreeSet::new() };
-        match warnings.watch.query().await.and_then(|reply| reply.json()) {
-            Ok(chain) => warnings.report(&chain),
-            Err(error) => warnings.watch.retry(&error),
-        }
-        warnings
-    }
-
-    /// Warns of later entries, and never returns.
-    pub(crate) async fn follow(mut self) {
-        loop {
-            let chain = self.watch.next(Reply::json).await;
-            self.report(&chain);
-        }
-    }
-
-    fn report(&mut self, chain: &Chain) {
-        let ignored = chain.ignored_by_clients();
-        if !ignored.is_subset(&self.reported) {
-            tracing::warn!(
-                service = self.service,
-                ?ignored,
-                "this client ignores the service's routing, and calls its instances directly: use a sidecar to follow it"
-            );
-        }
-        self.reported = ignored;
-    }
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
 }

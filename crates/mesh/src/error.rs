@@ -52,6 +52,15 @@ pub enum Error {
     /// The agent's response cannot be used.
     #[error("the agent's response cannot be used: {0}; check that CONSUL_HTTP_ADDR names the HTTP API of an agent")]
     Response(String),
+    /// [`Mesh::connect`](crate::Mesh::connect) has reached no instance.
+    #[error("no instance of {service:?} can be reached: {cause}")]
+    #[non_exhaustive]
+    Unreachable {
+        /// The service that was asked for.
+        service: String,
+        /// The failure of the last attempt.
+        cause: String,
+    },
     /// The server or the client cannot be built.
     #[error(transparent)]
     Build(#[from] BuildError),

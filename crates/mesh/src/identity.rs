@@ -14,9 +14,10 @@ use tokio::sync::watch;
 use tracing::Instrument;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
+pub(crate) use self::tls::{ClientTls, ServiceName};
 use crate::{
     Agent, DEFAULT_TENANT, Error,
-    agent::{Reply, Request, Watch, or_default},
+    agent::{Reply, Request, or_default},
 };
 
 /// The credentials of one service. Their watches end when this is dropped.
@@ -32,9 +33,14 @@ impl Identity {
         let leaf = Request::new("agent/connect/ca/leaf/", &service).by_owner("get the certificate of", &service);
         let span = tracing::info_span!("identity", service);
         // The leaf comes first: once it is signed, there is a root.
-        let leaf = follow(Watch::new(agent, leaf), Leaf::read).instrument(span.clone()).await?;
-        let roots = follow(Watch::new(agent, roots), Roots::read).instrument(span).await?;
+        let leaf = follow(agent, &leaf, Leaf::read).instrument(span.clone()).await?;
+        let roots = follow(agent, &roots, Roots::read).instrument(span).await?;
         Ok(Arc::new(Self { service, leaf, roots }))
+    }
+
+    /// Returns the datacenter of the agent.
+    pub(crate) fn datacenter(&self) -> String {
+        self.leaf.borrow().datacenter.clone()
     }
 }
 
@@ -46,10 +52,12 @@ impl fmt::Debug for Identity {
 
 /// Reads a value, and keeps it current for as long as the receiver exists.
 async fn follow<T: Send + Sync + 'static>(
-    mut source: Watch,
+    agent: &Agent,
+    request: &Request,
     read: fn(&Reply) -> Result<T, Error>,
 ) -> Result<watch::Receiver<T>, Error> {
-    let (sender, receiver) = watch::channel(read(&source.first().await?)?);
+    let (first, mut source) = agent.watch(request).await?;
+    let (sender, receiver) = watch::channel(read(&first)?);
     let following = async move {
         loop {
             tokio::select! {

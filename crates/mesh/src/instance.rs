@@ -1,33 +1,23 @@
-//! A registered server, and the task that keeps its registration and its check current.
-use std::{fmt, io, mem::discriminant, net::SocketAddr, time::Duration};
+//! A running server, and its stop.
+pub(crate) mod registrar; // keeps the registration and its check current
 
-use futures_util::StreamExt;
-use hyper::Method;
-use proconsul_rpc::Server;
-use serde_json::{Value, json};
+use std::{
+    fmt, io,
+    net::SocketAddr,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use proconsul_rpc::{Server, guard::Guard};
 use tokio::{
     sync::oneshot,
     task::{JoinHandle, JoinSet},
     time::{sleep, timeout},
 };
-use tonic_health::{
-    pb::{HealthCheckRequest, health_check_response::ServingStatus, health_server::Health},
-    server::{HealthService, WatchStream},
-};
 use tracing::Instrument;
 
-use crate::{
-    Agent, Error,
-    agent::{Request, Retries, Session},
-};
-
-const UPDATES_PER_TTL: u32 = 5;
-
-/// Longest time between two updates of the check, after which a lost registration is noticed.
-const UPDATE_INTERVAL_MAX: Duration = Duration::from_secs(10);
-
-/// Time limit of an update. With the default TTL, a second attempt still comes in time.
-const UPDATE_TIMEOUT: Duration = Duration::from_secs(4);
+use self::registrar::Registrar;
+use crate::intentions::Intentions;
 
 /// Time for which a stop waits for the agent.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,32 +33,36 @@ const SIGNAL_GRACE: Duration = Duration::from_secs(10);
 /// Dropping it closes the server at once, and deregisters it in the background; [`stop`](Self::stop) fails no call.
 #[must_use = "a server stops when it is dropped"]
 pub struct Instance {
-    server: Server,
+    server: Arc<Server>,
     id: String,
     /// Dropping it tells the registrar to deregister.
     stay: oneshot::Sender<()>,
-    registrar: JoinHandle<()>,
+    /// `None`: another program has registered the server.
+    registrar: Option<JoinHandle<()>>,
+    /// The task of [`close_while_outdated`], which is the only other user of `server`.
+    closer: JoinSet<()>,
     /// The watches of the intentions, which last until the server has drained.
     watches: JoinSet<()>,
 }
 
 impl Instance {
-    pub(crate) async fn register(
-        agent: &Agent,
+    pub(crate) fn new(
         server: Server,
-        definition: Definition,
+        registrar: Option<Registrar>,
+        intentions: Option<Arc<Intentions>>,
         watches: JoinSet<()>,
-    ) -> Result<Self, Error> {
-        let id = definition.id.clone();
-        let health = HealthService::from_health_reporter(server.health().clone());
-        let mut registrar = Registrar { session: Session::new(agent), definition, health };
-        registrar.register().await?;
+    ) -> Self {
+        let server = Arc::new(server);
+        let id = registrar.as_ref().map(Registrar::id).unwrap_or_default().to_owned();
         let (stay, leave) = oneshot::channel();
-        let registrar = tokio::spawn(registrar.run(leave).instrument(tracing::info_span!("registration", id)));
-        Ok(Self { server, id, stay, registrar, watches })
+        let span = tracing::info_span!("registration", id);
+        let registrar = registrar.map(|registrar| tokio::spawn(registrar.run(leave).instrument(span)));
+        let closer = intentions.map(|it| close_while_outdated(Arc::downgrade(&server), it)).into_iter().collect();
+        Self { server, id, stay, registrar, closer, watches }
     }
 
-    /// Returns the ID under which the agent has this instance.
+    /// Returns the ID under which the agent has this instance. It is empty if
+    /// [another program has registered it](crate::Registration::already_registered).
     pub fn id(&self) -> &str {
         &self.id
     }
@@ -97,13 +91,18 @@ impl Instance {
     /// instance.stop(std::time::Duration::from_secs(30)).await;
     /// # }
     /// ```
-    pub async fn stop(self, grace: Duration) {
+    pub async fn stop(mut self, grace: Duration) {
         drop(self.stay);
-        if timeout(DEREGISTER_TIMEOUT, self.registrar).await.is_err() {
+        if let Some(registrar) = self.registrar
+            && timeout(DEREGISTER_TIMEOUT, registrar).await.is_err()
+        {
             tracing::warn!(id = self.id, "the agent does not respond, so the server stops while it is registered");
         }
         sleep(PROPAGATION_PAUSE.min(grace)).await;
-        self.server.stop(grace).await;
+        self.closer.shutdown().await;
+        if let Some(server) = Arc::into_inner(self.server) {
+            server.stop(grace).await;
+        }
         drop(self.watches);
     }
 
@@ -140,95 +139,20 @@ impl fmt::Debug for Instance {
     }
 }
 
-/// What the agent is told about an instance.
-pub(crate) struct Definition {
-    pub(crate) service: String,
-    pub(crate) id: String,
-    pub(crate) check_ttl: Duration,
-    /// The body of `/v1/agent/service/register`, without the status of the check.
-    pub(crate) body: Value,
-}
-
-pub(crate) fn check_id(instance: &str) -> String {
-    format!("service:{instance}")
-}
-
-/// Makes all writes for one instance, one after the other, so that no registration can overtake the deregistration.
-struct Registrar {
-    session: Session,
-    definition: Definition,
-    health: HealthService,
-}
-
-impl Registrar {
-    async fn run(mut self, mut leave: oneshot::Receiver<()>) {
-        let interval = (self.definition.check_ttl / UPDATES_PER_TTL).min(UPDATE_INTERVAL_MAX);
-        let mut retries = Retries::default();
-        let mut last_failure = None;
-        loop {
-            // The subscription precedes the update, so that no change falls between them.
-            let changes = health_changes(&self.health).await;
-            let updated = self.update().await.map(|()| retries.succeeded());
-            let failure = updated.as_ref().err().map(discriminant);
-            if failure != last_failure {
-                last_failure = failure;
-                self.session.agent.restart_watches();
-            }
-            let pause = updated.map_or_else(|error| retries.failed(&error).min(interval), |()| interval);
-            tokio::select! {
-                biased;
-                _ = &mut leave => break,
-                Some(_) = async { changes?.next().await } => {}
-                () = sleep(pause) => {}
+/// Closes the connections of a server whenever it can no longer read its intentions. It then denies every call, and without a token it
+/// cannot fail its check. Its handshakes fail too, so every kind of caller goes to other instances.
+async fn close_while_outdated(server: Weak<Server>, intentions: Arc<Intentions>) {
+    let mut changes = intentions.changes();
+    loop {
+        if intentions.is_outdated()
+            && let Some(server) = server.upgrade()
+        {
+            for connection in server.connections().entries() {
+                server.connections().kill(connection.id());
             }
         }
-        let request = Request::new("agent/service/deregister/", &self.definition.id);
-        match self.put(request, "deregister", json!({})).await {
-            Ok(()) | Err(Error::Agent { status: 404, .. }) => tracing::info!("the instance is deregistered"),
-            Err(error) => tracing::warn!(%error, "the instance stays registered until the agent removes it"),
+        if changes.changed().await.is_err() {
+            return;
         }
     }
-
-    async fn register(&mut self) -> Result<(), Error> {
-        let mut body = self.definition.body.clone();
-        body["Check"]["Status"] = check_status(&self.health).await.into();
-        self.put(Request::new("agent/service/register", ""), "register", body).await?;
-        tracing::info!(id = self.definition.id, "the instance is registered");
-        Ok(())
-    }
-
-    async fn update(&mut self) -> Result<(), Error> {
-        let request = Request::new("agent/check/update/", &check_id(&self.definition.id)).within(UPDATE_TIMEOUT);
-        let status = check_status(&self.health).await;
-        let output =
-            if status == PASSING { "The server is serving." } else { "The server reports that it is not serving." };
-        match self.put(request, "update the check of", json!({"Status": status, "Output": output})).await {
-            // The agent has lost the check. Older versions of Consul report that with status 500.
-            Err(Error::Agent { status: 404 | 500, .. }) => self.register().await,
-            result => result,
-        }
-    }
-
-    async fn put(&mut self, request: Request, action: &str, body: Value) -> Result<(), Error> {
-        let request = request.sending(Method::PUT, &body).by_owner(action, &self.definition.service);
-        self.session.send(&request).await.map(drop)
-    }
-}
-
-const PASSING: &str = "passing";
-
-async fn check_status(health: &HealthService) -> &'static str {
-    let response = health.check(tonic::Request::new(HealthCheckRequest::default())).await;
-    if response.is_ok_and(|response| response.get_ref().status() == ServingStatus::Serving) {
-        PASSING
-    } else {
-        "critical"
-    }
-}
-
-/// Returns the later statuses of the whole server, or `None` while it has no status.
-async fn health_changes(health: &HealthService) -> Option<WatchStream> {
-    let mut statuses = health.watch(tonic::Request::new(HealthCheckRequest::default())).await.ok()?.into_inner();
-    let _current = statuses.next().await?;
-    Some(statuses)
 }

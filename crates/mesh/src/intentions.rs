@@ -4,7 +4,7 @@ pub(crate) mod policy; // decisions by a list of intentions
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use hyper::Method;
 use parking_lot::RwLock;
@@ -14,14 +14,18 @@ use proconsul_rpc::{
 };
 use proconsul_types::metric;
 use serde::Deserialize;
-use serde_json::json;
-use tokio::{sync::watch, task::JoinSet, time::Instant};
+use serde_json::{Value, json};
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 use tracing::Instrument;
 
 use self::policy::Policy;
 use crate::{
     Agent, Error,
-    agent::{Reply, Request, Session, Watch},
+    agent::{Reply, Request, Retries, Watch},
     chain::Chain,
     identity::ServiceId,
 };
@@ -39,79 +43,121 @@ pub(crate) struct Intentions {
     changes: watch::Sender<()>,
 }
 
+#[derive(Default)]
 struct LocalCopy {
     policy: Policy,
     /// The copy cannot be kept current, although the agent responds.
     is_outdated: bool,
     default_allow: bool,
-    required_callout: Option<String>,
+    /// The name of an Envoy extension that could keep callers out.
+    deciding_extension: Option<String>,
+    bans_underscores: bool,
 }
 
 impl Intentions {
     /// Reads the intentions for `service`. They are kept current until the returned tasks are dropped.
     pub(crate) async fn follow(agent: &Agent, service: &str) -> Result<(Arc<Self>, JoinSet<()>), Error> {
-        // A stale read could bring back an intention that was removed.
+        // A stale read could bring back an intention that was removed. Only a start without a leader makes one, as a sidecar's does.
         let request = Request::new("connect/intentions/match", "")
             .parameter("by", "destination")
             .parameter("name", service)
-            .parameter("consistent", "")
+            .consistent()
             .by_owner("read the intentions of", service);
-        let mut list = Watch::new(agent, request);
-        let mut chain = Watch::new(agent, Chain::request(service));
+        let (list, lists) = agent.watch(&request).await?;
+        let (chain, chains) = agent.watch(&Chain::request(service)).await?;
+        let (mesh, meshes) =
+            agent.watch(&Request::new("config/mesh", "").by_owner("read the mesh entry for", service)).await?;
         let copy = LocalCopy {
-            policy: policy_in(&list.first().await?)?,
+            policy: policy_in(&list)?,
             is_outdated: false,
-            default_allow: allows_by_default(agent, service).await?,
-            required_callout: chain.first().await?.json::<Chain>()?.required_callout(),
+            default_allow: allows_by_default(&agent.first_read(&default_request(service)).await?)?,
+            deciding_extension: Chain::read(&chain)?.deciding_extension(),
+            bans_underscores: bans_underscores(&mesh)?,
         };
         copy.warn(service);
         let intentions =
             Arc::new(Self { service: service.to_owned(), copy: copy.into(), changes: watch::Sender::new(()) });
         let span = tracing::info_span!("intentions", service);
         let mut tasks = JoinSet::new();
-        tasks.spawn(Arc::clone(&intentions).follow_list(agent.clone(), list).instrument(span.clone()));
-        tasks.spawn(Arc::clone(&intentions).follow_extensions(chain).instrument(span));
+        tasks.spawn(Arc::clone(&intentions).follow_list(agent.clone(), lists).instrument(span.clone()));
+        tasks.spawn(Arc::clone(&intentions).follow_entries(chains, meshes).instrument(span));
         Ok((intentions, tasks))
     }
 
-    async fn follow_list(self: Arc<Self>, agent: Agent, mut watch: Watch) {
+    /// Returns the reason for which every call is denied, if there is one.
+    pub(crate) fn obstacle(&self) -> Option<&'static str> {
+        self.copy.read().enforceable().err()
+    }
+
+    /// Returns true while the server cannot learn of new denials, usually because the agent rejects its token.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.copy.read().is_outdated
+    }
+
+    async fn follow_list(self: Arc<Self>, agent: Agent, mut lists: Watch) {
         let mut rejected_since = None;
+        let mut latest = lists.changed().await;
         loop {
-            let Err(error) = self.refresh(&agent, &mut watch).await else {
-                rejected_since = None;
-                continue;
+            // A newer list replaces the one in progress, so that a slow agent never delays a denial.
+            latest = tokio::select! {
+                biased;
+                never = self.apply(&agent, latest, &mut rejected_since) => match never {},
+                newer = lists.changed() => newer,
             };
-            // An outage leaves the copy in force, as in a sidecar. These errors do not pass, and would hide every later denial.
-            let is_lasting = match error {
-                Error::Permission { .. } => {
-                    rejected_since.get_or_insert_with(Instant::now).elapsed() >= REJECTION_GRACE
-                }
-                Error::Response(_) | Error::MeshOff => true,
-                _ => false,
-            };
-            if is_lasting {
-                self.update(|copy| copy.is_outdated = true);
-            }
-            watch.retry(&error);
         }
     }
 
-    async fn refresh(&self, agent: &Agent, watch: &mut Watch) -> Result<(), Error> {
-        let policy = policy_in(&watch.query().await?)?;
-        self.update(|copy| copy.policy = policy);
-        // The default is a setting of the agent, which may have restarted. It is read second, so that it never delays a new denial.
-        let default_allow = allows_by_default(agent, &self.service).await?;
+    /// Puts a list into force, or judges the failure to read it.
+    async fn apply(
+        &self,
+        agent: &Agent,
+        latest: Result<Arc<Reply>, Arc<Error>>,
+        rejected_since: &mut Option<Instant>,
+    ) -> Infallible {
+        match latest.and_then(|reply| Ok(policy_in(&reply)?)) {
+            Ok(policy) => self.update(|copy| copy.policy = policy),
+            Err(error) => {
+                self.failed(&error, rejected_since);
+                return pending().await;
+            }
+        }
+        // The default is a setting of the agent, which may have restarted.
+        let mut retries = Retries::default();
+        let default_allow = loop {
+            match agent.send(&default_request(&self.service)).await.and_then(|reply| allows_by_default(&reply)) {
+                Ok(default_allow) => break default_allow,
+                Err(error) => {
+                    self.failed(&error, rejected_since);
+                    sleep(retries.failed(&error)).await;
+                }
+            }
+        };
+        *rejected_since = None;
         self.update(|copy| {
             copy.default_allow = default_allow;
             copy.is_outdated = false;
         });
-        Ok(())
+        pending().await
     }
 
-    async fn follow_extensions(self: Arc<Self>, mut watch: Watch) {
+    /// An outage leaves the copy in force, as in a sidecar. Other errors do not pass, and would hide every later denial.
+    fn failed(&self, error: &Error, rejected_since: &mut Option<Instant>) {
+        let is_lasting = match error {
+            Error::Permission { .. } => rejected_since.get_or_insert_with(Instant::now).elapsed() >= REJECTION_GRACE,
+            Error::Response(_) | Error::MeshOff => true,
+            _ => false,
+        };
+        if is_lasting && !self.is_outdated() {
+            self.update(|copy| copy.is_outdated = true);
+        }
+    }
+
+    async fn follow_entries(self: Arc<Self>, mut chains: Watch, mut meshes: Watch) {
         loop {
-            let chain: Chain = watch.next(Reply::json).await;
-            self.update(|copy| copy.required_callout = chain.required_callout());
+            tokio::select! {
+                chain = chains.next(Chain::read) => self.update(|copy| copy.deciding_extension = chain.deciding_extension()),
+                is_banned = meshes.next(bans_underscores) => self.update(|copy| copy.bans_underscores = is_banned),
+            }
         }
     }
 
@@ -130,18 +176,20 @@ impl Intentions {
 impl LocalCopy {
     /// Returns the policy, or the reason for which every call is denied.
     fn enforceable(&self) -> Result<&Policy, &'static str> {
-        match (self.is_outdated, &self.required_callout) {
-            (true, _) => Err("the service cannot read its intentions: restart it with a valid token"),
-            (_, Some(_)) => {
-                Err("the service has a required Envoy extension that decides on calls, which needs a sidecar")
-            }
+        match (self.is_outdated, &self.deciding_extension) {
+            (true, _) => Err("the service cannot read its intentions: give it a valid token"),
+            (_, Some(_)) => Err("the service has an Envoy extension that decides on calls, which needs a sidecar"),
             (false, None) => Ok(&self.policy),
         }
     }
 
+    fn decide(&self, caller: &str, call: Option<&dyn CallHead>) -> Result<(), &'static str> {
+        self.enforceable()?.decide_in_mesh(caller, call, self.default_allow, self.bans_underscores)
+    }
+
     fn warn(&self, service: &str) {
         if let Err(reason) = self.enforceable() {
-            tracing::warn!(service, reason, extension = self.required_callout, "every call is denied");
+            tracing::warn!(service, reason, extension = self.deciding_extension, "every call is denied");
         }
     }
 }
@@ -152,8 +200,7 @@ impl Guard for Intentions {
     }
 
     fn check(&self, caller: &str, call: Option<&dyn CallHead>) -> Result<(), Denied> {
-        let copy = self.copy.read();
-        copy.enforceable().and_then(|policy| policy.decide(caller, call, copy.default_allow)).map_err(|reason| {
+        self.copy.read().decide(caller, call).map_err(|reason| {
             metrics::counter!(metric::MESH_NATIVE_DENIALS.name).increment(1);
             tracing::debug!(
                 caller,
@@ -177,18 +224,36 @@ fn policy_in(reply: &Reply) -> Result<Policy, Error> {
     Ok(only.unwrap_or_default())
 }
 
-/// Asks the agent for its decision on a caller without an intention, which follows from `default_intention_policy` and the ACLs.
-pub(crate) async fn allows_by_default(agent: &Agent, service: &str) -> Result<bool, Error> {
+/// Reads from the list of `mesh` entries whether sidecars drop or reject headers with an underscore in their names.
+fn bans_underscores(reply: &Reply) -> Result<bool, Error> {
+    let entries: Option<Vec<Value>> = reply.json()?;
+    Ok(entries.iter().flatten().any(|entry| {
+        let action = entry["HTTP"]["Incoming"]["RequestNormalization"]["HeadersWithUnderscoresAction"].as_str();
+        !matches!(action, None | Some("" | "ALLOW"))
+    }))
+}
+
+/// Asks the agent for its decision on a caller without an intention. It also shows whether the token may act as `service`.
+pub(crate) fn default_request(service: &str) -> Request {
+    Request::new("agent/connect/authorize", "")
+        .sending(Method::POST, &json!({"Target": service, "ClientCertURI": UNCOVERED_CALLER}))
+        .by_owner("act as", service)
+}
+
+/// Reads the agent's configured default, which is `default_intention_policy` or else `acl.default_policy`.
+fn allows_by_default(reply: &Reply) -> Result<bool, Error> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Decision {
         authorized: bool,
         reason: String,
     }
-    let request = Request::new("agent/connect/authorize", "")
-        .sending(Method::POST, &json!({"Target": service, "ClientCertURI": UNCOVERED_CALLER}))
-        .by_owner("act as", service);
-    let Decision { authorized, reason } = Session::new(agent).send(&request).await?.json()?;
-    // Consul Enterprise has intentions for all namespaces, which hide the default.
-    Ok(authorized && !reason.starts_with("Matched"))
+    let Decision { authorized, reason } = reply.json()?;
+    Ok(match &*reason {
+        "Default intention policy" => authorized,
+        // Consul Enterprise has intentions for all namespaces, which hide the default.
+        _ if reason.starts_with("Matched") => false,
+        // Here Consul asks the token's authorizer, which allows everything under `down_policy = "allow"`. The header has the setting.
+        _ => reply.acls_allow_by_default.unwrap_or(false),
+    })
 }

@@ -2,7 +2,7 @@
 //!
 //! Start at [`Mesh`], at [`Agent`] for discovery without the mesh, or with the [`guide`].
 mod agent; // the local agent's HTTP API
-mod chain; // config entries that only a proxy can follow
+mod chain; // a service's compiled discovery chain
 mod error; // errors with their remedies
 mod identity; // the leaf and the roots, and TLS by them
 mod instance; // a registered server, and its check
@@ -10,12 +10,16 @@ mod intentions; // the local copy of a service's intentions
 mod lookup; // clients that follow a service's instances
 mod mesh; // a service's membership in the mesh
 mod registration; // the settings with which a server is registered
+mod stream; // mTLS streams for any protocol
 
 #[doc(hidden)]
 pub use intentions::policy::Policy;
 /// The version of `proconsul-rpc` whose servers and clients this crate takes and returns.
 pub use proconsul_rpc as rpc;
-pub use {agent::Agent, error::Error, instance::Instance, lookup::Lookup, mesh::Mesh, registration::Registration};
+pub use {
+    agent::Agent, error::Error, instance::Instance, lookup::Lookup, mesh::Mesh, registration::Registration,
+    stream::MeshStream,
+};
 
 #[cfg(any(doc, doctest))]
 #[doc = include_str!("../guide.md")]

@@ -1,23 +1,27 @@
-//! Clients that follow the passing instances of a service.
+//! Clients that follow the healthy instances of a service.
 mod instances; // from the catalog's entries to addresses and weights
+mod shares; // the share of the calls that each instance gets
+pub(crate) mod upstream; // the watches of a discovery chain and of its targets
 
-use std::{future::pending, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture};
-use proconsul_rpc::{Client, ClientBuilder, GrpcClientSettings};
+use parking_lot::Mutex;
+use proconsul_rpc::{Certificates, Client, ClientBuilder, GrpcClientSettings};
 
-use self::instances::Instances;
+pub(crate) use self::shares::Servers;
+use self::upstream::Selection;
 use crate::{
     Agent, Error,
-    agent::{Request, Session, Watch, check_name},
-    chain::{Chain, RoutingWarnings},
-    identity::Identity,
+    identity::{ClientTls, Identity},
 };
 
 /// The choice of a service's instances. Awaiting it gives a [`Client`], for generated clients and for tonic's
 /// [channel](Client::channel).
 ///
-/// The client spreads all calls over the passing instances by their weights, and keeps its last list while the agent or the servers are
+/// In the mesh, the service's resolver and splitter choose the instances, and tags and filters narrow that choice.
+///
+/// The client spreads all calls by weight over the instances without a critical check, and keeps its last list while the agent or the servers are
 /// down. A service without instances is no error: calls are [held](ClientBuilder::hold), and then fail as not run.
 ///
 /// # Errors
@@ -27,19 +31,17 @@ use crate::{
 pub struct Lookup {
     agent: Agent,
     identity: Option<Arc<Identity>>,
-    service: String,
-    tags: Vec<String>,
-    filter: Option<String>,
-    datacenter: Option<String>,
+    selection: Selection,
     client: ClientBuilder,
 }
 
 impl Lookup {
     pub(crate) fn new(agent: Agent, identity: Option<Arc<Identity>>, service: String) -> Self {
         // In the mesh a health watch is a call like any other, which permissions may deny. The catalog has the same information.
-        let grpc = GrpcClientSettings::default().watch_health(identity.is_none());
+        let grpc = GrpcClientSettings::default();
+        let grpc = if identity.is_some() { grpc.watch_health(false) } else { grpc };
         let client = Client::builder().service_name(&service).grpc_settings(grpc);
-        Self { agent, identity, service, tags: Vec::new(), filter: None, datacenter: None, client }
+        Self { agent, identity, selection: Selection::of(service), client }
     }
 
     /// Selects the instances that have this tag, and all earlier tags.
@@ -50,7 +52,7 @@ impl Lookup {
     /// # Ok(()) }
     /// ```
     pub fn tag(mut self, tag: impl Into<String>) -> Self {
-        self.tags.push(tag.into());
+        self.selection.tags.push(tag.into());
         self
     }
 
@@ -62,20 +64,20 @@ impl Lookup {
     /// # Ok(()) }
     /// ```
     pub fn filter(mut self, expression: impl Into<String>) -> Self {
-        let expression = expression.into();
-        self.filter = Some(self.filter.map(|earlier| format!("({earlier}) and ({expression})")).unwrap_or(expression));
+        self.selection.filters.push(expression.into());
         self
     }
 
-    /// Selects the instances of another datacenter. They are dialled directly, without a mesh gateway.
+    /// Selects the instances of another datacenter. They are dialled at their `wan` addresses, without a mesh gateway.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {
     /// let client = mesh.client("billing").datacenter("dc2").await?;
     /// # Ok(()) }
     /// ```
-    pub fn datacenter(self, name: impl Into<String>) -> Self {
-        Self { datacenter: Some(name.into()).filter(|name| !name.is_empty()), ..self }
+    pub fn datacenter(mut self, name: impl Into<String>) -> Self {
+        self.selection.datacenter = Some(name.into()).filter(|name| !name.is_empty());
+        self
     }
 
     /// Changes other settings of the client, such as its timeout, layers or balancing. In the mesh, its certificates are always the mesh's.
@@ -90,40 +92,23 @@ impl Lookup {
     }
 
     async fn build(self) -> Result<Client, Error> {
-        check_name("the name of a service", &self.service)?;
-        let health = self.health_request();
-        let defaults = self.request("config/service-defaults/");
-        let Self { agent, identity, service, datacenter, mut client, .. } = self;
-
-        // The catalog shows an empty list to a token that may not read the service. This route denies such a token.
-        if let Err(error @ (Error::Permission { .. } | Error::NoAgent { .. })) =
-            Session::new(&agent).send(&defaults).await
-        {
-            return Err(error);
-        }
-        let lists = Instances::follow(&agent, health, service.clone(), identity.is_some()).await?;
-        let mut warnings = pending().boxed();
+        let Self { agent, identity, selection, mut client } = self;
+        let own_datacenter = identity.as_ref().map(|identity| identity.datacenter());
+        let lists = upstream::follow(&agent, selection, own_datacenter).await?;
+        let current = Arc::new(Mutex::new(Servers::new()));
         if let Some(identity) = identity {
-            client = client.tls(identity.for_client(service.clone(), datacenter)?);
-            warnings =
-                RoutingWarnings::start(Watch::new(&agent, Chain::request(&service)), service).await.follow().boxed();
+            let (tls, current) = (ClientTls::new(&identity)?, Arc::clone(&current));
+            client = client.tls(Certificates::rustls_client_per_server(move |address| {
+                tls.accepting(current.lock().get(&address).map(|server| server.services.clone()).unwrap_or_default())
+            }));
         }
-        // The client's own task polls both watches, so they end with the client.
-        Ok(client.discover_weighted(lists.take_until(warnings)).build().await?)
-    }
-
-    fn request(&self, route: &str) -> Request {
-        let request = Request::new(route, &self.service).by_reader("list the instances of", &self.service);
-        self.datacenter.iter().fold(request, |request, name| request.parameter("dc", name))
-    }
-
-    fn health_request(&self) -> Request {
-        let route = if self.identity.is_some() { "health/connect/" } else { "health/service/" };
-        let tags = self.tags.iter().map(|tag| ("tag", tag));
-        let selection = tags.chain(self.filter.iter().map(|filter| ("filter", filter)));
-        selection.fold(self.request(route).parameter("passing", "true"), |request, (name, value)| {
-            request.parameter(name, value)
-        })
+        // The client's own task polls the lists, so their watches end with the client.
+        let lists = lists.map(move |servers| {
+            let weighted = servers.iter().map(|(address, server)| (*address, server.weight)).collect();
+            *current.lock() = servers;
+            weighted
+        });
+        Ok(client.discover_weighted(lists).build().await?)
     }
 }
 

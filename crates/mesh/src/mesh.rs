@@ -3,7 +3,10 @@ use std::{fmt, sync::Arc};
 
 use proconsul_rpc::ServerBuilder;
 
-use crate::{Agent, Error, Lookup, Registration, agent::check_name, identity::Identity, intentions::allows_by_default};
+use crate::{
+    Agent, Error, Lookup, Registration, agent::check_name, identity::Identity, intentions::default_request,
+    stream::Upstreams,
+};
 
 /// A service in the mesh. Its servers and clients use mTLS with the service's certificate, and its servers enforce intentions.
 ///
@@ -18,13 +21,14 @@ use crate::{Agent, Error, Lookup, Registration, agent::check_name, identity::Ide
 /// ```
 #[derive(Clone)]
 pub struct Mesh {
-    agent: Agent,
-    identity: Arc<Identity>,
+    pub(crate) agent: Agent,
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) upstreams: Arc<Upstreams>,
 }
 
 impl Mesh {
     /// Gets the certificate of `service` and the roots from the [agent that the environment names](Agent::from_env). The token needs
-    /// `service:write` on that service. Nothing is registered yet.
+    /// `service:write` on that service. Nothing is registered yet. It waits up to five minutes for the CA's rate limit.
     ///
     /// # Errors
     /// There is no agent, the token lacks the permission, or the mesh is turned off.
@@ -36,10 +40,10 @@ impl Mesh {
         check_name("the name of a service", &service)?;
         let identity = Identity::follow(&agent, service).await?;
         // Consul's agent returns a cached leaf to any token, which would then fail only at the renewal. This request checks the token.
-        if let Err(error @ Error::Permission { .. }) = allows_by_default(&agent, &identity.service).await {
+        if let Err(error @ Error::Permission { .. }) = agent.send(&default_request(&identity.service)).await {
             return Err(error);
         }
-        Ok(Self { agent, identity })
+        Ok(Self { agent, identity, upstreams: Arc::default() })
     }
 
     /// Returns the name of this service.
@@ -52,8 +56,8 @@ impl Mesh {
         Registration::new(self.agent.clone(), Some(Arc::clone(&self.identity)), self.service().to_owned(), server)
     }
 
-    /// Returns a client of `service`, when it is awaited. It calls the passing instances that are in the mesh, natively or behind a
-    /// sidecar, and accepts only the certificate of that service.
+    /// Returns a client of `service`, when it is awaited. It follows the service's resolver and splitter, and calls the healthy instances
+    /// that are in the mesh, natively or behind a sidecar. From each it accepts only the certificate of the service that lists it.
     pub fn client(&self, service: impl Into<String>) -> Lookup {
         Lookup::new(self.agent.clone(), Some(Arc::clone(&self.identity)), service.into())
     }

@@ -9,7 +9,7 @@ use crate::{
     Agent, Error, Instance,
     agent::check_name,
     identity::Identity,
-    instance::{Definition, check_id},
+    instance::registrar::{Definition, Registrar, check_id, watch_token},
     intentions::Intentions,
 };
 
@@ -37,6 +37,7 @@ pub struct Registration {
     advertised: Option<(String, u16)>,
     check_ttl: Duration,
     deregister_after: Duration,
+    is_registered_elsewhere: bool,
 }
 
 impl Registration {
@@ -53,6 +54,7 @@ impl Registration {
             advertised: None,
             check_ttl: CHECK_TTL_DEFAULT,
             deregister_after: DEREGISTER_AFTER_MIN,
+            is_registered_elsewhere: false,
         }
     }
 
@@ -91,7 +93,8 @@ impl Registration {
         Self { weight, ..self }
     }
 
-    /// Sets the ID, which has to be unique on the agent. The default consists of the service's name, the host and the port.
+    /// Sets the ID, which has to be unique on the agent. The default consists of the service's name, the host and the port. A later
+    /// process takes an ID over, and the earlier one then leaves that registration alone.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
@@ -137,6 +140,18 @@ impl Registration {
         Self { deregister_after: time.clamp(DEREGISTER_AFTER_MIN, DURATION_MAX), ..self }
     }
 
+    /// Leaves the registration and its checks to another program, such as Nomad with `connect { native = true }`. The server only gets
+    /// its certificates and enforces its intentions. The other settings of the registration have no effect.
+    ///
+    /// ```
+    /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
+    /// let instance = mesh.register(server).already_registered().bind(std::env::var("NOMAD_ADDR_rpc")?).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn already_registered(self) -> Self {
+        Self { is_registered_elsewhere: true, ..self }
+    }
+
     /// Starts the server on `host:port`, and registers it. Port 0 is any free port. For the host `0.0.0.0` or `[::]`, clients get the
     /// address of the agent's node. In the mesh, the port opens only after the intentions have been read.
     ///
@@ -174,14 +189,22 @@ impl Registration {
         check_name("the name of a service", &self.service)?;
         let mut server = std::mem::take(&mut self.server);
         let mut watches = JoinSet::new();
+        let mut guard = None;
         if let Some(identity) = self.identity.clone() {
             let (intentions, tasks) = Intentions::follow(&self.agent, &self.service).await?;
-            server = server.tls(identity.for_server()?).guard(intentions);
-            watches = tasks;
+            (guard, watches) = (Some(Arc::clone(&intentions)), tasks);
+            server = server.guard(intentions.clone()).tls(identity.for_server(move || !intentions.is_outdated())?);
         }
         let server = open(server).await?;
-        let definition = self.definition(&server)?;
-        Instance::register(&self.agent, server, definition, watches).await
+        let registrar = if self.is_registered_elsewhere {
+            None
+        } else {
+            Some(Registrar::register(&self.agent, self.definition(&server)?, &server, guard.clone()).await?)
+        };
+        if registrar.is_none() && guard.is_some() {
+            watches.spawn(watch_token(self.agent.clone(), self.service.clone()));
+        }
+        Ok(Instance::new(server, registrar, guard, watches))
     }
 
     fn definition(&self, server: &Server) -> Result<Definition, Error> {

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::{Method, client::conn::http1::Builder, http::response::Parts};
+use hyper::{HeaderMap, Method, client::conn::http1::Builder, http::response::Parts};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proconsul_http_client::Connection;
 use proconsul_rpc::BoxError;
@@ -11,6 +11,7 @@ use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::settings::without_token;
 use crate::{Agent, Error};
 
 /// Time limit of a request, beyond its wait. The agent itself holds a request for 7 s while there is no leader.
@@ -21,6 +22,9 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// Length at which the agent's message in an error is cut.
 const MESSAGE_CHARS_MAX: usize = 400;
+
+/// The accessor ID that a denial names if the token could not be resolved, because the servers or the primary datacenter are down.
+const UNRESOLVED_TOKEN: &str = "AccessorID 'primary-dc-down'";
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
@@ -42,6 +46,12 @@ pub(crate) struct Request {
     verb: Method,
     /// The path after `/v1/`, with the query.
     target: String,
+    /// Empty for the local datacenter.
+    pub(super) datacenter: String,
+    /// The leader has to confirm that it still leads.
+    pub(super) is_consistent: bool,
+    /// Resources of which one changes whenever this one does. With them, a watch can do without a blocking query of its own.
+    pub(super) signals: Vec<Request>,
     body: Bytes,
     /// `None`: [`REQUEST_TIMEOUT`].
     time_limit: Option<Duration>,
@@ -67,9 +77,35 @@ impl Request {
         Self { verb, body: body.to_string().into(), ..self }
     }
 
-    pub(super) fn blocking(self, index: u64, wait: Duration) -> Self {
-        let query = self.parameter("index", &index.to_string()).parameter("wait", &format!("{}s", wait.as_secs()));
-        query.within(wait + REQUEST_TIMEOUT)
+    /// Addresses another datacenter than the local one.
+    pub(crate) fn in_datacenter(self, name: Option<&str>) -> Self {
+        let Some(name) = name else { return self };
+        Self { datacenter: name.to_owned(), ..self.parameter("dc", name) }
+    }
+
+    pub(crate) fn consistent(self) -> Self {
+        Self { is_consistent: true, ..self }
+    }
+
+    /// Names the routes of the request's signals, which are read in its datacenter.
+    pub(crate) fn signalled_by(self, routes: &[&str]) -> Self {
+        let datacenter = Some(&*self.datacenter).filter(|name| !name.is_empty());
+        let signal = |route| Self::new(route, "").in_datacenter(datacenter).by_reader("watch", route);
+        Self { signals: routes.iter().copied().map(signal).collect(), ..self }
+    }
+
+    pub(super) fn stale(&self) -> Self {
+        Self { is_consistent: false, ..self.clone().parameter("stale", "") }
+    }
+
+    pub(super) fn blocking(&self, index: u64, wait: Duration) -> Self {
+        let query = self.clone().parameter("index", &index.to_string());
+        query.parameter("wait", &format!("{}s", wait.as_secs())).within(wait + REQUEST_TIMEOUT)
+    }
+
+    /// Returns the path after `/v1/`, with the whole query.
+    pub(super) fn target(&self) -> String {
+        if self.is_consistent { self.clone().parameter("consistent", "").target } else { self.target.clone() }
     }
 
     pub(crate) fn within(self, limit: Duration) -> Self {
@@ -96,7 +132,8 @@ impl Request {
 
     fn failed(&self, status: u16, cause: String) -> Error {
         match status {
-            403 => self.denied(cause),
+            // An outage of the ACL system says nothing about the token.
+            403 if !cause.contains(UNRESOLVED_TOKEN) => self.denied(cause),
             _ if cause.contains("Connect must be enabled") => Error::MeshOff,
             _ => Error::Agent { action: self.action.clone(), status, cause },
         }
@@ -105,13 +142,21 @@ impl Request {
 
 /// A successful response. It has no `Debug`, because its body may have a key.
 pub(crate) struct Reply {
+    /// At least 1, since a blocking query with the index 0 would not wait.
     pub(super) index: u64,
+    pub(super) knows_leader: bool,
+    /// The agent's `acl.default_policy` is `allow`; `None`: the response does not have it.
+    pub(crate) acls_allow_by_default: Option<bool>,
     /// The token may not read a part of the result.
     pub(crate) is_filtered: bool,
     body: Bytes,
 }
 
 impl Reply {
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        (self.index, self.is_filtered, &self.body) == (other.index, other.is_filtered, &other.body)
+    }
+
     /// Decodes the body. The error leaves out the parser's message, which would quote the body.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.body).map_err(|error| {
@@ -133,7 +178,8 @@ impl Session {
 
     pub(crate) async fn send(&mut self, request: &Request) -> Result<Reply, Error> {
         let limit = request.time_limit.unwrap_or(REQUEST_TIMEOUT);
-        let response = timeout(limit, Box::pin(self.exchange(request))).await;
+        let headers = self.agent.0.headers();
+        let response = timeout(limit, Box::pin(self.exchange(request, &headers))).await;
         let response = response.unwrap_or_else(|_| Err(format!("no response in {limit:?}").into()));
         let settings = &self.agent.0;
         let (head, body) = response.map_err(|error| Error::NoAgent {
@@ -141,24 +187,26 @@ impl Session {
             cause: error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}")),
         })?;
         if !head.status.is_success() {
-            let message = settings.without_token(String::from_utf8_lossy(&body).trim());
+            let message = without_token(String::from_utf8_lossy(&body).trim(), &headers);
             let message = message.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MESSAGE_CHARS_MAX);
             return Err(request.failed(head.status.as_u16(), message.collect()));
         }
         let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
         Ok(Reply {
-            index: header("x-consul-index").and_then(|index| index.parse().ok()).unwrap_or(0),
+            index: header("x-consul-index").and_then(|index| index.parse().ok()).unwrap_or(0).max(1),
+            knows_leader: header("x-consul-knownleader") == Some("true"),
+            acls_allow_by_default: header("x-consul-default-acl-policy").map(|policy| policy == "allow"),
             is_filtered: header("x-consul-results-filtered-by-acls") == Some("true"),
             body,
         })
     }
 
-    async fn exchange(&mut self, request: &Request) -> Result<(Parts, Bytes), BoxError> {
+    async fn exchange(&mut self, request: &Request, headers: &HeaderMap) -> Result<(Parts, Bytes), BoxError> {
         let settings = &self.agent.0;
         let mut message = hyper::Request::new(Full::new(request.body.clone()));
         *message.method_mut() = request.verb.clone();
-        *message.uri_mut() = format!("{}/v1/{}", settings.endpoint.prefix, request.target).parse()?;
-        *message.headers_mut() = settings.headers.clone();
+        *message.uri_mut() = format!("{}/v1/{}", settings.endpoint.prefix, request.target()).parse()?;
+        *message.headers_mut() = headers.clone();
 
         if let Some(idle) = &mut self.idle
             && !idle.is_reusable().await

@@ -1,33 +1,64 @@
 //! The `CONSUL_*` variables, and connections by them.
-use std::{fs, io, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::PathBuf,
+    sync::{Arc, Weak},
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use hyper::{HeaderMap, header::HeaderValue};
+use parking_lot::Mutex;
 use proconsul_bexpr::go_bool;
 use proconsul_http_client::{
     Stream,
     agent::{ADDRESS_DEFAULT, Endpoint, SettingNames, TlsSettings},
 };
 use proconsul_tls::{Dial, io_in_words};
-use tokio::{net::TcpStream, sync::Notify};
+use tokio::{net::TcpStream, task::spawn_blocking};
 use tokio_rustls::TlsConnector;
 
 use crate::{DEFAULT_TENANT, Error};
 
+const TOKEN_HEADER: &str = "x-consul-token";
+
+/// The settings that this process uses. Equal settings are one value, so that their watches can be shared.
+static IN_USE: Mutex<Vec<Weak<Settings>>> = Mutex::new(Vec::new());
+
 pub(super) struct Settings {
+    /// The variables that were set.
+    variables: BTreeMap<&'static str, String>,
     /// The address as it was written.
     pub(super) address: String,
     pub(super) endpoint: Endpoint,
-    /// The headers of every request, with the token.
-    pub(super) headers: HeaderMap,
-    /// Interrupts the blocking queries that are waiting at this agent.
-    pub(super) restarts: Notify,
-    tls: Option<Dial>,
+    /// The headers of every request, with the latest token.
+    headers: Mutex<HeaderMap>,
+    token_file: Option<PathBuf>,
+    tls_files: Arc<TlsSettings>,
+    /// The latest TLS files that could be used; `None`: the agent has no TLS.
+    tls: Option<Mutex<Dial>>,
 }
 
 impl Settings {
-    pub(super) fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
-        let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
+    pub(super) fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Arc<Self>, Error> {
+        let settings = Self::of(variable)?;
+        let mut in_use = IN_USE.lock();
+        in_use.retain(|other| other.strong_count() > 0);
+        let equal = in_use.iter().filter_map(Weak::upgrade).find(|other| other.variables == settings.variables);
+        Ok(equal.unwrap_or_else(|| {
+            let settings = Arc::new(settings);
+            in_use.push(Arc::downgrade(&settings));
+            settings
+        }))
+    }
+
+    fn of(source: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
+        let variables = Mutex::new(BTreeMap::new());
+        let variable = |name: &'static str| {
+            let value = source(name).filter(|value| !value.is_empty())?;
+            variables.lock().insert(name, value.clone());
+            Some(value)
+        };
         let path = |name| variable(name).map(PathBuf::from);
         let switch = |name| {
             let value = variable(name).map(|text| go_bool(text.as_bytes()));
@@ -41,20 +72,38 @@ impl Settings {
         let address = variable("CONSUL_HTTP_ADDR").unwrap_or_else(|| ADDRESS_DEFAULT.to_owned());
         let endpoint = Endpoint::parse(&address, switch("CONSUL_HTTP_SSL")? == Some(true))
             .map_err(|error| unusable("CONSUL_HTTP_ADDR", error))?;
-        let tls = TlsSettings {
+        let tls_files = Arc::new(TlsSettings {
             ca_file: path("CONSUL_CACERT"),
             ca_path: path("CONSUL_CAPATH"),
             cert_file: path("CONSUL_CLIENT_CERT"),
             key_file: path("CONSUL_CLIENT_KEY"),
             server_name: variable("CONSUL_TLS_SERVER_NAME"),
             skip_verify: switch("CONSUL_HTTP_SSL_VERIFY")? == Some(false),
-        };
-        let tls = endpoint.is_tls.then(|| tls.dial(endpoint.host_and_port().0, SettingNames::VARIABLES));
-        let tls = tls.transpose().map_err(|error| Error::Setting(format!("{error:#}")))?;
-        Ok(Self { headers: headers(&endpoint, variable)?, address, endpoint, restarts: Notify::new(), tls })
+        });
+        let tls = endpoint.is_tls.then(|| tls_files.dial(endpoint.host_and_port().0, SettingNames::VARIABLES));
+        let tls = tls.transpose().map_err(|error| Error::Setting(format!("{error:#}")))?.map(Mutex::new);
+        let token_file = path("CONSUL_HTTP_TOKEN_FILE");
+        let headers = Mutex::new(first_headers(&endpoint, variable)?);
+        Ok(Self { variables: variables.into_inner(), address, endpoint, headers, token_file, tls_files, tls })
+    }
+
+    /// Returns the headers of a request. While the token file is missing or empty, as during its replacement, its last token stays.
+    pub(super) fn headers(&self) -> HeaderMap {
+        let in_file = self.token_file.as_ref().and_then(|file| fs::read_to_string(file).ok());
+        let mut headers = self.headers.lock();
+        if let Some(token) = in_file.as_deref().and_then(secret_value).filter(|token| !token.is_empty()) {
+            headers.insert(TOKEN_HEADER, token);
+        }
+        headers.clone()
+    }
+
+    /// Returns the token of the next request.
+    pub(super) fn token(&self) -> Option<HeaderValue> {
+        self.headers().remove(TOKEN_HEADER)
     }
 
     pub(super) async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+        let tls = self.current_tls().await;
         let io: Box<dyn Stream> = match &self.endpoint.socket {
             #[cfg(unix)]
             Some(path) => Box::new(tokio::net::UnixStream::connect(path).await?),
@@ -67,8 +116,8 @@ impl Settings {
                 Box::new(tcp)
             }
         };
-        let Some(Dial { config, name }) = &self.tls else { return Ok(io) };
-        match TlsConnector::from(config.clone()).connect(name.clone(), io).await {
+        let Some(Dial { config, name }) = tls else { return Ok(io) };
+        match TlsConnector::from(config).connect(name, io).await {
             Ok(io) => Ok(Box::new(io)),
             Err(error) => Err(io::Error::other(format!(
                 "TLS: {} (see CONSUL_CACERT, CONSUL_TLS_SERVER_NAME and CONSUL_CLIENT_CERT)",
@@ -77,16 +126,28 @@ impl Settings {
         }
     }
 
-    /// Removes the token from the text of a response, which might repeat the request.
-    pub(super) fn without_token(&self, text: &str) -> String {
-        let token = self.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
-        token.map_or_else(|| text.to_owned(), |token| text.replace(token, "<hidden>"))
+    /// Reads the TLS files again. While they cannot be used, as between the replacements of a certificate and its key, the last ones stay.
+    async fn current_tls(&self) -> Option<Dial> {
+        let latest = self.tls.as_ref()?;
+        let files = Arc::clone(&self.tls_files);
+        if files.ca_file.is_some() || files.ca_path.is_some() || files.cert_file.is_some() {
+            let host = self.endpoint.host_and_port().0.to_owned();
+            if let Ok(Ok(dial)) = spawn_blocking(move || files.dial(&host, SettingNames::VARIABLES)).await {
+                *latest.lock() = dial;
+            }
+        }
+        let latest = latest.lock();
+        Some(Dial { config: Arc::clone(&latest.config), name: latest.name.clone() })
     }
 }
 
-const TOKEN_HEADER: &str = "x-consul-token";
+/// Removes the token of a request with these headers from the text of its response, which might repeat the request.
+pub(super) fn without_token(text: &str, headers: &HeaderMap) -> String {
+    let token = headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
+    token.map_or_else(|| text.to_owned(), |token| text.replace(token, "<hidden>"))
+}
 
-fn headers(endpoint: &Endpoint, variable: impl Fn(&str) -> Option<String>) -> Result<HeaderMap, Error> {
+fn first_headers(endpoint: &Endpoint, variable: impl Fn(&'static str) -> Option<String>) -> Result<HeaderMap, Error> {
     // The error leaves out the path, which may be a token in the wrong variable.
     let in_file = variable("CONSUL_HTTP_TOKEN_FILE").map(fs::read_to_string).transpose();
     let in_file = in_file.map_err(|error| unusable("CONSUL_HTTP_TOKEN_FILE", error))?;
@@ -100,11 +161,15 @@ fn headers(endpoint: &Endpoint, variable: impl Fn(&str) -> Option<String>) -> Re
         ("authorization", "CONSUL_HTTP_AUTH", user.map(|user| format!("Basic {}", STANDARD.encode(user)))),
     ] {
         let Some(value) = value else { continue };
-        let mut value = HeaderValue::from_str(value.trim()).map_err(|_| unusable(setting, "write it as one line"))?;
-        value.set_sensitive(true);
-        headers.insert(name, value);
+        headers.insert(name, secret_value(&value).ok_or_else(|| unusable(setting, "write it as one line"))?);
     }
     Ok(headers)
+}
+
+fn secret_value(text: &str) -> Option<HeaderValue> {
+    let mut value = HeaderValue::from_str(text.trim()).ok()?;
+    value.set_sensitive(true);
+    Some(value)
 }
 
 fn unusable(setting: &str, cause: impl std::fmt::Display) -> Error {

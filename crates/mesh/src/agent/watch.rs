@@ -1,131 +1,205 @@
-//! Blocking queries, and pauses after failures.
-use std::time::Duration;
+//! Watches: one task keeps a resource of the agent current for all its readers.
+//!
+//! The task makes blocking queries. If the [pool](super::pool) has none left for it, it follows the request's signals instead: a few
+//! resources, such as the list of all services, that change whenever this one may have changed. It then reads its resource again.
+use std::{sync::Arc, time::Duration};
 
-use proconsul_types::{backoff::pause_after, metric};
-use tokio::time::{Instant, sleep, sleep_until};
+use futures_util::{FutureExt, future::select_all};
+use tokio::{
+    sync::watch,
+    task::AbortHandle,
+    time::{Instant, sleep, sleep_until},
+};
 
-use super::{Reply, Request, Session};
+use super::{Reply, Request, Retries, Session, pool::Pool};
 use crate::{Agent, Error};
 
-/// Wait of a blocking query. It also bounds the time until a silent connection is noticed, and a host name is looked up again.
+/// Wait of a blocking query. It also bounds the time until a silent connection is noticed, or a change that no signal shows.
 const WAIT: Duration = Duration::from_secs(60);
 
-/// Least time between the starts of two queries of a watch.
+/// Least time between the starts of two blocking queries of a watch.
 const QUERY_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(100);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Least time between two reads of a watch that follows signals.
+const READ_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
-/// Time for which the first query is repeated while the servers have no leader or no CA yet.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause of such a watch after a failure. Its signals show the end of an outage earlier.
+const READ_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Least time between two warnings about one outage.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// The result of a watch's latest request; `None`: there was none yet.
+type Latest = Option<Result<Arc<Reply>, Arc<Error>>>;
 
-/// Counts and logs the failures of a background task, and pauses after each.
-#[derive(Default)]
-pub(crate) struct Retries {
-    failures: u32,
-    warned: Option<Instant>,
+/// A running watch, which ends with its last reader.
+pub(super) struct Shared {
+    latest: watch::Sender<Latest>,
+    task: AbortHandle,
 }
 
-impl Retries {
-    /// Returns the pause before the next attempt.
-    pub(crate) fn failed(&mut self, error: &Error) -> Duration {
-        metrics::counter!(metric::MESH_NATIVE_AGENT_ERRORS.name).increment(1);
-        if self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
-            self.warned = Some(Instant::now());
-            tracing::warn!(%error, "a request to the agent has failed, and is retried");
-        }
-        self.failures = self.failures.saturating_add(1);
-        pause_after(self.failures, RETRY_PAUSE_FIRST, RETRY_PAUSE_MAX)
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.task.abort();
     }
+}
 
-    pub(crate) fn succeeded(&mut self) {
-        self.failures = 0;
-    }
+/// One reader of a watch.
+pub(crate) struct Watch {
+    latest: watch::Receiver<Latest>,
+    _shared: Arc<Shared>,
 }
 
 impl Agent {
-    /// Lets every waiting watch read its value again on a new connection. By itself, a blocking query notices neither a silent connection
-    /// nor, in Consul, a deleted token before its wait is over.
-    pub(crate) fn restart_watches(&self) {
-        self.0.restarts.notify_waiters();
+    /// Returns the current value of a resource, and a watch of its later values. Each caller has a first read of its own, so it never
+    /// starts with a value that is older than its last write.
+    pub(crate) async fn watch(&self, request: &Request) -> Result<(Arc<Reply>, Watch), Error> {
+        let pool = self.pool();
+        let first = Arc::new(self.first_read(request).await?);
+        let mut watch = pool.subscribe(request, Some(&first));
+        // The running watch may have got a newer value since the first read.
+        let newer = watch.latest.borrow_and_update().clone().and_then(Result::ok).filter(|it| it.index > first.index);
+        Ok((newer.unwrap_or(first), watch))
     }
-}
 
-/// Blocking queries for one resource.
-pub(crate) struct Watch {
-    session: Session,
-    request: Request,
-    /// Zero: the next query does not wait.
-    index: u64,
-    not_before: Instant,
-    retries: Retries,
+    /// Returns a watch of a resource that cannot be read now.
+    pub(crate) fn watch_later(&self, request: &Request) -> Watch {
+        let mut watch = self.pool().subscribe(request, None);
+        watch.latest.mark_changed();
+        watch
+    }
 }
 
 impl Watch {
-    pub(crate) fn new(agent: &Agent, request: Request) -> Self {
-        Self {
-            session: Session::new(agent),
-            request,
-            index: 0,
-            not_before: Instant::now(),
-            retries: Retries::default(),
-        }
-    }
-
-    /// Reads the current value, and gives servers that have just started time to become ready.
-    pub(crate) async fn first(&mut self) -> Result<Reply, Error> {
-        let started = Instant::now();
+    /// Waits for the next new value or failure. The watch itself logs its failures, and tries again.
+    pub(crate) async fn changed(&mut self) -> Result<Arc<Reply>, Arc<Error>> {
         loop {
-            match self.query().await {
-                Err(error) if is_starting(&error) && started.elapsed() < START_TIMEOUT => {
-                    sleep(RETRY_PAUSE_FIRST).await
-                }
-                result => return result,
+            // `_shared` holds a sender, so the channel stays open.
+            let _open = self.latest.changed().await;
+            if let Some(latest) = self.latest.borrow_and_update().clone() {
+                return latest;
             }
         }
     }
 
-    /// Waits for the next response that `read` accepts.
+    /// Waits for the next value that `read` accepts.
     pub(crate) async fn next<T>(&mut self, read: impl Fn(&Reply) -> Result<T, Error>) -> T {
         loop {
-            match self.query().await.and_then(|reply| read(&reply)) {
-                Ok(value) => return value,
-                Err(error) => self.retry(&error),
+            match self.changed().await.map(|reply| read(&reply)) {
+                Ok(Ok(value)) => return value,
+                Ok(Err(error)) => drop(Retries::default().failed(&error)),
+                Err(_logged) => {}
             }
         }
-    }
-
-    /// Makes one query. After an error, or a response that cannot be used, call [`retry`](Self::retry).
-    pub(crate) async fn query(&mut self) -> Result<Reply, Error> {
-        let mut request = self.request.clone();
-        if self.index > 0 {
-            self.retries.succeeded();
-            request = request.blocking(self.index, WAIT);
-        }
-        sleep_until(self.not_before).await;
-        self.not_before = Instant::now() + QUERY_INTERVAL_MIN;
-        let agent = self.session.agent.clone();
-        let reply = tokio::select! {
-            reply = self.session.send(&request) => reply?,
-            () = agent.0.restarts.notified(), if self.index > 0 => self.session.send(&self.request).await?,
-        };
-        self.index = reply.index.max(1);
-        Ok(reply)
-    }
-
-    /// Lets the next query pause and start afresh, because the index may be lower after a restart.
-    pub(crate) fn retry(&mut self, error: &Error) {
-        self.index = 0;
-        self.not_before = Instant::now() + self.retries.failed(error);
     }
 }
 
-/// Consul reports these states with the same status as an invalid filter, so only their texts tell them apart.
-fn is_starting(error: &Error) -> bool {
-    const STATES: [&str; 6] =
-        ["leader", "No known Consul servers", "initializ", "no cluster ca", "no CA", "no active root"];
-    matches!(error, Error::Agent { status, cause, .. } if *status == 429 || STATES.iter().any(|state| cause.contains(state)))
+impl Pool {
+    /// Joins the watch of `request`, or starts it after `first`.
+    fn subscribe(self: &Arc<Self>, request: &Request, first: Option<&Arc<Reply>>) -> Watch {
+        let key = (request.target(), request.signals.is_empty());
+        let mut watches = self.watches.lock();
+        let shared = watches.get(&key).and_then(std::sync::Weak::upgrade).unwrap_or_else(|| {
+            let latest = watch::Sender::new(first.cloned().map(Ok));
+            let task = Task {
+                pool: Arc::clone(self),
+                request: request.clone(),
+                latest: latest.clone(),
+                restarts: self.restarts.subscribe(),
+                is_restarted: false,
+                retries: Retries::default(),
+            };
+            let shared = Arc::new(Shared { latest, task: tokio::spawn(task.run()).abort_handle() });
+            watches.retain(|_, watch| watch.strong_count() > 0);
+            watches.insert(key, Arc::downgrade(&shared));
+            shared
+        });
+        Watch { latest: shared.latest.subscribe(), _shared: shared }
+    }
+}
+
+struct Task {
+    pool: Arc<Pool>,
+    request: Request,
+    latest: watch::Sender<Latest>,
+    restarts: watch::Receiver<()>,
+    is_restarted: bool,
+    retries: Retries,
+}
+
+impl Task {
+    /// The future is boxed because it starts tasks of its own type, for its signals.
+    fn run(mut self) -> futures_util::future::BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let pool = Arc::clone(&self.pool);
+            let mut signals = Vec::new();
+            let _permit = loop {
+                if self.request.signals.is_empty() {
+                    break None;
+                }
+                if let Ok(permit) = pool.blocking_watches.try_acquire() {
+                    break Some(permit);
+                }
+                if signals.is_empty() {
+                    signals.extend(self.request.signals.iter().map(|signal| pool.subscribe(signal, None)));
+                }
+                self.read_and_await_signal(&mut signals).await;
+            };
+            drop(signals);
+            self.block().await;
+        })
+    }
+
+    /// Makes blocking queries, and never returns.
+    async fn block(&mut self) {
+        let mut session = self.pool.session();
+        // Zero: the next query does not wait.
+        let mut index = self.latest.borrow().as_ref().and_then(|first| first.as_ref().ok()).map_or(0, |it| it.index);
+        loop {
+            let started = Instant::now();
+            let request = if index == 0 { self.request.clone() } else { self.request.blocking(index, WAIT) };
+            let result = tokio::select! {
+                result = session.send(&request) => result,
+                _ = self.restarts.changed() => {
+                    // Readers are notified of the next value even if it is the same, because the agent may have other settings now.
+                    self.is_restarted = true;
+                    (session, index) = (Session::new(&self.pool.agent), 0);
+                    continue;
+                }
+            };
+            // When a snapshot is restored, Consul returns the old value with the old index, and the new index may be lower. So after a
+            // query that has not moved the index, the next one does not wait.
+            index = result.as_ref().map_or(0, |reply| if reply.index > index { reply.index } else { 0 });
+            let pause = self.publish(result).map_or(started + QUERY_INTERVAL_MIN, |pause| Instant::now() + pause);
+            sleep_until(pause).await;
+        }
+    }
+
+    /// Reads the resource, and waits for a reason to read it again.
+    async fn read_and_await_signal(&mut self, signals: &mut [Watch]) {
+        // The signals are cleared before the read, so that no change falls between them.
+        signals.iter_mut().for_each(|signal| signal.latest.mark_unchanged());
+        let started = Instant::now();
+        let result = self.pool.send(&self.request).await;
+        let wait = self.publish(result).map_or(WAIT, |_| READ_RETRY_PAUSE);
+        sleep_until(started + READ_INTERVAL_MIN).await;
+        tokio::select! {
+            _ = select_all(signals.iter_mut().map(|signal| signal.next(|_| Ok(())).boxed())) => {}
+            () = sleep(wait) => {}
+        }
+    }
+
+    /// Notifies the readers of a new value or a failure. After a failure, it returns the pause before the next request.
+    fn publish(&mut self, result: Result<Reply, Error>) -> Option<Duration> {
+        let pause = match &result {
+            Ok(_) => {
+                self.retries.succeeded();
+                None
+            }
+            Err(error) => Some(self.retries.failed(error)),
+        };
+        self.latest.send_if_modified(|latest| {
+            let is_same = matches!((&*latest, &result), (Some(Ok(old)), Ok(new)) if old.is_same(new));
+            *latest = Some(result.map(Arc::new).map_err(Arc::new));
+            std::mem::take(&mut self.is_restarted) || !is_same
+        });
+        pause
+    }
 }

@@ -1,7 +1,7 @@
 //! rustls configurations that use the current leaf and roots for each handshake, so that a renewal closes no connection.
 //!
 //! Sessions are never resumed: a resumed session would skip the check against the current roots.
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 use proconsul_rpc::{BuildError, Certificates};
 use proconsul_tls::{Usage, proves_tls12, proves_tls13, provider};
@@ -22,34 +22,57 @@ use rustls::{
 
 use super::{Identity, Roots, ServiceId};
 
+/// A service in a datacenter, as its certificates name it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ServiceName {
+    pub(crate) name: String,
+    pub(crate) datacenter: String,
+}
+
+/// The TLS of a service's outgoing connections.
+pub(crate) struct ClientTls {
+    own: Arc<Identity>,
+    /// It accepts no server.
+    base: ClientConfig,
+}
+
+impl ClientTls {
+    pub(crate) fn new(own: &Arc<Identity>) -> Result<Self, BuildError> {
+        let mut base = ClientConfig::builder_with_provider(provider().clone())
+            .with_safe_default_protocol_versions()
+            .map_err(|error| BuildError::Certificates(error.into()))?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(ExpectedService { own: Arc::clone(own), one_of: Vec::new() }))
+            .with_client_cert_resolver(own.clone());
+        base.resumption = Resumption::disabled();
+        // The name of a handshake is an IP address or a placeholder.
+        base.enable_sni = false;
+        Ok(Self { own: Arc::clone(own), base })
+    }
+
+    /// Returns a configuration that accepts only the certificates of these services.
+    pub(crate) fn accepting(&self, one_of: Vec<ServiceName>) -> ClientConfig {
+        let mut config = self.base.clone();
+        config.dangerous().set_certificate_verifier(Arc::new(ExpectedService { own: Arc::clone(&self.own), one_of }));
+        config
+    }
+}
+
 impl Identity {
     /// Returns the certificates of a server that accepts every service of the trust domain. Intentions then decide on its calls.
-    pub(crate) fn for_server(self: Arc<Self>) -> Result<Certificates, BuildError> {
+    /// Handshakes fail while `is_open` returns false.
+    pub(crate) fn for_server(
+        self: Arc<Self>,
+        is_open: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Result<Certificates, BuildError> {
         let mut config = ServerConfig::builder_with_provider(provider().clone())
             .with_safe_default_protocol_versions()
             .map_err(|error| BuildError::Certificates(error.into()))?
             .with_client_cert_verifier(self.clone())
-            .with_cert_resolver(self);
+            .with_cert_resolver(Arc::new(ServerLeaf { own: self, is_open: Box::new(is_open) }));
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Certificates::rustls_server(config))
-    }
-
-    /// Returns the certificates of a client that accepts only `service`, in `datacenter` or else in this service's datacenter.
-    pub(crate) fn for_client(
-        self: Arc<Self>,
-        service: String,
-        datacenter: Option<String>,
-    ) -> Result<Certificates, BuildError> {
-        let datacenter = datacenter.unwrap_or_else(|| self.leaf.borrow().datacenter.clone());
-        let mut config = ClientConfig::builder_with_provider(provider().clone())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| BuildError::Certificates(error.into()))?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(ExpectedService { own: Arc::clone(&self), service, datacenter }))
-            .with_client_cert_resolver(self);
-        config.resumption = Resumption::disabled();
-        Ok(Certificates::rustls_client(config))
     }
 
     /// Verifies that a peer's chain leads to a current root, and belongs to a service of the trust domain.
@@ -80,9 +103,20 @@ fn refused(cause: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(std::io::Error::other(cause)))).into()
 }
 
-impl ResolvesServerCert for Identity {
+struct ServerLeaf {
+    own: Arc<Identity>,
+    is_open: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+impl fmt::Debug for ServerLeaf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.own.fmt(f)
+    }
+}
+
+impl ResolvesServerCert for ServerLeaf {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.leaf.borrow().pair))
+        (self.is_open)().then(|| Arc::clone(&self.own.leaf.borrow().pair))
     }
 }
 
@@ -140,12 +174,11 @@ impl ClientCertVerifier for Identity {
     verify_signatures!();
 }
 
-/// The service that a client has asked for.
+/// The services under which the catalog lists an address. Usually that is one.
 #[derive(Debug)]
 struct ExpectedService {
     own: Arc<Identity>,
-    service: String,
-    datacenter: String,
+    one_of: Vec<ServiceName>,
 }
 
 impl ServerCertVerifier for ExpectedService {
@@ -158,11 +191,12 @@ impl ServerCertVerifier for ExpectedService {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let ServiceId { name, datacenter, .. } = self.own.verify(leaf, intermediates, Usage::Server, now)?;
-        if name != self.service || !datacenter.eq_ignore_ascii_case(&self.datacenter) {
-            return Err(refused(format!(
-                "it is of the service {name:?} in {datacenter:?}, not of {:?} in {:?}",
-                self.service, self.datacenter
-            )));
+        if !self.one_of.iter().any(|it| it.name == name && it.datacenter.eq_ignore_ascii_case(&datacenter)) {
+            let expected = self.one_of.first().map_or_else(
+                || "a listed instance".to_owned(),
+                |expected| format!("{:?} in {:?}", expected.name, expected.datacenter),
+            );
+            return Err(refused(format!("it is of the service {name:?} in {datacenter:?}, not of {expected}")));
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -201,7 +235,8 @@ mod tests {
         let (rotation, roots) = watch::channel(roots_of(root.pem()));
         let (_, leaf) = watch::channel(Leaf::from_pem(&issue(&[BILLING]).pem(), &key.serialize_pem()).unwrap());
         let own = Arc::new(Identity { service: "billing".into(), leaf, roots });
-        let client = ExpectedService { own: Arc::clone(&own), service: "billing".into(), datacenter: "dc1".into() };
+        let one_of = vec![ServiceName { name: "billing".into(), datacenter: "dc1".into() }];
+        let client = ExpectedService { own: Arc::clone(&own), one_of };
         let as_caller_and_as_billing = |uris: &[&str]| {
             let leaf = issue(uris);
             let as_billing =

@@ -15,6 +15,32 @@ use crate::agent::or_default;
 /// Most work of one search, as the size of the compiled pattern times the length of the caller's text.
 const REGEX_WORK_MAX: usize = 8 << 20;
 
+/// Headers that Envoy writes, changes or removes before it decides, beside those that begin with [`PROXY_HEADER_PREFIXES`]. What a caller
+/// has sent in them is not what a sidecar would see, so a condition on them cannot be evaluated.
+const PROXY_HEADERS: [&str; 20] = [
+    ":protocol",
+    ":scheme",
+    "b3",
+    "connection",
+    "content-length",
+    "expect",
+    "http2-settings",
+    "keep-alive",
+    "proxy-connection",
+    "te",
+    "traceparent",
+    "tracestate",
+    "transfer-encoding",
+    "upgrade",
+    "x-client-trace-id",
+    "x-forwarded-client-cert",
+    "x-forwarded-port",
+    "x-forwarded-proto",
+    "x-ot-span-context",
+    "x-request-id",
+];
+const PROXY_HEADER_PREFIXES: [&str; 3] = ["x-b3-", "x-datadog-", "x-envoy-"];
+
 /// The result of a condition. The result of several conditions together is their minimum.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Match {
@@ -60,6 +86,30 @@ impl<'p> CallPath<'p> {
     }
 }
 
+/// A call, as the conditions of permissions read it.
+pub(super) struct Call<'c> {
+    pub(super) head: &'c dyn CallHead,
+    pub(super) path: CallPath<'c>,
+    /// The `mesh` entry lets sidecars drop or reject headers with an underscore in their names.
+    pub(super) bans_underscores: bool,
+}
+
+impl Call<'_> {
+    /// Returns the values of a header, whose name is in lower case; `None`: a sidecar might see others.
+    fn header(&self, name: &str) -> Option<Vec<Cow<'_, [u8]>>> {
+        // A proxy removes the headers that `Connection` names.
+        let names_it = |list: &Cow<'_, [u8]>| {
+            list.split(|byte| *byte == b',').any(|item| item.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
+        };
+        let is_rewritten = PROXY_HEADERS.contains(&name)
+            || PROXY_HEADER_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+            || (self.bans_underscores && name.contains('_'))
+            || (name == ":path" && self.path.sent.contains('%'))
+            || self.head.header("connection").iter().any(names_it);
+        (!is_rewritten).then(|| self.head.header(name))
+    }
+}
+
 fn decode(text: &str) -> Cow<'_, [u8]> {
     percent_decode_str(text).into()
 }
@@ -97,12 +147,12 @@ impl Permission {
         self.action == "allow"
     }
 
-    pub(super) fn selects(&self, call: &dyn CallHead, path: &CallPath<'_>) -> Match {
+    pub(super) fn selects(&self, call: &Call<'_>) -> Match {
         let http = &self.http;
         let is_understood = self.newer.is_empty() && http.newer.is_empty();
-        let has_verb = http.methods.is_empty() || http.methods.iter().any(|verb| verb == call.verb());
+        let has_verb = http.methods.is_empty() || http.methods.iter().any(|verb| verb == call.head.verb());
         let headers = http.header.iter().map(|header| header.selects(call, self.allows()));
-        let conditions = headers.chain([has_verb.into(), http.selects_path(path)]);
+        let conditions = headers.chain([has_verb.into(), http.selects_path(&call.path)]);
         conditions.fold(if is_understood { Match::Yes } else { Match::Unknown }, Match::min)
     }
 }
@@ -153,8 +203,8 @@ struct HeaderCondition {
 }
 
 impl HeaderCondition {
-    fn selects(&self, call: &dyn CallHead, allows: bool) -> Match {
-        let values = call.header(&self.name.to_ascii_lowercase());
+    fn selects(&self, call: &Call<'_>, allows: bool) -> Match {
+        let Some(values) = call.header(&self.name.to_ascii_lowercase()) else { return Match::Unknown };
         let found = match &values[..] {
             _ if !self.newer.is_empty() => Match::Unknown,
             _ if self.present => (!values.is_empty()).into(),
@@ -162,7 +212,9 @@ impl HeaderCondition {
             [] => return (self.invert && !allows).into(),
             [only] => self.matches(only),
             several => {
-                several.iter().map(|value| self.matches(value)).fold(self.matches(&several.join(&b',')), Match::if_same)
+                // HTTP/2 joins the parts of a cookie with semicolons.
+                let joined = self.matches(&several.join(&b',')).if_same(self.matches(&several.join(&b"; "[..])));
+                several.iter().map(|value| self.matches(value)).fold(joined, Match::if_same)
             }
         };
         found.inverted_if(self.invert)

@@ -6,7 +6,7 @@ use proconsul_rpc::guard::CallHead;
 use proconsul_types::intention::{Effect, Source};
 use serde::Deserialize;
 
-use super::permission::{CallPath, JwtRequirement, Match, Permission};
+use super::permission::{Call, CallPath, JwtRequirement, Match, Permission};
 use crate::{DEFAULT_TENANT, agent::or_default};
 
 /// The intentions for one service, in order of precedence. It is public for its fuzz target.
@@ -34,6 +34,17 @@ const NEEDS_TOKEN: &str = "the intention asks for a JWT, which only a sidecar ve
 impl Policy {
     /// Decides on a call or, without one, on a whole connection. The error is the reason for the denial.
     pub fn decide(&self, caller: &str, call: Option<&dyn CallHead>, default_allow: bool) -> Result<(), &'static str> {
+        self.decide_in_mesh(caller, call, default_allow, false)
+    }
+
+    /// As [`decide`](Self::decide), where the `mesh` entry may ban headers with underscores.
+    pub(super) fn decide_in_mesh(
+        &self,
+        caller: &str,
+        call: Option<&dyn CallHead>,
+        default_allow: bool,
+        bans_underscores: bool,
+    ) -> Result<(), &'static str> {
         let by_default = |reason| if default_allow { Ok(()) } else { Err(reason) };
         let Some(intention) = self.0.iter().find(|intention| intention.covers(caller)) else {
             return by_default("no intention allows it: add one with `proconsul intention create`");
@@ -49,8 +60,9 @@ impl Policy {
         };
         let sent = call.path();
         let path = CallPath::new(&sent).ok_or("the path is not in its normal form")?;
+        let call = Call { head: call, path, bans_underscores };
         for permission in &intention.permissions {
-            return match permission.selects(call, &path) {
+            return match permission.selects(&call) {
                 Match::No => continue,
                 _ if !permission.allows() => Err("a permission of the intention denies this call"),
                 _ if permission.jwt.is_set() => Err(NEEDS_TOKEN),

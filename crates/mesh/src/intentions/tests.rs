@@ -83,6 +83,16 @@ fn a_repeated_or_missing_header_escapes_no_denial_and_gains_no_permission() {
 }
 
 #[test]
+fn a_header_that_a_sidecar_rewrites_cannot_be_evaluated() {
+    for name in ["X-Forwarded-Client-Cert", "x-forwarded-proto", "x-request-id", "x-envoy-internal", "TE", ":scheme"] {
+        for invert in [false, true] {
+            let http = json!({"Header": [{"Name": name, "Present": true, "Invert": invert}]});
+            assert_eq!(allows_and_denies(&http, &Get("/", &[])), ALWAYS_DENIED, "{http}");
+        }
+    }
+}
+
+#[test]
 fn what_cannot_be_evaluated_denies_under_either_default() {
     let jwt = json!({"Providers": [{"Name": "sso"}]});
     let everything = json!({"Action": "allow", "HTTP": {"PathPrefix": "/"}});
@@ -133,8 +143,7 @@ fn no_spelling_of_a_path_enters_a_denied_folder_or_leaves_an_allowed_one() {
 
 #[test]
 fn denials_and_failed_requests_to_the_agent_are_counted() {
-    let copy =
-        LocalCopy { policy: Policy::default(), is_outdated: false, default_allow: false, required_callout: None };
+    let copy = LocalCopy::default();
     let changes = tokio::sync::watch::Sender::new(());
     let intentions = Intentions { service: "billing".into(), copy: copy.into(), changes };
     let recorder = MemoryRecorder::default();

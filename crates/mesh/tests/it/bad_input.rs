@@ -77,6 +77,37 @@ async fn the_variables_give_the_socket_the_certificates_and_the_token() {
 }
 
 #[tokio::test]
+async fn replaced_certificate_files_are_used_for_the_next_connection() {
+    let folder = TempDir::new().unwrap();
+    let [certificate, key] = ["cert.pem", "key.pem"].map(|name| folder.path().join(name).display().to_string());
+    let renew = || {
+        let pair = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        fs::write(&certificate, pair.cert.pem()).unwrap();
+        fs::write(&key, pair.signing_key.serialize_pem()).unwrap();
+    };
+    let port = ReservedPort::new();
+    renew();
+    let agent = Agent::from_vars([
+        ("CONSUL_HTTP_ADDR", &*format!("https://{}", port.address)),
+        ("CONSUL_TLS_SERVER_NAME", "localhost"),
+        ("CONSUL_CACERT", &certificate),
+        ("CONSUL_CLIENT_CERT", &certificate),
+        ("CONSUL_CLIENT_KEY", &key),
+    ]);
+    let agent = agent.unwrap();
+
+    renew();
+    let teapot = tower::service_fn(async |_: hyper::Request<Body>| {
+        Ok(hyper::Response::builder().status(418).body("a teapot".to_owned()).unwrap())
+    });
+    let mock = Server::builder().http(teapot).tls(Certificates::from_files(&certificate, &certificate, &key));
+    let _mock = mock.bind(port.address).await.unwrap();
+    fails_with(agent.join("shop").await, "a teapot");
+    fs::write(&key, "half written").unwrap();
+    fails_with(agent.join("shop").await, "a teapot");
+}
+
+#[tokio::test]
 async fn a_missing_permission_a_bad_query_and_an_impostor_are_errors() {
     let datacenter = Datacenter::start().await;
     let shop = datacenter.agent(&datacenter.token("shop").await);
@@ -126,10 +157,9 @@ async fn the_log_warns_of_ignored_routing_and_has_no_secret() {
     grpc_caller(&client).await.unwrap_err();
     assert!(log().contains("a call is denied") && !log().contains("ignores"), "{}", log());
     for (mut entry, warning) in [
-        (json!({"Kind": "service-splitter", "Splits": [{"Weight": 100}]}), "service-splitter"),
         (json!({"Kind": "service-router", "Routes": []}), "service-router"),
         (json!({"Kind": "service-defaults", "Protocol": "grpc", "MeshGateway": {"Mode": "local"}}), "mesh gateway"),
-        (json!({"Kind": "service-resolver", "Failover": {"*": {"Datacenters": ["dc2"]}}}), "service-resolver"),
+        (json!({"Kind": "service-resolver", "Failover": {"*": {"Targets": [{"Peer": "east"}]}}}), "\"peer\""),
     ] {
         entry["Name"] = "billing".into();
         datacenter.put("config", entry).await;

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::{NamedTempFile, TempDir};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpSocket, TcpStream},
 };
 
@@ -62,6 +62,14 @@ pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) 
     }
 }
 
+/// Checks a condition for longer than a server waits before it believes that its token is rejected.
+pub(crate) async fn throughout(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    for _ in 0..30 {
+        assert!(soon(condition()).await, "no longer: {what}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
 pub(crate) fn soon<T>(event: impl Future<Output = T>) -> impl Future<Output = T> {
     let event = Box::pin(event);
     async { tokio::time::timeout(PATIENCE, event).await.expect("the event comes") }
@@ -106,29 +114,47 @@ impl Drop for Process {
 }
 
 /// Sends a request whose head lacks only its last lines, and returns the status and the body.
-pub(crate) async fn exchange(mut io: impl Stream, head: &str, body: &str) -> Option<(u16, String)> {
+pub(crate) async fn exchange(io: impl Stream, head: &str, body: &str) -> Option<(u16, String)> {
+    let mut io = BufReader::new(io);
+    let (status, _) = send(&mut io, head, body).await?;
+    let mut body = Vec::new();
+    let _may_lack_close_notify = soon(io.read_to_end(&mut body)).await;
+    Some((status, String::from_utf8_lossy(&body).into_owned()))
+}
+
+/// Sends a request without a body, and returns the status and the head. It does not wait for Envoy, which delays its close by a second.
+pub(crate) async fn response_head(io: impl Stream, head: &str) -> Option<(u16, String)> {
+    send(&mut BufReader::new(io), head, "").await
+}
+
+async fn send(io: &mut BufReader<impl Stream>, head: &str, body: &str) -> Option<(u16, String)> {
     let request =
         format!("{head}\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     io.write_all(request.as_bytes()).await.ok()?;
-    let mut response = Vec::new();
-    let _may_lack_close_notify = soon(io.read_to_end(&mut response)).await;
-    let (head, body) = str::from_utf8(&response).ok()?.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+    io.flush().await.ok()?;
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        soon(io.read_line(&mut head)).await.ok().filter(|length| *length > 0)?;
+    }
+    Some((head.split(' ').nth(1)?.parse().ok()?, head))
 }
 
 pub(crate) struct Node {
     process: Option<Process>,
     folder: TempDir,
-    /// HTTP, gRPC, the server port and gossip.
-    ports: [ReservedPort; 4],
+    /// HTTP, gRPC, the server port, and the gossip of the LAN and the WAN.
+    ports: [ReservedPort; 5],
     pub(crate) config: Value,
 }
 
 impl Node {
     fn new(name: &str, settings: [&Value; 2]) -> Self {
         let folder = TempDir::new().unwrap();
-        let ports = [(); 4].map(|()| ReservedPort::new());
-        let [http, grpc, server, gossip] = ports.each_ref().map(|port| port.address.port());
+        let ports = [(); 5].map(|()| ReservedPort::new());
+        let [http, grpc, server, lan, wan] = ports.each_ref().map(|port| port.address.port());
+        // The reservation does not cover UDP, so proconsul chooses the port of the LAN itself. For the WAN, 0 means none.
+        let lan = if *IS_CONSUL || is_scenario() { lan } else { 0 };
+        let has_wan = settings.iter().any(|more| more["primary_datacenter"].is_string());
         let mut config = json!({
             "node_name": name,
             "data_dir": folder.path().join("data"),
@@ -136,9 +162,8 @@ impl Node {
             "disable_update_check": true,
             "log_level": "warn",
             "performance": {"raft_multiplier": 1},
-            // The reservation does not cover UDP, so proconsul chooses the port of gossip itself.
-            "ports": {"http": http, "grpc": grpc, "server": server, "serf_lan": if *IS_CONSUL || is_scenario() { gossip } else { 0 },
-                "serf_wan": -1, "dns": -1, "grpc_tls": -1},
+            "ports": {"http": http, "grpc": grpc, "server": server, "serf_lan": lan,
+                "serf_wan": if has_wan { i32::from(wan) } else { -1 }, "dns": -1, "grpc_tls": -1},
             "connect": {"enabled": true},
             "acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": ROOT, "agent": ROOT}},
         });
@@ -149,10 +174,15 @@ impl Node {
         Self { process: None, folder, ports, config }
     }
 
-    pub(crate) async fn start(&mut self) {
+    /// Starts the process, and does not wait for it.
+    pub(crate) fn spawn(&mut self) {
         let file = self.folder.path().join("config.json");
         fs::write(&file, self.config.to_string()).unwrap();
         self.process = Some(Process::start(self.command().args(["agent", "-config-file"]).arg(file)));
+    }
+
+    pub(crate) async fn start(&mut self) {
+        self.spawn();
         until("the agent is ready", async || {
             assert_eq!(self.process.as_mut().unwrap().child.try_wait().unwrap(), None);
             // The leader registers its node after it has set up ACLs and the CA. An agent would cache a token that is used too early.
@@ -169,9 +199,17 @@ impl Node {
         until("the agent exits", async || child.try_wait().unwrap().is_some()).await;
     }
 
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.process.as_ref().unwrap().log.path()).unwrap()
+    }
+
+    pub(crate) fn kill(&mut self) {
+        self.process = None;
+    }
+
     /// Kills the agent, and removes its registrations from its disk.
     pub(crate) fn crash(&mut self) {
-        self.process = None;
+        self.kill();
         for saved in ["data/services", "data/checks"] {
             let _may_be_absent = fs::remove_dir_all(self.folder.path().join(saved));
         }
@@ -189,8 +227,12 @@ impl Node {
         command
     }
 
-    async fn request(&self, verb: &str, path: &str, body: &Value) -> Option<(u16, String)> {
-        let head = format!("{verb} /v1/{path} HTTP/1.0\r\nX-Consul-Token: {ROOT}");
+    pub(crate) async fn request(&self, verb: &str, path: &str, body: &Value) -> Option<(u16, String)> {
+        self.request_as(ROOT, verb, path, body).await
+    }
+
+    pub(crate) async fn request_as(&self, token: &str, verb: &str, path: &str, body: &Value) -> Option<(u16, String)> {
+        let head = format!("{verb} /v1/{path} HTTP/1.0\r\nX-Consul-Token: {token}");
         let body = if body.is_null() { String::new() } else { body.to_string() };
         exchange(TcpStream::connect(self.ports[0].address).await.ok()?, &head, &body).await
     }
@@ -213,16 +255,51 @@ impl Datacenter {
     }
 
     pub(crate) async fn of(settings: Value, has_client_agent: bool) -> Self {
-        let mut server = Node::new("server", [&json!({"server": true, "bootstrap": true}), &settings]);
+        let server = Node::new("server", [&json!({"server": true, "bootstrap": true}), &settings]);
+        Self::around(server, &settings, has_client_agent).await
+    }
+
+    async fn around(mut server: Node, settings: &Value, has_client_agent: bool) -> Self {
         server.start().await;
         let alone = Self { local: server, server: None };
         if !has_client_agent {
             return alone;
         }
         let gossip = format!("127.0.0.1:{}", alone.get("agent/members").await[0]["Port"]);
-        let mut local = Node::new("client", [&json!({"retry_join": [gossip]}), &settings]);
+        let mut local = Node::new("client", [&json!({"retry_join": [gossip]}), settings]);
         local.start().await;
         Self { local, server: Some(alone.local) }
+    }
+
+    /// Starts `dc1` and `dc2`. In `dc1`, which is the primary, `shop` may call `billing`.
+    pub(crate) async fn pair(down_policy: &str, has_client_agent_in_dc2: bool) -> (Self, Self) {
+        let primary = Self::of(json!({"primary_datacenter": "dc1"}), false).await;
+        primary.shop_to("billing", "allow").await;
+        let gossip = format!("127.0.0.1:{}", primary.get("agent/members?wan=1").await[0]["Port"]);
+        let tokens = json!({"agent": ROOT, "replication": ROOT});
+        let acl = json!({"enabled": true, "default_policy": "deny", "down_policy": down_policy, "tokens": tokens});
+        let settings = json!({"datacenter": "dc2", "primary_datacenter": "dc1", "acl": acl});
+        let role = json!({"server": true, "bootstrap": true, "retry_join_wan": [gossip], "retry_interval_wan": "1s"});
+        let secondary = Self::around(Node::new("server", [&role, &settings]), &settings, has_client_agent_in_dc2).await;
+        for path in ["config/service-intentions/billing", "agent/connect/ca/leaf/first"] {
+            until(path, async || matches!(secondary.local.request("GET", path, &Value::Null).await, Some((200, _))))
+                .await;
+        }
+        (primary, secondary)
+    }
+
+    /// Starts another server, without which the first has no quorum.
+    pub(crate) async fn second_voter(&self) -> Node {
+        self.put(
+            "operator/autopilot/configuration",
+            json!({"MaxTrailingLogs": 250, "LastContactThreshold": "10s", "ServerStabilizationTime": "0s"}),
+        )
+        .await;
+        let gossip = format!("127.0.0.1:{}", self.get("agent/members").await[0]["Port"]);
+        let mut node = Node::new("second", [&json!({"server": true}), &json!({"retry_join": [gossip]})]);
+        node.start().await;
+        until("it votes", async || self.get("operator/raft/configuration").await["Servers"][1]["Voter"] == true).await;
+        node
     }
 
     pub(crate) async fn api(&self, verb: &str, path: &str, body: Value) -> Value {
@@ -243,6 +320,18 @@ impl Datacenter {
     pub(crate) async fn token(&self, service: &str) -> String {
         let token = self.put("acl/token", json!({"ServiceIdentities": [{"ServiceName": service}]})).await;
         token["SecretID"].as_str().unwrap().to_owned()
+    }
+
+    pub(crate) async fn delete_token(&self, secret: &str) {
+        let (_, token) = self.local.request_as(secret, "GET", "acl/token/self", &Value::Null).await.unwrap();
+        let token: Value = serde_json::from_str(&token).unwrap();
+        self.api("DELETE", &format!("acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null).await;
+    }
+
+    /// Writes a config entry.
+    pub(crate) async fn entry(&self, kind: &str, name: &str, mut fields: Value) {
+        (fields["Kind"], fields["Name"]) = (kind.into(), name.into());
+        self.put("config", fields).await;
     }
 
     pub(crate) fn agent(&self, token: &str) -> Agent {

@@ -1,23 +1,13 @@
 //! Registration, health, and the choice of instances.
 use std::time::Duration;
 
-use proconsul_rpc::{Client, ServingStatus};
+use proconsul_rpc::ServingStatus;
 use serde_json::{Value, json};
 
 use crate::{
-    datacenter::{Datacenter, PATIENCE, ROOT, soon, until},
-    service::{ANY_PORT, OpenStreams, ProbeClient, grpc_caller, server, tonic_server},
+    datacenter::{Datacenter, PATIENCE, ROOT, ReservedPort, soon, throughout, until},
+    service::{ANY_PORT, OpenStreams, ProbeClient, grpc_caller, labels, serve, server, tonic_server},
 };
-
-/// Returns the labels of the instances that respond to eight calls, sorted.
-async fn labels(client: &Client) -> String {
-    let mut labels = Vec::new();
-    for _ in 0..8 {
-        labels.push(ProbeClient::new(client).label().await.unwrap());
-    }
-    labels.sort();
-    labels.concat()
-}
 
 #[tokio::test]
 async fn clients_follow_tags_filters_weights_and_health_without_a_mesh() {
@@ -30,10 +20,10 @@ async fn clients_follow_tags_filters_weights_and_health_without_a_mesh() {
     let a = agent.register("search", server("a")).tag("v1").tag("a&b").weight(3).bind(ANY_PORT).await.unwrap();
     let b = agent.register("search", server("b")).tag("v1").meta("zone", "b").id("b ?").advertise("", 0);
     let b = b.bind(ANY_PORT).await.unwrap();
-    until("calls follow the weights", async || labels(&all).await == "aaaaaabb").await;
-    assert_eq!(labels(&agent.client("search").tag("a&b").tag("v1").await.unwrap()).await, "aaaaaaaa");
+    until("calls follow the weights", async || labels(&all, 8).await == "aaaaaabb").await;
+    assert_eq!(labels(&agent.client("search").tag("a&b").tag("v1").await.unwrap(), 8).await, "aaaaaaaa");
     let filtered = agent.client("search").filter("Service.Meta.zone == b").filter("v1 in Service.Tags");
-    assert_eq!(labels(&filtered.await.unwrap()).await, "bbbbbbbb");
+    assert_eq!(labels(&filtered.await.unwrap(), 8).await, "bbbbbbbb");
     assert_eq!(ProbeClient::new(&all).caller().await.unwrap(), None);
 
     drop(a);
@@ -72,4 +62,78 @@ async fn an_unknown_service_is_an_empty_list_until_an_ordinary_server_is_registe
             .await;
     }
     soon(held).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn instances_that_warn_get_calls_by_their_warning_weights() {
+    let datacenter = Datacenter::start().await;
+    datacenter.shop_to("billing", "allow").await;
+    let billing = datacenter.join("billing").await;
+    let _a = billing.register(server("a")).weight(3).bind(ANY_PORT).await.unwrap();
+    let _b = serve(&billing, "b").await;
+    let client = datacenter.join("shop").await.client("billing").await.unwrap();
+    until("calls follow the weights", async || labels(&client, 8).await == "aaaaaabb").await;
+
+    datacenter
+        .put("agent/check/register", json!({"ID": "disk", "Name": "disk", "TTL": "1h", "Status": "warning"}))
+        .await;
+    until("both have the weight 1", async || labels(&client, 8).await == "aaaabbbb").await;
+    datacenter.put("agent/check/fail/disk", Value::Null).await;
+    until("a critical node has no instances", async || client.servers().is_empty()).await;
+}
+
+#[tokio::test]
+async fn another_datacenter_is_dialled_at_its_wan_addresses_also_after_its_agent_has_left() {
+    let (primary, mut secondary) = Datacenter::pair("extend-cache", true).await;
+    let billing = secondary.join("billing").await;
+    let far = billing.register(server("a")).already_registered().bind(ANY_PORT).await.unwrap();
+    let plain = server("b").bind(ANY_PORT).await.unwrap();
+    let closed = ReservedPort::new();
+    for (name, address) in [("billing", far.address()), ("search", plain.address())] {
+        let wan = json!({"wan": {"Address": "127.0.0.1", "Port": address.port()}});
+        let service = json!({"Name": name, "Port": closed.address.port(), "TaggedAddresses": wan, "Connect": {"Native": name == "billing"}});
+        secondary.put("agent/service/register", service).await;
+    }
+    let shop = primary.agent(&primary.token("shop").await);
+    let in_mesh = shop.join("shop").await.unwrap().client("billing").datacenter("dc2").await.unwrap();
+    let outside = shop.client("search").datacenter("dc2").await.unwrap();
+    let are_reached = async || labels(&in_mesh, 1).await == "a" && labels(&outside, 1).await == "b";
+    until("the wan addresses are dialled", are_reached).await;
+    let at_home = secondary.agent(ROOT).client("search").datacenter("dc2").await.unwrap();
+    assert_eq!(at_home.servers()[0].address, Some(closed.address));
+
+    // An agent that leaves during its first sync writes its node again.
+    throughout("they are reached", are_reached).await;
+    secondary.local.leave().await;
+    until("the catalog is empty", async || primary.get("health/service/billing?dc=dc2&passing").await == json!([]))
+        .await;
+    throughout("they are reached without their agent", are_reached).await;
+}
+
+#[tokio::test]
+async fn clients_of_500_instances_agree_on_the_instance_of_each_key() {
+    let datacenter = Datacenter::start().await;
+    datacenter.put("catalog/register", json!({"Node": "outside", "Address": "127.0.0.1"})).await;
+    for ports in Vec::from_iter(1..=500).chunks(50) {
+        let instance = |port: &u16| json!({"ID": port.to_string(), "Service": "search", "Port": port});
+        let set = |port| json!({"Service": {"Verb": "set", "Node": "outside", "Service": instance(port)}});
+        datacenter.put("txn", ports.iter().map(set).collect()).await;
+    }
+    // One server stands for all instances. A client's first call dials the instance that it has chosen.
+    let server = tonic_server();
+    let chosen_for = async |key: &str| {
+        let (dials, mut dialled) = tokio::sync::mpsc::unbounded_channel();
+        let open = move |address, _| {
+            let _may_have_ended = dials.send(address);
+            tokio::net::TcpStream::connect(server)
+        };
+        let client =
+            datacenter.agent(ROOT).client("search").configure(|client| client.connect_with(open)).await.unwrap();
+        let request = hyper::Request::post("/test.Echo/Once").body(tonic::body::Body::empty()).unwrap();
+        tower::ServiceExt::oneshot(client.channel().with_key(key), request).await.unwrap();
+        dialled.recv().await.unwrap()
+    };
+    for key in ["a", "b", "c", "d", "e"] {
+        assert_eq!(chosen_for(key).await, chosen_for(key).await, "{key}");
+    }
 }

@@ -5,11 +5,11 @@ use std::{
 };
 
 use proconsul_mesh::{Agent, Instance, Mesh};
-use proconsul_rpc::Client;
+use proconsul_rpc::{Client, ServingStatus};
 use serde_json::json;
 use tokio::{
     io::copy_bidirectional,
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
     sync::watch,
     task::JoinSet,
 };
@@ -184,4 +184,36 @@ async fn a_denial_arrives_although_the_connections_to_the_agent_have_fallen_sile
     assert_eq!(soon(streams.grpc.message()).await.unwrap_err().code(), tonic::Code::PermissionDenied);
     // It takes about 6 s. The blocking query's own time limit is 90 s.
     assert!(written.elapsed() < Duration::from_secs(75));
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_old_process_leaves_its_successor_on_the_same_port_registered_and_passing() {
+    let (datacenter, billing, shop) = billing_and_shop().await;
+    let listen = async |label, address| {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseport(true).unwrap();
+        socket.bind(address).unwrap();
+        billing.register(server(label)).check_ttl(PATIENCE).listen(socket.listen(128).unwrap()).await.unwrap()
+    };
+    let old = listen("old", ANY_PORT.parse().unwrap()).await;
+    let new = listen("new", old.address()).await;
+    assert_eq!(old.id(), new.id());
+    old.server().health().set_service_status("", ServingStatus::NotServing).await;
+    old.stop(PATIENCE).await;
+
+    // The successor would restore its registration only at its next update, in 10 s.
+    assert_eq!(datacenter.get("agent/checks").await[format!("service:{}", new.id())]["Status"], "passing");
+    assert_eq!(ProbeClient::new(&shop.client("billing").await.unwrap()).label().await.unwrap(), "new");
+    new.stop(PATIENCE).await;
+    datacenter.lists("billing", &[]).await;
+}
+
+#[tokio::test]
+async fn an_old_process_takes_its_id_back_from_a_successor_that_has_died() {
+    let (datacenter, billing, _) = billing_and_shop().await;
+    let old = billing.register(server("old")).id("only").bind(ANY_PORT).await.unwrap();
+    let check = json!({"CheckID": "service:only", "TTL": "1s", "Status": "passing"});
+    datacenter.put("agent/service/register", json!({"ID": "only", "Name": "billing", "Port": 1, "Check": check})).await;
+    until("it is back", async || datacenter.get("agent/services").await["only"]["Port"] == old.address().port()).await;
 }

@@ -15,7 +15,7 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tower::ServiceExt;
 
 use crate::{
-    datacenter::{Datacenter, exchange, is_scenario, soon, until},
+    datacenter::{Datacenter, exchange, is_scenario, response_head, soon, until},
     service::{ANY_PORT, Echo, OWN_BYTE, OpenStreams, ProbeClient, RawCaller, grpc_caller, serve, server},
 };
 
@@ -77,6 +77,7 @@ async fn every_way_in_needs_an_intention_and_a_denial_ends_what_is_open() {
     soon(every_way(&instance, &client, &raw, true)).await;
     assert_eq!(ProbeClient::new(&client).caller().await.unwrap().unwrap(), "shop");
     assert_eq!(grpc_caller(&client).await.unwrap(), "shop");
+    assert_eq!(raw.status(instance.address(), "PROPFIND /", &[]).await, Some(200));
     let upgrade = ["Connection: upgrade", "Upgrade: websocket"];
     assert_eq!(raw.status(instance.address(), "GET /", &upgrade).await, Some(200));
 
@@ -146,10 +147,10 @@ async fn permissions_select_calls_and_end_only_the_streams_that_they_deny() {
 #[tokio::test]
 async fn what_cannot_be_identified_or_evaluated_is_denied_although_the_default_allows() {
     let datacenter = Datacenter::with(json!({"default_intention_policy": "allow"})).await;
-    let token = datacenter.put("acl/token", json!({"ServiceIdentities": [{"ServiceName": "billing"}]})).await;
-    let billing = datacenter.agent(token["SecretID"].as_str().unwrap()).join("billing").await.unwrap();
+    let token = datacenter.token("billing").await;
+    let billing = datacenter.agent(&token).join("billing").await.unwrap();
     let instance = serve(&billing, "a").await;
-    // A fixed address, as the instance turns critical without its token.
+    // A fixed address, as the instance turns critical while it denies every call.
     let shop = Certificates::rustls_client(RawCaller::new(&datacenter, Some("shop")).await.0);
     let at_instance = || Client::builder().servers([instance.address()]).hold(Duration::ZERO);
     let client = at_instance().tls(shop).build().await.unwrap();
@@ -166,10 +167,11 @@ async fn what_cannot_be_identified_or_evaluated_is_denied_although_the_default_a
 
     let target =
         json!({"Config": {"GrpcService": {"Target": {"URI": instance.address()}}}, "ProxyType": "connect-proxy"});
-    let extension = json!({"Name": "builtin/ext-authz", "Required": true, "Arguments": target});
-    for (kind, name) in [("service-defaults", "billing"), ("proxy-defaults", "global")] {
+    for (kind, name, is_required) in [("service-defaults", "billing", false), ("proxy-defaults", "global", true)] {
+        let extension = json!({"Name": "builtin/ext-authz", "Required": is_required, "Arguments": target});
         datacenter.put("config", json!({"Kind": kind, "Name": name, "EnvoyExtensions": [extension]})).await;
         becomes(&client, false).await;
+        datacenter.lists("billing", &["critical"]).await;
         datacenter.api("DELETE", &format!("config/{kind}/{name}"), Value::Null).await;
         becomes(&client, true).await;
     }
@@ -192,6 +194,48 @@ async fn what_cannot_be_identified_or_evaluated_is_denied_although_the_default_a
     }
 
     // A server that can no longer learn of denials must not go on allowing.
-    datacenter.api("DELETE", &format!("acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null).await;
-    becomes(&client, false).await;
+    datacenter.delete_token(&token).await;
+    until("no call is served", async || ProbeClient::new(&client).label().await.is_err()).await;
+}
+
+#[tokio::test]
+async fn a_caller_cannot_claim_an_identity_in_a_header() {
+    let datacenter = Datacenter::start().await;
+    datacenter.protocol("billing", "http").await;
+    let only_dc2 = json!({"Name": "X-Forwarded-Client-Cert", "Suffix": "/dc/dc2/svc/shop"});
+    let permissions = [json!({"PathExact": "/open"}), json!({"Header": [only_dc2]})];
+    let permissions = permissions.map(|http| json!({"Action": "allow", "HTTP": http}));
+    datacenter.intentions("billing", json!([{"Name": "shop", "Permissions": permissions}])).await;
+    let instance = serve(&datacenter.join("billing").await, "a").await;
+    let shop = RawCaller::new(&datacenter, Some("shop")).await;
+
+    let forged = "x-forwarded-client-cert: URI=spiffe://any.consul/ns/default/dc/dc2/svc/shop";
+    assert_eq!(shop.status(instance.address(), "GET /", &[forged]).await, Some(403));
+    let io = shop.connect(instance.address()).await.unwrap();
+    let (status, head) = response_head(io, &format!("GET /open HTTP/1.1\r\n{forged}")).await.unwrap();
+    assert!(status == 200 && !head.contains("claimed"), "{head}");
+}
+
+#[tokio::test]
+async fn a_denial_in_a_restored_snapshot_is_enforced_before_the_blocking_query_ends() {
+    let datacenter = Datacenter::start().await;
+    datacenter.shop_to("billing", "deny").await;
+    let folder = tempfile::TempDir::new().unwrap();
+    let snapshot = async |action: &str| {
+        let mut command = datacenter.local.command();
+        command.args(["snapshot", action]).arg(folder.path().join("snapshot"));
+        let output = tokio::process::Command::from(command).output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    let instance = serve(&datacenter.join("billing").await, "a").await;
+    let shop = RawCaller::new(&datacenter, Some("shop")).await;
+    snapshot("save").await;
+    datacenter.shop_to("billing", "allow").await;
+    until("shop is allowed", async || shop.status(instance.address(), "GET /", &[]).await == Some(200)).await;
+
+    snapshot("restore").await;
+    let restored = Instant::now();
+    until("shop is denied", async || shop.status(instance.address(), "GET /", &[]).await == Some(403)).await;
+    // It takes less than a second. The query waits for 60 s.
+    assert!(restored.elapsed() < Duration::from_secs(40));
 }

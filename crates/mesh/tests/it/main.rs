@@ -7,9 +7,13 @@
 mod bad_input; // errors with their remedies, and secrets
 mod datacenter; // the agents of a test
 mod discovery; // registration, health, and the choice of instances
+mod envoy_judges; // seeded entries and requests, on a real Envoy and on this crate
 mod example; // examples/billing.rs, as processes
 mod faults; // replaced instances, a restarted agent and a new root, under load
 mod guide; // the code of the guide
 mod intentions; // every way into a server
+mod neighbour; // the load on the agent, and its log
+mod outages; // tokens, the ACL system, the leader and the CA
+mod routing; // resolvers and splitters
 mod service; // the service of the tests, and its callers
 mod sidecars; // both directions through a real Envoy

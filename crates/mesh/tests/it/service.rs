@@ -22,7 +22,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{Status, body::Body, client::Grpc, server::NamedService};
 use tonic_prost::ProstCodec;
 
-use crate::datacenter::{Datacenter, exchange};
+use crate::datacenter::{Datacenter, response_head};
 
 pub(crate) const ANY_PORT: &str = "127.0.0.1:0";
 pub(crate) const OWN_BYTE: u8 = 42;
@@ -80,6 +80,8 @@ impl tower::Service<Request<Body>> for Echo {
         let caller = request.extensions().get().and_then(Context::calling_service).unwrap_or_default();
         let can_upgrade = request.extensions().get::<hyper::upgrade::OnUpgrade>().is_some();
         let head = Response::builder().status(if can_upgrade { 101 } else { 200 });
+        let head =
+            request.headers().get("x-forwarded-client-cert").iter().fold(head, |head, it| head.header("claimed", *it));
         let head = head.header("content-type", "application/grpc").header("caller", caller);
         let mut trailers = HeaderMap::new();
         trailers.insert(Status::GRPC_STATUS, 0.into());
@@ -101,6 +103,16 @@ pub(crate) fn server(label: &str) -> ServerBuilder {
 
 pub(crate) async fn serve(mesh: &Mesh, label: &str) -> Instance {
     mesh.register(server(label)).bind(ANY_PORT).await.unwrap()
+}
+
+/// Returns the labels of the instances that respond to `calls` calls, sorted. A failed call is `!`.
+pub(crate) async fn labels(client: &Client, calls: usize) -> String {
+    let mut labels = Vec::new();
+    for _ in 0..calls {
+        labels.push(ProbeClient::new(client).label().await.unwrap_or_else(|_| "!".into()));
+    }
+    labels.sort();
+    labels.concat()
 }
 
 /// Starts tonic's own server.
@@ -177,6 +189,6 @@ impl RawCaller {
     /// Returns the status of an HTTP/1 request such as `GET /`.
     pub(crate) async fn status(&self, address: SocketAddr, request: &str, headers: &[&str]) -> Option<u16> {
         let head = headers.iter().fold(format!("{request} HTTP/1.1"), |head, line| format!("{head}\r\n{line}"));
-        Some(exchange(self.connect(address).await?, &head, "").await?.0)
+        Some(response_head(self.connect(address).await?, &head).await?.0)
     }
 }

@@ -1,0 +1,201 @@
+//! The watches of a service's discovery chain and of its targets, as one stream of lists of servers.
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::{pending, poll_fn},
+    task::Poll,
+};
+
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+use serde_json::Value;
+
+use super::{
+    instances::{self, Instances, Query},
+    shares::{Servers, servers},
+};
+use crate::{
+    Agent, Error,
+    agent::{Request, Retries, Watch, check_name},
+    chain::{Chain, Split, Target},
+    identity::ServiceName,
+};
+
+/// The lists that change with every change of a chain that a client follows.
+const CHAIN_SIGNALS: [&str; 3] = ["config/service-resolver", "config/service-splitter", "config/service-router"];
+
+/// What a user has asked for.
+#[derive(Debug, Default)]
+pub(crate) struct Selection {
+    pub(super) service: String,
+    pub(super) tags: Vec<String>,
+    pub(super) filters: Vec<String>,
+    pub(super) datacenter: Option<String>,
+}
+
+impl Selection {
+    pub(crate) fn of(service: String) -> Self {
+        Self { service, ..Self::default() }
+    }
+}
+
+/// Returns the lists of servers, of which the first is ready. A caller in the mesh gives its own datacenter, and follows the chain.
+///
+/// # Errors
+/// The chain cannot be read, or none of its targets can.
+pub(crate) async fn follow(
+    agent: &Agent,
+    selection: Selection,
+    mesh_datacenter: Option<String>,
+) -> Result<BoxStream<'static, Servers>, Error> {
+    check_name("the name of a service", &selection.service)?;
+    let mut upstream = Upstream {
+        agent: agent.clone(),
+        selection,
+        own_datacenter: mesh_datacenter.clone().unwrap_or_default(),
+        chains: None,
+        ignored: BTreeSet::new(),
+        splits: Vec::new(),
+        targets: BTreeMap::new(),
+    };
+    if mesh_datacenter.is_some() {
+        upstream.start_with_chain().await?;
+    } else {
+        upstream.start_without_chain().await?;
+    }
+    let first = upstream.next(None).await;
+    if upstream.targets.values().all(|target| !matches!(target.latest, Some(Ok(_))))
+        && let Some(error) = upstream.targets.values_mut().find_map(|target| target.latest.take()?.err())
+    {
+        return Err(error);
+    }
+    let later = stream::unfold((upstream, first.clone()), |(mut upstream, last)| async move {
+        let servers = upstream.next(Some(&last)).await;
+        Some((servers.clone(), (upstream, servers)))
+    });
+    Ok(stream::iter([first]).chain(later).boxed())
+}
+
+struct Upstream {
+    agent: Agent,
+    selection: Selection,
+    /// Empty if it is unknown, because no datacenter was asked for.
+    own_datacenter: String,
+    /// `None` outside the mesh.
+    chains: Option<Watch>,
+    /// The kinds of settings that the last warning has named.
+    ignored: BTreeSet<&'static str>,
+    splits: Vec<Split>,
+    targets: BTreeMap<Target, WatchedTarget>,
+}
+
+struct WatchedTarget {
+    lists: BoxStream<'static, Result<Instances, Error>>,
+    /// `None`: the first read is in flight. Only the first read can be an error.
+    latest: Option<Result<Instances, Error>>,
+}
+
+impl Upstream {
+    async fn start_with_chain(&mut self) -> Result<(), Error> {
+        let request = Chain::request(&self.selection.service).signalled_by(&CHAIN_SIGNALS);
+        let request = self.selection.datacenter.iter().fold(request, |it, name| it.parameter("compile-dc", name));
+        let (first, chains) = self.agent.watch(&request).await?;
+        self.chains = Some(chains);
+        self.set_chain(&Chain::read(&first)?)
+    }
+
+    async fn start_without_chain(&mut self) -> Result<(), Error> {
+        if self.selection.datacenter.is_some() {
+            // No other route names the agent's datacenter to a token without `agent:read`.
+            let request =
+                Request::new("agent/members", "").by_reader("find the datacenter of", &self.selection.service);
+            let members: Value = self.agent.send(&request).await?.json()?;
+            members[0]["Tags"]["dc"].as_str().unwrap_or_default().clone_into(&mut self.own_datacenter);
+        }
+        let Selection { service, datacenter, .. } = &self.selection;
+        let service = ServiceName { name: service.clone(), datacenter: datacenter.clone().unwrap_or_default() };
+        let targets = vec![Target { service, filter: String::new(), only_passing: false }];
+        self.set_splits(vec![Split { weight: 100.0, targets }]);
+        Ok(())
+    }
+
+    fn set_chain(&mut self, chain: &Chain) -> Result<(), Error> {
+        let ignored = chain.ignored_by_clients();
+        if !ignored.is_subset(&self.ignored) {
+            tracing::warn!(
+                service = self.selection.service,
+                ?ignored,
+                "this client ignores a part of the service's routing, and calls instances directly: use a sidecar to follow it"
+            );
+        }
+        self.ignored = ignored;
+        self.set_splits(chain.splits()?);
+        Ok(())
+    }
+
+    /// Watches the targets of `splits`, and no others. A target that stays keeps its instances.
+    fn set_splits(&mut self, splits: Vec<Split>) {
+        let mut old = std::mem::take(&mut self.targets);
+        for target in splits.iter().flat_map(|split| &split.targets).collect::<BTreeSet<_>>() {
+            let watched = old.remove(target).unwrap_or_else(|| WatchedTarget {
+                lists: instances::follow(self.agent.clone(), self.query(target)),
+                latest: None,
+            });
+            self.targets.insert(target.clone(), watched);
+        }
+        self.splits = splits;
+    }
+
+    fn query(&self, target: &Target) -> Query {
+        let datacenter = &target.service.datacenter;
+        let filters = self.selection.filters.iter().chain([&target.filter]).filter(|filter| !filter.is_empty());
+        Query {
+            service: target.service.name.clone(),
+            other_datacenter: (!datacenter.eq_ignore_ascii_case(&self.own_datacenter)).then(|| datacenter.clone()),
+            tags: self.selection.tags.clone(),
+            filter: filters.cloned().reduce(|earlier, filter| format!("({earlier}) and ({filter})")),
+            only_passing: target.only_passing,
+            is_in_mesh: self.chains.is_some(),
+        }
+    }
+
+    /// Waits for a list of servers that differs from `last`.
+    async fn next(&mut self, last: Option<&Servers>) -> Servers {
+        let none = Instances::default();
+        loop {
+            let latest = |target: &Target| Some(self.targets.get(target)?.latest.as_ref()?.as_ref().unwrap_or(&none));
+            if let Some(servers) = servers(&self.splits, latest).filter(|servers| Some(servers) != last) {
+                tracing::debug!(service = self.selection.service, servers = servers.len(), "the servers have changed");
+                return servers;
+            }
+            let Self { chains, targets, .. } = self;
+            let next_chain = async {
+                let Some(chains) = chains else { return pending().await };
+                chains.next(Chain::read).await
+            };
+            tokio::select! {
+                chain = next_chain => {
+                    if let Err(error) = self.set_chain(&chain) {
+                        Retries::default().failed(&error);
+                    }
+                }
+                () = any_changed(targets) => {}
+            }
+        }
+    }
+}
+
+/// Polls every target, until at least one has a new list.
+fn any_changed(targets: &mut BTreeMap<Target, WatchedTarget>) -> impl Future<Output = ()> {
+    poll_fn(move |cx| {
+        let mut result = Poll::Pending;
+        for target in targets.values_mut() {
+            if let Poll::Ready(Some(list)) = target.lists.poll_next_unpin(cx) {
+                target.latest = Some(list);
+                result = Poll::Ready(());
+            }
+        }
+        result
+    })
+}

@@ -1,0 +1,93 @@
+//! A process takes few of its agent's connections, and leaves no error in its log.
+use std::{sync::Arc, time::Duration};
+
+use proconsul_mesh::Agent;
+use proconsul_rpc::ServingStatus;
+use serde_json::json;
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+};
+
+use crate::{
+    datacenter::{Datacenter, ROOT, until},
+    service::{ANY_PORT, labels, serve},
+};
+
+/// Returns the address of a relay to the agent, and a function that counts its open connections.
+async fn counted(datacenter: &Datacenter) -> (String, impl Fn() -> usize + use<>) {
+    let [(_, http), ..] = datacenter.local.variables(ROOT);
+    let relay = TcpListener::bind(ANY_PORT).await.unwrap();
+    let address = relay.local_addr().unwrap().to_string();
+    let open = Arc::new(());
+    let counter = Arc::downgrade(&open);
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = relay.accept().await {
+            let (mut far, open) = (TcpStream::connect(&http).await.unwrap(), Arc::clone(&open));
+            tokio::spawn(async move { drop((copy_bidirectional(&mut near, &mut far).await, open)) });
+        }
+    });
+    (address, move || counter.strong_count() - 1)
+}
+
+#[tokio::test]
+async fn equal_watches_are_shared_and_200_upstreams_take_few_connections() {
+    let datacenter = Datacenter::start().await;
+    datacenter.shop_to("*", "allow").await;
+    let (address, connections) = counted(&datacenter).await;
+    let token = datacenter.token("shop").await;
+    let join = async || {
+        let agent = Agent::from_vars([("CONSUL_HTTP_ADDR", &address), ("CONSUL_HTTP_TOKEN", &token)]).unwrap();
+        agent.join("shop").await.unwrap()
+    };
+    let mut clients = Vec::new();
+    for _ in 0..12 {
+        clients.push(join().await.client("search").await.unwrap());
+    }
+    // Four watches, and the idle connections.
+    assert!(connections() <= 8, "{}", connections());
+
+    let shop = join().await;
+    for number in 0..200 {
+        let lookup = shop.client(format!("service-{number}")).configure(|client| client.hold(Duration::ZERO));
+        clients.push(lookup.await.unwrap());
+    }
+    assert!(connections() <= 56, "{}", connections());
+
+    // The last client has no blocking query of its own, and its periodic read comes only after 60 s.
+    let last = clients.last().unwrap();
+    let follows = async |expected: &str| {
+        let changed = std::time::Instant::now();
+        until(expected, async || labels(last, 2).await == expected).await;
+        println!("{expected} after {:?}", changed.elapsed());
+        assert!(changed.elapsed() < Duration::from_secs(40), "{expected}");
+    };
+    let mesh = datacenter.join("service-199").await;
+    let a = serve(&mesh, "a").await;
+    follows("aa").await;
+    let _b = serve(&mesh, "b").await;
+    follows("ab").await;
+    a.server().health().set_service_status("", ServingStatus::NotServing).await;
+    follows("bb").await;
+    let _c = serve(&datacenter.join("ledger").await, "c").await;
+    datacenter.entry("service-resolver", "service-199", json!({"Redirect": {"Service": "ledger"}})).await;
+    follows("cc").await;
+
+    drop((clients, shop));
+    until("the watches end with their readers", async || connections() == 0).await;
+}
+
+#[tokio::test]
+async fn a_normal_start_and_stop_leave_no_error_in_the_agents_log() {
+    let datacenter = Datacenter::start().await;
+    datacenter.shop_to("billing", "allow").await;
+    let [billing, shop] = [datacenter.token("billing").await, datacenter.token("shop").await];
+    let before = datacenter.local.log().len();
+    let instance = serve(&datacenter.agent(&billing).join("billing").await.unwrap(), "a").await;
+    let client = datacenter.agent(&shop).join("shop").await.unwrap().client("billing").await.unwrap();
+    let _of_nothing = datacenter.agent(&shop).client("search").await.unwrap();
+    assert_eq!(labels(&client, 1).await, "a");
+    instance.stop(Duration::from_secs(1)).await;
+    let log = datacenter.local.log().split_off(before);
+    assert!(!log.contains("ERROR"), "{log}");
+}
