@@ -143,6 +143,10 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  "services of proconsul-mesh under faults, and beside sidecars", (ENVOY,)),
         Scenario("mesh-nomad", "mesh.nomad", "2 min",
                  "a Nomad job with two groups, sidecars and workload identities", (*_MESH, NOMAD)),
+        Scenario("mesh-nomad-native", "mesh.nomad_native", "2 min",
+                 "a Nomad job of services on proconsul-mesh, which Nomad registers", (ROOT, IP, NOMAD)),
+        Scenario("mesh-native-envoy", "mesh.native:envoy_judges", "5 min",
+                 "200 seeds of entries and requests, on proconsul-mesh and on Envoy", (ENVOY,)),
     ],
     "proconsul-rpc among other people's gRPC, with tonic as the judge": [
         Scenario("proxies", "proxies", "4 min",

@@ -15,14 +15,31 @@ from faults.options import Options
 
 class NativeOptions(Options):
     tests: Path | None
+    seeds: str
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--tests", type=executable, help="the test program `it` of proconsul-mesh (default: build it)")
+    parser.add_argument(
+        "--seeds", default="0..200", metavar="FIRST..END", help="for mesh-native-envoy (default: 0..200)"
+    )
 
 
 def main(options: NativeOptions) -> int:
+    is_passed = passes(options, ["--test-threads=3"], PROCONSUL_MESH_SCENARIO="1")
+    return verdict(is_passed, "the end-to-end tests of proconsul-mesh pass")
+
+
+def envoy_judges(options: NativeOptions) -> int:
+    """Seeded intentions, extensions, resolvers, splitters, health and requests, on proconsul-mesh and on a real Envoy.
+
+    The crate must admit nothing that Envoy denies, and must call the same instances.
+    """
+    is_passed = passes(options, ["envoy_judges::"], PROCONSUL_MESH_SEEDS=options.seeds)
+    return verdict(is_passed, f"proconsul-mesh agrees with Envoy on the seeds {options.seeds}")
+
+
+def passes(options: NativeOptions, arguments: list[str], **more: str) -> bool:
     tests = options.tests or build("--tests", "-p", "proconsul-mesh", "--test", "it")
-    variables = {"PROCONSUL_BIN": str(options.binary), "PROCONSUL_MESH_SCENARIO": "1", "PROCONSUL_REQUIRE_ENVOY": "1"}
-    run = spawn([tests, "--test-threads=3", "--show-output"], env=variables)
-    return verdict(run.wait() == 0, "the end-to-end tests of proconsul-mesh pass")
+    variables = {"PROCONSUL_BIN": str(options.binary), "PROCONSUL_REQUIRE_ENVOY": "1", **more}
+    return spawn([tests, *arguments, "--show-output"], env=variables).wait() == 0

@@ -146,9 +146,9 @@ def grant(token: Json) -> str:
     return ",".join(services + [role["Name"] for role in token.get("Roles") or []])
 
 
-def allocation(nomad: Nomad, group: str) -> str:
+def allocation(nomad: Nomad, group: str, job: str = "shop") -> str:
     def find() -> str | None:
-        running = (it for it in nomad.api("job/shop/allocations") if it["ClientStatus"] == "running")
+        running = (it for it in nomad.api(f"job/{job}/allocations") if it["ClientStatus"] == "running")
         return next((it["ID"] for it in running if it["TaskGroup"] == group), None)
 
     return wait_for(f"the group {group} runs", find)
