@@ -184,7 +184,11 @@ impl LocalCopy {
     }
 
     fn decide(&self, caller: &str, call: Option<&dyn CallHead>) -> Result<(), &'static str> {
-        self.enforceable()?.decide_in_mesh(caller, call, self.default_allow, self.bans_underscores)
+        let policy = self.enforceable()?;
+        if self.default_allow && policy.denies_by_name(caller) {
+            return Err("an intention denies it");
+        }
+        policy.decide_in_mesh(caller, call, self.default_allow, self.bans_underscores)
     }
 
     fn warn(&self, service: &str) {

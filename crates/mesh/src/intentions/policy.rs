@@ -37,6 +37,14 @@ impl Policy {
         self.decide_in_mesh(caller, call, default_allow, false)
     }
 
+    /// Returns true if the first intention that names `caller` denies it, even if an intention of the source `*` outranks that one.
+    ///
+    /// `* => billing` outranks `shop => *`. But under the default `allow`, a sidecar gets only the denials, and keeps `shop` out.
+    pub(super) fn denies_by_name(&self, caller: &str) -> bool {
+        let named = self.0.iter().find(|intention| intention.source_name == caller && intention.covers(caller));
+        named.is_some_and(|intention| intention.action != "allow" && intention.permissions.is_empty())
+    }
+
     /// As [`decide`](Self::decide), where the `mesh` entry may ban headers with underscores.
     pub(super) fn decide_in_mesh(
         &self,

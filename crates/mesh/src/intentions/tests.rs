@@ -112,6 +112,16 @@ fn what_cannot_be_evaluated_denies_under_either_default() {
     }
 }
 
+#[test]
+fn under_the_default_allow_an_outranked_denial_holds_as_in_a_sidecar() {
+    let intention = |source, action| json!({"SourceNS": "default", "SourceName": source, "Action": action});
+    for default_allow in [false, true] {
+        let policy = serde_json::from_value(json!([intention("*", "allow"), intention("shop", "deny")])).unwrap();
+        let copy = LocalCopy { policy, default_allow, ..LocalCopy::default() };
+        assert_eq!(["shop", "web"].map(|caller| copy.decide(caller, None).is_ok()), [!default_allow, true]);
+    }
+}
+
 /// Resolves a path as the most lenient router would.
 fn leniently_resolved(path: &str) -> Vec<String> {
     let decode = |text: &str| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned();

@@ -26,7 +26,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(150);
 static PROGRAM: LazyLock<PathBuf> =
     LazyLock::new(|| env::var_os("PROCONSUL_BIN").map_or_else(|| build("--bin=proconsul"), PathBuf::from));
 
-static IS_CONSUL: LazyLock<bool> = LazyLock::new(|| {
+pub(crate) static IS_CONSUL: LazyLock<bool> = LazyLock::new(|| {
     !String::from_utf8_lossy(&Command::new(&*PROGRAM).arg("version").output().unwrap().stdout).contains("proconsul")
 });
 

@@ -12,7 +12,7 @@ use tonic::body::Body;
 
 use super::SETTLING_TIME;
 use crate::{
-    datacenter::{Datacenter, response_head, until},
+    datacenter::{Datacenter, IS_CONSUL, response_head, until},
     service::{ANY_PORT, RawCaller},
 };
 
@@ -175,7 +175,12 @@ fn is_in_the_guides_list(entries: &Entries, request: &Request) -> bool {
             || sent > 1
             || (sent == 0 && condition["Invert"] == true && condition["Present"] != true)
     };
+    let caller = CALLERS[request.caller];
+    let has_outranked_allow = source(caller).is_none()
+        && source("*").is_some()
+        && entries.for_all.contains(&json!({"Name": caller, "Action": "allow"}));
     entries.has_deciding_extension
+        || (*IS_CONSUL && has_outranked_allow)
         || (permissions.is_some() && AMBIGUOUS_PATHS.contains(&request.path))
         || conditions.any(is_unknown)
 }
@@ -200,8 +205,8 @@ impl Entries {
         let mut for_all = vec![json!({"Name": "nobody", "Action": "deny"})];
         let mut for_stock = Vec::new();
         for name in ["shop", "web", "*"] {
-            if random.u8(..3) == 0 {
-                for_all.push(json!({"Name": name, "Action": action(random)}));
+            if random.bool() {
+                for_all.push(json!({"Name": name, "Action": one_of(random, &["allow", "deny"])}));
             }
             match random.u8(..6) {
                 0 | 1 => {}
