@@ -60,6 +60,7 @@ impl<F: FnOnce() -> Result<Payload, String> + Send> Payloads for Forms<F> {
         if is_compact {
             return Ok(&self.compact);
         }
+        tracing::trace!("the server has not agreed on the compact form, so the argument is MessagePack");
         self.is_declared_used.store(true, Relaxed);
         self.declared.as_ref().map_err(String::clone)
     }

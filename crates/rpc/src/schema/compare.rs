@@ -137,6 +137,8 @@ impl<'s> Comparison<'s> {
                 restrictions => format!("`{}`", restrictions.join(" ")),
             });
             self.report(place, &format!("the {what} accepted {before}, and accepts {now}"));
+        } else if differs(OPAQUE) {
+            self.report(place, &format!("the {what} keeps every number in only one of the versions"));
         }
         if [CONTENT, UNWRITTEN, WRITES, WRITTEN].into_iter().any(differs) {
             self.report(place, &format!("`Serialize` writes the {what} differently"));

@@ -93,8 +93,7 @@ impl Sampler {
         match place.probe() {
             Finding::Scalar(name) if name != "any" => {
                 // The long list of integers is rarely needed.
-                let is_integer = name.starts_with(['i', 'u']) && name != "unit";
-                is_integer.then(|| accepted(Sample::Int(is_filled.into()))).flatten().or_else(|| {
+                scalars::integer_range(name).and_then(|_| accepted(Sample::Int(is_filled.into()))).or_else(|| {
                     let mut values = scalars::values(name);
                     values.rotate_left(is_filled.into());
                     values.into_iter().find_map(|(_, value)| accepted(value))

@@ -33,7 +33,7 @@ const LENGTHS: [usize; 9] = [4, 8, 16, 20, 32, 64, 128, 256, 4096];
 const SMALL_MAX: i128 = 1024;
 
 /// Returns the least and the greatest value of an integer type, within 64 bits.
-fn integer_range(name: &str) -> Option<(i128, i128)> {
+pub(super) fn integer_range(name: &str) -> Option<(i128, i128)> {
     let (sign, bits) = name.split_at_checked(1)?;
     let bits = bits.parse::<u32>().ok()?.min(64);
     Some(if sign == "u" { (0, (1 << bits) - 1) } else { (-1 << (bits - 1), (1 << (bits - 1)) - 1) })

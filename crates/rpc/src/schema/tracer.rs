@@ -116,6 +116,8 @@ impl Tracer {
                 if let Some(restriction) = self.is_readable.then(|| scalars::restriction(place, name)).flatten() {
                     found.push(format!("{ACCEPTS}={}", restriction.accepted));
                     found.extend(flags([(restriction.hides_meaning, OPAQUE)]));
+                } else if self.is_readable && scalars::integer_range(name).is_some() {
+                    found.extend(flags([(written::changes_number(&mut self.sampler, place), OPAQUE)]));
                 }
                 Type::named(name)
             }

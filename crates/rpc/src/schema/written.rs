@@ -43,6 +43,12 @@ pub(super) fn of_root(sampler: &mut Sampler, place: &Place) -> Option<String> {
     other_kind(&given, &rewritten(sampler, place, given.clone())??)
 }
 
+/// Returns true if an integer is accepted and then written as another one, as by an enum with a variant for all unknown numbers.
+pub(super) fn changes_number(sampler: &mut Sampler, place: &Place) -> bool {
+    const UNUSUAL: i128 = 101;
+    matches!(rewritten(sampler, place, Sample::Int(UNUSUAL)), Some(Some(Sample::Int(written))) if written != UNUSUAL)
+}
+
 /// Adds the flags that say how a struct's fields are written. `names` has them in the order of the members.
 pub(super) fn of_struct(sampler: &mut Sampler, place: &Place, names: &[&'static str], definition: &mut Definition) {
     let Some(least) = sampler.least(place) else { return definition.flags.push(UNASKED.to_owned()) };

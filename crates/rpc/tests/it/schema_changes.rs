@@ -95,6 +95,7 @@ versions! {
     open_enum: Open = [Open::Open];
     larger_open_enum: LargerOpen = [LargerOpen::Open, LargerOpen::Closed];
     one_number: Numbered<1> = [Numbered(0)];
+    clamped: Clamped = [Clamped(0), Clamped(1)];
     two_numbers: Numbered<2> = [Numbered(0), Numbered(1)];
 }
 
@@ -155,6 +156,17 @@ impl<const VARIANTS: u8> TryFrom<u8> for Numbered<VARIANTS> {
 
     fn try_from(number: u8) -> Result<Self, Self::Error> {
         if number < VARIANTS { Ok(Self(number)) } else { Err("no such state") }
+    }
+}
+
+/// An enum that travels as a number, with a last variant for all unknown ones.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(from = "u8")]
+struct Clamped(u8);
+
+impl From<u8> for Clamped {
+    fn from(number: u8) -> Self {
+        Self(number.min(1))
     }
 }
 
@@ -248,6 +260,7 @@ fn a_report_says_what_has_changed_or_what_cannot_be_checked() {
         ("list", "skips_empty", "Record: the field `field` is now skipped for some values, and old peers require it"),
         ("one_number", "two_numbers", "Record: the field `field` accepted `0`, and accepts `0..1`"),
         ("two_numbers", "two_numbers", "`.allow_unchecked(\"Record.field\")`"),
+        ("clamped", "clamped", "gives its own meaning to a few numbers"),
         ("absent", "required_option", "Record: the new field `field` has no default"),
         ("text", "mail", "accepted every value, and accepts `mail`"),
         ("with_preset", "skips_zero", "is skipped for a value that a peer does not have as its default"),
