@@ -11,9 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-#[cfg(feature = "grpc")]
-pub(crate) use self::dial_pause::DialPause;
-pub(crate) use self::{attempt::Attempt, dial_pause::DialPauses};
+pub(crate) use self::{attempt::Attempt, dial_pause::DialPause};
 pub use self::{
     driver::{Driver, Picker},
     error::{RouteError, SendError},
@@ -70,7 +68,7 @@ pub(crate) struct Attempts {
     resends: u32,
     refusals: u32,
     pauses: u32,
-    /// Attempts that have failed beside a suspected one.
+    /// Failures beside a suspected attempt, which set the pause before the next second attempt.
     failed_seconds: u32,
     /// Start of the call, or end of its latest pause.
     round_began: Instant,
@@ -163,13 +161,14 @@ impl Attempts {
         self.sent += u32::from(*was_sent && policy.fact(cause).may_have_run());
         self.refusals += u32::from(policy.is_refusal(cause));
         let server = server.as_ref().map(|(id, _)| *id);
-        self.tried.extend(server.filter(|id| !self.tried.contains(id)));
         self.refusing
             .extend(server.filter(|id| (is_unread || policy.is_refusal(cause)) && !self.refusing.contains(id)));
         if self.in_flight > 0 {
-            self.failed_seconds += 1;
+            // The server stays untried, so that it is asked at once if the other attempts fail. A handler is likely to repeat its error.
+            self.failed_seconds += if policy.is_result(cause) { 4 } else { 1 };
             self.excluded.extend(server);
         } else {
+            self.tried.extend(server.filter(|id| !self.tried.contains(id)));
             self.excluded.clear();
         }
         true

@@ -39,7 +39,7 @@ pub use self::{
 };
 use crate::{
     Balance, Order,
-    picker::{Choice, Fitness, Wanted},
+    picker::{Choice, Fitness},
 };
 
 /// Most datacenters.
@@ -196,13 +196,13 @@ impl Directory {
     }
 
     pub(crate) fn choose(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Result<Pick, NoRoute> {
-        let wanted = self.wanted(datacenter, choice, now);
+        let choice = self.with_settings(datacenter, choice);
         let lists = self.datacenters.get_mut(datacenter).ok_or(NoRoute::NoPath)?;
         if let Some(list) = lists.first_mut().filter(|_| choice.is_new) {
             list.budget.deposit();
         }
-        let (fitness, list) = best_list(lists, wanted).ok_or(NoRoute::NoServer)?;
-        if wanted.fails_fast && fitness >= Fitness::Suspected {
+        let (fitness, list) = best_list(lists, choice, now).ok_or(NoRoute::NoServer)?;
+        if choice.fails_fast && fitness >= Fitness::Suspected {
             list.servers.iter_mut().for_each(|listed| listed.health.hasten_trial(now));
         }
         if fitness == Fitness::Down {
@@ -210,7 +210,7 @@ impl Directory {
         }
         let area = list.area;
         let has_peers = list.servers.len() > 1;
-        let listed = list.choose(fitness, wanted, &mut self.random).ok_or(NoRoute::NoServer)?;
+        let listed = list.choose(fitness, choice, now, &mut self.random).ok_or(NoRoute::NoServer)?;
         listed.usage.is_recent = true;
         Ok(Pick { has_peers, ..Pick::new(area, listed, now) })
     }
@@ -241,14 +241,14 @@ impl Directory {
     }
 
     pub(crate) fn best_fitness(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Option<Fitness> {
-        let wanted = self.wanted(datacenter, choice, now);
-        Some(best_list(self.datacenters.get_mut(datacenter)?, wanted)?.0)
+        let choice = self.with_settings(datacenter, choice);
+        Some(best_list(self.datacenters.get_mut(datacenter)?, choice, now)?.0)
     }
 
-    fn wanted<'a>(&self, datacenter: &str, choice: Choice<'a>, now: Instant) -> Wanted<'a> {
-        let fails_fast = self.has_breaker && *datacenter != *self.datacenter;
-        let choice = Choice { is_sticky: choice.is_sticky || self.is_sticky, ..choice };
-        Wanted { order: self.order, has_breaker: self.has_breaker, fails_fast, choice, now }
+    fn with_settings<'a>(&self, datacenter: &str, choice: Choice<'a>) -> Choice<'a> {
+        let Self { order, has_breaker, is_sticky, .. } = *self;
+        let fails_fast = has_breaker && *datacenter != *self.datacenter;
+        Choice { order, has_breaker, fails_fast, is_sticky: is_sticky || choice.is_sticky, ..choice }
     }
 
     /// Takes a blocking query out of the server's load. Its time tells nothing about the server.
@@ -383,10 +383,14 @@ impl Pick {
 }
 
 /// The list with the fittest server; in a tie, the first list.
-fn best_list<'l>(lists: &'l mut [ServerList], wanted: Wanted<'_>) -> Option<(Fitness, &'l mut ServerList)> {
-    let may_serve = |list: &&mut ServerList| wanted.order == Order::Balanced || !list.is_offline;
-    let rated = lists.iter_mut().filter(may_serve).filter_map(|list| Some((list.best_fitness(wanted)?, list)));
-    match wanted.order {
+fn best_list<'l>(
+    lists: &'l mut [ServerList],
+    choice: Choice<'_>,
+    now: Instant,
+) -> Option<(Fitness, &'l mut ServerList)> {
+    let may_serve = |list: &&mut ServerList| choice.order == Order::Balanced || !list.is_offline;
+    let rated = lists.iter_mut().filter(may_serve).filter_map(|list| Some((list.best_fitness(choice, now)?, list)));
+    match choice.order {
         // Consul asks the areas in turn.
         Order::Consul => { rated }.next(),
         Order::Balanced => rated.min_by_key(|(fitness, _)| *fitness),

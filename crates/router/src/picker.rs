@@ -38,18 +38,12 @@ pub(crate) struct Choice<'a> {
     pub(crate) avoid: &'a [ServerId],
     /// Servers that must not get this attempt.
     pub(crate) exclude: &'a [ServerId],
-}
-
-/// A [`Choice`], with the settings of the directory that makes it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted<'a> {
+    /// The directory's settings, which it fills in.
     pub(crate) order: Order,
     /// Servers that failed several times are left out.
     pub(crate) has_breaker: bool,
     /// Servers that are known to be down get no call, even if no other server is left.
     pub(crate) fails_fast: bool,
-    pub(crate) choice: Choice<'a>,
-    pub(crate) now: Instant,
 }
 
 /// Suitability of a server for a call. The lower, the better.
@@ -72,16 +66,22 @@ pub(crate) enum Fitness {
 
 impl ServerList {
     /// Returns the fitness of the best server. `None`: the list is empty.
-    pub(crate) fn best_fitness(&self, wanted: Wanted<'_>) -> Option<Fitness> {
-        self.rated(wanted).map(|(_, fitness)| fitness).min()
+    pub(crate) fn best_fitness(&self, choice: Choice<'_>, now: Instant) -> Option<Fitness> {
+        self.rated(choice, now).map(|(_, fitness)| fitness).min()
     }
 
     /// Chooses among the servers of this fitness.
-    pub(crate) fn choose(&mut self, fitness: Fitness, wanted: Wanted<'_>, random: &mut Rng) -> Option<&mut Listed> {
-        let balance = self.balance_for(wanted);
+    pub(crate) fn choose(
+        &mut self,
+        fitness: Fitness,
+        choice: Choice<'_>,
+        now: Instant,
+        random: &mut Rng,
+    ) -> Option<&mut Listed> {
+        let balance = self.balance_for(choice);
         let at = {
-            let mut positions = self.rated(wanted).filter(|(_, rated)| *rated == fitness).map(|(at, _)| at);
-            match (wanted.choice.key, balance) {
+            let mut positions = self.rated(choice, now).filter(|(_, rated)| *rated == fitness).map(|(at, _)| at);
+            match (choice.key, balance) {
                 _ if self.servers.len() == 1 => 0,
                 // The server whose last failure is the oldest.
                 _ if fitness >= Fitness::LeftOut => positions.min_by_key(|at| self.servers[*at].health.trial_at())?,
@@ -94,17 +94,17 @@ impl ServerList {
                     let one = positions.clone().nth(one)?;
                     let other = other.and_then(|other| positions.nth(other)).unwrap_or(one);
                     drop(positions);
-                    self.better_of(one, other, wanted.now)
+                    self.better_of(one, other, now)
                 }
                 _ => positions.next()?,
             }
         };
-        self.calls += 1;
-        match (wanted.choice.key, balance) {
+        self.count_attempt(at);
+        match (choice.key, balance) {
             (None, Balance::RoundRobin) => self.servers[at].turn.take(&mut self.clock),
             (None, Balance::StickyWrites) => {
                 // Calls do not return to a server that has asked them to leave. After a guess, they do.
-                let has_moved = self.servers[0].is_avoided(wanted.choice.method);
+                let has_moved = self.servers[0].is_avoided(choice.method);
                 self.active().rotate_left(if has_moved { at } else { 0 });
                 self.sticky = Some(self.servers[0].id);
                 return self.servers.get_mut(if has_moved { 0 } else { at });
@@ -114,9 +114,11 @@ impl ServerList {
         self.servers.get_mut(at)
     }
 
-    fn balance_for(&self, Wanted { order, choice, .. }: Wanted<'_>) -> Balance {
+    fn balance_for(&self, choice: Choice<'_>) -> Balance {
         match self.balance {
-            None if order == Order::Balanced && choice.any_server && !choice.is_sticky => Balance::LatencyAndLoad,
+            None if choice.order == Order::Balanced && choice.any_server && !choice.is_sticky => {
+                Balance::LatencyAndLoad
+            }
             None | Some(Balance::FirstListed) => Balance::FirstListed,
             Some(_) if choice.is_sticky => Balance::StickyWrites,
             Some(Balance::StickyWrites) if choice.any_server => Balance::LatencyAndLoad,
@@ -125,13 +127,15 @@ impl ServerList {
     }
 
     /// Returns the positions of the servers that a call may go to, each with its fitness.
-    fn rated<'a>(&'a self, wanted: Wanted<'a>) -> impl Iterator<Item = (usize, Fitness)> + Clone + 'a {
-        let has_key = wanted.choice.key.is_some();
+    fn rated<'a>(&'a self, choice: Choice<'a>, now: Instant) -> impl Iterator<Item = (usize, Fitness)> + Clone + 'a {
+        let has_key = choice.key.is_some();
         let counts_errors = !has_key && self.balance != Some(Balance::FirstListed);
-        let is_sticky = matches!(self.balance_for(wanted), Balance::StickyWrites | Balance::FirstListed);
+        let is_sticky = matches!(self.balance_for(choice), Balance::StickyWrites | Balance::FirstListed);
         let servers = self.servers.iter().take(if has_key { usize::MAX } else { SERVERS_MAX });
         servers
-            .map(move |listed| listed.fitness(wanted, counts_errors && listed.errors.repels(self.calls, is_sticky)))
+            .map(move |listed| {
+                listed.fitness(choice, now, counts_errors && listed.errors.repels(self.calls, is_sticky))
+            })
             .enumerate()
     }
 
@@ -146,9 +150,9 @@ impl ServerList {
 }
 
 impl Listed {
-    fn fitness(&self, Wanted { has_breaker, fails_fast, choice, now, .. }: Wanted<'_>, has_errors: bool) -> Fitness {
+    fn fitness(&self, choice: Choice<'_>, now: Instant, has_errors: bool) -> Fitness {
         let is_excused = choice.ignores_suspicion && self.is_merely_suspected();
-        let may_be_left_out = (has_breaker || self.health.is_suspected) && !is_excused;
+        let may_be_left_out = (choice.has_breaker || self.health.is_suspected) && !is_excused;
         let is_usable = !may_be_left_out || (!self.is_replaced && self.health.is_usable(now));
         let is_tried = choice.avoid.contains(&self.id);
         // A refused connection costs little, so a call gets one attempt even if all servers have been refusing. The datacenter is then in
@@ -159,7 +163,7 @@ impl Listed {
         };
         let is_last_resort = has_errors || self.is_avoided(choice.method);
         match (is_usable, is_tried) {
-            _ if choice.exclude.contains(&self.id) || fails_fast && is_down() => Fitness::Down,
+            _ if choice.exclude.contains(&self.id) || choice.fails_fast && is_down() => Fitness::Down,
             (true, false) if is_last_resort => Fitness::Behind,
             (true, true) if is_last_resort => Fitness::BehindAndTried,
             (true, false) => Fitness::Fresh,

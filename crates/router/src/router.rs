@@ -4,6 +4,7 @@ mod metrics; // metrics by datacenter and server
 mod options; // settings
 
 use std::{
+    collections::BTreeMap,
     fmt,
     net::SocketAddr,
     sync::{Arc, OnceLock, Weak},
@@ -29,10 +30,10 @@ pub use self::{
 use crate::{
     Area, Cause, Connect, DatacenterMap, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, RpcStream,
     SendError, ServerId, ServerView,
-    attempts::{Attempt, DialPauses},
+    attempts::{Attempt, DialPause},
     liveness::now,
     picker::{Choice, Fitness, RoutedCall},
-    policy::consul::{cut_off::CutOffs, route_check::RouteChecks, stale_reads::SeenIndexes},
+    policy::consul::{cut_off::CutOffs, route_check::RouteCheck, stale_reads::SeenIndexes},
     transport::{Exchange, NetRpcCall, OpenRoute, OpenStream},
 };
 
@@ -50,9 +51,9 @@ pub(crate) struct Inner {
     pub(crate) options: RouterOptions,
     pub(crate) policy: Policy,
     pub(crate) metrics: Metrics,
-    pub(crate) dial_pauses: DialPauses,
+    pub(crate) dial_pauses: Mutex<BTreeMap<ServerId, DialPause>>,
     pub(crate) cut_offs: CutOffs,
-    pub(crate) route_checks: RouteChecks,
+    pub(crate) route_check: Mutex<RouteCheck>,
     pub(crate) seen_indexes: Mutex<SeenIndexes>,
     /// Wakes held calls when [`Router::set_servers`] adds a server.
     pub(crate) listed: Notify,
@@ -120,8 +121,8 @@ impl Router {
             pool: Pool::greeting(connect, options.pool, policy.greets),
             random: Mutex::new(Rng::with_seed(options.seed)),
             cut_offs: CutOffs::default(),
-            dial_pauses: DialPauses::default(),
-            route_checks: RouteChecks::default(),
+            dial_pauses: Mutex::default(),
+            route_check: Mutex::default(),
             seen_indexes: Mutex::default(),
             policy,
             listed: Notify::new(),

@@ -329,9 +329,7 @@ impl Service<Request<Body>> for WatchedChannel {
         if let (Some(token), false) = (&channel.token, headers.contains_key(TOKEN_KEY)) {
             headers.insert(TOKEN_KEY, token.clone());
         }
-        Box::pin(async move {
-            call_direct(&|| Box::pin(channel.next_server()), &channel.options, &channel.budget, request).await
-        })
+        Box::pin(async move { call_direct(|| channel.next_server(), &channel.options, &channel.budget, request).await })
     }
 }
 

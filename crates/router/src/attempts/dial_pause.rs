@@ -1,16 +1,10 @@
 //! The pause after a failed dial, which all calls and streams to a server share.
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use crate::{Backoff, Cause, ServerId};
+use crate::{Backoff, Cause};
 
 /// Time after its end at which a pause is forgotten, with its server's failures.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(15);
-
-/// The pauses of a router's servers.
-pub(crate) type DialPauses = parking_lot::Mutex<BTreeMap<ServerId, DialPause>>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct DialPause {

@@ -93,6 +93,11 @@ impl Attempt<'_> {
             {
                 list.count_reply(self.pick.id, ReplyKind::Unavailable);
             }
+            // A reset of the stream, or a proxy's error page.
+            #[cfg(feature = "grpc")]
+            (Cause::Grpc(..), Outcome::Abandoned) if !cause.is_unsent() => {
+                list.count_reply(self.pick.id, ReplyKind::Error)
+            }
             (_, Outcome::Answered(_)) => list.count_reply(self.pick.id, ReplyKind::Error),
             _ => {}
         }

@@ -26,19 +26,19 @@ pub(crate) struct Errors {
     latest: ReplyKind,
     /// The latest reply was an error, and another server has far fewer.
     stands_out: bool,
-    /// Number of the list's calls from which the server is tried again.
-    trial_at: u64,
+    /// Number of the list's calls from which a server that stands out is tried again. Each of its attempts postpones that.
+    pub(super) trial_at: u64,
 }
 
 impl Errors {
-    pub(super) fn count(&mut self, kind: ReplyKind, trial_at: u64) {
+    pub(super) fn count(&mut self, kind: ReplyKind) {
         let (value, weight) = match kind {
             ReplyKind::Success => (0.0, 0.125),
             ReplyKind::Error => (1.0, 0.125),
             ReplyKind::Unavailable => (1.0, 0.3),
             ReplyKind::RefusedAlone => (1.0, 1.0),
         };
-        *self = Self { share: self.share + (value - self.share) * weight, latest: kind, stands_out: false, trial_at };
+        *self = Self { share: self.share + (value - self.share) * weight, latest: kind, stands_out: false, ..*self };
     }
 
     pub(super) fn compare(&mut self, least_share: f64) {

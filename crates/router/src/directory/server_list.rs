@@ -186,11 +186,16 @@ impl ServerList {
         }
     }
 
+    /// Counts an attempt at the server in this position.
+    pub(crate) fn count_attempt(&mut self, at: usize) {
+        self.calls += 1;
+        self.servers[at].errors.trial_at = self.calls + TRIAL_AFTER_ROUNDS * self.active().len() as u64;
+    }
+
     /// Counts a reply of a server, and compares the errors of all servers.
     pub(crate) fn count_reply(&mut self, id: ServerId, kind: ReplyKind) {
-        let trial_at = self.calls + TRIAL_AFTER_ROUNDS * self.active().len() as u64;
         let Some(listed) = self.by_id(id) else { return };
-        listed.errors.count(kind, trial_at);
+        listed.errors.count(kind);
         if kind != ReplyKind::Success {
             let usable = self.active().iter().filter(|listed| !listed.health.is_left_out() && listed.turn.weight > 0);
             let least = usable.map(|listed| listed.errors.share).fold(1.0, f64::min);

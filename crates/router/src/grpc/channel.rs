@@ -22,14 +22,14 @@ use super::{
     Http2Settings,
     answer::{self, AnswerBody},
     connections::{Connections, origin_of},
-    direct::{DirectAttempt, DirectServer, call_direct},
+    direct::{DirectAttempt, call_direct},
     overload::Overload,
     routed::Routed,
     span,
     transport::GrpcRequest,
 };
 use crate::{
-    Backoff, Cause, DIAL_TIMEOUT, Dialler, Persistence, Policy, Router, directory::RetryBudget,
+    Backoff, Cause, DIAL_TIMEOUT, Dialler, Persistence, Policy, Router, attempts::DialPause, directory::RetryBudget,
     pool::DATACENTER_CALLS_MAX,
 };
 
@@ -87,7 +87,7 @@ struct Inner {
 }
 
 enum Servers {
-    Direct(DirectServer, Mutex<RetryBudget>),
+    Direct { connections: Arc<Connections>, dial_pause: Mutex<Option<DialPause>>, budget: Mutex<RetryBudget> },
     Routed(Routed),
 }
 
@@ -161,8 +161,12 @@ impl GrpcChannel {
             dial_timeout: options.dial_timeout,
             state: Mutex::default(),
         };
-        let direct = DirectServer { connections: Arc::new(connections), dial_pause: Mutex::default() };
-        Self::of(server, Servers::Direct(direct, Mutex::default()), options)
+        let direct = Servers::Direct {
+            connections: Arc::new(connections),
+            dial_pause: Mutex::default(),
+            budget: Mutex::default(),
+        };
+        Self::of(server, direct, options)
     }
 
     fn of(server: Arc<str>, servers: Servers, options: GrpcOptions) -> Self {
@@ -180,13 +184,12 @@ impl GrpcChannel {
     /// # Errors
     /// `UNAVAILABLE`, with the step that failed.
     pub async fn connect(&self) -> Result<(), Status> {
-        match &self.0.servers {
-            Servers::Direct(server, _) => {
-                let attempt = DirectAttempt::new(server, &self.0.options);
-                attempt.connect().await.map_err(|cause| answer::status_of_cause(cause, false))
-            }
-            Servers::Routed(routed) => Box::pin(routed.connect(&self.0.server)).await,
-        }
+        let connected = match (&self.0.servers, self.direct_attempt()) {
+            (Servers::Routed(routed), _) => return Box::pin(routed.connect(&self.0.server)).await,
+            (_, Some(attempt)) => attempt.record(attempt.connections.get(&attempt).await).map(drop),
+            (_, None) => Err(Cause::Closed),
+        };
+        connected.map_err(|cause| answer::status_of_cause(cause, false))
     }
 
     /// Waits for a place among the channel's calls. The semaphore is never closed.
@@ -199,8 +202,8 @@ impl GrpcChannel {
 
     /// Returns an attempt at the channel's server, unless the channel has a router.
     pub(super) fn direct_attempt(&self) -> Option<DirectAttempt<'_>> {
-        let Servers::Direct(server, _) = &self.0.servers else { return None };
-        Some(DirectAttempt::new(server, &self.0.options))
+        let Servers::Direct { connections, dial_pause, .. } = &self.0.servers else { return None };
+        Some(DirectAttempt { connections, dial_pause, options: &self.0.options, was_sent: false.into() })
     }
 
     /// Makes a call. With a router, `timeout` limits the wait for the head of the response.
@@ -215,9 +218,9 @@ impl GrpcChannel {
     ) -> Result<Response<AnswerBody>, Status> {
         let routed = match &self.0.servers {
             Servers::Routed(routed) => routed,
-            Servers::Direct(_, budget) => {
-                let next = || ready(Some((self.clone(), Overload::default()))).boxed();
-                return Box::pin(call_direct(&next, &self.0.options, budget, request)).await;
+            Servers::Direct { budget, .. } => {
+                let next = || ready(Some((self.clone(), Overload::default())));
+                return Box::pin(call_direct(next, &self.0.options, budget, request)).await;
             }
         };
         let (mut parts, body) = request.into_parts();

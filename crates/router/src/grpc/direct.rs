@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
@@ -31,35 +30,28 @@ use crate::{
     pool::Progress,
 };
 
-/// Returns the channel for the next attempt, with the signal that is told when its server sheds load. `None`: there is none soon.
-type NextServer<'a> = dyn Fn() -> BoxFuture<'a, Option<(GrpcChannel, Overload)>> + Sync + 'a;
-
-/// The server of a channel that was made by [`GrpcChannel::new`].
-pub(super) struct DirectServer {
-    pub(super) connections: Arc<Connections>,
-    pub(super) dial_pause: Mutex<Option<DialPause>>,
-}
-
-struct DirectCall<'a> {
-    next_server: &'a NextServer<'a>,
+struct DirectCall<'a, N> {
+    next_server: N,
     options: &'a GrpcOptions,
     budget: &'a Mutex<RetryBudget>,
     request: &'a GrpcRequest,
 }
 
-/// An attempt at such a server. It fails at once during the pause after a failed dial.
+/// An attempt at the server of a channel that was made by [`GrpcChannel::new`]. It fails at once during the pause after a failed dial.
 pub(super) struct DirectAttempt<'a> {
-    server: &'a DirectServer,
-    options: &'a GrpcOptions,
-    was_sent: AtomicBool,
+    pub(super) connections: &'a Arc<Connections>,
+    pub(super) dial_pause: &'a Mutex<Option<DialPause>>,
+    pub(super) options: &'a GrpcOptions,
+    pub(super) was_sent: AtomicBool,
 }
 
-/// Makes a call: until its deadline, and as often as `options` allow.
+/// Makes a call: until its deadline, and as often as `options` allow. `next_server` returns the channel for each attempt, with the signal
+/// that is told when its server sheds load, or `None` if there is none soon.
 ///
 /// # Errors
 /// No server has responded, or the last response was one that is retried.
-pub async fn call_direct<'a>(
-    next_server: &'a NextServer<'a>,
+pub async fn call_direct<F: Future<Output = Option<(GrpcChannel, Overload)>> + Send>(
+    next_server: impl Fn() -> F + Sync,
     options: &GrpcOptions,
     budget: &Mutex<RetryBudget>,
     request: Request<Body>,
@@ -74,14 +66,14 @@ pub async fn call_direct<'a>(
     let driver =
         Driver::new(CallRules { policy: &policy, is_repeatable, waits: false, persistence, hold, backoff, timeout });
     budget.lock().deposit();
-    let call = DirectCall { next_server: &|| next_server(), options, budget, request: &request };
+    let call = DirectCall { next_server, options, budget, request: &request };
     let mut result = driver.run(&call).await.map_err(|error| answer::status_of(error, policy));
     request.body.settle();
     span::end(span, &mut result);
     result
 }
 
-impl DirectCall<'_> {
+impl<N: Sync> DirectCall<'_, N> {
     /// Returns the result of `step`, unless the call's deadline passes first.
     async fn in_time<T>(&self, step: impl Future<Output = Result<T, Cause>>) -> Result<T, Cause> {
         match self.request.deadline {
@@ -91,7 +83,7 @@ impl DirectCall<'_> {
     }
 }
 
-impl Picker for DirectCall<'_> {
+impl<N: Fn() -> F + Sync, F: Future<Output = Option<(GrpcChannel, Overload)>> + Send> Picker for DirectCall<'_, N> {
     type Reply = Response<AnswerBody>;
 
     async fn attempt(&self, driver: &Driver<'_>) -> Result<Self::Reply, FailedAttempt> {
@@ -102,7 +94,7 @@ impl Picker for DirectCall<'_> {
         };
         let (permit, channel, overload) = self.in_time(chosen).await.map_err(unsent)?;
         let attempt = channel.direct_attempt().ok_or(Cause::Closed).map_err(unsent)?;
-        let result = self.in_time(Box::pin(self.request.attempt(&attempt.server.connections, &attempt))).await;
+        let result = self.in_time(Box::pin(self.request.attempt(attempt.connections, &attempt))).await;
         let failed = |cause| FailedAttempt { cause, server: None, was_sent: attempt.was_sent.load(Relaxed) };
         let mut response = attempt.record(result).map_err(failed)?;
         if let Some(cause) = error_in(&response) {
@@ -133,18 +125,10 @@ impl Picker for DirectCall<'_> {
     }
 }
 
-impl<'a> DirectAttempt<'a> {
-    pub(super) fn new(server: &'a DirectServer, options: &'a GrpcOptions) -> Self {
-        Self { server, options, was_sent: AtomicBool::new(false) }
-    }
-
-    pub(super) async fn connect(&self) -> Result<(), Cause> {
-        self.record(self.server.connections.get(self).await).map(drop)
-    }
-
+impl DirectAttempt<'_> {
     /// Starts or ends the pause between dials.
-    fn record<T>(&self, result: Result<T, Cause>) -> Result<T, Cause> {
-        let mut pause = self.server.dial_pause.lock();
+    pub(super) fn record<T>(&self, result: Result<T, Cause>) -> Result<T, Cause> {
+        let mut pause = self.dial_pause.lock();
         match &result {
             Err(cause @ Cause::Dial(_)) => {
                 *pause =
@@ -159,7 +143,7 @@ impl<'a> DirectAttempt<'a> {
 
 impl Progress for DirectAttempt<'_> {
     fn may_dial(&self) -> Result<(), Cause> {
-        let pause = self.server.dial_pause.lock();
+        let pause = self.dial_pause.lock();
         pause.as_ref().filter(|pause| now() < pause.until).map_or(Ok(()), |pause| Err(pause.cause.clone()))
     }
 

@@ -95,6 +95,7 @@ impl<'c> RoutedCall<'c> {
             is_new: attempts.is_none(),
             avoid: attempts.as_ref().map_or(&[], |attempts| &attempts.tried),
             exclude: &exclude,
+            ..Choice::default()
         })
     }
 

@@ -4,7 +4,6 @@
 //! that long at every server in turn. So it stays, repeats one failed read at the other servers, and moves only to a server that does better.
 use std::{sync::Arc, time::Duration};
 
-use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::{Area, Cause, Outgoing, Peer, SendError, liveness::now, router::Inner, transport::NetRpcCall};
@@ -16,10 +15,7 @@ const CHECK_PAUSE: Duration = Duration::from_secs(4);
 
 /// The read that is being checked. There is one at a time.
 #[derive(Default)]
-pub(crate) struct RouteChecks(Mutex<State>);
-
-#[derive(Default)]
-struct State {
+pub(crate) struct RouteCheck {
     due: Option<FailedRead>,
     is_busy: bool,
 }
@@ -38,7 +34,7 @@ impl Inner {
         else {
             return;
         };
-        let mut state = self.route_checks.0.lock();
+        let mut state = self.route_check.lock();
         if !std::mem::replace(&mut state.is_busy, true) {
             state.due = Some(FailedRead {
                 server: Arc::clone(server),
@@ -50,12 +46,12 @@ impl Inner {
     }
 
     pub(crate) fn due_route_check(&self) -> Option<impl Future<Output = ()>> {
-        let read = self.route_checks.0.lock().due.take()?;
+        let read = self.route_check.lock().due.take()?;
         Some(async move {
             if !self.move_to_route(&read).await {
                 sleep(CHECK_PAUSE).await;
             }
-            self.route_checks.0.lock().is_busy = false;
+            self.route_check.lock().is_busy = false;
         })
     }
 

@@ -157,8 +157,8 @@ impl Simulation {
         let are_gone = eventually(|| self.world.running() == 0).await;
         require(are_gone, Invariant::HandlersGoWithTheirCaller, &calls)?;
         calls.iter().try_for_each(|call| self.check(call))?;
-        // A fifth of the calls, the floor of 10, and its refill of one a second.
-        let budget = count / 5 + 10 + duration.as_secs() as usize;
+        // A fifth of the calls, the floor of 10, and its refill of one a second. Consul's router has a budget of its own.
+        let budget = count / 5 + (10 + duration.as_secs() as usize) * (1 + usize::from(self.consul.is_some()));
         require(
             self.world.runs().len() <= count + budget,
             Invariant::RetriesStayWithinBudget,

@@ -1,6 +1,6 @@
 //! Slow is not dead, and a frozen server costs a read under a second.
 use futures_util::future::join_all;
-use proconsul_rpc::{Balance, Client};
+use proconsul_rpc::{Balance, CallError, Client};
 use tokio::time::{sleep, timeout};
 
 use super::world::*;
@@ -122,6 +122,24 @@ async fn the_refusal_of_a_second_attempt_does_not_cancel_the_first() {
         world.machines[0].link.send_modify(|link| link.round_trip = SECOND * 3);
         world.machines[1].state.lock().refuses = true;
         assert_eq!(Job::read(0).send(&client, system).await.unwrap(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_attempt_wins_only_by_a_success_and_its_error_counts_once_the_first_is_lost() {
+    for (system, recovers) in SYSTEMS.into_iter().flat_map(|system| [(system, true), (system, false)]) {
+        let world = World::new(2).await;
+        let client = first_listed(&world).await;
+        Job::read(0).send(&client, system).await.unwrap();
+        world.machines[0].freeze(true);
+        world.machines[1].state.lock().fails = true;
+        let end = async || if recovers { world.machines[0].freeze(false) } else { world.machines[0].kill() };
+        let result = meanwhile(Job::read(0).send(&client, system), SECOND * 20, end).await;
+        assert!(
+            if recovers { matches!(result, Ok(0)) } else { matches!(result, Err(CallError::Failed(_))) },
+            "{result:?}"
+        );
+        assert!(world.machines[1].state.lock().runs.len() <= 7);
     }
 }
 
