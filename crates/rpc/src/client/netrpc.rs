@@ -137,8 +137,8 @@ impl Client {
 }
 
 impl Servers {
-    /// Makes a call that has passed the layers. A server of 0.1.3 refuses arguments that it does not know, so it is called again without
-    /// the optional ones.
+    /// Makes a call that has passed the layers. A server of 0.1.3 refuses arguments that it does not know, so a repeatable method is called
+    /// again without the optional ones. Only a text shows that refusal, and a text is no reason to repeat a write.
     pub(super) async fn call(&self, head: Head, mut body: Body, mut options: CallOptions) -> Result<Returned, Failure> {
         let Head { method, is_repeatable: repeatable, query, .. } = head;
         let waits = query.is_some();
@@ -171,7 +171,7 @@ impl Servers {
                 Ok(returned) => return Ok(returned),
                 Err(error) => Failure { value: extras.body_of(&error.cause), error: call_error(method, error) },
             };
-            let is_too_long = error_texts::is_undecodable_in_0_1_3(method, &failure.error);
+            let is_too_long = repeatable && error_texts::is_undecodable_in_0_1_3(method, &failure.error);
             let shortened = is_too_long.then(|| head.shortened(body.payload(false).ok()?));
             body = match shortened.flatten() {
                 Some(shortened) => Arc::new(shortened),

@@ -143,10 +143,19 @@ async fn a_client_of_0_1_3_gets_the_responses_that_it_has_accepted() {
     }
 }
 
+#[proconsul_rpc::service(name = "Jobs")]
+trait RepeatableJobs {
+    #[rpc(repeatable)]
+    async fn submit(&self, _name: String, _owner: Option<String>) -> Result<u64> {
+        Ok(0)
+    }
+}
+
 #[tokio::test]
-async fn a_server_of_0_1_3_is_called_without_the_argument_that_it_lacks() {
+async fn a_server_of_0_1_3_is_called_without_the_argument_that_it_lacks_only_if_the_method_is_repeatable() {
     let listener = TcpListener::bind(ANY_PORT).await.unwrap();
-    let jobs = JobsClient::new(&Client::connect(listener.local_addr().unwrap()).await.unwrap());
+    let client = Client::connect(listener.local_addr().unwrap()).await.unwrap();
+    let jobs = RepeatableJobsClient::new(&client);
     let replay = async {
         let (mut socket, _) = listener.accept().await.unwrap();
         assert_eq!(socket.read_u8().await.unwrap(), 4);
@@ -154,7 +163,7 @@ async fn a_server_of_0_1_3_is_called_without_the_argument_that_it_lacks() {
             proconsul_yamux::Connection::new(socket, proconsul_yamux::Side::Server, proconsul_yamux::Config::default());
         tokio::spawn(driver);
         let mut stream = None;
-        for [expected, response] in recorded("server") {
+        for [expected, response] in recorded("server").into_iter().cycle().take(5) {
             let (header, length) = read_request_header(&expected).unwrap().unwrap();
             if header.seq.0 == 1 {
                 stream = streams.accept().await;
@@ -171,7 +180,11 @@ async fn a_server_of_0_1_3_is_called_without_the_argument_that_it_lacks() {
     let calls = async {
         assert_eq!(jobs.submit("backup".into(), None).await.unwrap(), 1);
         let again = jobs.submit("backup".into(), Some("ann".into())).await;
-        assert!(matches!(again, Err(TypedError::Call(CallError::Failed(text))) if text == "backup is queued already"));
+        assert!(matches!(again, Err(CallError::Failed(text)) if text == "backup is queued already"));
+        let write = JobsClient::new(&client).submit("backup".into(), None).await;
+        assert!(
+            matches!(write, Err(TypedError::Call(CallError::MayHaveRun(why))) if why.to_string().contains("cannot be decoded"))
+        );
     };
     tokio::join!(replay, calls);
 }
