@@ -74,6 +74,7 @@ struct Servers {
     inheritance: DeadlineInheritance,
     token: RwLock<Option<Arc<Secret>>>,
     message_bytes_max: usize,
+    cancels_upload_with_replies: bool,
     /// The runtime that has built the client. The tasks and timers of streams and watches are there, whoever polls them.
     runtime: tokio::runtime::Handle,
     #[cfg(feature = "grpc")]

@@ -27,7 +27,8 @@ use crate::BoxError;
 /// The requests or the replies of one call. An error is its last item, so a stream that ends without one is complete.
 ///
 /// In a [`service`](crate::service), an argument `Streaming<T>` is a stream of requests, and a result `Streaming<T>` is a stream of
-/// replies. The sender's stream is polled only as fast as the receiver reads. Dropping a stream of replies cancels its call.
+/// replies. The sender's stream is polled only as fast as the receiver reads. Dropping a stream of replies cancels its call, once
+/// that call has sent all its requests.
 #[must_use = "a stream does nothing until it is read"]
 pub struct Streaming<T, E = BoxError>(
     /// `None` after the end. The lock is never taken: it only makes the type `Sync`.

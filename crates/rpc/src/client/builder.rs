@@ -59,6 +59,7 @@ pub struct ClientBuilder {
     #[cfg(feature = "grpc")]
     grpc_timeout: Option<Duration>,
     message_bytes_max: usize,
+    cancels_upload_with_replies: bool,
     options: RouterOptions,
     balance: Option<Balance>,
     #[cfg(feature = "grpc")]
@@ -85,6 +86,7 @@ impl Default for ClientBuilder {
             #[cfg(feature = "grpc")]
             grpc_timeout: None,
             message_bytes_max: crate::MESSAGE_BYTES_MAX,
+            cancels_upload_with_replies: false,
             options: RouterOptions {
                 pool: PoolOptions { idle_max: Duration::MAX, ..PoolOptions::default() },
                 ..RouterOptions::default()
@@ -339,6 +341,15 @@ impl ClientBuilder {
         Self { message_bytes_max: bytes.min(crate::codec::MESSAGE_BYTES_CEILING), ..self }
     }
 
+    /// Cancels a net/rpc call as soon as its stream of replies is dropped. By default its requests go on until they end.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().netrpc_cancel_upload_with_replies();
+    /// ```
+    pub fn netrpc_cancel_upload_with_replies(self) -> Self {
+        Self { cancels_upload_with_replies: true, ..self }
+    }
+
     /// Sets how long a call keeps trying after its first failure, such as while all servers restart. The default is 7 s. With zero, no
     /// call has a second attempt.
     ///
@@ -435,6 +446,7 @@ impl ClientBuilder {
             inheritance: self.inheritance,
             token: self.token.into(),
             message_bytes_max: self.message_bytes_max,
+            cancels_upload_with_replies: self.cancels_upload_with_replies,
             runtime: tokio::runtime::Handle::current(),
         });
         let dispatching = Arc::clone(&servers);

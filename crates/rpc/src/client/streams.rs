@@ -14,7 +14,7 @@ use proconsul_netrpc::client::Client as BareClient;
 use proconsul_router::{Cause, ErrorChain, RequestExtras, RpcStream};
 use proconsul_trace::Span;
 use tokio::{
-    io::{ReadHalf, WriteHalf},
+    io::{AsyncWriteExt, ReadHalf, WriteHalf},
     sync::oneshot,
     task::coop,
     time::{Instant, Sleep, sleep_until},
@@ -29,7 +29,7 @@ use crate::{
     codec::{Codec, MESSAGE_BYTES},
     error::{DeadlinePassed, Failure, FromFailure},
     error_texts,
-    method::Signature,
+    method::{Returns, Signature},
     stream::frames::{Frame, Frames, OPENED},
 };
 
@@ -125,12 +125,34 @@ struct Replies {
     deadline: Option<Pin<Box<Sleep>>>,
     /// The body of the typed error whose text is the next frame.
     error_value: Option<Bytes>,
-    /// Gives the task that sends the requests the rest of the call, after a complete end. Dropping it cancels that task.
-    uploading: Option<oneshot::Sender<Reader>>,
+    /// Gives the rest of the call to the task that sends the requests. Dropping it cancels that task.
+    uploading: Option<oneshot::Sender<(Reader, RepliesEnd)>>,
+    /// The requests go on if the caller drops the replies.
+    keeps_upload: bool,
     _client: Client,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RepliesEnd {
+    Complete,
+    Dropped,
+}
+
+impl Drop for Replies {
+    fn drop(&mut self) {
+        if self.keeps_upload {
+            self.hand_over(RepliesEnd::Dropped);
+        }
+    }
+}
+
 impl Replies {
+    fn hand_over(&mut self, end: RepliesEnd) {
+        if let (Some(frames), Some(uploading)) = (self.frames.take(), self.uploading.take()) {
+            let _runtime_has_ended = uploading.send((frames, end));
+        }
+    }
+
     async fn open(
         client: &Client,
         signature: &'static Signature,
@@ -162,6 +184,7 @@ impl Replies {
             deadline: deadline.map(|deadline| Box::pin(sleep_until(deadline))),
             error_value: None,
             uploading,
+            keeps_upload: signature.returns == Returns::Replies && !client.0.servers.cancels_upload_with_replies,
             _client: client.clone(),
         })
     }
@@ -178,6 +201,9 @@ impl Replies {
             None => ready!(self.poll_item(cx)).transpose().map(|item| self.head.decode(&item?, self.message_bytes_max)),
         };
         budget.made_progress();
+        if matches!(reply, Some(Err(_))) {
+            self.uploading = None;
+        }
         Poll::Ready(reply.map(|reply| reply.map_err(|failure| E::from_failure(self.head.codec, failure))))
     }
 
@@ -196,11 +222,7 @@ impl Replies {
         while let Some(frames) = &mut self.frames {
             match frames.next().await.map_err(Failure::unknown)? {
                 Frame::Item(item) => return Ok(Some(item)),
-                Frame::End => {
-                    if let (Some(frames), Some(uploading)) = (self.frames.take(), self.uploading.take()) {
-                        let _runtime_has_ended = uploading.send(frames);
-                    }
-                }
+                Frame::End => self.hand_over(RepliesEnd::Complete),
                 Frame::ErrorValue(body) => self.error_value = Some(body),
                 Frame::Error(text) => {
                     let error = error_texts::read(self.head.method, &String::from_utf8_lossy(&text));
@@ -212,23 +234,44 @@ impl Replies {
     }
 }
 
-/// Sends the requests, also while no reply is read. A handler may reply early and read on in a task, so after a complete end of the replies
-/// the call stays until the server closes its stream. Any other end of the replies cancels the call.
-async fn keep_uploading(sending: impl Future<Output = ()>, replies_ended: oneshot::Receiver<Reader>, _client: Client) {
+/// Sends the requests, also while no reply is read. They outlive replies that are complete or dropped, until the server closes the stream.
+/// Any other end of the replies cancels the call.
+async fn keep_uploading(
+    sending: impl Future<Output = WriteHalf<RpcStream>>,
+    replies_ended: oneshot::Receiver<(Reader, RepliesEnd)>,
+    _client: Client,
+) {
+    let (tell_dropped, dropped) = oneshot::channel();
     let closed = async {
-        if let Ok(mut frames) = replies_ended.await {
-            let _no_frame_follows = frames.next().await;
+        let Ok((mut frames, end)) = replies_ended.await else { return };
+        if end == RepliesEnd::Dropped {
+            let _always_received = tell_dropped.send(());
         }
+        while let Ok(Frame::Item(_) | Frame::End) = frames.next().await {
+            tokio::task::consume_budget().await;
+        }
+    };
+    let sending = async {
+        let mut writer = sending.await;
+        if dropped.await.is_ok() {
+            // Nobody holds either half. A half-close cancels the call behind its requests, whereas a reset would withdraw them.
+            let _the_reader_sees_a_cut = writer.shutdown().await;
+        }
+        pending().await
     };
     tokio::select! {
         biased;
         () = closed => {}
-        () = sending.then(|()| pending()) => {}
+        () = sending => {}
     }
 }
 
 /// Sends the requests and their last frame. After an error the server ends the call with that cause.
-async fn send_requests(mut requests: Streaming<Bytes>, mut writer: WriteHalf<RpcStream>, max: usize) {
+async fn send_requests(
+    mut requests: Streaming<Bytes>,
+    mut writer: WriteHalf<RpcStream>,
+    max: usize,
+) -> WriteHalf<RpcStream> {
     let sending = async {
         while let Some(request) = requests.message().await? {
             Frame::item(request, max)?.write(&mut writer).await?;
@@ -239,4 +282,5 @@ async fn send_requests(mut requests: Streaming<Bytes>, mut writer: WriteHalf<Rpc
     let sent = AssertUnwindSafe(sending).catch_unwind().await.unwrap_or_else(|_| Err("it has panicked".into()));
     let last = sent.unwrap_or_else(|error| Frame::error(ErrorChain(&*error).to_string().as_bytes()));
     let _the_reader_reports_a_cut = last.write(&mut writer).await;
+    writer
 }

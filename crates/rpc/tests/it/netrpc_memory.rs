@@ -83,14 +83,14 @@ struct Rig {
     _server: Server,
     gate: Arc<Semaphore>,
     read: Arc<AtomicUsize>,
-    accepted: mpsc::UnboundedSender<std::io::Result<Counted>>,
+    accepted: mpsc::Sender<std::io::Result<Counted>>,
 }
 
 impl Rig {
     /// Starts a server that runs one handler at a time.
     async fn new() -> Self {
         let gate = Arc::new(Semaphore::new(0));
-        let (accepted, mut accepting) = mpsc::unbounded_channel();
+        let (accepted, mut accepting) = mpsc::channel(100);
         let builder = Server::builder().request_memory_max(BOUND).netrpc_message_bytes_max(4 * MIB);
         let builder = builder.layer(ConcurrencyLimitLayer::new(1)).service(VaultServer::new(Arc::clone(&gate)));
         let server = builder.listen(Listener::incoming(stream::poll_fn(move |cx| accepting.poll_recv(cx))));
@@ -99,7 +99,7 @@ impl Rig {
 
     fn connect(&self, type_byte: u8) -> impl Future<Output = DuplexStream> + use<> {
         let (mut near, far) = tokio::io::duplex(64 * 1024);
-        self.accepted.send(Ok(Counted(far, Arc::clone(&self.read)))).unwrap();
+        self.accepted.try_send(Ok(Counted(far, Arc::clone(&self.read)))).unwrap();
         async move {
             near.write_u8(type_byte).await.unwrap();
             near

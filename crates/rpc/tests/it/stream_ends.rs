@@ -19,6 +19,11 @@ trait Feed {
     async fn rows(&self) -> Result<Streaming<u32>>;
     /// Gives the requests to the test, and replies.
     async fn accept(&self, rows: Streaming<u32>) -> Result<()>;
+    /// Gives the requests to the test, and sends replies without an end.
+    async fn chat(&self, rows: Streaming<u32>) -> Result<Streaming<u32>> {
+        self.accept(rows).await?;
+        Ok(Streaming::new(stream::iter(0..).then(|row| sleep(SECOND).map(move |()| Ok(row)))))
+    }
     async fn events(&self, context: &Context) -> Result<Streaming<u8>> {
         Ok(Streaming::new(stream::pending()).until_stop(context))
     }
@@ -110,6 +115,23 @@ async fn an_upload_goes_on_after_an_early_reply_for_as_long_as_the_server_holds_
     sleep(MINUTE * 10).await;
     let rows: Vec<_> = requests.recv().await.unwrap().try_collect().await.unwrap();
     assert!(rows.into_iter().eq(0..ROWS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_outlive_dropped_replies_unless_the_client_says_otherwise_and_the_call_ends_with_them() {
+    const ROWS: u32 = 50_000;
+    let mut rig = rig().await;
+    drop(rig.feed.chat(Streaming::of(0..ROWS)).await.unwrap());
+    sleep(MINUTE).await;
+    let rows: Vec<_> = rig.requests.recv().await.unwrap().try_collect().await.unwrap();
+    assert!(rows.into_iter().eq(0..ROWS));
+    sleep(SECOND).await;
+    drop(rig.feed.events().await.expect("the connection's only place for a stream is free"));
+
+    let client = Client::builder().in_memory(&rig.server).netrpc_cancel_upload_with_replies().build().await.unwrap();
+    drop(FeedClient::new(&client).chat(Streaming::of(0..ROWS)).await.unwrap());
+    sleep(MINUTE).await;
+    assert!(rig.requests.recv().await.unwrap().try_collect::<Vec<_>>().await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
