@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Time for which a difference may be due to an update that is still on its way.
-const SETTLING_TIME: Duration = Duration::from_secs(45);
+const SETTLING_TIME: Duration = crate::datacenter::PATIENCE;
 
 /// Number of seeds in the quick set.
 const QUICK_SEEDS: u32 = 6;
@@ -46,7 +46,8 @@ async fn judge(default: &str, parity: u64) {
     let mut inbound = Inbound::new(&datacenter, sidecar.public.address, twin.address()).await;
     let mut outbound = Outbound::new(&datacenter, upstream.address, &stock).await;
     for seed in seeds().filter(|seed| seed % 2 == parity) {
-        tokio::join!(inbound.compare(seed), outbound.compare(seed));
+        inbound.compare(seed).await;
+        outbound.compare(seed).await;
     }
     println!("default {default}: {:?}, {:?}", inbound.counts, outbound.counts);
     // Two sides that serve nothing would also agree.

@@ -18,6 +18,9 @@ use crate::{
 
 const REQUESTS_PER_SEED: usize = 40;
 
+/// The test's one thread runs both ends of each handshake. With many at once, a starved machine would exceed their time limits.
+const REQUESTS_AT_ONCE: usize = 8;
+
 const CALLERS: [&str; 3] = ["shop", "web", "stranger"];
 const PATHS: [&str; 7] = ["/", "/a", "/a/b", "/ab", "/A", "/b/1", "/a?to=/b/1"];
 const AMBIGUOUS_PATHS: [&str; 7] = ["//a", "/b/../a", "/a/../b/1", "/%61", "/a%2Fb", "/a;b", "/a\\b"];
@@ -98,7 +101,11 @@ impl<'d> Inbound<'d> {
         let entries = Entries::pick(&mut random, self.authorizer.address());
         self.put_in_force(seed, &entries).await;
         let requests: Vec<_> = (0..REQUESTS_PER_SEED).map(|_| Request::pick(&mut random)).collect();
-        for admitted in join_all(requests.iter().map(|request| self.admitted(seed, &entries, request))).await {
+        let mut results = Vec::new();
+        for some in requests.chunks(REQUESTS_AT_ONCE) {
+            results.extend(join_all(some.iter().map(|request| self.admitted(seed, &entries, request))).await);
+        }
+        for admitted in results {
             *match admitted {
                 (true, true) => &mut self.counts.both_admit,
                 (true, false) => &mut self.counts.only_envoy_admits,
