@@ -99,7 +99,9 @@ async fn a_required_argument_is_neither_dropped_nor_made_up() {
 
 #[tokio::test(start_paused = true)]
 async fn a_layer_sees_the_argument_that_the_handler_gets() {
-    let guard = |call: Incoming| if call.argument() == Some([[7]]) { Err("not 7") } else { Ok(call) };
+    let guard = |call: Incoming| {
+        if call.argument() == Some([[7]]) { Err(proconsul_rpc::Denied::new("not 7")) } else { Ok(call) }
+    };
     let server =
         Server::builder().layer(FilterLayer::new(guard)).service(OneServer::new(())).in_memory().await.unwrap();
     assert_not_run(TwoClient::new(&server.client().await.unwrap()).show(Some(vec![vec![7]]), None).await, "not 7");
