@@ -23,6 +23,7 @@ const RESENDS_MAX: u32 = 2;
 
 /// Rules for the attempts of a call.
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub struct CallRules<'p> {
     /// What the caller makes of failures.
     pub policy: &'p Policy,
@@ -83,6 +84,7 @@ pub(crate) struct Attempts {
 
 /// The best server that remains for a call after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
 pub enum Remaining {
     /// An untried server has the leader that the failed server lacks.
     WithLeader,

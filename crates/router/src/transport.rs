@@ -13,6 +13,7 @@ use crate::{
 
 /// What became of a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum Fact {
     /// No byte of the request has left, or the peer's protocol proves that the request was not read.
     Unsent,
