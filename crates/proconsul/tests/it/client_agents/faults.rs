@@ -47,10 +47,9 @@ fn dns_and_cached_reads_outlast_a_frozen_server_and_catch_up_after_it() {
 
     server.0.signal("STOP");
     assert_eq!(look_up(), ["192.0.2.1"]);
-    await_response(&client, CACHED, "", |response| {
-        assert!(response.text().contains("192.0.2.1"), "{response:?}");
-        response.header("Age").is_some_and(|age| age != "0")
-    });
+    // The subscription waits at its server until the keepalive ends the connection.
+    let response = get(&client, CACHED, "");
+    assert!(response.text().contains("192.0.2.1") && response.header("X-Cache") == Some("HIT"), "{response:?}");
 
     server.0.signal("CONT");
     add_db(&server, "192.0.2.2");
