@@ -47,12 +47,12 @@ pub(crate) use self::{
 /// Other servers.
 pub(crate) trait Servers: Send + Sync {
     /// Sends a call, and returns the encoded reply.
-    fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, SendError>>;
+    fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, ForwardError>>;
 }
 
 /// Reason why a forwarded call has no reply.
 #[derive(Clone, Debug)]
-pub(crate) enum SendError {
+pub(crate) enum ForwardError {
     /// No server of the datacenter is known.
     UnknownDatacenter,
     /// No connection or stream could be opened, so the other server has not seen the call.
@@ -61,11 +61,11 @@ pub(crate) enum SendError {
     Failed(Fault),
 }
 
-impl From<SendError> for Failure {
-    fn from(error: SendError) -> Self {
+impl From<ForwardError> for Failure {
+    fn from(error: ForwardError) -> Self {
         match error {
-            SendError::UnknownDatacenter => Self::Forward(ForwardTarget::Datacenter),
-            SendError::NotSent(fault) | SendError::Failed(fault) => Self::Refused(fault),
+            ForwardError::UnknownDatacenter => Self::Forward(ForwardTarget::Datacenter),
+            ForwardError::NotSent(fault) | ForwardError::Failed(fault) => Self::Refused(fault),
         }
     }
 }

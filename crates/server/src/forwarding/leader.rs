@@ -13,7 +13,7 @@ use proconsul_services::{Failure, ForwardTarget, call::Methods};
 use proconsul_types::WireText;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{ForwardedCall, Forwarder, SendError, reply};
+use super::{ForwardError, ForwardedCall, Forwarder, reply};
 
 /// Interval at which a held call checks for a new leader, on a server without Raft.
 const LEADER_POLL: Duration = Duration::from_millis(20);
@@ -124,11 +124,11 @@ impl Picker for LeaderCall<'_> {
                 };
                 match sent {
                     Ok(body) => return Ok(Ok(reply(body))),
-                    Err(SendError::NotSent(fault)) => (unsent, Failure::Refused(fault)),
-                    Err(SendError::Failed(fault)) => {
+                    Err(ForwardError::NotSent(fault)) => (unsent, Failure::Refused(fault)),
+                    Err(ForwardError::Failed(fault)) => {
                         (Cause::Answered(WireText::other(fault.text.to_string())), Failure::Refused(fault))
                     }
-                    Err(unknown @ SendError::UnknownDatacenter) => (Cause::Closed, unknown.into()),
+                    Err(unknown @ ForwardError::UnknownDatacenter) => (Cause::Closed, unknown.into()),
                 }
             }
             Err(unknown) => (unsent, unknown.clone()),

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use proconsul_router::{Call, Cause, Destination, NoRoute, Outgoing, Peer, Pool, RouteError, Router, TcpConnect};
 use proconsul_tls::Tls;
 
-use super::{ForwardedCall, SendError, Servers};
+use super::{ForwardError, ForwardedCall, Servers};
 use crate::ClusterConfig;
 
 /// Returns the dialler of a server's connections to other servers.
@@ -43,7 +43,7 @@ impl OtherServers {
 }
 
 impl Servers for OtherServers {
-    fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, SendError>> {
+    fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, ForwardError>> {
         let outgoing = Outgoing {
             method: call.info.method.name,
             body: &call.body,
@@ -60,12 +60,12 @@ impl Servers for OtherServers {
                 _ => self.router.call(to, outgoing).await,
             };
             answer.map_err(|error| match &error {
-                RouteError::NoRoute(NoRoute::NoPath) => SendError::UnknownDatacenter,
+                RouteError::NoRoute(NoRoute::NoPath) => ForwardError::UnknownDatacenter,
                 RouteError::NoRoute(NoRoute::NoServer)
                 | RouteError::Call { cause: Cause::Dial(_) | Cause::Open(_), .. } => {
-                    SendError::NotSent(error.wire_text().into())
+                    ForwardError::NotSent(error.wire_text().into())
                 }
-                _ => SendError::Failed(error.wire_text().into()),
+                _ => ForwardError::Failed(error.wire_text().into()),
             })
         })
     }

@@ -37,7 +37,7 @@ struct Script {
 }
 
 impl Servers for Script {
-    fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, SendError>> {
+    fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, ForwardError>> {
         let to = match to {
             Destination::Datacenter(name) => name.to_owned(),
             Destination::Server { address, .. } => address.to_string(),
@@ -48,7 +48,7 @@ impl Servers for Script {
             return Box::pin(std::future::pending());
         }
         let answer = self.answers.lock().pop_front().unwrap_or_else(|| Ok(call.body.clone()));
-        Box::pin(async move { answer.map_err(SendError::Failed) })
+        Box::pin(async move { answer.map_err(ForwardError::Failed) })
     }
 }
 
