@@ -13,7 +13,7 @@ use crate::{
     RateLimit, RemoteSettings,
     backend::{Queries, special_path},
     encoded::QueryKey,
-    servers::{Failure, Request},
+    servers::{CallFailure, Request},
     tokens::Tokens,
     upstream::{OTHER_DATACENTER_REFRESH_WAIT, Upstream},
 };
@@ -67,14 +67,15 @@ struct Forwarded {
 }
 
 impl Upstream for Forwarded {
-    fn send<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Bytes, Failure>> {
+    fn send<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Bytes, CallFailure>> {
         Box::pin(async move {
-            let unknown = || Failure::of_forwarded(CallError::Failed("the method is not in the method table".into()));
+            let unknown =
+                || CallFailure::of_forwarded(CallError::Failed("the method is not in the method table".into()));
             let index = methods::find(request.method.name).ok_or_else(unknown)?;
             let mut origin = Origin::local();
             origin.deadline = request.deadline.map(Instant::into_std);
             let call = EncodedCall::from_row(request.method, index, origin, Bytes::copy_from_slice(request.body));
-            self.backend.call_encoded(call).await.map_err(Failure::of_forwarded)
+            self.backend.call_encoded(call).await.map_err(CallFailure::of_forwarded)
         })
     }
 

@@ -22,12 +22,12 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     encoded::{QueryKey, index_of},
-    servers::{Failure, Request},
+    servers::{CallFailure, Request},
     upstream::Upstream,
 };
 
 /// A call in flight. It is cancelled, at the server too, when its last caller drops it.
-pub(crate) type Flight = Shared<BoxFuture<'static, Result<Landed, Failure>>>;
+pub(crate) type Flight = Shared<BoxFuture<'static, Result<Landed, CallFailure>>>;
 
 /// Reply of a flight.
 #[derive(Clone)]
@@ -59,7 +59,7 @@ pub(crate) struct Flights {
 
 struct Listed {
     id: u64,
-    flight: Option<WeakShared<BoxFuture<'static, Result<Landed, Failure>>>>,
+    flight: Option<WeakShared<BoxFuture<'static, Result<Landed, CallFailure>>>>,
 }
 
 /// Removes a flight from the list when its call ends or is dropped.
@@ -88,7 +88,7 @@ impl Flights {
         query: &QueryKey,
         options: &QueryOptions,
         wait: Duration,
-    ) -> Result<Bytes, Failure> {
+    ) -> Result<Bytes, CallFailure> {
         let deadline = Instant::now() + self.upstream.with_jitter(wait);
         let options = QueryOptions { max_query_time: wait.into(), ..options.clone() };
         let (mut flight, is_new) = self.join(query, None, &options, Persistence::Hold);
@@ -157,7 +157,7 @@ impl Flights {
         query: &QueryKey,
         options: &QueryOptions,
         persistence: Persistence,
-    ) -> Result<Bytes, Failure> {
+    ) -> Result<Bytes, CallFailure> {
         let (body, waits) = (query.request(options), options.min_query_index > 0);
         self.upstream.send(Request { method: query.method, body: &body, waits, persistence, deadline: None }).await
     }

@@ -26,7 +26,7 @@ pub struct Remote(pub(crate) Arc<Parts>);
 pub(crate) struct Parts {
     pub(crate) servers: Arc<Servers>,
     pub(crate) queries: Queries,
-    tokens: Arc<Tokens>,
+    pub(crate) tokens: Arc<Tokens>,
     grpc: Grpc,
 }
 

@@ -73,7 +73,7 @@ struct Limits {
 
 /// A call that failed.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure {
+pub(crate) struct CallFailure {
     pub(crate) error: CallError,
     /// True if the failure says nothing about the request: no server was reached, or none could serve it now.
     pub(crate) is_transient: bool,
@@ -136,18 +136,18 @@ impl Servers {
     }
 
     /// Counts a call against `limits.rpc_rate`, and returns the time limits.
-    pub(crate) fn admit(&self) -> Result<TimeLimits, Failure> {
+    pub(crate) fn admit(&self) -> Result<TimeLimits, CallFailure> {
         self.calls.increment(1);
         let mut limits = self.limits.lock();
         if limits.bucket.as_mut().is_some_and(|bucket| !bucket.take(Instant::now().into_std())) {
             self.exceeded.increment(1);
-            return Err(Failure::transient(WireText::RPC_RATE_EXCEEDED));
+            return Err(CallFailure::transient(WireText::RPC_RATE_EXCEEDED));
         }
         Ok(limits.times)
     }
 
     /// Makes a call.
-    pub(crate) async fn call(&self, request: Request<'_>) -> Result<Bytes, Failure> {
+    pub(crate) async fn call(&self, request: Request<'_>) -> Result<Bytes, CallFailure> {
         let Request { method, body, waits, persistence, deadline } = request;
         let limit = self.admit()?.of(method, body);
         let began = Instant::now();
@@ -189,7 +189,7 @@ impl Servers {
         // The server's error may repeat a secret that a user gave in place of an ID.
         let text = || proconsul_audit::hide_ids(&ErrorChain(&error).to_string(), proconsul_audit::Ids::Unchecked);
         tracing::debug!(method = method.name, error = %text(), "a call to the servers failed");
-        Err(Failure::of(&error))
+        Err(CallFailure::of(&error))
     }
 
     /// Pings the servers in turn, and returns true if one responds. That server is then the first of the router's list.
@@ -199,9 +199,9 @@ impl Servers {
     }
 
     /// Connects on a route of the port to a server that has just responded to a ping. A frozen server would accept the connection.
-    pub(crate) async fn open(&self, route: Route) -> Result<Opened, Failure> {
+    pub(crate) async fn open(&self, route: Route) -> Result<Opened, CallFailure> {
         let opened = self.router.open_with(self.any(), route, Persistence::EachServerOnce);
-        opened.await.map_err(|error| Failure::of(&error))
+        opened.await.map_err(|error| CallFailure::of(&error))
     }
 
     fn set_outage(&self, is_outage: bool) {
@@ -244,7 +244,7 @@ impl Servers {
 }
 
 impl Upstream for Servers {
-    fn send<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Bytes, Failure>> {
+    fn send<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Bytes, CallFailure>> {
         Box::pin(self.call(request))
     }
 
@@ -274,7 +274,7 @@ impl Upstream for Servers {
     }
 }
 
-impl Failure {
+impl CallFailure {
     pub(crate) fn transient(text: WireText) -> Self {
         Self { error: CallError::Failed(String::from(text).into()), is_transient: true }
     }
@@ -302,8 +302,8 @@ impl Failure {
     }
 }
 
-impl From<Failure> for CallError {
-    fn from(failure: Failure) -> Self {
+impl From<CallFailure> for CallError {
+    fn from(failure: CallFailure) -> Self {
         failure.error
     }
 }

@@ -13,7 +13,7 @@ use proconsul_types::WireText;
 
 use crate::{
     RemoteSettings,
-    servers::{Failure, Request, Servers},
+    servers::{CallFailure, Request, Servers},
     upstream::Upstream,
 };
 
@@ -93,7 +93,7 @@ impl EncodedBackend for Lookups {
     fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
         Box::pin(async move {
             if self.extends_cache && self.servers.is_outage() {
-                return Err(Failure::transient(WireText::NO_SERVERS).into());
+                return Err(CallFailure::transient(WireText::NO_SERVERS).into());
             }
             let (method, persistence) = (call.method, Persistence::EachServerOnce);
             let request = Request { method, body: &call.body, waits: false, persistence, deadline: None };

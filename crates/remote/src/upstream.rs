@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::{
     encoded::QueryKey,
-    servers::{Failure, Request},
+    servers::{CallFailure, Request},
 };
 
 /// Longest time between two reads of an entry of another datacenter. A policy may apply in that datacenter only, and this agent then
@@ -17,7 +17,7 @@ pub(crate) const OTHER_DATACENTER_REFRESH_WAIT: Duration = Duration::from_secs(3
 
 /// A client agent's servers, or the other datacenters of a server.
 pub(crate) trait Upstream: Send + Sync {
-    fn send<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Bytes, Failure>>;
+    fn send<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Bytes, CallFailure>>;
 
     fn time_limits(&self) -> TimeLimits;
 

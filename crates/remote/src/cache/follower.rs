@@ -23,7 +23,7 @@ use super::{State, Version, followed::Current};
 use crate::{
     RateLimit,
     encoded::{QueryKey, index_of},
-    servers::Failure,
+    servers::CallFailure,
     upstream::OTHER_DATACENTER_REFRESH_WAIT,
 };
 
@@ -54,6 +54,8 @@ pub(super) struct Follower<'a> {
     current: &'a watch::Sender<Current>,
     /// Failures since a blocking query or a subscription last delivered.
     failures: u32,
+    /// The agent's server has replied with less than the entry has seen. Blocking queries then go to the leader.
+    server_lags: bool,
     fetches: (RateLimit, Option<TokenBucket>),
 }
 
@@ -65,7 +67,7 @@ impl<'a> Follower<'a> {
         version: Version,
         current: &'a watch::Sender<Current>,
     ) -> Self {
-        Self { state, key, id, version, current, failures: 0, fetches: (RateLimit::NONE, None) }
+        Self { state, key, id, version, current, failures: 0, server_lags: false, fetches: (RateLimit::NONE, None) }
     }
 
     /// Keeps the entry current. It returns, with the entry removed, if the first read fails or if a server refuses the query.
@@ -91,7 +93,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    async fn follow(&mut self) -> Result<Infallible, Failure> {
+    async fn follow(&mut self) -> Result<Infallible, CallFailure> {
         let topic = self.state.topic_of(self.key);
         loop {
             if let Some(topic) = &topic {
@@ -101,7 +103,7 @@ impl<'a> Follower<'a> {
             // with the old index for the whole wait. For the same reason the router must not repeat a blocking query by itself.
             let began = Instant::now();
             let mut index = self.query(0).await?;
-            while topic.is_none() || began.elapsed() < RESUBSCRIBE_AFTER {
+            while topic.is_none() && !self.server_lags || began.elapsed() < RESUBSCRIBE_AFTER {
                 let asked = Instant::now();
                 let before = index;
                 index = self.query(before.max(1)).await?;
@@ -115,8 +117,8 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Publishes the states of a view, and returns when its subscription fails. The query that follows classifies the failure.
-    async fn subscribe(&mut self, topic: &ServiceHealth) -> Result<(), Failure> {
+    /// Publishes the states of a view, and returns when its subscription fails or its server lags. The query that follows finds out which.
+    async fn subscribe(&mut self, topic: &ServiceHealth) -> Result<(), CallFailure> {
         let Some(source) = &self.state.subscriptions else { return Ok(()) };
         // A view holds unhealthy instances even if the reply omits them, so they are removed here, after they are counted.
         let whole = ServiceHealth { health: HealthFilterType::INCLUDE_ALL, ..topic.clone() };
@@ -125,7 +127,10 @@ impl<'a> Follower<'a> {
         let mut state = timeout(FIRST_STATE_TIMEOUT, states.next()).await.ok().flatten();
         while let Some(Ok(reading)) = state {
             let Some((reply, whole_bytes)) = encode(&reading, topic.health) else { break };
-            self.publish(reply, reading.index, whole_bytes * VIEW_WEIGHT + topic.filter.len() * FILTER_WEIGHT).await?;
+            let view_bytes = whole_bytes * VIEW_WEIGHT + topic.filter.len() * FILTER_WEIGHT;
+            if self.publish(reply, reading.index, view_bytes).await? > reading.index {
+                break;
+            }
             self.failures = 0;
             state = tokio::select! {
                 biased;
@@ -160,25 +165,31 @@ impl<'a> Follower<'a> {
     }
 
     /// Runs one query, publishes its reply, and returns the index to wait on next.
-    async fn query(&mut self, min_query_index: u64) -> Result<u64, Failure> {
+    async fn query(&mut self, min_query_index: u64) -> Result<u64, CallFailure> {
         self.wait_for_fetch_rate().await;
         let mut wait = self.state.upstream.refresh_wait(self.key);
         if min_query_index > 0 && Box::pin(self.state.tokens.has_unseen_policy(&self.key.token)).await {
             wait = wait.min(OTHER_DATACENTER_REFRESH_WAIT);
         }
         let max_query_time = wait.into();
-        let options = QueryOptions { min_query_index, max_query_time, allow_stale: true, ..QueryOptions::default() };
+        let allow_stale = min_query_index == 0 || !self.server_lags;
+        let options = QueryOptions { min_query_index, max_query_time, allow_stale, ..QueryOptions::default() };
         let persistence = if min_query_index == 0 { Persistence::EachServerOnce } else { Persistence::UntilFailure };
         let reply = self.state.flights.call(self.key, &options, persistence).await?;
         // The reply is a slice of the connection's buffer, which the cache must not keep alive.
-        self.publish(Bytes::copy_from_slice(&reply), index_of(&reply), 0).await
+        let index = index_of(&reply);
+        let published = self.publish(Bytes::copy_from_slice(&reply), index, 0).await?;
+        if allow_stale {
+            self.server_lags = published > index;
+        }
+        Ok(published)
     }
 
     /// Hands a reply to the readers, and returns the entry's index.
     ///
     /// A reply with a lower index than the entry's comes from a follower that lags, or from servers that were restored. The leader's
     /// reply is published in its place, so the index goes back only if the leader's did.
-    async fn publish(&self, mut reply: Bytes, mut index: u64, view_bytes: usize) -> Result<u64, Failure> {
+    async fn publish(&self, mut reply: Bytes, mut index: u64, view_bytes: usize) -> Result<u64, CallFailure> {
         let known = self.index();
         if known.is_some_and(|known| index < known) {
             let options = QueryOptions::default();

@@ -12,7 +12,7 @@ use super::{Cache, Read, Served, State, Version, store::Evictable};
 use crate::{
     encoded::{QueryKey, aged},
     flights::Flight,
-    servers::Failure,
+    servers::CallFailure,
 };
 
 /// Time for which a caller that has a last reply waits for a new one. It is enough to give up one frozen server and to ask the next.
@@ -67,7 +67,7 @@ impl State {
         read: Read<'_>,
         version: Version,
         last: Option<LastReply>,
-    ) -> Result<Served, Failure> {
+    ) -> Result<Served, CallFailure> {
         let Read { key, options, .. } = read;
         let is_acceptable =
             |last: &LastReply| options.stale_if_error.positive().is_some_and(|max| last.received.elapsed() <= max);
@@ -100,7 +100,7 @@ impl State {
     }
 
     /// Waits for a flight, and records its reply or its refusal.
-    async fn keep(&self, key: &QueryKey, version: Version, flight: Flight) -> Result<Bytes, Failure> {
+    async fn keep(&self, key: &QueryKey, version: Version, flight: Flight) -> Result<Bytes, CallFailure> {
         let landed = flight.await.inspect_err(|failure| match failure.error.kind() {
             ErrorKind::UnknownToken => self.forget(&key.token),
             _ if failure.is_transient => {}

@@ -1,0 +1,107 @@
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, future::BoxFuture, stream};
+use proconsul_client::views::{Message, Source, Subscribed};
+use proconsul_proto::pbsubscribe::SubscribeRequest;
+use proconsul_router::TimeLimits;
+use tokio::sync::watch;
+
+use super::*;
+use crate::{
+    RateLimit,
+    backend::{Queries, special_path},
+    encoded::QueryKey,
+    servers::{CallFailure, Request, Servers},
+    upstream::Upstream,
+};
+
+/// Servers that respond to calls, and whose subscriptions deliver an empty snapshot and then nothing.
+struct Stalling {
+    servers: Arc<Servers>,
+    stalls: watch::Sender<bool>,
+}
+
+impl Source for Stalling {
+    fn subscribe(&self, _: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, tonic::Status>> {
+        Box::pin(async { Ok(stream::iter([Ok(Message::EndOfSnapshot { index: 1 })]).chain(stream::pending()).boxed()) })
+    }
+}
+
+impl Upstream for Stalling {
+    fn send<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Bytes, CallFailure>> {
+        self.servers.send(request)
+    }
+
+    fn time_limits(&self) -> TimeLimits {
+        self.servers.time_limits()
+    }
+
+    fn refresh_wait(&self, key: &QueryKey) -> Duration {
+        self.servers.refresh_wait(key)
+    }
+
+    fn is_outage(&self) -> bool {
+        false
+    }
+
+    fn stalls(&self) -> Option<watch::Receiver<bool>> {
+        Some(self.stalls.subscribe())
+    }
+
+    fn retry_pause(&self, failures: u32) -> Duration {
+        self.servers.retry_pause(failures)
+    }
+
+    fn random_fraction(&self) -> f64 {
+        0.0
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocking_queries_keep_an_entry_current_only_while_its_subscription_stalls() {
+    let cluster = Cluster::new();
+    let remote = cluster.agent();
+    let upstream = Arc::new(Stalling { servers: Arc::clone(&remote.0.servers), stalls: watch::Sender::new(false) });
+    let queries = Queries::new(upstream.clone(), &remote.0.tokens, Some(upstream.clone()), RateLimit::NONE);
+    let instances = async || {
+        let request =
+            ServiceSpecificRequest { service_name: "web".into(), query_options: cached(), ..Default::default() };
+        let call = EncodedCall::new::<health::ServiceNodes>(Origin::local(), &request).unwrap();
+        let (path, key, options) = special_path(&call).unwrap();
+        let reply = Box::pin(queries.query(path, key, options, call)).await.unwrap();
+        from_bytes::<proconsul_structs::health::IndexedCheckServiceNodes>(&reply)
+            .unwrap()
+            .nodes
+            .unwrap_or_default()
+            .len()
+    };
+    assert_eq!(instances().await, 0);
+    for (node, is_stalled, expected) in [("a", false, 0), ("b", true, 2), ("c", true, 3), ("d", false, 3)] {
+        upstream.stalls.send_replace(is_stalled);
+        sleep(SECOND).await;
+        cluster.add_web(node);
+        sleep(SECOND).await;
+        assert_eq!((instances().await, cluster.parked()), (expected, usize::from(is_stalled)), "{node}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_follows_the_leader_while_the_successor_of_its_server_lags() {
+    let cluster = Cluster::new();
+    let remote = cluster.agent();
+    cluster.add_web("a");
+    cluster.save();
+    cluster.add_web("b");
+    assert_eq!(web(&remote, cached()).await.unwrap().instances, 2);
+    sleep(SECOND).await;
+    let own = cluster.in_use();
+    cluster.set_all(Condition::Lags);
+    cluster.set(own, Condition::Down);
+    for (node, expected) in [("c", 3), ("d", 4), ("e", 5)] {
+        sleep(20 * SECOND).await;
+        cluster.add_web(node);
+        sleep(SECOND).await;
+        assert_eq!(web(&remote, cached()).await.unwrap().instances, expected);
+    }
+}
