@@ -21,7 +21,7 @@ from faults.proxies.plan import PATHS, RELOAD, RELOADS, ROWS, Path, is_worse
 from faults.proxies.programs import PROXIES, Proxy
 
 _SIGHTINGS, _ROUNDS_MAX = 2, 3
-_LONG_SECONDS = 60
+_LONG_ROWS = [row for row, order in ROWS.items() if order.pauses_seconds > 60]
 _BUSY_ROWS_MAX = 8
 _STAGGER_SECONDS = 0.5
 
@@ -69,7 +69,13 @@ def _compare(libraries: Libraries, paths: Sequence[Path], checks: Checks) -> Non
             for row in rows:
                 results[path, row].append(cells[path][row])
         doubts = [cell for cell in results if cell[0] != cell[0].on_tonic() and 0 < len(worse(*cell)) < _SIGHTINGS]
-        again = {(twin, row) for path, row in doubts for twin in (path, path.on_tonic())}
+        # The long rows share a proxy's connections to the server, so one of them is repeated only with the others.
+        again = {
+            (twin, repeated)
+            for path, row in doubts
+            for twin in (path, path.on_tonic())
+            for repeated in (_LONG_ROWS if row in _LONG_ROWS else [row])
+        }
         plan = {path: rows for path in paths if (rows := [row for row in path.rows if (path, row) in again])}
 
     for path in paths:
@@ -91,11 +97,7 @@ def _measure(libraries: Libraries, plan: dict[Path, list[str]]) -> Cells:
             # The rows that take turns have a proxy of their own, whose connections and reloads disturb no long row.
             long, short = (PROXIES[path.proxy](rig, server, path.is_tuned) if path.proxy else None for _ in range(2))
             rows = plan[path]
-            waits = {
-                row: client.begin(ROWS[row], long.port if long else server)
-                for row in rows
-                if ROWS[row].pauses_seconds > _LONG_SECONDS
-            }
+            waits = {row: client.begin(ROWS[row], long.port if long else server) for row in rows if row in _LONG_ROWS}
             cells = {}
             for row in (row for row in rows if row not in waits):
                 with turns:
