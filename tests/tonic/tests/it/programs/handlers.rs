@@ -1,0 +1,174 @@
+//! What a handler does, on any stack, and what it observes.
+use std::{
+    future::pending,
+    panic::resume_unwind,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+use tokio::{runtime::Handle, sync::watch, task::block_in_place, time::sleep};
+
+use super::plan::{Ending, Program, Reading, Work, message};
+
+/// Messages in either direction. An error is the last item.
+pub(super) type Messages = BoxStream<'static, Result<String, Error>>;
+
+/// The ends of a call that a program tells apart.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Error {
+    /// The error that the handler has returned.
+    OfHandler,
+    /// Any other error, with its text.
+    Broken(String),
+}
+
+/// What arrived of a stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Received {
+    /// Messages that arrived in their order and unchanged.
+    pub(super) intact: usize,
+    /// Messages that did not.
+    pub(super) wrong: usize,
+    /// `None`: the stream was complete.
+    pub(super) error: Option<Error>,
+}
+
+impl Received {
+    pub(super) fn note(&mut self, item: Result<String, Error>, call: usize, sizes: &[usize]) {
+        let place = self.intact + self.wrong;
+        match item {
+            Ok(text) if sizes.get(place).is_some_and(|bytes| text == message(call, place, *bytes)) => self.intact += 1,
+            Ok(_) => self.wrong += 1,
+            Err(error) => self.error = Some(error),
+        }
+    }
+}
+
+/// What the handler of one call has observed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Observed {
+    pub(super) runs: usize,
+    /// Parts of the handler that still exist: its future, its replies, and its task.
+    pub(super) parts: usize,
+    /// The requests, if the handler has read them to their end.
+    pub(super) requests: Option<Received>,
+}
+
+/// One run of a program: what its handlers and its callers share.
+pub(super) struct World {
+    pub(super) program: Arc<Program>,
+    pub(super) observed: watch::Sender<Vec<Observed>>,
+    /// True once the calls have ended whose handlers do not wait for others.
+    pub(super) have_others_ended: watch::Sender<bool>,
+    /// Streams of replies that stay unread until the run ends.
+    pub(super) unread: Mutex<Vec<Messages>>,
+}
+
+/// Counts a part of a handler for as long as it exists.
+struct Part(Arc<World>, usize);
+
+impl Part {
+    fn new(world: &Arc<World>, call: usize) -> Self {
+        world.observed.send_modify(|observed| observed[call].parts += 1);
+        Self(Arc::clone(world), call)
+    }
+}
+
+impl Drop for Part {
+    fn drop(&mut self) {
+        self.0.observed.send_modify(|observed| observed[self.1].parts -= 1);
+    }
+}
+
+struct PanicsInDrop;
+
+impl Drop for PanicsInDrop {
+    fn drop(&mut self) {
+        panic_quietly()
+    }
+}
+
+/// Panics without the panic hook, which would print thousands of messages.
+fn panic_quietly() -> ! {
+    resume_unwind(Box::new("on purpose"))
+}
+
+impl World {
+    pub(super) fn new(program: Arc<Program>) -> Self {
+        let observed = watch::Sender::new(vec![Observed::default(); program.calls.len()]);
+        Self { program, observed, have_others_ended: watch::Sender::new(false), unread: Mutex::default() }
+    }
+
+    /// Handles a call of any kind. Its first request has its number.
+    pub(super) async fn handle(self: Arc<Self>, mut requests: Messages) -> Result<Messages, Error> {
+        let first = requests.next().await.unwrap_or(Err(Error::Broken("no request".into())))?;
+        let number: usize = first.split(' ').next().unwrap().parse().unwrap();
+        let part = Part::new(&self, number);
+        self.observed.send_modify(|observed| observed[number].runs += 1);
+        let call = &self.program.calls[number];
+        self.work(call.work).await;
+
+        let reading = Self::read(Part::new(&self, number), stream::iter([Ok(first)]).chain(requests).boxed());
+        match call.reading {
+            Reading::BeforeReplying => reading.await,
+            Reading::InTask => drop(tokio::spawn(reading)),
+            Reading::Never => drop(reading),
+        }
+        let ending = call.ending;
+        match ending {
+            Ending::FailsAtOnce => return Err(Error::OfHandler),
+            Ending::PanicsAtOnce => panic_quietly(),
+            _ => {}
+        }
+        let replies = call.replies.clone().into_iter().enumerate();
+        let replies = replies.map(move |(place, bytes)| Ok(message(number, place, bytes)));
+        let end = stream::once(async move {
+            drop(part);
+            match ending {
+                Ending::FailsAfterReplies => Some(Err(Error::OfHandler)),
+                Ending::PanicsAfterReplies => panic_quietly(),
+                _ => None,
+            }
+        });
+        Ok(stream::iter(replies).chain(end.filter_map(async |error| error)).boxed())
+    }
+
+    async fn work(&self, work: Work) {
+        let mut have_others_ended = self.have_others_ended.subscribe();
+        match work {
+            Work::Nothing => {}
+            Work::Sleeps => sleep(Duration::from_millis(2)).await,
+            // To the runtime, a thread that sleeps is one that computes.
+            Work::Computes => std::thread::sleep(Duration::from_millis(2)),
+            Work::Blocks => {
+                block_in_place(|| drop(Handle::current().block_on(have_others_ended.wait_for(|ended| *ended))));
+            }
+            Work::Loops => {
+                let free = tokio::sync::Mutex::new(());
+                while !*have_others_ended.borrow() {
+                    drop(free.lock().await);
+                }
+            }
+            Work::Hangs => pending().await,
+            Work::PanicsInDrop => {
+                let _guard = PanicsInDrop;
+                pending().await
+            }
+        }
+    }
+
+    async fn read(part: Part, mut requests: Messages) {
+        let Part(world, number) = &part;
+        let mut received = Received::default();
+        while received.error.is_none()
+            && let Some(item) = requests.next().await
+        {
+            received.note(item, *number, &world.program.calls[*number].requests);
+        }
+        world.observed.send_modify(|observed| observed[*number].requests = Some(received));
+    }
+}

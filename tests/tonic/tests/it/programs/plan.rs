@@ -1,0 +1,186 @@
+//! A program, from its seed. It has only combinations whose outcome on tonic does not depend on timing.
+use fastrand::Rng;
+
+/// Sizes at which a transport changes its ways, in KiB: a frame, the first window, the size of a large message, yamux's window, and
+/// tonic's windows on the server and on the client.
+const THRESHOLDS_KIB: [usize; 12] = [4, 16, 16, 32, 64, 64, 128, 128, 256, 256, 1024, 2048];
+/// Bytes of a message that may stay unread. A few larger ones would fill tonic's window of the whole connection.
+const UNREAD_BYTES_MAX: usize = 20_000;
+
+pub(super) struct Program {
+    pub(super) calls: Vec<Call>,
+}
+
+#[derive(Debug)]
+pub(super) struct Call {
+    pub(super) kind: Kind,
+    pub(super) caller: Caller,
+    pub(super) work: Work,
+    pub(super) reading: Reading,
+    pub(super) ending: Ending,
+    /// Bytes of each request.
+    pub(super) requests: Vec<usize>,
+    /// Bytes of each reply.
+    pub(super) replies: Vec<usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Unary,
+    Download,
+    Upload,
+    Chat,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Caller {
+    Waits,
+    ReadsSlowly,
+    /// Holds the replies until all other calls have ended.
+    NeverReads,
+    /// Drops the replies at once, while its requests go on.
+    DropsReplies,
+    /// Is dropped after this many polls, or when the handler has begun.
+    DroppedAtPoll(u32),
+    /// Races the call against a timer of this many milliseconds.
+    Races(u64),
+    /// Calls from a runtime of its own, which rests afterwards.
+    OtherRuntime,
+    PlainThread,
+}
+
+/// What the handler does after its first request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Work {
+    Nothing,
+    Sleeps,
+    Computes,
+    /// Is in `block_in_place` until the calls without such a wait have ended.
+    Blocks,
+    /// Awaits only ready futures until then.
+    Loops,
+    /// Never returns.
+    Hangs,
+    /// Never returns, and panics when it is dropped.
+    PanicsInDrop,
+}
+
+/// What the handler does with its further requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reading {
+    BeforeReplying,
+    /// Replies early, and reads in a task that outlives the replies.
+    InTask,
+    Never,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    Completes,
+    FailsAtOnce,
+    FailsAfterReplies,
+    PanicsAtOnce,
+    PanicsAfterReplies,
+}
+
+impl Program {
+    pub(super) fn of(seed: u64) -> Self {
+        let mut random = Rng::with_seed(seed);
+        Self { calls: (0..random.usize(2..=8)).map(|_| Call::new(&mut random)).collect() }
+    }
+}
+
+impl Call {
+    fn new(random: &mut Rng) -> Self {
+        let kind = pick(random, &[Kind::Unary, Kind::Download, Kind::Upload, Kind::Chat]);
+        let (has_requests, has_replies) = (kind.has_stream_of_requests(), kind.has_stream_of_replies());
+        let caller = match random.u8(..12) {
+            0 if has_replies => Caller::ReadsSlowly,
+            1 if has_replies => Caller::NeverReads,
+            2 if has_replies => Caller::DropsReplies,
+            3 | 4 => Caller::DroppedAtPoll(random.u32(1..=4)),
+            5 => Caller::Races(random.u64(..3)),
+            6 => Caller::OtherRuntime,
+            7 => Caller::PlainThread,
+            _ => Caller::Waits,
+        };
+        let work = match random.u8(..12) {
+            0..=3 if caller.gives_up() => pick(random, &[Work::Hangs, Work::PanicsInDrop]),
+            4 | 5 => Work::Sleeps,
+            6 => Work::Computes,
+            7 => Work::Blocks,
+            8 => Work::Loops,
+            _ => Work::Nothing,
+        };
+        let ending = match random.u8(..12) {
+            0 => Ending::FailsAtOnce,
+            1 if has_replies => Ending::FailsAfterReplies,
+            2 => Ending::PanicsAtOnce,
+            // The panic may overtake the head of the response, which only a caller that reads on does not notice.
+            3 if has_replies && caller.reads_replies() => Ending::PanicsAfterReplies,
+            _ => Ending::Completes,
+        };
+        let reading = match random.u8(..4) {
+            0 | 1 if has_requests && ending == Ending::Completes => Reading::InTask,
+            2 if has_requests => Reading::Never,
+            _ => Reading::BeforeReplying,
+        };
+        let mut sizes = |is_stream: bool, count_min: usize, may_stay_unread: bool| {
+            let count = if is_stream { random.usize(count_min..=5) } else { 1 };
+            let bytes_max = if may_stay_unread { UNREAD_BYTES_MAX } else { usize::MAX };
+            (0..count).map(|_| size(random).min(bytes_max)).collect()
+        };
+        let holds_requests = !matches!(work, Work::Nothing | Work::Sleeps | Work::Computes);
+        // On tonic, a caller that drops a call does not cancel it while its upload waits for the window.
+        let holds_replies = !caller.reads_replies() && (has_requests || caller == Caller::NeverReads);
+        let requests = sizes(has_requests, 1, has_requests && holds_requests);
+        Self { kind, caller, work, reading, ending, requests, replies: sizes(has_replies, 0, holds_replies) }
+    }
+
+    /// True if the handler waits until the other calls have ended.
+    pub(super) fn waits_for_others(&self) -> bool {
+        matches!(self.work, Work::Blocks | Work::Loops)
+    }
+}
+
+impl Kind {
+    pub(super) fn has_stream_of_requests(self) -> bool {
+        matches!(self, Self::Upload | Self::Chat)
+    }
+
+    pub(super) fn has_stream_of_replies(self) -> bool {
+        matches!(self, Self::Download | Self::Chat)
+    }
+}
+
+impl Caller {
+    /// True if the call may be dropped at any point.
+    pub(super) fn gives_up(self) -> bool {
+        matches!(self, Self::DroppedAtPoll(_) | Self::Races(_))
+    }
+
+    fn reads_replies(self) -> bool {
+        !self.gives_up() && !matches!(self, Self::NeverReads | Self::DropsReplies)
+    }
+}
+
+fn pick<T: Copy>(random: &mut Rng, options: &[T]) -> T {
+    options[random.usize(..options.len())]
+}
+
+/// Most messages are small. The others are within a header's length of a threshold.
+fn size(random: &mut Rng) -> usize {
+    if random.u8(..8) > 0 {
+        random.usize(..200)
+    } else {
+        pick(random, &THRESHOLDS_KIB) * 1024 + random.usize(..64) - 48
+    }
+}
+
+/// Returns the message with this place in this call, padded to `bytes`.
+pub(super) fn message(call: usize, place: usize, bytes: usize) -> String {
+    let head = format!("{call} {place} ");
+    let letter = char::from(b'a' + ((call + place) % 26) as u8).to_string();
+    let padding = letter.repeat(bytes.saturating_sub(head.len()));
+    head + &padding
+}
