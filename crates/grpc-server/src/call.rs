@@ -16,7 +16,7 @@ use tonic::{
 };
 use tower_service::Service;
 
-use crate::rules::Rules;
+use crate::{own_task::TaskTicket, rules::Rules};
 
 /// Caller and deadline of a call. Every request has it as an extension.
 #[derive(Clone, Copy, Debug)]
@@ -34,8 +34,8 @@ pub struct GrpcCall {
     pub(crate) request: Request<Body>,
     pub(crate) handler: std::sync::Arc<dyn Handler>,
     pub(crate) rules: &'static Rules,
-    /// `Some` if the handler gets its own task, which holds this until its end.
-    pub(crate) own_task: Option<tokio::sync::watch::Receiver<()>>,
+    /// `Some` if the handler gets its own task.
+    pub(crate) own_task: Option<TaskTicket>,
     /// The trace that the call continues.
     pub(crate) trace: Option<proconsul_trace::Context>,
 }

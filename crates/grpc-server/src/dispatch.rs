@@ -31,7 +31,7 @@ impl Service<GrpcCall> for Dispatch {
         let GrpcCall { info, row, request, handler, rules, own_task, .. } = call;
         Box::pin(async move {
             let Ok(mut response) = match own_task {
-                Some(running) => Ok(in_own_task(move || handler.call_when_ready(request), running).await),
+                Some(ticket) => Ok(in_own_task(move || handler.call_when_ready(request), ticket).await),
                 // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
                 // large message, or before a scan.
                 None if rules.uses_pool => {

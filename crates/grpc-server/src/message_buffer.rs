@@ -233,7 +233,14 @@ impl<B: http_body::Body<Data = Bytes, Error = Status> + Unpin + Send + 'static> 
             Bound::Connection(message) => message.set_bytes(self.buffer.buffered(), cx.waker()),
             Bound::Server(message) => {
                 let arrived = self.buffer.unfinished().map_or(0, |(arrived, _)| arrived);
-                message.set_bytes(arrived, arrived == 0 || self.buffer.completed != completed);
+                let is_another = arrived == 0 || self.buffer.completed != completed;
+                message.set_bytes(arrived, is_another);
+                if is_another && unfinished.is_some() {
+                    // Reading a large message has woken the connection, which tokio queues behind this task, where no other worker
+                    // can take it. So the connection gets its turn before the handler, which may compute or block.
+                    cx.waker().wake_by_ref();
+                    return Poll::Pending;
+                }
             }
         }
         Poll::Ready(Ok(()))

@@ -25,6 +25,7 @@ use bytes::Bytes;
 use http::{Response, response::Parts};
 use http_body::{Body as _, Frame};
 use parking_lot::{Mutex, MutexGuard};
+use proconsul_layers::Standby;
 use proconsul_trace::Span;
 use tokio::{
     sync::watch,
@@ -36,6 +37,13 @@ use tonic::{Status, body::Body, codegen::BoxFuture};
 const OUTBOX_BYTES: usize = 64 * 1024;
 /// Bytes that each frame counts at least, so that empty frames fill the outbox too.
 const FRAME_BYTES_MIN: usize = 64;
+
+/// What the task of a call gets from its server.
+pub(crate) struct TaskTicket {
+    /// A stop waits until this is dropped, which is after the handler and the body.
+    pub(crate) running: watch::Receiver<()>,
+    pub(crate) standby: Standby,
+}
 
 type Panic = Box<dyn Any + Send>;
 
@@ -53,21 +61,21 @@ struct Outbox {
     task: Option<Waker>,
 }
 
-/// Runs the future from `start` and the body of its response in a new task, which holds `running` until it has dropped both. Dropping this future or
+/// Runs the future from `start` and the body of its response in a new task. Dropping this future or
 /// the returned body cancels the task. A task that is cancelled before its first poll runs nothing.
 ///
 /// # Panics
 /// The task has panicked. So does the returned body, and the panic is handled as if there were no task.
 pub(crate) async fn in_own_task(
     start: impl FnOnce() -> BoxFuture<Response<Body>, Infallible> + Send + 'static,
-    running: watch::Receiver<()>,
+    TaskTicket { running, standby }: TaskTicket,
 ) -> Response<Body> {
     let outbox = Arc::<Mutex<Outbox>>::default();
     let mut sender = Sender { outbox: Arc::clone(&outbox), result: None, _running: running };
-    let task = tokio::spawn(Span::current().instrument(async move {
+    let task = tokio::spawn(standby.around(Span::current().instrument(async move {
         let result = catching_panics(sender.respond(start)).await;
         sender.finish(result);
-    }));
+    })));
     let receiver = Receiver { outbox, task: task.abort_handle(), sending_bytes: 0 };
     let (head, is_whole) = poll_fn(|cx| receiver.poll_head(cx)).await;
     Response::from_parts(head, if is_whole { Body::empty() } else { Body::new(receiver) })

@@ -5,7 +5,7 @@ use foldhash::HashMap;
 use http::{Request, Response, request::Parts};
 use metrics::Counter;
 use proconsul_layers::{
-    RequestLimits, RequestMemory, RequestRates, RpcType, SlowCalls, Stack, Trace, TraceLayer, stack,
+    RequestLimits, RequestMemory, RequestRates, RpcType, SlowCalls, Stack, Standby, Trace, TraceLayer, stack,
 };
 use proconsul_types::{CallInfo, ColdSort, GrpcListener, GrpcRow, metric};
 use tokio::{sync::watch, time::Instant};
@@ -18,6 +18,7 @@ use crate::{
     dispatch::Dispatch,
     go_status::{malformed_method, unknown_method, unknown_service},
     message_buffer::BufferedBody,
+    own_task::TaskTicket,
     request_headers,
     traced::{self, ReturnHops},
     whole_service,
@@ -58,6 +59,7 @@ struct ApplicationServer {
     memory: Arc<RequestMemory>,
     is_inline: Option<IsInline>,
     tasks: watch::Sender<()>,
+    standby: Standby,
 }
 
 /// The layers, and behind them the handlers.
@@ -149,7 +151,7 @@ impl Surface {
             plain_http: plain_http.map(|handler| method(0, handler)),
             unknown: unknown.map(|handler| method(1, handler)),
             settings: Arc::new(settings.on(listener).within_memory(memory.bytes_max())),
-            server: Some(ApplicationServer { memory, is_inline, tasks }),
+            server: Some(ApplicationServer { memory, is_inline, tasks, standby: Standby::default() }),
             ..Self::without_rate_limits(first_rows.into_iter().chain(own_rows).chain(&BUILTIN_METHODS), listener)
         };
         services.into_iter().fold(surface, |surface, (name, handler)| surface.with_named(name, handler))
@@ -363,7 +365,8 @@ impl Surface {
             !server.is_inline.as_ref().is_some_and(|is_inline| is_inline(method.row.row.service(), name()))
         });
         Ok(GrpcCall {
-            own_task: own_task.map(|server| server.tasks.subscribe()),
+            own_task: own_task
+                .map(|server| TaskTicket { running: server.tasks.subscribe(), standby: server.standby.clone() }),
             info,
             row: method.row,
             request,

@@ -89,6 +89,35 @@ async fn handlers_that_block_run_side_by_side() {
     try_join_all((0..CALLS).map(|_| say(channel.clone(), &large))).await.unwrap();
 }
 
+/// The server has its own runtime, so no task of the client wakes its second worker.
+#[tokio::test]
+async fn a_handler_that_blocks_its_worker_holds_up_no_other_call() {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let (begin, mut begun) = mpsc::unbounded_channel();
+    let service = Handlers::say(move |text| {
+        if !text.is_empty() {
+            let (release, gate) = std::sync::mpsc::channel::<()>();
+            begin.send(release).unwrap();
+            gate.recv().unwrap_err();
+        }
+        async {}
+    });
+    let server = runtime.spawn(Server::builder().grpc(service).bind(ANY_PORT)).await.unwrap().unwrap();
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", server.address())).unwrap();
+    let channel = endpoint.connect().await.unwrap();
+    let mut served = Vec::new();
+    for bytes in [1, 30_000, 1, 200_000] {
+        let beside = async {
+            let _release = begun.recv().await;
+            served.push(timeout(STUCK / 4, say(channel.clone(), "")).await.is_ok());
+        };
+        let request = sized(bytes).text;
+        tokio::join!(say(channel.clone(), &request), beside).0.unwrap();
+    }
+    runtime.shutdown_background();
+    assert_eq!(served, [true; 4]);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_ping_and_a_deadline_do_not_wait_for_a_stream_that_blocks() {
     let release = Arc::new(Barrier::new(2));
