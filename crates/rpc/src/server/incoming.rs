@@ -1,5 +1,10 @@
 //! A call of either RPC system, as the layers of a server see it.
-use std::{error::Error, fmt, future::ready};
+use std::{
+    error::Error,
+    fmt,
+    future::{poll_fn, ready},
+    pin::pin,
+};
 
 use futures_util::FutureExt;
 use serde::de::DeserializeOwned;
@@ -38,8 +43,8 @@ impl Incoming {
     /// Decodes the argument of a net/rpc call, or some of its fields. Go clients have their token there, because they cannot add to the
     /// header. Returns `None` for gRPC, and for an argument of another type.
     ///
-    /// A layer could forward the call with its argument. So after this, only [`Denied`] and the errors of limits tell the caller that the
-    /// call has not run.
+    /// A layer could forward the call with its argument. So if the layers read it and also wait, only [`Denied`] and the errors of limits
+    /// tell the caller that the call has not run.
     pub fn argument<T: DeserializeOwned>(&self) -> Option<T> {
         match &self.request {
             Request::NetRpc(request, _) => request.argument().inspect(|_| self.passes.note_read()),
@@ -65,14 +70,17 @@ impl Incoming {
     ) -> Result<Response, Stopped> {
         let passes = Passes::default();
         let call = Self { context, request, passes: passes.clone() };
-        match layers {
-            Some(layers) => layers.run(call, passes.clone()).await.map_err(|stopped| {
-                // Forwarding counts as a pass, because a handler may have run on another server.
-                let is_forwarded = may_be_forwarded(&*stopped.error, passes.is_read());
-                Stopped { passes: stopped.passes.max(is_forwarded.into()), ..stopped }
-            }),
-            None => call.dispatch().await.map_err(|error| Stopped { error, passes: 1 }),
-        }
+        let Some(layers) = layers else { return call.dispatch().await.map_err(|error| Stopped { error, passes: 1 }) };
+        let (mut running, mut polls) = (pin!(layers.run(call, passes.clone())), 0_usize);
+        let result = poll_fn(|cx| {
+            polls += 1;
+            running.as_mut().poll(cx)
+        });
+        result.await.map_err(|stopped| {
+            // Forwarding counts as a pass, because a handler may have run on another server.
+            let is_forwarded = may_be_forwarded(&*stopped.error, passes.is_read() && polls > 1);
+            Stopped { passes: stopped.passes.max(is_forwarded.into()), ..stopped }
+        })
     }
 
     /// Starts the handler.
@@ -89,13 +97,13 @@ impl Incoming {
 }
 
 /// Returns true if the layer that has failed with `error` may have sent its call to another server: the error comes from a call that may
-/// have run, or the layer has read the argument and its error is no plain refusal.
-fn may_be_forwarded(error: &(dyn Error + 'static), has_read_argument: bool) -> bool {
+/// have run, or the layer has read the argument and has waited, and its error is no plain refusal.
+fn may_be_forwarded(error: &(dyn Error + 'static), has_read_and_waited: bool) -> bool {
     let is_refusal = error.is::<Denied>() || error.is::<RateLimited>();
     #[cfg(feature = "grpc")]
     let is_refusal = is_refusal || error.is::<tower::load_shed::error::Overloaded>();
     let mut causes = std::iter::successors(Some(error), |error| (*error).source());
-    has_read_argument && !is_refusal || causes.find_map(outcome_of_call).unwrap_or(false)
+    has_read_and_waited && !is_refusal || causes.find_map(outcome_of_call).unwrap_or(false)
 }
 
 /// Returns whether a call may have run, if `error` is the error of a call.
