@@ -2,8 +2,8 @@
 //!
 //! A seed picks what the handler and the caller of each call do. The program runs on tonic alone, in the three pairings of tonic and
 //! proconsul-rpc, and on a service trait. What arrives and how each call ends must be the same everywhere, so no call's result depends on
-//! what another call does. `from-tonic.md` lists the deliberate differences that a program can see: the status of a panic, and how a chat
-//! of a service trait opens and is cancelled.
+//! what another call does. `from-tonic.md` lists the deliberate differences that a program can see: the status of a panic, and when a chat
+//! of a service trait opens.
 //!
 //! `PROGRAM_SEEDS=FIRST..END` selects other seeds than the quick set.
 mod callers; // what a caller does, and what it observes
@@ -58,9 +58,7 @@ async fn compare(seed: u64, handlers: &Handle) -> Option<String> {
     for stack in [Stack::OurServer, Stack::OurClient, Stack::OurGrpc, Stack::ServiceTrait] {
         let outcomes = run(stack, &program, handlers).await;
         for (call, (ours, tonics)) in outcomes.iter().zip(&on_tonic).enumerate().filter(|(_, (a, b))| a != b) {
-            if !(stack == Stack::ServiceTrait && ours.is_cancelled_chat(&program.calls[call], tonics)) {
-                lines.push(format!("{stack:?}, call {call}: {ours:?}, but on tonic {tonics:?}"));
-            }
+            lines.push(format!("{stack:?}, call {call}: {ours:?}, but on tonic {tonics:?}"));
         }
     }
     let calls = program.calls.iter().enumerate().map(|(number, call)| format!("\n  {number}: {call:?}"));

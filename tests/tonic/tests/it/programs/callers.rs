@@ -18,7 +18,7 @@ use tokio::{
 use super::{
     PATIENCE,
     handlers::{Error, Observed, Received, World},
-    plan::{Call, Caller, Ending, Kind, Reading, message},
+    plan::{Call, Caller, Ending, Kind, message},
     stacks::Stub,
 };
 
@@ -50,14 +50,6 @@ enum End {
 impl Outcome {
     pub(super) fn is_stuck(&self) -> bool {
         self.caller == End::Stuck || self.is_leaked
-    }
-
-    /// Returns true if this outcome, on a service trait, differs from tonic's only as documented: there, dropping the replies of a chat
-    /// cancels the whole call, so a handler that still reads gets an error after some of the requests.
-    pub(super) fn is_cancelled_chat(&self, call: &Call, on_tonic: &Self) -> bool {
-        let is_cut = matches!(self.handler, Some((1, Some(Received { wrong: 0, error: Some(_), .. }))));
-        let is_dropped = call.kind == Kind::Chat && call.reading == Reading::InTask && self.caller == End::Opened;
-        is_cut && is_dropped && on_tonic.caller == End::Opened && !self.is_leaked
     }
 
     fn new(call: &Call, caller: End, observed: Observed) -> Self {
