@@ -151,6 +151,12 @@ impl Passes {
         counted.map(drop).map_err(|_| "the call has ended already".into())
     }
 
+    /// Returns the number of passes so far.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn so_far(&self) -> usize {
+        self.0.passes.load(SeqCst)
+    }
+
     /// Returns the number of passes, and refuses later ones.
     pub(crate) fn close(&self) -> usize {
         self.0.passes.swap(Self::CLOSED, SeqCst)

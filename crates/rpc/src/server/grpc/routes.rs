@@ -98,8 +98,9 @@ impl Handler for Routed {
         let (request, unread) = Unread::observe(request);
         Box::pin(layers.call_when_ready(request).map(move |Ok(mut response)| {
             let is_error = !response.status().is_success() || code_of(&response).is_some_and(|code| code != Code::Ok);
-            match is_error.then(|| passes.close()) {
-                Some(0) if unread.take().is_some() => response = Mark::NotRun.on(response),
+            match is_error.then(|| passes.so_far()) {
+                // Only a refusal bars later passes. A layer that still holds the request may pass it on after its response.
+                Some(0) if unread.take().is_some() && passes.close() == 0 => response = Mark::NotRun.on(response),
                 // A layer that has read the request, or still holds it, may have forwarded it to another server.
                 Some(0) => response = Mark::Aborted.on(response),
                 Some(1) => {}

@@ -53,7 +53,7 @@ impl http_body::Body for ObservedBody {
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Unread(_, size) => size.clone(),
+            Self::Unread(_, size) => *size,
             Self::Read(body) => body.size_hint(),
         }
     }

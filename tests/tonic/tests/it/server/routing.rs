@@ -174,6 +174,27 @@ async fn a_layer_of_both_systems_that_may_have_forwarded_the_call_does_not_refus
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_layer_may_respond_at_once_and_pass_the_call_on_later() {
+    for code in [Code::Ok, Code::Unavailable] {
+        let later = layer_fn(move |next: proconsul_rpc::GrpcRoutes| {
+            service_fn(move |request: http::Request<Body>| {
+                let next = next.clone();
+                tokio::spawn(async move {
+                    tokio::time::sleep(SECOND).await;
+                    tower::ServiceExt::oneshot(next, request).await
+                });
+                std::future::ready(Ok::<_, BoxError>(Status::new(code, "queued").into_http::<Body>()))
+            })
+        });
+        let (service, count) = counting();
+        let (_server, channel) = in_memory(Server::builder().grpc(service).grpc_layer(later)).await;
+        assert!(CallError::from(say(channel, "").await.unwrap_err()).may_have_run());
+        tokio::time::sleep(2 * SECOND).await;
+        assert_eq!(*count.borrow(), 1, "{code:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn grpc_web_text_is_measured_after_decoding() {
     // The prefix 00 00 00 17 74, the field's head 0a f1 2e, and 6,001 zeros.
     let text = format!("AAAAF3QK8S4A{}", "A".repeat(8000));
