@@ -125,8 +125,10 @@ impl<'a> Checker<'a> {
             }
             (kind, value) if kind.takes(value) => self.leaf(key, path, table, node),
             (kind, value) => {
-                let meaning =
-                    if let Effect::Sets(_, meaning) = key.effect { format!(" ({meaning})") } else { String::new() };
+                let meaning = match key.effect {
+                    Effect::Sets(_, meaning) => format!(" ({})", without_links(meaning)),
+                    _ => String::new(),
+                };
                 let text = match misfit(kind, value) {
                     Some((name, inner)) => {
                         format!("has {} under {name}: it must be a text in quotes{meaning}", inner.what())
@@ -265,5 +267,27 @@ fn is_default(key: &Key, value: &Value) -> bool {
         }
         Value::Text(text) => key.default == text,
         _ => false,
+    }
+}
+
+/// Reduces each Markdown link to its text. A key's meaning is written for the manual, and an error is read in a terminal.
+fn without_links(mut markdown: &str) -> String {
+    let mut plain = String::new();
+    while let Some((before, target)) = markdown.split_once("](")
+        && let Some(((lead, text), (_, rest))) = before.rsplit_once('[').zip(target.split_once(')'))
+    {
+        plain.extend([lead, text]);
+        markdown = rest;
+    }
+    plain + markdown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_meaning_loses_its_links_and_keeps_other_brackets() {
+        assert_eq!(without_links("[0](#port-0) or -1, as [a] [list](a.md#b)"), "0 or -1, as [a] list");
     }
 }
