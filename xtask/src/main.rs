@@ -28,6 +28,7 @@ mod signatures; // released signatures compared with today's sources
 mod sim; // simulated clusters with faults
 mod supported; // the supported crates with the oldest Rust, with each feature alone, and in rustdoc
 mod tidy; // rules that no compiler checks
+mod tutorial; // the tutorial, followed literally
 mod ui; // the linters of the web UI
 
 use std::process::ExitCode;

@@ -1,7 +1,7 @@
 //! The table of CI's steps.
 use anyhow::Result;
 
-use crate::{dist, faults, interop, licences, package, platforms, signatures, supported, tidy, ui};
+use crate::{dist, faults, interop, licences, package, platforms, signatures, supported, tidy, tutorial, ui};
 
 /// The runs that have a step.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,6 +99,7 @@ pub(super) const STEPS: &[Step] = &[
     run("fuzz", "cargo test --workspace --locked --quiet --test it -- --nocapture every_target_holds_over_mutations")
         .with(&[("PROCONSUL_FUZZ_RUNS", "5000"), ("PROCONSUL_SEED", "1")])
         .full(),
+    ours("tutorial", "docs/develop/tutorial.md, in a new package outside the workspace", tutorial::follow).needs("openssl").full(),
     ours("dist", "a Debian package of the debug binary", dist::check).full(),
 ];
 

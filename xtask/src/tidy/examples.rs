@@ -20,7 +20,9 @@ pub(super) fn check(checkout: &Checkout) -> Result<Complaints> {
     for file in &checkout.files {
         let text = || files::text(file).map(Option::unwrap_or_default);
         if file.ends_with(".md") {
-            let may_have_rust = !file.starts_with("docs/") || guides.contains(&root.join(file).canonicalize()?);
+            let may_have_rust = !file.starts_with("docs/")
+                || file == crate::tutorial::PAGE
+                || guides.contains(&root.join(file).canonicalize()?);
             complaints.extend(uncompiled_block(&text()?, may_have_rust).map(|fault| format!("{file} {fault}")));
         } else if file.ends_with(".rs") && BUILDER_SOURCES.iter().any(|source| file.starts_with(source)) {
             let methods = methods_without_example(&text()?).with_context(|| format!("reading {file}"))?;
