@@ -13,6 +13,7 @@ const FAMILIES: &[(&str, &[Crate])] = &[
         "rpc",
         &[
             ("proconsul-mesh", Some(8)),
+            ("proconsul-demo", Some(8)),
             ("proconsul-rpc", Some(7)),
             ("proconsul-connections", Some(6)),
             ("proconsul-client", Some(6)),

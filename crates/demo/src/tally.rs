@@ -1,0 +1,60 @@
+//! Counts the calls that each server has served, and prints them as bars.
+use std::{
+    io::{IsTerminal, stdout},
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+use proconsul_rpc::CallError;
+
+use crate::NAMES;
+
+/// Columns of a bar that has all calls of its line.
+const BAR_COLUMNS: usize = 18;
+/// The terminal's colour of each server.
+const COLOURS: [u8; NAMES.len()] = [32, 33, 34];
+
+#[derive(Default)]
+pub(crate) struct Tally {
+    /// Calls of each server since the last line.
+    recent: [AtomicUsize; NAMES.len()],
+    ended: AtomicUsize,
+    failed: AtomicUsize,
+}
+
+pub(crate) fn print_heading() {
+    let columns = NAMES.map(|name| format!("server {name:<width$}", width = BAR_COLUMNS - 2));
+    println!("{:16}{}failed", "calls a second", columns.concat());
+}
+
+impl Tally {
+    /// Counts a call, whose reply is the name of its server.
+    pub(crate) fn count(&self, result: Result<String, CallError>) {
+        self.ended.fetch_add(1, Relaxed);
+        match result.map(|reply| NAMES.iter().position(|name| *name == reply)) {
+            Ok(Some(server)) => _ = self.recent[server].fetch_add(1, Relaxed),
+            failure => {
+                self.failed.fetch_add(1, Relaxed);
+                eprintln!("a call has failed: {failure:?}");
+            }
+        }
+    }
+
+    /// Prints the calls of each server since the last line, and returns them.
+    pub(crate) fn print_line(&self, event: &str) -> [usize; NAMES.len()] {
+        let served = self.recent.each_ref().map(|calls| calls.swap(0, Relaxed));
+        let all = served.iter().sum::<usize>().max(1);
+        let bars = served.iter().zip(COLOURS).map(|(calls, colour)| {
+            let bar = format!("{calls:>3} {:BAR_COLUMNS$} ", "█".repeat((calls * BAR_COLUMNS).div_ceil(all)));
+            if stdout().is_terminal() { format!("\x1b[{colour}m{bar}\x1b[0m") } else { bar }
+        });
+        println!("{event:16}{}{}", bars.collect::<String>(), self.failed.load(Relaxed));
+        served
+    }
+
+    /// Prints the result, and returns the number of failed calls.
+    pub(crate) fn print_total(&self) -> usize {
+        let failed = self.failed.load(Relaxed);
+        println!("{failed} of {} calls failed", self.ended.load(Relaxed));
+        failed
+    }
+}
