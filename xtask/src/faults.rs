@@ -53,11 +53,15 @@ pub(crate) fn check() -> Result<()> {
 /// # Errors
 /// The machine lacks what they need, such as root, or a run has lost or misordered a write.
 pub(crate) fn run_short_scenarios() -> Result<()> {
-    let binary = build_proconsul(Profile::Debug)?;
-    for scenario in ["kill", "partition"] {
-        succeed(python()?.args(["-m", "faults", scenario, "--seconds", "20", "--binary"]).arg(&binary))?;
-    }
-    Ok(())
+    ["kill", "partition"].into_iter().try_for_each(|scenario| run_on_debug_binary(&[scenario, "--seconds", "20"]))
+}
+
+/// Runs a scenario with its options, on the binary that `cargo test` has built.
+///
+/// # Errors
+/// The machine lacks what the scenario needs, or one of its checks fails.
+pub(crate) fn run_on_debug_binary(scenario: &[&str]) -> Result<()> {
+    succeed(python()?.args(["-m", "faults"]).args(scenario).arg("--binary").arg(build_proconsul(Profile::Debug)?))
 }
 
 /// Runs gofmt and `go vet` on the Go module in a folder of the workspace.

@@ -39,6 +39,7 @@ pub(super) const STEPS: &[Step] = &[
     run("fmt", "cargo fmt --all --check"),
     run("fmt-fuzz", "cargo fmt --manifest-path fuzz/Cargo.toml --check"),
     run("fmt-echo", "cargo fmt --manifest-path tests/echo/Cargo.toml --check"),
+    run("fmt-libs", "cargo fmt --manifest-path tests/libraries/Cargo.toml --check"),
     run("typos", "typos").needs("typos"),
     run("workflow", "actionlint .github/workflows/ci.yml").needs("actionlint"),
     ours("shell", "shellcheck on the scripts of CI and of the packages", dist::lint_scripts).needs("shellcheck"),
@@ -60,6 +61,7 @@ pub(super) const STEPS: &[Step] = &[
     // The workspace turns on TLS and gRPC, so only this step lints the drivers without them.
     run("plain", "cargo clippy --locked -p proconsul-rpc -p xtask-pins -- -D warnings").lint(),
     run("echo", "cargo clippy --locked --manifest-path tests/echo/Cargo.toml -- -D warnings").lint(),
+    run("lint-libs", "cargo clippy --locked --all-targets --manifest-path tests/libraries/Cargo.toml -- -D warnings").needs("protoc").lint(),
     ours("echo-go", "gofmt and go vet in tests/echo/go", || faults::lint_go("tests/echo/go")).needs("go").lint(),
     run("tests", "cargo test --workspace --locked --no-fail-fast").needs(TEST_TOOLS),
     ours("scenarios", "cargo xtask faults kill and partition, on the debug binary", faults::run_short_scenarios)
@@ -94,10 +96,21 @@ pub(super) const STEPS: &[Step] = &[
     )
     .with(&[("SIM_SEEDS", "1000")])
     .full(),
+    run("programs", "cargo test --workspace --locked --quiet --test it -- programs::")
+        .with(&[("PROGRAM_SEEDS", "0..2000")])
+        .full(),
     // A fixed seed and number of inputs, so that the result depends neither on chance nor on the machine's speed.
     // The targets run in the binary that the step `tests` has built, as an instrumented build for libFuzzer takes many minutes.
     run("fuzz", "cargo test --workspace --locked --quiet --test it -- --nocapture every_target_holds_over_mutations")
         .with(&[("PROCONSUL_FUZZ_RUNS", "5000"), ("PROCONSUL_SEED", "1")])
+        .full(),
+    run("libraries", "cargo test --locked --manifest-path tests/libraries/Cargo.toml").needs("protoc etcd").full(),
+    // These wait for minutes. `bad-minutes` and `stalls` need Consul 1.21.4, which no registry has, so they run by hand.
+    ours("proxies", "cargo xtask faults proxies", || faults::run_on_debug_binary(&["proxies"]))
+        .needs("envoy proxies java")
+        .full(),
+    ours("mesh", "cargo xtask faults mesh-native-envoy", || faults::run_on_debug_binary(&["mesh-native-envoy"]))
+        .needs("envoy")
         .full(),
     ours("tutorial", "docs/develop/tutorial.md, in a new package outside the workspace", tutorial::follow).needs("openssl").full(),
     ours("dist", "a Debian package of the debug binary", dist::check).full(),
