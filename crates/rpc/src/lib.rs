@@ -1,5 +1,24 @@
 #![doc = include_str!("../guide/links.md")]
 #![doc = include_str!("../README.md")]
+//!
+//! # Items by task
+//!
+//! | to | use |
+//! |---|---|
+//! | declare a service | [`service`], [`Message`], [`Streaming`], [`ItemSender`], [`Watched`], [`Result`] |
+//! | serve it | [`Server`], [`ServerBuilder`], [`Context`], [`Listener`], [`Limits`], [`YamuxConfig`], [`Registry`] |
+//! | call it | [`Client`], [`ClientBuilder`], [`CallOptions`], [`Changes`], [`Balance`], [`ServerView`], [`DeadlineInheritance`], [`within_call`] |
+//! | handle errors | [`CallError`], [`TypedError`], [`BuildError`], [`BoxError`], [`EncodeError`] |
+//! | write a layer | [`Incoming`], [`Outgoing`], [`Response`], [`Next`], [`Denied`], [`guard`] |
+//! | limit callers | [`LimitCallers`], [`LimitedCallers`], [`CallerRates`], [`LimitMode`], [`RateLimited`] |
+//! | change a service safely | [`Schema`], [`SchemaError`], [`ServiceClient`] |
+//! | do without the macro | [`Service`], [`Method`], [`IntoShared`], [`Encode`] |
+//! | share the port | [`OwnProtocol`], [`OwnConnection`], [`Route`] |
+#![cfg_attr(feature = "tls", doc = " | use TLS | [`Certificates`], [`PeerCertificate`], [`TestCa`] |")]
+#![cfg_attr(
+    feature = "grpc",
+    doc = " | use gRPC | [`Channel`], [`GrpcClientSettings`], [`GrpcServerSettings`], [`GrpcHandler`], [`GrpcRoutes`], [`HealthReporter`], [`ServingStatus`], [`HeaderMap`] |"
+)]
 #[cfg(feature = "tls")]
 mod certificates; // TLS from files, from memory, and for tests
 mod client; // the client and its builder
