@@ -1,12 +1,13 @@
 //! Measures one echo service on the RPC crates and on their peers. See `README.md`.
 mod bad_days; // three servers, of which one fails
+mod chart; // the headline figures as a picture
 mod count; // instructions under callgrind
 mod measure; // starts servers and clients, and reads their CPU time and memory
 mod mesh; // proconsul-mesh beside tonic behind sidecars
 mod report; // tables
 mod systems; // the echo service in each Rust system
 
-use std::{fmt, io, net::SocketAddr, time::Duration};
+use std::{fmt, io, net::SocketAddr, path::PathBuf, time::Duration};
 
 use anyhow::Result;
 use clap::{Parser, Subcommand, ValueEnum};
@@ -18,17 +19,20 @@ use tokio::runtime::Runtime;
 
 use crate::systems::System;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 #[derive(Parser)]
 #[command(about)]
 struct Options {
     /// Systems to measure. The default is all.
     #[arg(long, value_delimiter = ',', default_values_t = System::value_variants().to_vec(), hide_default_value = true)]
     systems: Vec<System>,
-    /// Sizes of a byte string, `record` for a structure of 1 KiB, or `stream` for replies of 100 bytes.
-    #[arg(long, alias = "bytes", value_delimiter = ',', default_value = "100,record,65536,stream")]
+    /// For the shop: order, orders, upload, compute or chain. For the echo: sizes of a byte string, `record` for a structure of 1 KiB, or
+    /// `stream` for replies of 100 bytes.
+    #[arg(
+        long,
+        alias = "bytes",
+        value_delimiter = ',',
+        default_value = "order,orders,upload,chain,compute,100,record,65536,stream"
+    )]
     messages: Vec<Message>,
     /// Whether the connections use mTLS.
     #[arg(long, value_delimiter = ',', default_value = "false,true")]
@@ -36,7 +40,7 @@ struct Options {
     /// Instead of timing, counts the instructions of this many calls. It needs valgrind.
     #[arg(long, value_name = "CALLS")]
     count: Option<usize>,
-    /// Connections x calls in flight on each.
+    /// Connections x calls in flight on each, for the echo. Each job of the shop has its own.
     #[arg(long, value_delimiter = ',', value_parser = Shape::parse, default_value = "1x1,1x64,64x1")]
     shapes: Vec<Shape>,
     /// Rounds of each system in each cell. With 0, CPU is not measured.
@@ -48,6 +52,9 @@ struct Options {
     /// Number of idle connections. With 0, memory is not measured.
     #[arg(long, default_value_t = 2000)]
     idle: usize,
+    /// Also draws the CPU of the shop into this SVG file.
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
     #[command(subcommand)]
     role: Option<Role>,
 }
@@ -96,7 +103,13 @@ impl Options {
         let mut cases = Vec::new();
         for &has_tls in &self.tls {
             for &message in &self.messages {
-                cases.extend(self.shapes.iter().map(|&shape| Case { message, shape, has_tls }));
+                let shapes = match message {
+                    Message::Shop(job) => {
+                        job.in_flight().iter().map(|&in_flight| Shape { connections: 1, in_flight }).collect()
+                    }
+                    _ => self.shapes.clone(),
+                };
+                cases.extend(shapes.into_iter().map(|shape| Case { message, shape, has_tls }));
             }
         }
         cases
@@ -144,7 +157,13 @@ fn main() -> Result<()> {
     match options.role {
         None => match options.count {
             Some(calls) => count::print(&options, calls)?,
-            None => report::print(&measure::all(&options)?),
+            None => {
+                let results = measure::all(&options)?;
+                report::print(&results);
+                if let Some(file) = &options.chart {
+                    std::fs::write(file, chart::draw(&results))?;
+                }
+            }
         },
         Some(Role::BadDays) => bad_days::measure()?,
         Some(Role::Mesh(options)) => mesh::measure(&options)?,
@@ -157,7 +176,8 @@ fn main() -> Result<()> {
         }
         Some(Role::Server { system, in_flight }) => {
             let runtime = Runtime::new()?;
-            println!("{}", system.serve(&runtime, in_flight)?);
+            let address = system.serve(&runtime, in_flight)?;
+            println!("{}", echo_peers::shop::OWN_ADDRESS.get_or_init(|| address));
             for _command in io::stdin().lines() {
                 println!("{}", mark());
             }

@@ -6,11 +6,15 @@ use std::{
     process::{Child, Command, Stdio},
     sync::mpsc::{self, Receiver},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
-use echo_peers::{message::Message, net::PEM_VARIABLES};
+use echo_peers::{
+    message::Message,
+    net::{DEFAULTS_VARIABLE, PEM_VARIABLES},
+    shop,
+};
 use proconsul_tls::create::{self, CaRequest, CertRequest, Kind};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
@@ -50,6 +54,7 @@ pub struct Figures {
     pub both: f64,
     pub p50: f64,
     pub p99: f64,
+    pub calls_per_second: f64,
 }
 
 /// Resident bytes for each idle connection.
@@ -75,7 +80,9 @@ pub fn all(options: &Options) -> Result<Results> {
     if options.idle > 0 {
         eprintln!("{} idle connections", options.idle);
         let without_own_client = [System::RawTcp, System::Pajamax, System::ProconsulGrpcServer];
-        for &system in options.systems.iter().filter(|system| !without_own_client.contains(system)) {
+        for &system in
+            options.systems.iter().filter(|system| !without_own_client.contains(system) && !system.has_defaults())
+        {
             results.memory.push(idle_memory(system, options.idle)?);
         }
     }
@@ -116,6 +123,7 @@ fn medians(rounds: &[Figures]) -> Figures {
         both: median(|round| round.both),
         p50: median(|round| round.p50),
         p99: median(|round| round.p99),
+        calls_per_second: median(|round| round.calls_per_second),
     }
 }
 
@@ -146,6 +154,8 @@ impl Pair {
         let start = |role, arguments: &[String]| {
             let mut command = program(role)?;
             command.envs(PEM_VARIABLES.iter().zip(identity.iter().flatten()));
+            command.envs(system.has_defaults().then_some((DEFAULTS_VARIABLE, "1")));
+            command.envs(matches!(case.message, Message::Shop(_)).then_some((shop::VARIABLE, "1")));
             Process::spawn(command, system, role, arguments)
         };
         let server = start("server", &[case.shape.in_flight.to_string()])?;
@@ -160,12 +170,14 @@ impl Pair {
 
     fn round(&mut self, millis: u64) -> Result<Figures> {
         let before = self.cpu_nanos()?;
+        let began = Instant::now();
         let calls = self.client.command(&format!("run {millis}"), Duration::from_millis(millis))?;
+        let calls_per_second = calls as f64 / began.elapsed().as_secs_f64();
         let after = self.cpu_nanos()?;
         let [client, server] = [0, 1].map(|side| (after[side] - before[side]) / 1000.0 / calls as f64);
         let p50 = self.client.command("percentile 50", Duration::ZERO)? as f64 / 1000.0;
         let p99 = self.client.command("percentile 99", Duration::ZERO)? as f64 / 1000.0;
-        Ok(Figures { client, server, both: client + server, p50, p99 })
+        Ok(Figures { client, server, both: client + server, p50, p99, calls_per_second })
     }
 
     fn cpu_nanos(&self) -> Result<[f64; 2]> {

@@ -1,4 +1,6 @@
 //! Prints the results as Markdown.
+use echo_peers::{message::Message, shop::Job};
+
 use crate::{
     System::{self, *},
     measure::{Cell, Figures, Results},
@@ -6,16 +8,31 @@ use crate::{
 
 pub fn print(results: &Results) {
     println!("In parentheses: the first figure of the row, divided by this one.\n");
-    let cpu = |title, systems, figure: fn(&Figures) -> f64| {
+    let table = |title, systems, is_row: fn(Message) -> bool, figure: fn(&Figures) -> f64| {
         let row = |cell: &Cell| {
             (cell.case.to_string(), cell.figures.iter().map(|(system, all)| (*system, figure(all))).collect())
         };
-        print_comparison(title, systems, results.cells.iter().map(row).collect());
+        print_comparison(
+            title,
+            systems,
+            results.cells.iter().filter(|cell| is_row(cell.case.message)).map(row).collect(),
+        );
     };
     let both = |figures: &Figures| figures.both;
-    cpu("net/rpc: CPU for each call, µs", &[ProconsulRpc, Tarpc, VoloThrift, Tonic, GoNetrpc, RawTcp], both);
-    cpu("gRPC: CPU for each call, µs", &[ProconsulGrpc, Tonic, GrpcGo], both);
-    cpu("server's CPU under tonic's client, µs", &[ProconsulGrpcServer, Pajamax, Tonic], |figures| figures.server);
+    let rate = |figures: &Figures| figures.calls_per_second;
+    let is_shop = |message| matches!(message, Message::Shop(job) if job != Job::Compute);
+    let computes = |message| message == Message::Shop(Job::Compute);
+    let is_echo = |message| !matches!(message, Message::Shop(_));
+    let (grpc, netrpc) = (&[ProconsulGrpc, TonicDefault, Tonic][..], &[ProconsulRpc, TarpcDefault, Tarpc][..]);
+    table("the shop on gRPC: CPU for each call, µs", grpc, is_shop, both);
+    table("the shop on net/rpc: CPU for each call, µs", netrpc, is_shop, both);
+    table("the shop on gRPC: calls a second", grpc, computes, rate);
+    table("the shop on net/rpc: calls a second", netrpc, computes, rate);
+    table("net/rpc: CPU for each call, µs", &[ProconsulRpc, Tarpc, VoloThrift, Tonic, GoNetrpc, RawTcp], is_echo, both);
+    table("gRPC: CPU for each call, µs", &[ProconsulGrpc, Tonic, GrpcGo], is_echo, both);
+    table("server's CPU under tonic's client, µs", &[ProconsulGrpcServer, Pajamax, Tonic], is_echo, |figures| {
+        figures.server
+    });
 
     let memory = |title, systems| {
         let server = results.memory.iter().map(|row| (row.system, row.server / 1000.0)).collect();
@@ -32,7 +49,7 @@ pub fn print(results: &Results) {
 /// A label, and a value for each system that was measured.
 type Row<T> = (String, Vec<(System, T)>);
 
-fn value_of<T>(values: &[(System, T)], wanted: System) -> Option<&T> {
+pub fn value_of<T>(values: &[(System, T)], wanted: System) -> Option<&T> {
     values.iter().find(|(system, _)| *system == wanted).map(|(_, value)| value)
 }
 

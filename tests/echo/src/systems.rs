@@ -1,6 +1,7 @@
 //! The systems, and what each can do.
 pub mod builder; // proconsul-rpc with a service trait
 mod grpc; // proconsul-rpc with tonic's generated code
+mod shop; // the service of applications, as a trait
 
 use std::{fmt, net::SocketAddr};
 
@@ -20,11 +21,15 @@ use crate::Case;
 pub enum System {
     ProconsulRpc,
     Tarpc,
+    /// With its default settings.
+    TarpcDefault,
     VoloThrift,
     GoNetrpc,
     RawTcp,
     ProconsulGrpc,
     Tonic,
+    /// With its default settings.
+    TonicDefault,
     GrpcGo,
     /// Under tonic's client.
     ProconsulGrpcServer,
@@ -43,9 +48,15 @@ impl System {
         matches!(self, Self::GrpcGo | Self::GoNetrpc)
     }
 
+    pub fn has_defaults(self) -> bool {
+        matches!(self, Self::TonicDefault | Self::TarpcDefault)
+    }
+
     pub fn runs(self, Case { message, shape, has_tls }: Case) -> bool {
         match (self, message) {
             (Self::ProconsulRpc | Self::ProconsulGrpc | Self::Tonic, _) => true,
+            (Self::Tarpc | Self::TarpcDefault | Self::TonicDefault, Message::Shop(_)) => true,
+            (Self::TarpcDefault | Self::TonicDefault, _) | (_, Message::Shop(_)) => false,
             (_, Message::Stream) => false,
             (Self::Tarpc, _) | (Self::RawTcp, Message::Bytes(_)) => true,
             (Self::VoloThrift, _) | (Self::GoNetrpc | Self::GrpcGo, Message::Bytes(_)) => !has_tls,
@@ -61,9 +72,9 @@ impl System {
         match self {
             Self::ProconsulRpc => runtime.block_on(builder::serve(builder::server())),
             Self::ProconsulGrpc | Self::ProconsulGrpcServer => runtime.block_on(builder::serve(grpc::server())),
-            Self::Tonic => with_tonic::serve(runtime),
+            Self::Tonic | Self::TonicDefault => with_tonic::serve(runtime),
             Self::Pajamax => with_pajamax::serve(),
-            Self::Tarpc => with_tarpc::serve(runtime),
+            Self::Tarpc | Self::TarpcDefault => with_tarpc::serve(runtime),
             Self::VoloThrift => with_volo::serve(runtime, in_flight),
             Self::RawTcp => raw_tcp::serve(runtime),
             Self::GrpcGo | Self::GoNetrpc => bail!("{self} is in the Go program"),
@@ -74,8 +85,8 @@ impl System {
         match self {
             Self::ProconsulRpc => follow_commands::<builder::Client>(load, 1),
             Self::ProconsulGrpc => follow_commands::<with_tonic::Client<grpc::Proconsul>>(load, 1),
-            Self::Tonic | Self::Pajamax | Self::ProconsulGrpcServer => with_tonic::load(load),
-            Self::Tarpc => with_tarpc::load(load),
+            Self::Tonic | Self::TonicDefault | Self::Pajamax | Self::ProconsulGrpcServer => with_tonic::load(load),
+            Self::Tarpc | Self::TarpcDefault => with_tarpc::load(load),
             Self::VoloThrift => with_volo::load(load),
             Self::RawTcp => raw_tcp::load(load),
             Self::GrpcGo | Self::GoNetrpc => bail!("{self} is in the Go program"),

@@ -3,6 +3,7 @@ pub mod load; // the client's process
 pub mod message; // what is sent
 pub mod net; // sockets and mTLS
 pub mod raw_tcp;
+pub mod shop; // a service as applications write it
 pub mod with_pajamax;
 pub mod with_tarpc;
 pub mod with_tonic;

@@ -9,7 +9,10 @@ use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use tokio::{runtime::Runtime, task::JoinSet};
 
-use crate::message::{Message, Record, STREAM_ITEMS};
+use crate::{
+    message::{Message, Record, STREAM_ITEMS},
+    shop::Basket,
+};
 
 #[derive(Clone, Copy, clap::Args)]
 pub struct Load {
@@ -34,6 +37,11 @@ pub trait EchoClient: Clone + Send + 'static {
     fn repeat(&mut self, _: Bytes) -> impl Future<Output = Result<usize>> + Send {
         async { bail!("this system has no streams") }
     }
+
+    /// Calls the shop, with the token, a new request ID and a deadline.
+    fn place(&mut self, _: Basket) -> impl Future<Output = Result<Basket>> + Send {
+        async { bail!("this system has no shop") }
+    }
 }
 
 /// Follows the commands on standard input. One echo counts as `batch` calls.
@@ -41,7 +49,7 @@ pub fn follow_commands<C: EchoClient>(load: Load, batch: usize) -> Result<()> {
     let runtime = Runtime::new()?;
     let (bytes, batch) = match load.message {
         Message::Bytes(bytes) => (bytes * batch, batch),
-        Message::Record => (100, 1),
+        Message::Record | Message::Shop(_) => (100, 1),
         Message::Stream => (100, STREAM_ITEMS),
     };
     // Static, so that all callers share it without a reference count, as they do in Go.
@@ -92,7 +100,10 @@ enum Until {
 async fn connect<C: EchoClient>(clients: &mut Vec<C>, load: Load, count: usize, payload: &Bytes) -> Result<usize> {
     for _ in 0..count {
         let mut client = C::connect(load).await?;
-        ensure!(client.echo(payload.clone()).await? == payload, "the reply differs from the request");
+        match load.message {
+            Message::Shop(job) => job.check(&client.place(job.request()).await?)?,
+            _ => ensure!(client.echo(payload.clone()).await? == payload, "the reply differs from the request"),
+        }
         if load.message == Message::Record {
             ensure!(
                 client.echo_record(Record::sample().into()).await? == Record::sample().into(),
@@ -136,6 +147,7 @@ async fn call_until<C: EchoClient>(
             Message::Stream => {
                 ensure!(client.repeat(payload.clone()).await? == payload.len() * STREAM_ITEMS, "items are missing");
             }
+            Message::Shop(job) => job.check(&client.place(job.request()).await?)?,
         }
         let now = Instant::now();
         latencies.push(now - began);

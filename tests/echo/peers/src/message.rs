@@ -1,7 +1,10 @@
 //! The messages of the benchmark.
 use std::{fmt, str::FromStr};
 
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
+
+use crate::shop::Job;
 
 /// Replies to one call of [`Message::Stream`].
 pub const STREAM_ITEMS: usize = 1000;
@@ -14,6 +17,8 @@ pub enum Message {
     Record,
     /// A stream of replies of 100 bytes.
     Stream,
+    /// A call of the shop.
+    Shop(Job),
 }
 
 impl FromStr for Message {
@@ -24,7 +29,9 @@ impl FromStr for Message {
             ("record", _) => Ok(Self::Record),
             ("stream", _) => Ok(Self::Stream),
             (_, Ok(bytes @ 1..)) => Ok(Self::Bytes(bytes)),
-            _ => Err("write a positive number of bytes, `record` or `stream`"),
+            _ => <Job as ValueEnum>::from_str(text, false)
+                .map(Self::Shop)
+                .or(Err("write a positive number of bytes, record, stream, order, orders, upload, compute or chain")),
         }
     }
 }
@@ -35,6 +42,7 @@ impl fmt::Display for Message {
             Self::Bytes(bytes) => bytes.fmt(f),
             Self::Record => f.write_str("record"),
             Self::Stream => f.write_str("stream"),
+            Self::Shop(job) => f.write_str(job.to_possible_value().ok_or(fmt::Error)?.get_name()),
         }
     }
 }

@@ -27,6 +27,14 @@ pub const SERVER_NAME: &str = "server.dc1.consul";
 /// The environment variables that hold the fields of [`Pem`]. A process that has them uses mTLS.
 pub const PEM_VARIABLES: [&str; 3] = ["ECHO_CA", "ECHO_CERTIFICATE", "ECHO_KEY"];
 
+/// A process with this environment variable leaves tonic and tarpc at their default settings.
+pub const DEFAULTS_VARIABLE: &str = "ECHO_PEER_DEFAULTS";
+
+/// True if the peer in this process runs with the settings at which it is fastest.
+pub fn is_tuned() -> bool {
+    env::var_os(DEFAULTS_VARIABLE).is_none()
+}
+
 /// The identity of both sides.
 pub struct Pem {
     pub ca: String,
@@ -63,7 +71,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Io for T {}
 
 pub async fn connect(address: SocketAddr) -> Result<Box<dyn Io>> {
     let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
+    stream.set_nodelay(is_tuned())?;
     let Some(pem) = Pem::from_environment() else { return Ok(Box::new(stream)) };
     let (roots, chain, key) = pem.parse()?;
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
@@ -72,7 +80,9 @@ pub async fn connect(address: SocketAddr) -> Result<Box<dyn Io>> {
         .with_client_auth_cert(chain, key)?;
     let mut stream = TlsConnector::from(Arc::new(config)).connect(SERVER_NAME.try_into()?, stream).await?;
     // With the default limit, a message of 64 KiB takes two writes.
-    stream.get_mut().1.set_buffer_limit(None);
+    if is_tuned() {
+        stream.get_mut().1.set_buffer_limit(None);
+    }
     Ok(Box::new(stream))
 }
 
@@ -94,7 +104,11 @@ where
 
 async fn next_connection(listener: &TcpListener, tls: Option<&TlsAcceptor>) -> Result<Box<dyn Io>> {
     let (stream, _) = listener.accept().await?;
-    stream.set_nodelay(true)?;
+    stream.set_nodelay(is_tuned())?;
     let Some(tls) = tls else { return Ok(Box::new(stream)) };
-    Ok(Box::new(tls.accept_with(stream, |session| session.set_buffer_limit(None)).await?))
+    let mut stream = tls.accept(stream).await?;
+    if is_tuned() {
+        stream.get_mut().1.set_buffer_limit(None);
+    }
+    Ok(Box::new(stream))
 }

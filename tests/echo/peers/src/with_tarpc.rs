@@ -1,7 +1,8 @@
-//! tarpc with bincode, as in its examples, and with `TCP_NODELAY`.
-use std::net::SocketAddr;
+//! tarpc with bincode, as in its examples, and unless it has its defaults with `TCP_NODELAY`. It has no metadata, so the shop's token
+//! and request ID are arguments.
+use std::{net::SocketAddr, time::Instant};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use tarpc::{
@@ -10,18 +11,20 @@ use tarpc::{
     server::{BaseChannel, Channel},
     tokio_serde::formats::Bincode,
 };
-use tokio::runtime::Runtime;
+use tokio::{runtime::Runtime, sync::OnceCell};
 
 use crate::{
     load::{Load, follow_commands},
     message::Record,
     net::{self, Io},
+    shop::{self, Basket},
 };
 
 #[tarpc::service]
 pub trait Echo {
     async fn mirror(payload: Bytes) -> Bytes;
     async fn record(record: Record) -> Record;
+    async fn order(token: String, request_id: String, basket: Basket) -> Result<Basket, String>;
 }
 
 #[derive(Clone)]
@@ -35,6 +38,30 @@ impl Echo for Mirror {
     async fn record(self, _: Context, record: Record) -> Record {
         record
     }
+
+    async fn order(self, _: Context, token: String, request_id: String, basket: Basket) -> Result<Basket, String> {
+        if !shop::is_admitted(Some(&token), Some(&request_id)) {
+            return Err("unknown token".to_owned());
+        }
+        shop::handle(basket, |basket| Box::pin(forward(basket))).await.map_err(|error| error.to_string())
+    }
+}
+
+async fn forward(basket: Basket) -> Result<Basket> {
+    static SECOND: OnceCell<EchoClient> = OnceCell::const_new();
+    let address = shop::own_address()?;
+    place(SECOND.get_or_try_init(|| connect(address)).await?, basket).await
+}
+
+async fn connect(address: SocketAddr) -> Result<EchoClient> {
+    let transport = Transport::from((net::connect(address).await?, Bincode::default()));
+    Ok(EchoClient::new(tarpc::client::Config::default(), transport).spawn())
+}
+
+async fn place(client: &EchoClient, basket: Basket) -> Result<Basket> {
+    let mut context = context::current();
+    context.deadline = Instant::now() + shop::TIMEOUT;
+    client.order(context, shop::TOKEN.clone(), shop::next_request_id(), basket).await?.map_err(|text| anyhow!(text))
 }
 
 pub fn serve(runtime: &Runtime) -> Result<SocketAddr> {
@@ -54,8 +81,7 @@ impl crate::load::EchoClient for EchoClient {
     type Record = Record;
 
     async fn connect(load: Load) -> Result<Self> {
-        let stream = net::connect(load.address).await?;
-        Ok(Self::new(tarpc::client::Config::default(), Transport::from((stream, Bincode::default()))).spawn())
+        connect(load.address).await
     }
 
     async fn echo(&mut self, payload: Bytes) -> Result<Bytes> {
@@ -64,5 +90,9 @@ impl crate::load::EchoClient for EchoClient {
 
     async fn echo_record(&mut self, record: Record) -> Result<Record> {
         Ok(self.record(context::current(), record).await?)
+    }
+
+    async fn place(&mut self, basket: Basket) -> Result<Basket> {
+        place(self, basket).await
     }
 }

@@ -1,4 +1,6 @@
 //! tonic with its own transport. Server and client do what its generated code does. A byte string is a `google.protobuf.BytesValue`.
+pub mod shop; // the service of applications
+
 use std::{
     convert::Infallible,
     future::{Ready, ready},
@@ -31,7 +33,8 @@ use tonic_prost::ProstCodec;
 use crate::{
     load::{EchoClient, Load, follow_commands},
     message::{Record, STREAM_ITEMS},
-    net::{ANY_PORT, Pem, SERVER_NAME},
+    net::{ANY_PORT, Pem, SERVER_NAME, is_tuned},
+    shop::{Basket, is_served},
 };
 
 pub const PATH: &str = "/echo.Echo/Echo";
@@ -101,15 +104,22 @@ pub fn serve(runtime: &Runtime) -> Result<SocketAddr> {
     let _entered = runtime.enter();
     let incoming = TcpIncoming::bind(ANY_PORT)?.with_nodelay(Some(true));
     let address = incoming.local_addr()?;
-    let mut server = Server::builder()
-        .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(WINDOW_BYTES)
-        .max_frame_size(FRAME_BYTES);
+    let mut server = Server::builder();
+    if is_tuned() {
+        server = server
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
+            .max_frame_size(FRAME_BYTES);
+    }
     if let Some(pem) = Pem::from_environment() {
         let tls = ServerTlsConfig::new().client_ca_root(Certificate::from_pem(pem.ca));
         server = server.tls_config(tls.identity(Identity::from_pem(pem.certificate, pem.key)))?;
     }
-    tokio::spawn(server.serve_with_incoming(EchoServer, incoming));
+    if is_served() {
+        tokio::spawn(server.serve_with_incoming(shop::service::<Tonic>(), incoming));
+    } else {
+        tokio::spawn(server.serve_with_incoming(EchoServer, incoming));
+    }
     Ok(address)
 }
 
@@ -125,9 +135,10 @@ pub trait Transport: Clone + 'static {
             Future: Send,
             ResponseBody: codegen::Body<Data = Bytes, Error: Into<StdError> + Send> + Send,
         > + Clone
-        + Send;
+        + Send
+        + Sync;
 
-    fn connect(address: SocketAddr) -> impl Future<Output = Result<Self::Channel>>;
+    fn connect(address: SocketAddr) -> impl Future<Output = Result<Self::Channel>> + Send;
 }
 
 #[derive(Clone)]
@@ -139,11 +150,13 @@ impl Transport for Tonic {
     async fn connect(address: SocketAddr) -> Result<Channel> {
         let pem = Pem::from_environment();
         let scheme = if pem.is_some() { "https" } else { "http" };
-        let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
-            .tcp_nodelay(true)
-            .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES)
-            .max_frame_size(FRAME_BYTES);
+        let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?;
+        if is_tuned() {
+            endpoint = endpoint
+                .initial_stream_window_size(WINDOW_BYTES)
+                .initial_connection_window_size(WINDOW_BYTES)
+                .max_frame_size(FRAME_BYTES);
+        }
         if let Some(pem) = pem {
             let tls = ClientTlsConfig::new().domain_name(SERVER_NAME).ca_certificate(Certificate::from_pem(pem.ca));
             endpoint = endpoint.tls_config(tls.identity(Identity::from_pem(pem.certificate, pem.key)))?;
@@ -156,6 +169,10 @@ impl Transport for Tonic {
 pub struct Client<T: Transport>(tonic::client::Grpc<T::Channel>);
 
 impl<T: Transport> Client<T> {
+    async fn to(address: SocketAddr) -> Result<Self> {
+        Ok(Self(tonic::client::Grpc::new(T::connect(address).await?)))
+    }
+
     async fn ready(&mut self) -> Result<()> {
         self.0.ready().await.map_err(|error| anyhow!(Into::<StdError>::into(error)))
     }
@@ -171,7 +188,7 @@ impl<T: Transport> EchoClient for Client<T> {
     type Record = Record;
 
     async fn connect(load: Load) -> Result<Self> {
-        Ok(Self(tonic::client::Grpc::new(T::connect(load.address).await?)))
+        Self::to(load.address).await
     }
 
     fn echo(&mut self, payload: Bytes) -> impl Future<Output = Result<Bytes>> + Send {
@@ -180,6 +197,10 @@ impl<T: Transport> EchoClient for Client<T> {
 
     fn echo_record(&mut self, record: Record) -> impl Future<Output = Result<Record>> + Send {
         self.unary(RECORD_PATH, record)
+    }
+
+    fn place(&mut self, basket: Basket) -> impl Future<Output = Result<Basket>> + Send {
+        shop::place(self, basket)
     }
 
     async fn repeat(&mut self, payload: Bytes) -> Result<usize> {

@@ -1,14 +1,17 @@
-//! `proconsul-rpc` with its defaults, except that one address may have any number of connections.
+//! `proconsul-rpc` with a service trait. The echo opts into the turn of its connection, and the shop has the defaults.
 use std::{future::pending, iter::repeat_n, net::SocketAddr};
 
 use anyhow::Result;
 use bytes::Bytes;
 use echo_peers::{
     load::{self, Load},
-    message::{Record, STREAM_ITEMS},
+    message::{Message, Record, STREAM_ITEMS},
     net::{ANY_PORT, Pem},
+    shop::{Basket, TOKEN},
 };
 use proconsul_rpc::{Certificates, ClientBuilder, Server, ServerBuilder, Streaming};
+
+use super::shop::{self, ShopClient};
 
 #[proconsul_rpc::service]
 pub trait Echo {
@@ -46,12 +49,14 @@ fn certificates() -> Option<Certificates> {
 }
 
 pub fn server() -> ServerBuilder {
-    Server::builder().service(EchoServer::new(Mirror)).service(TypedServer::new(Mirror))
+    if echo_peers::shop::is_served() {
+        return shop::server();
+    }
+    Server::builder().service(EchoServer::new(Mirror)).service(TypedServer::new(Mirror)).inline("Echo").inline("Typed")
 }
 
 pub async fn serve(builder: ServerBuilder) -> Result<SocketAddr> {
-    let server =
-        certificates().into_iter().fold(builder, ServerBuilder::tls).connections_per_client(0).bind(ANY_PORT).await?;
+    let server = certificates().into_iter().fold(builder, ServerBuilder::tls).bind(ANY_PORT).await?;
     let address = server.address();
     tokio::spawn(async move {
         let _running = server;
@@ -60,8 +65,8 @@ pub async fn serve(builder: ServerBuilder) -> Result<SocketAddr> {
     Ok(address)
 }
 
-pub async fn connect(address: SocketAddr) -> Result<proconsul_rpc::Client> {
-    let builder = proconsul_rpc::Client::builder().servers([address]);
+pub async fn connect(address: SocketAddr, token: Option<&str>) -> Result<proconsul_rpc::Client> {
+    let builder = token.into_iter().fold(proconsul_rpc::Client::builder().servers([address]), ClientBuilder::token);
     Ok(certificates().into_iter().fold(builder, ClientBuilder::tls).build().await?)
 }
 
@@ -69,14 +74,15 @@ pub async fn connect(address: SocketAddr) -> Result<proconsul_rpc::Client> {
 pub struct Client {
     bytes: EchoClient,
     typed: TypedClient,
+    shop: ShopClient,
 }
 
 impl load::EchoClient for Client {
     type Record = Record;
 
     async fn connect(load: Load) -> Result<Self> {
-        let client = connect(load.address).await?;
-        Ok(Self { bytes: EchoClient::new(&client), typed: TypedClient::new(&client) })
+        let client = connect(load.address, matches!(load.message, Message::Shop(_)).then_some(&**TOKEN)).await?;
+        Ok(Self { bytes: EchoClient::new(&client), typed: TypedClient::new(&client), shop: ShopClient::new(&client) })
     }
 
     async fn echo(&mut self, payload: Bytes) -> Result<Bytes> {
@@ -85,6 +91,10 @@ impl load::EchoClient for Client {
 
     async fn echo_record(&mut self, record: Record) -> Result<Record> {
         Ok(self.typed.record(record).await?)
+    }
+
+    async fn place(&mut self, basket: Basket) -> Result<Basket> {
+        shop::place(&self.shop, basket).await
     }
 
     async fn repeat(&mut self, payload: Bytes) -> Result<usize> {

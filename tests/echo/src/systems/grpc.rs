@@ -1,12 +1,16 @@
-//! The service and client of the tonic peer, on `Server::grpc` and `Client::channel` with their defaults.
+//! The service and client of the tonic peer, on `Server::grpc` and `Client::channel`. The echo opts into the turn of its
+//! connection, and the shop has the defaults.
 use std::net::SocketAddr;
 
 use anyhow::Result;
-use echo_peers::with_tonic::{EchoServer, Transport};
+use echo_peers::with_tonic::{EchoServer, Transport, shop};
 use proconsul_rpc::{Channel, Server, ServerBuilder};
 
 pub fn server() -> ServerBuilder {
-    Server::builder().grpc(EchoServer)
+    if echo_peers::shop::is_served() {
+        return Server::builder().grpc(shop::service::<Proconsul>());
+    }
+    Server::builder().grpc(EchoServer).inline("echo.Echo")
 }
 
 #[derive(Clone)]
@@ -16,6 +20,6 @@ impl Transport for Proconsul {
     type Channel = Channel;
 
     async fn connect(address: SocketAddr) -> Result<Channel> {
-        Ok(super::builder::connect(address).await?.channel())
+        Ok(super::builder::connect(address, None).await?.channel())
     }
 }
