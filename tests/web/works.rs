@@ -47,7 +47,8 @@ fn a_call_is_seen_counted_and_a_connection_is_ended() {
     page.until(&format!("{ping}.cells[4].innerText === '3'"));
     page.until("document.getElementById('live-rpc').textContent === '1'");
     let conn = row("conns", 1, &here);
-    assert_eq!(page.until(&format!("{conn}.cells[9].innerText")), "3", "calls of the connection");
+    // The connections may have been sampled a moment before the methods.
+    page.until(&format!("{conn}.cells[9].innerText === '3'"));
     assert_eq!(page.eval(&format!("{conn}.cells[2].innerText")), "rpc");
     assert_eq!(page.errors(), Vec::<String>::new());
 
