@@ -20,6 +20,7 @@ type Result<T = ()> = std::result::Result<T, EncodeError>;
 
 /// What [`encode_into`] has done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Outcome {
     /// The message is appended.
     Written,

@@ -24,6 +24,7 @@ pub fn digest<T: Serialize + ?Sized>(value: &T) -> Result<u64> {
 
 /// The byte strings of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ByteStrings {
     /// Their number.
     pub all: usize,
