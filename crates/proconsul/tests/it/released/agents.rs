@@ -154,7 +154,8 @@ fn a_check_starts_with_the_status_that_a_release_has_saved() {
 
 #[test]
 fn a_server_that_a_release_has_imported_starts_with_consuls_data_and_its_own() {
-    let config = json!({"datacenter": "east", "performance": {"raft_multiplier": 1}});
+    let config =
+        json!({"datacenter": "east", "server_rejoin_age_max": "876000h", "performance": {"raft_multiplier": 1}});
     for release in IMPORTING_RELEASES {
         let directories = Directories::unpack(release);
         let nobody = Refusing::new();
