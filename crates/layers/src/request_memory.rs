@@ -22,6 +22,7 @@ use std::{
     time::Duration,
 };
 
+use proconsul_types::metric;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// Bytes that one permit of the reserve stands for.
@@ -136,9 +137,11 @@ impl MemoryCharge {
         let before = std::mem::replace(&mut self.bytes, bytes);
         let Self { memory, .. } = self;
         if bytes > before {
-            memory.charged.fetch_add(bytes - before, Relaxed);
+            let sum = memory.charged.fetch_add(bytes - before, Relaxed);
+            report(sum, sum + (bytes - before));
         } else if bytes < before {
             let (sum, half) = (memory.charged.fetch_sub(before - bytes, Relaxed), memory.bytes_max / 2);
+            report(sum, sum - (before - bytes));
             if sum >= half && sum - (before - bytes) < half {
                 memory.eased.notify_waiters();
             }
@@ -178,6 +181,13 @@ impl Drop for MemoryCharge {
 impl fmt::Debug for MemoryCharge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MemoryCharge").field("bytes", &self.bytes).finish_non_exhaustive()
+    }
+}
+
+/// Sets the gauge when the sum of all charges crosses a multiple of 1 MiB, so that small requests never touch it.
+fn report(before: usize, after: usize) {
+    if before >> 20 != after >> 20 {
+        metrics::gauge!(metric::RPC_REQUEST_MEMORY.name).set((after >> 20 << 20) as f64);
     }
 }
 

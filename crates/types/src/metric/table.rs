@@ -394,6 +394,8 @@ metrics! {
         "net/rpc requests served, with or without an error; a blocking query counts when it returns";
     RPC_REQUEST_ERROR = "rpc.request_error", Counter, Count, [],
         "connections closed for a fault of the peer: a malformed request, a yamux violation, too slow, or silently gone";
+    RPC_REQUEST_MEMORY = "rpc.request_memory", Gauge, Count, [],
+        "bytes of requests that a server of `proconsul-rpc` holds, in steps of 1 MiB; `request_memory_max` bounds them";
     RPC_ROUTE_UNSERVED = "rpc.route.unserved", Counter, Count, ["route"],
         "connections on routes that this server does not serve";
     RPC_SERVER_CALL = "rpc.server.call", Histogram, Milliseconds, ["method", "errored", "request_type", "rpc_type", "leader"],
