@@ -58,7 +58,9 @@ enum Source {
 
 /// Returns a client's configuration for the server at an address.
 #[derive(Clone)]
-struct ConfigPerServer(Arc<AssertUnwindSafe<Box<dyn Fn(SocketAddr) -> ClientConfig + Send + Sync>>>);
+struct ConfigPerServer(Arc<AssertUnwindSafe<Box<ConfigOfAddress>>>);
+
+type ConfigOfAddress = dyn Fn(SocketAddr) -> ClientConfig + Send + Sync;
 
 impl fmt::Debug for ConfigPerServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
