@@ -122,9 +122,9 @@ async fn clients_of_500_instances_agree_on_the_instance_of_each_key() {
     // One server stands for all instances. A client's first call dials the instance that it has chosen.
     let server = tonic_server();
     let chosen_for = async |key: &str| {
-        let (dials, mut dialled) = tokio::sync::mpsc::unbounded_channel();
+        let (dials, mut dialled) = tokio::sync::mpsc::channel(1);
         let open = move |address, _| {
-            let _may_have_ended = dials.send(address);
+            let _may_have_ended = dials.try_send(address);
             tokio::net::TcpStream::connect(server)
         };
         let client =

@@ -20,9 +20,11 @@ const SUBSCRIPTIONS_MAX: usize = 100_000;
 pub(crate) struct GrpcDatacenters {
     router: Router,
     subscriptions_max: usize,
-    /// For each known datacenter, its channel and the places of its subscriptions.
-    channels: Mutex<HashMap<Box<str>, (GrpcChannel, Arc<Semaphore>)>>,
+    channels: Mutex<HashMap<Box<str>, DatacenterChannel>>,
 }
+
+/// A datacenter's channel, and the places of its subscriptions.
+type DatacenterChannel = (GrpcChannel, Arc<Semaphore>);
 
 impl GrpcDatacenters {
     pub(crate) fn new(router: Router) -> Self {

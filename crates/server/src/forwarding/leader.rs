@@ -26,9 +26,11 @@ struct LeaderCall<'a> {
     methods: &'a Methods,
     call: &'a ForwardedCall,
     random: fn() -> u64,
-    /// The leader of the latest attempt that has failed, and the error for the caller.
-    failed: Mutex<Option<Box<(Result<SocketAddr, Failure>, Failure)>>>,
+    failed: Mutex<Option<Box<LatestFailure>>>,
 }
+
+/// The leader of the latest attempt that has failed, and the error for the caller.
+type LatestFailure = (Result<SocketAddr, Failure>, Failure);
 
 impl Forwarder {
     /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and then handles the call.

@@ -33,7 +33,7 @@ pub(super) struct Network {
 /// A server that is reached through [`Network`].
 #[derive(Clone)]
 pub(super) struct Peer {
-    accept: mpsc::UnboundedSender<DuplexStream>,
+    accept: mpsc::Sender<DuplexStream>,
     pub(super) network: watch::Sender<Network>,
     dials: Arc<AtomicUsize>,
     /// The types of the frames that clients have written.
@@ -42,7 +42,7 @@ pub(super) struct Peer {
 
 impl Peer {
     fn new() -> (Self, impl futures_util::Stream<Item = io::Result<DuplexStream>> + Send + Unpin) {
-        let (accept, mut accepted) = mpsc::unbounded_channel();
+        let (accept, mut accepted) = mpsc::channel(1024);
         let peer = Self { accept, network: Default::default(), dials: Arc::default(), frames: Default::default() };
         (peer, stream::poll_fn(move |cx| accepted.poll_recv(cx).map(|io| io.map(Ok))))
     }
@@ -98,7 +98,7 @@ impl Peer {
         };
         tokio::spawn(carry(self.network.subscribe(), number, from_client, to_server, note_frames));
         tokio::spawn(carry(self.network.subscribe(), number, from_server, to_client, |_| ()));
-        self.accept.send(server).unwrap();
+        self.accept.try_send(server).unwrap();
         client
     }
 

@@ -90,12 +90,12 @@ pub(super) fn counting() -> (EchoServer<Handlers>, watch::Receiver<usize>) {
 /// A server whose listener yields pipes.
 pub(super) struct Piped {
     pub(super) server: Server,
-    arrivals: mpsc::UnboundedSender<DuplexStream>,
+    arrivals: mpsc::Sender<DuplexStream>,
 }
 
 impl Piped {
     pub(super) async fn start(builder: ServerBuilder) -> Self {
-        let (arrivals, mut queue) = mpsc::unbounded_channel();
+        let (arrivals, mut queue) = mpsc::channel(1024);
         let listener = Listener::incoming(stream::poll_fn(move |cx| queue.poll_recv(cx)).map(io::Result::Ok));
         Self { server: builder.listen(listener).await.unwrap(), arrivals }
     }
@@ -103,7 +103,7 @@ impl Piped {
     /// Opens a connection that holds this many bytes in each direction.
     pub(super) fn pipe(&self, bytes: usize) -> DuplexStream {
         let (near, far) = tokio::io::duplex(bytes);
-        self.arrivals.send(far).unwrap();
+        self.arrivals.try_send(far).unwrap();
         near
     }
 

@@ -222,7 +222,7 @@ async fn a_browsers_preflight_is_answered_by_the_router_or_by_a_layer() {
     });
     let in_router =
         builder().http(Router::new().fallback(async || ALLOWS)).grpc_layer(InterceptorLayer::new(check_token));
-    for builder in [in_router, builder().http(pages()).grpc_layer(cors.clone()), builder().grpc_layer(cors)] {
+    for builder in [in_router, builder().http(pages()).grpc_layer(cors), builder().grpc_layer(cors)] {
         let piped = Piped::start(builder).await;
         for line in ["OPTIONS /echo.Echo/Say", "OPTIONS /api/echo.Echo/Say"] {
             let response = piped.http1(line, "access-control-request-headers: content-type,x-grpc-web\r\n", b"").await;

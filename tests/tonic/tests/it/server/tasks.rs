@@ -18,10 +18,10 @@ use super::fixture::{frames::*, *};
 const STUCK: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// Returns a service that responds to an upload at once, and hands its messages to the test.
-fn acknowledging() -> (EchoServer<Handlers>, mpsc::UnboundedReceiver<tonic::Streaming<Text>>) {
-    let (keep, kept) = mpsc::unbounded_channel();
+fn acknowledging() -> (EchoServer<Handlers>, mpsc::Receiver<tonic::Streaming<Text>>) {
+    let (keep, kept) = mpsc::channel(1024);
     let service = Handlers::join(move |texts| {
-        keep.send(texts).unwrap();
+        keep.try_send(texts).unwrap();
         async { 0 }
     });
     (service, kept)
@@ -93,11 +93,11 @@ async fn handlers_that_block_run_side_by_side() {
 #[tokio::test]
 async fn a_handler_that_blocks_its_worker_holds_up_no_other_call() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let (begin, mut begun) = mpsc::unbounded_channel();
+    let (begin, mut begun) = mpsc::channel(1024);
     let service = Handlers::say(move |text| {
         if !text.is_empty() {
             let (release, gate) = std::sync::mpsc::channel::<()>();
-            begin.send(release).unwrap();
+            begin.try_send(release).unwrap();
             gate.recv().unwrap_err();
         }
         async {}
