@@ -190,9 +190,9 @@ async fn a_heavy_server_keeps_its_share_of_a_very_long_list() {
 async fn clients_agree_on_keys_however_they_spell_their_servers_and_however_many_there_are() {
     // The first call with a key dials that key's server.
     let server_of_key = async |builder: proconsul_rpc::ClientBuilder, key: u8| {
-        let (dialled, mut dials) = tokio::sync::mpsc::unbounded_channel();
+        let (dialled, mut dials) = tokio::sync::mpsc::channel(64);
         let builder = builder.connect_with(move |address, _| {
-            dialled.send(address).unwrap();
+            dialled.try_send(address).unwrap();
             std::future::pending::<std::io::Result<tokio::io::DuplexStream>>()
         });
         let client = builder.build().await.unwrap().with_options(CallOptions::new().key([key]));

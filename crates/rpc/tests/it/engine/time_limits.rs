@@ -52,10 +52,12 @@ async fn a_stream_outlives_the_deadline_of_the_handler_that_opened_it() {
     let back = Server::builder().grpc(feed).in_memory().await.unwrap();
     for (inheritance, goes_on) in [(DeadlineInheritance::default(), true), (DeadlineInheritance::WholeCall, false)] {
         let onward = Client::builder().in_memory(&back).inherit_deadlines(inheritance).build().await.unwrap();
-        let (opened, mut streams) = mpsc::unbounded_channel();
+        let (opened, mut streams) = mpsc::channel(1);
         let front = Method::once("A.Open", move |_, (): ()| {
             let (mut onward, opened) = (ServerDiscoveryServiceClient::new(onward.channel()), opened.clone());
-            async move { Ok(opened.send(onward.watch_servers(WatchServersRequest::default()).await?.into_inner()).is_ok()) }
+            async move {
+                Ok(opened.try_send(onward.watch_servers(WatchServersRequest::default()).await?.into_inner()).is_ok())
+            }
         });
         let front = Client::mock(front).await.unwrap().with_options(CallOptions::new().timeout(SECOND));
         assert!(front.call::<bool>("A.Open", &()).await.unwrap());
