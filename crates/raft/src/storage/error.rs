@@ -48,9 +48,9 @@ pub enum StorageError {
     LockedByConsul(PathBuf),
     /// A file of Consul's log store, or of its newest snapshot, is damaged or missing.
     #[error(
-        "Consul's file {path} is damaged: {damage}. Nothing was changed. If Consul starts on this directory, let it catch up, run \
-         `consul snapshot save -stale FILE` against this server, and try again. \
-         Otherwise replace the server: see docs/run/data-directory.md"
+        "Consul's file {path} is damaged: {damage}. Nothing was changed. If Consul still runs here, or starts although its snapshot is \
+         damaged, let it catch up, run `consul snapshot save -stale FILE` against this server, and try again. Do not start Consul on a \
+         damaged log, which it would apply unchecked. Replace the server instead: see docs/run/data-directory.md"
     )]
     ConsulDamaged {
         /// The file.
