@@ -6,7 +6,7 @@ mod in_the_mesh;
 fn every_block_of_the_guide_is_run() {
     let files = [include_str!("guide/in_the_mesh.rs"), include_str!("guide/discovery.rs")];
     let blocks = include_str!("../../guide.md").split("```").skip(1).step_by(2);
-    let blocks: Vec<_> = blocks.filter(|block| !block.starts_with("toml")).collect();
+    let blocks: Vec<_> = blocks.filter(|block| block.starts_with("rust")).collect();
     assert_eq!(blocks.len(), files.len());
     for (block, file) in blocks.into_iter().zip(files) {
         assert!(file.contains(block.trim_start_matches("rust\n")), "{block}");
