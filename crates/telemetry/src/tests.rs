@@ -1,6 +1,7 @@
-use std::{collections::BTreeSet, thread, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, thread, time::Duration};
 
 use metrics::{CounterFn, GaugeFn, HistogramFn, Key, Recorder, with_local_recorder};
+use proconsul_layers::RequestMemory;
 use proconsul_netrpc::client::{CallError, Client};
 use proconsul_server::{Config, GossipConfig, LimitMode, PortAt, RequestRates, Server};
 use proconsul_types::metric::{self, Kind};
@@ -153,6 +154,10 @@ fn what_a_server_emits_stands_in_the_table() {
     let memory = MemoryRecorder::default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     with_local_recorder(&memory, || runtime.block_on(use_a_server()));
+    // Only a server of `proconsul-rpc` bounds the memory of its requests.
+    let mut charge = Arc::new(RequestMemory::new(8 << 20)).charge();
+    with_local_recorder(&memory, || charge.set((3 << 20) + 5));
+    assert!(memory.dump().contains("rpc.request_memory 3145728\n"), "{}", memory.dump());
     let mut seen = BTreeSet::new();
     for (key, series) in memory.all() {
         let row = metric::find(key.name()).unwrap_or_else(|| panic!("{} has no row in METRICS", key.name()));
