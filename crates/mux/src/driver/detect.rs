@@ -78,7 +78,8 @@ pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
 }
 
 /// Returns true if these bytes begin an HTTP/1 request, whose method is any token (RFC 9110, 9.1) that begins with a letter, as no type
-/// byte of the table does. `None` while that is undecided.
+/// byte of the table does. A path, `*` or a URL must follow it, so that other text, such as a wrong preface of HTTP/2, gets no response.
+/// `None` while that is undecided.
 pub(super) fn begins_http1(ahead: &[u8]) -> Option<bool> {
     if !ahead.first()?.is_ascii_alphabetic() {
         return Some(false);
@@ -87,9 +88,10 @@ pub(super) fn begins_http1(ahead: &[u8]) -> Option<bool> {
         return Some(known == ForeignProtocol::Http1);
     }
     let is_in_token = |byte: &u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(byte);
-    match ahead.iter().take(HTTP_METHOD_BYTES_MAX + 1).find(|byte| !is_in_token(byte)) {
+    match ahead.iter().take(HTTP_METHOD_BYTES_MAX + 1).position(|byte| !is_in_token(byte)) {
         _ if ForeignProtocol::may_become(ahead) => None,
-        Some(end) => Some(*end == b' '),
+        Some(end) if ahead[end] == b' ' => ahead.get(end + 1).map(|target| b"/*hH".contains(target)),
+        Some(_) => Some(false),
         None => (ahead.len() > HTTP_METHOD_BYTES_MAX).then_some(false),
     }
 }
