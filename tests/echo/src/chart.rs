@@ -22,7 +22,7 @@ pub fn draw(results: &Results) -> String {
     let rows: Vec<_> = results.cells.iter().filter_map(|cell| Some((label(cell)?, cell))).collect();
     let (bottom, peer) = (TOP + ROW * rows.len(), LEFT + UNIT);
     let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"720\" height=\"{}\" font-family=\"sans-serif\" font-size=\"13\">\n\
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"840\" height=\"{}\" font-family=\"sans-serif\" font-size=\"13\">\n\
          <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n\
          <text x=\"10\" y=\"20\" font-weight=\"bold\">CPU of client and server for a call, as a part of the peer's (shorter is better)</text>\n\
          <line x1=\"{peer}\" x2=\"{peer}\" y1=\"{}\" y2=\"{bottom}\" stroke=\"gray\"/>\n\
