@@ -93,7 +93,7 @@ fn run_executables(members: &[Package], reached: &BTreeSet<String>, filter: Opti
         let mut later = Vec::new();
         for (package, test) in messages.filter_map(|message| Executable::of(&message, members)) {
             if !reached.contains(&package.name) {
-            } else if reach::starts_the_binary(package) {
+            } else if reach::starts_the_binary(package) || package.targets.iter().any(|target| target.kind == "bin") {
                 later.push(test);
             } else {
                 _ = queue.send(test);
