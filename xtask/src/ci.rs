@@ -132,7 +132,8 @@ impl Step {
         }
     }
 
-    /// Runs the step in a process of `this_program` at the lowest priority, and prints its output in one piece afterwards.
+    /// Runs the step in a process of `this_program` at the lowest priority, and prints its output in one piece if it fails. The end of
+    /// the log thus stays with the other steps, and names a test that hangs.
     ///
     /// The step has a target folder of its own. Cargo locks that folder, so the tests would otherwise wait for the step.
     fn run_in_idle_time(&self, this_program: &Path) -> Result<()> {
@@ -141,8 +142,10 @@ impl Step {
         child.arg(this_program).args(["ci", NO_INSTALL, "--only", self.name]);
         child.env("CARGO_TARGET_DIR", metadata::target_directory()?.join("lints"));
         let result = succeed(child.stdout(log.try_clone()?).stderr(log.try_clone()?));
-        log.rewind()?;
-        io::copy(&mut log, &mut io::stdout().lock())?;
+        if result.is_err() {
+            log.rewind()?;
+            io::copy(&mut log, &mut io::stdout().lock())?;
+        }
         result.with_context(|| format!("its output is above, and `cargo xtask ci --only {}` repeats it", self.name))
     }
 

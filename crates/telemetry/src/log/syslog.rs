@@ -146,8 +146,12 @@ mod tests {
         for message in [b"one", b"two"] {
             let (daemon, mut received) = (UnixDatagram::bind(&path).unwrap(), [0; 3]);
             syslog.write_all(message).unwrap();
+            daemon.set_nonblocking(true).unwrap();
             daemon.recv(&mut received).unwrap();
             assert_eq!(&received, message);
+            // Closing is not enough. A process that another test is just starting has a copy of the socket, which would take the
+            // next message.
+            daemon.shutdown(std::net::Shutdown::Both).unwrap();
             std::fs::remove_file(&path).unwrap();
         }
     }
