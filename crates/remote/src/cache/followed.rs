@@ -8,7 +8,7 @@ use proconsul_msgpack::from_slice;
 use proconsul_structs::query::QueryOptions;
 use proconsul_types::metric;
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     task::AbortHandle,
     time::{Instant, sleep_until, timeout_at},
 };
@@ -24,8 +24,8 @@ const LINGER: Duration = Duration::from_secs(10);
 /// An entry. Dropping it stops its task.
 pub(super) struct Followed {
     current: watch::Receiver<Current>,
-    /// Identity of the entry. The entry, its task and each of its readers hold one clone.
-    id: Arc<()>,
+    /// Identity of the entry. The entry, its task and each of its readers hold one clone, and each new reader notifies it.
+    id: Arc<Notify>,
     version: Version,
     /// Time until which the entry stays for cached reads.
     cached_until: Instant,
@@ -52,7 +52,7 @@ struct Reader<'a> {
     state: &'a State,
     key: &'a QueryKey,
     current: watch::Receiver<Current>,
-    id: Arc<()>,
+    id: Arc<Notify>,
     /// Version with which the entry was started.
     version: Version,
     is_served: bool,
@@ -138,6 +138,7 @@ impl State {
             store.insert(key, self.start(key, version));
         }
         let entry = store.peek(key)?;
+        entry.id.notify_waiters();
         if cached {
             entry.cached_until = Instant::now() + ENTRY_IDLE_TTL;
         }
@@ -152,7 +153,7 @@ impl State {
     }
 
     fn start(self: &Arc<Self>, key: &QueryKey, version: Version) -> Followed {
-        let ((sender, current), id, now) = (watch::channel(Current::default()), Arc::new(()), Instant::now());
+        let ((sender, current), id, now) = (watch::channel(Current::default()), Arc::default(), Instant::now());
         let (state, key, own_id) = (Arc::clone(self), key.clone(), Arc::clone(&id));
         let task = self.runtime.spawn(async move {
             tokio::select! {
@@ -165,7 +166,7 @@ impl State {
     }
 
     /// Removes an entry once it has had no reader for its time.
-    async fn expire_entry(&self, key: &QueryKey, id: &Arc<()>) {
+    async fn expire_entry(&self, key: &QueryKey, id: &Arc<Notify>) {
         let mut next = Instant::now() + LINGER;
         loop {
             sleep_until(next).await;
@@ -193,18 +194,19 @@ fn cheap_topic(key: &QueryKey) -> Option<ServiceHealth> {
 }
 
 impl Followed {
-    pub(super) fn is(&self, id: &Arc<()>) -> bool {
+    pub(super) fn is(&self, id: &Arc<Notify>) -> bool {
         Arc::ptr_eq(&self.id, id)
     }
+}
 
-    fn readers(&self) -> usize {
-        Arc::strong_count(&self.id).saturating_sub(2)
-    }
+/// Returns true if a caller is reading the entry with this identity.
+pub(super) fn has_reader(id: &Arc<Notify>) -> bool {
+    Arc::strong_count(id) > 2
 }
 
 impl Evictable for Followed {
     fn is_in_use(&self) -> bool {
-        self.readers() > 0
+        has_reader(&self.id)
     }
 }
 

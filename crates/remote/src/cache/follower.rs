@@ -15,11 +15,14 @@ use proconsul_structs::{
 };
 use proconsul_types::{TokenBucket, metric};
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     time::{Instant, sleep, timeout},
 };
 
-use super::{State, Version, followed::Current};
+use super::{
+    State, Version,
+    followed::{Current, has_reader},
+};
 use crate::{
     RateLimit,
     encoded::{QueryKey, index_of},
@@ -49,7 +52,7 @@ const FILTER_WEIGHT: usize = 64;
 pub(super) struct Follower<'a> {
     state: &'a State,
     key: &'a QueryKey,
-    id: &'a Arc<()>,
+    id: &'a Arc<Notify>,
     version: Version,
     current: &'a watch::Sender<Current>,
     /// Failures since a blocking query or a subscription last delivered.
@@ -63,7 +66,7 @@ impl<'a> Follower<'a> {
     pub(super) fn new(
         state: &'a State,
         key: &'a QueryKey,
-        id: &'a Arc<()>,
+        id: &'a Arc<Notify>,
         version: Version,
         current: &'a watch::Sender<Current>,
     ) -> Self {
@@ -142,11 +145,15 @@ impl<'a> Follower<'a> {
     }
 
     /// Keeps the entry current by blocking queries while its subscription waits at a server that does not respond. The subscription stays,
-    /// because that server may only have paused, and the other servers may lag.
+    /// because that server may only have paused, and the other servers may lag. An entry that nobody reads during the stall adds no load.
     async fn query_during_stalls(&mut self) -> Infallible {
         let Some(mut stalls) = self.state.upstream.stalls() else { return pending().await };
         while stalls.wait_for(|is_stalled| *is_stalled).await.is_ok() {
             let queries = async {
+                let read = self.id.notified();
+                if !has_reader(self.id) {
+                    read.await;
+                }
                 let mut failures = 0_u32;
                 loop {
                     let known = self.index().unwrap_or(1);

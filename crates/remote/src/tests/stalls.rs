@@ -59,7 +59,7 @@ impl Upstream for Stalling {
 }
 
 #[tokio::test(start_paused = true)]
-async fn blocking_queries_keep_an_entry_current_only_while_its_subscription_stalls() {
+async fn blocking_queries_keep_an_entry_current_only_while_its_subscription_stalls_and_it_is_read() {
     let cluster = Cluster::new();
     let remote = cluster.agent();
     let upstream = Arc::new(Stalling { servers: Arc::clone(&remote.0.servers), stalls: watch::Sender::new(false) });
@@ -77,9 +77,13 @@ async fn blocking_queries_keep_an_entry_current_only_while_its_subscription_stal
             .len()
     };
     assert_eq!(instances().await, 0);
+    upstream.stalls.send_replace(true);
+    sleep(SECOND).await;
+    assert_eq!(cluster.parked(), 0, "nobody has read the entry since the stall began");
     for (node, is_stalled, expected) in [("a", false, 0), ("b", true, 2), ("c", true, 3), ("d", false, 3)] {
         upstream.stalls.send_replace(is_stalled);
         sleep(SECOND).await;
+        instances().await;
         cluster.add_web(node);
         sleep(SECOND).await;
         assert_eq!((instances().await, cluster.parked()), (expected, usize::from(is_stalled)), "{node}");
