@@ -87,6 +87,11 @@ impl Servers {
         &self.router
     }
 
+    #[cfg(feature = "views")]
+    pub(crate) fn len(&self) -> usize {
+        self.connect.0.servers.len()
+    }
+
     fn begin_at(&self, position: usize) {
         let mut servers: Vec<_> = self.connect.0.servers.iter().map(|server| server.meta.clone()).collect();
         servers.rotate_left(position);

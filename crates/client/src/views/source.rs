@@ -29,6 +29,18 @@ pub type Subscribed = BoxStream<'static, Result<Message<Updates>, Status>>;
 pub trait Source: Send + Sync + 'static {
     /// Opens a subscription.
     fn subscribe(&self, request: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, Status>>;
+
+    /// Opens a subscription for a view that has seen the index `seen`, and whose last `failures` subscriptions have failed. A source with
+    /// several servers can then pass over those that lag.
+    fn resubscribe(
+        &self,
+        request: SubscribeRequest,
+        seen: u64,
+        failures: u32,
+    ) -> BoxFuture<'static, Result<Subscribed, Status>> {
+        let _ = (seen, failures);
+        self.subscribe(request)
+    }
 }
 
 /// Subscribes on one server.
@@ -48,6 +60,8 @@ impl Source for GrpcChannel {
 /// A server has failed when it cannot be reached, when its connection is lost, and when it ends a subscription with `UNAVAILABLE`,
 /// `RESOURCE_EXHAUSTED` or `UNIMPLEMENTED`, without an error, or because it stops. Subscriptions also leave a server that is cut off
 /// from its leader while another server has one; a second connection, for net/rpc, checks that.
+///
+/// A view takes a snapshot that is older than its last state only after it has tried every other server, as after a restore.
 #[derive(Clone, Debug)]
 pub struct ServerPorts(Arc<Ports>);
 
@@ -94,7 +108,23 @@ impl fmt::Debug for Ports {
 
 impl Source for ServerPorts {
     fn subscribe(&self, request: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, Status>> {
+        self.resubscribe(request, 0, 0)
+    }
+
+    fn resubscribe(
+        &self,
+        request: SubscribeRequest,
+        seen: u64,
+        failures: u32,
+    ) -> BoxFuture<'static, Result<Subscribed, Status>> {
         let ports = Arc::clone(&self.0);
+        let has_untried = usize::try_from(failures).is_ok_and(|tried| tried < ports.servers.len());
+        let unless_lagging = move |message| match message {
+            Ok(Message::EndOfSnapshot { index }) if has_untried && index.max(1) < seen => Err(Status::unavailable(
+                format!("the server lags: it is at index {index}, and the view has seen {seen}"),
+            )),
+            other => other,
+        };
         Box::pin(async move {
             let channel = ports.channel.get_or_init(|| ports.servers.router().named_grpc(HERE, ports.options.clone()));
             let first_tried = ports.servers.preferred();
@@ -104,7 +134,11 @@ impl Source for ServerPorts {
             let server = ports.servers.preferred();
             let end =
                 futures_util::stream::once(async { Err(Status::unavailable("the server ended the subscription")) });
-            Ok(subscribed.chain(end).inspect_err(move |status| ports.ended(&server, status)).boxed())
+            Ok(subscribed
+                .map(unless_lagging)
+                .chain(end)
+                .inspect_err(move |status| ports.ended(&server, status))
+                .boxed())
         })
     }
 }

@@ -194,9 +194,10 @@ impl<T: Topic> Shared<T> {
     /// Keeps the state up to date. Does not return.
     pub(super) async fn follow(&self, source: Arc<dyn Source>, options: ViewOptions) {
         let mut failures = 0_u32;
+        let mut seen = 0;
         loop {
             let began = Instant::now();
-            let error = self.subscribe(&*source).await;
+            let error = self.subscribe(&*source, &mut seen, failures).await;
             failures = if began.elapsed() >= options.reset { 1 } else { failures.saturating_add(1) };
             let pause = options.backoff.pause(failures - 1, (options.random)());
             tracing::debug!(topic = ?self.topic, %error, ?pause, "the subscription has ended");
@@ -207,10 +208,11 @@ impl<T: Topic> Shared<T> {
         }
     }
 
-    /// Follows one subscription to its end, and returns the reason.
-    async fn subscribe(&self, source: &dyn Source) -> ViewError {
+    /// Follows one subscription to its end, and returns the reason. `seen` is the index of the last state that readers could get.
+    async fn subscribe(&self, source: &dyn Source, seen: &mut u64, failures: u32) -> ViewError {
         let index = self.core.lock().subscribe();
-        let mut messages = match source.subscribe(SubscribeRequest { index, ..self.topic.request() }).await {
+        let request = SubscribeRequest { index, ..self.topic.request() };
+        let mut messages = match source.resubscribe(request, *seen, failures).await {
             Ok(messages) => messages,
             Err(status) => return self.ended(status),
         };
@@ -225,12 +227,19 @@ impl<T: Topic> Shared<T> {
             };
             let message = match next {
                 Some(Ok(message)) => message,
-                Some(Err(status)) => return self.ended(status),
+                Some(Err(status)) => {
+                    // The server itself has reset the subscription, as it does at a restore.
+                    if status.code() == Code::Aborted {
+                        *seen = 0;
+                    }
+                    return self.ended(status);
+                }
                 None => return self.ended(Status::unavailable("the subscription has ended")),
             };
             let effect = self.core.lock().receive(&message);
             match effect {
                 Ok(Effect::Published) => {
+                    *seen = self.core.lock().index();
                     self.told.send_replace(None);
                 }
                 Ok(Effect::Discarded | Effect::Nothing) => {}

@@ -1,5 +1,5 @@
-//! Views of two fake servers, which are reached without a network.
-use std::{collections::BTreeMap, io, pin::Pin, sync::Arc, time::Duration};
+//! Views of fake servers, which are reached without a network.
+use std::{collections::BTreeMap, future::ready, io, pin::Pin, sync::Arc, time::Duration};
 
 use futures_core::Stream;
 use futures_util::{
@@ -9,6 +9,7 @@ use futures_util::{
 };
 use proconsul_client::{
     Dialler, Io,
+    grpc::GrpcOptions,
     views::{Reading, ServerPorts, ServiceNames, ViewOptions, Views},
 };
 use proconsul_grpc_server::{Connection, Surface};
@@ -31,6 +32,7 @@ use tonic::{Code, Request, Response, Status, async_trait};
 #[derive(Clone)]
 struct Fake {
     name: &'static str,
+    index: u64,
     state: Arc<watch::Sender<State>>,
 }
 
@@ -44,11 +46,11 @@ enum State {
 
 impl Fake {
     fn new(name: &'static str) -> Self {
-        Self { name, state: Arc::new(watch::Sender::new(State::Serves)) }
+        Self { name, index: 5, state: Arc::new(watch::Sender::new(State::Serves)) }
     }
 
     fn events(&self, after: u64) -> Vec<Event> {
-        let event = |payload| Event { index: 5, payload: Some(payload) };
+        let event = |payload| Event { index: self.index, payload: Some(payload) };
         let service = ServiceListUpdate { name: self.name.to_owned(), ..ServiceListUpdate::default() };
         let snapshot = [event(Payload::Service(service)), event(Payload::EndOfSnapshot(true))];
         let unknown = (after > 0).then(|| event(Payload::NewSnapshotToFollow(true)));
@@ -129,5 +131,22 @@ async fn all_views_move_to_the_next_server_when_theirs_fails() {
         let next = timeout(Duration::from_secs(20), moved).await.expect("both views move");
         cluster.0[&*used].state.send_replace(State::Serves);
         used = next;
+    }
+}
+
+#[tokio::test]
+async fn a_view_takes_an_older_snapshot_only_if_no_server_has_a_current_one() {
+    for (last_index, expected) in [(5, 5), (3, 3)] {
+        let fakes = [("one", 5), ("two", 3), ("three", last_index)];
+        let cluster = Cluster(Arc::new(fakes.map(|(name, index)| (name, Fake { index, ..Fake::new(name) })).into()));
+        let options = GrpcOptions { random: || 0, ..ServerPorts::options() };
+        let views =
+            Views::new(ServerPorts::new(fakes.map(|(name, _)| name), cluster.clone(), options), ViewOptions::default());
+        let view = views.get(&ServiceNames::default()).expect("a view");
+        assert_eq!(name(&view.newer_than(0).await.expect("it is served")), "one");
+        cluster.0["one"].state.send_replace(State::Gone);
+        let mut states = view.states().filter_map(|state| ready(state.ok().filter(|state| name(state) != "one")));
+        let moved = timeout(Duration::from_secs(20), states.next()).await.expect("it moves").expect("a state");
+        assert_eq!(moved.index, expected);
     }
 }
