@@ -83,8 +83,10 @@ impl Exchange for NetRpcCall<'_> {
     }
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Bytes, Cause> {
+        let without_wait = attempt.without_wait();
         let call = || {
             let Outgoing { method, body, repeatable, caller, .. } = self.call;
+            let body = without_wait.as_deref().unwrap_or(body);
             Call { method, body, timeout: attempt.time_left(), repeatable, caller }
         };
         let pool = attempt.pool();

@@ -43,6 +43,15 @@ pub(crate) fn stale_query(call: &Outgoing<'_>) -> Option<u64> {
 }
 
 impl Attempt<'_> {
+    /// Returns the request as a query that does not block, if the call has spent its wait at a server that lags.
+    pub(crate) fn without_wait(&self) -> Option<Vec<u8>> {
+        self.call.driver.attempts.get().filter(|attempts| attempts.lock().has_waited)?;
+        let body = self.call.request.body;
+        let (_, index) = fields(body).find(|(name, _)| *name == b"MinQueryIndex")?;
+        let start = index.as_ptr().addr() - body.as_ptr().addr();
+        Some([&body[..start], &[0], &body[start + index.len()..]].concat())
+    }
+
     /// Rejects the reply of a server that lags behind what the caller has seen, as long as another server may do better. A lower index from
     /// the same server is accepted, because it stems from a restore.
     pub(crate) fn check_current(&self, reply: &[u8]) -> Result<(), Cause> {
@@ -52,9 +61,8 @@ impl Attempt<'_> {
             return Ok(());
         }
         let Some(index) = number(reply, "Index") else { return Ok(()) };
-        let lags = if call.request.waits {
-            // A blocking query that was rejected without a rival would begin its wait again.
-            is_second_query && index < number(call.request.body, "MinQueryIndex").unwrap_or(call.seen_index)
+        let lags = if is_second_query {
+            index < number(call.request.body, "MinQueryIndex").unwrap_or(call.seen_index)
         } else {
             let seen = call.stale_query.and_then(|query| call.router.seen_indexes.lock().get(query));
             let has_other =
@@ -65,6 +73,11 @@ impl Attempt<'_> {
         if lags {
             tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
             call.driver.attempts().lags(self.pick.id);
+            if call.stays && !is_second_query {
+                // The server has not caught up during a whole wait, so the caller's next query should not begin there.
+                call.driver.attempts().has_waited = true;
+                call.router.directory.lock().list_of(&self.pick).into_iter().for_each(|list| list.cycle(self.pick.id));
+            }
             return Err(Cause::Avoided);
         }
         if let Some(query) = call.stale_query {

@@ -69,7 +69,7 @@ pub(super) async fn send(router: &Router, job: Job) -> Result<usize, CallError> 
     }
 }
 
-/// Makes a read, and returns the index of its reply. These servers never block.
+/// Makes a read, and returns the index of its reply.
 pub(super) async fn read(router: &Router, query: Query) -> Option<u64> {
     let body = &proconsul_msgpack::to_vec(&query).unwrap();
     let call = Outgoing {
@@ -92,7 +92,7 @@ pub(super) fn list(router: &Router, world: &World, listed: &[usize]) {
     }
 }
 
-const STALE: Query = Query { allow_stale: true, min_query_index: 0 };
+const STALE: Query = Query { allow_stale: true, min_query_index: 0, max_query_time: 0 };
 
 async fn with_indexes(indexes: &[u64]) -> World {
     let world = World::new(indexes.len() as u8).await;
@@ -207,6 +207,18 @@ async fn a_lower_index_is_accepted_after_a_restore_and_from_the_last_servers() {
     assert_eq!(read(&router, STALE).await, Some(7));
     world.machines[0].kill();
     assert_eq!(timeout(SECOND, read(&router, STALE)).await, Ok(Some(5)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocking_query_that_has_waited_at_a_lagging_server_returns_the_reply_of_a_current_one() {
+    let world = with_indexes(&[9, 5, 6, 9]).await;
+    let router = router(&world, true);
+    read(&router, STALE).await.unwrap();
+    world.machines[0].kill();
+    for waits in [1, 0] {
+        let (index, time) = timed(read(&router, Query { min_query_index: 9, max_query_time: 300, ..STALE })).await;
+        assert_eq!((index, time.as_secs() / 300), (Some(9), waits));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -93,6 +93,8 @@ impl Job {
 pub(crate) struct Query {
     pub(crate) allow_stale: bool,
     pub(crate) min_query_index: u64,
+    /// Seconds for which a server holds the query if it has not reached that index.
+    pub(crate) max_query_time: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -154,8 +156,14 @@ impl Machine {
                 watches.state.lock().queries += 1;
                 ready(Ok(watches.value.clone()))
             }))
-            .service(Method::once("Jobs.Read", move |_, _: Query| {
-                ready(Ok(Indexed { index: reads.state.lock().index }))
+            .service(Method::once("Jobs.Read", move |_, query: Query| {
+                let index = reads.state.lock().index;
+                async move {
+                    if index < query.min_query_index {
+                        sleep(Duration::from_secs(query.max_query_time)).await;
+                    }
+                    Ok(Indexed { index })
+                }
             }))
             .service(EchoServer::from_arc(Arc::clone(self)))
             .grpc(DnsServiceServer::from_arc(Arc::clone(self)))
