@@ -9,6 +9,8 @@
 //!
 //! Without the feature `tokio` there is only [`spend`], which does nothing then. Not here: what a call is, and which calls are reads.
 #[cfg(feature = "tokio")]
+mod alarm; // a timer that calls share
+#[cfg(feature = "tokio")]
 mod connection; // a connection's share of the pool, and its turn
 #[cfg(feature = "tokio")]
 mod meter; // counts the work of this thread, and interrupts it
@@ -18,6 +20,9 @@ mod scoped; // thread-local values that last for a scope
 #[cfg(feature = "tokio")]
 mod work; // drives a call in its connection's turns or on the pool
 
+#[cfg(feature = "tokio")]
+#[doc(hidden)]
+pub use alarm::SharedAlarm;
 #[doc(hidden)]
 pub use scoped::{Scoped, Slot};
 #[cfg(feature = "tokio")]

@@ -3,8 +3,10 @@ use std::{
     future::Future,
     pin::{Pin, pin},
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
+use proconsul_budget::SharedAlarm;
 use proconsul_types::{Call, MethodRow, Rejected};
 use tokio::{
     task::coop::unconstrained,
@@ -12,6 +14,9 @@ use tokio::{
 };
 use tower_layer::Layer;
 use tower_service::Service;
+
+/// Longest time for which a call relies on the shared alarm.
+const ALARM_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Ends a call that carries a deadline with [`Rejected::Late`] when it passes, and never starts one that is late already.
 /// A call without a deadline costs nothing here. A parked call enforces its deadline itself.
@@ -56,7 +61,7 @@ where
             // `received` may be a moment old; the clock decides.
             Some(deadline) if deadline <= Instant::now() => DeadlineFuture { method, state: State::Late },
             Some(deadline) => {
-                DeadlineFuture { method, state: State::Limited(self.inner.call(request), deadline, None) }
+                DeadlineFuture { method, state: State::Limited(self.inner.call(request), deadline, Timer::Unset) }
             }
         }
     }
@@ -64,9 +69,33 @@ where
 
 enum State<F> {
     Unlimited(F),
-    /// Only a call that has to wait gets a timer.
-    Limited(F, Instant, Option<Pin<Box<Sleep>>>),
+    Limited(F, Instant, Timer),
     Late,
+}
+
+/// Only a call that has to wait joins the shared alarm, and only one that outlasts that alarm gets a timer of its own.
+enum Timer {
+    Unset,
+    Shared(SharedAlarm),
+    Own(Pin<Box<Sleep>>),
+}
+
+impl Timer {
+    fn poll(&mut self, deadline: Instant, cx: &mut Context<'_>) -> Poll<()> {
+        loop {
+            *self = match self {
+                Self::Unset => {
+                    Self::Shared(SharedAlarm::new(Instant::now().into(), ALARM_WAIT_MAX, Some(deadline.into())))
+                }
+                Self::Shared(alarm) => {
+                    ready!(Pin::new(alarm).poll(cx));
+                    Self::Own(Box::pin(sleep_until(deadline)))
+                }
+                // The handler may have used up tokio's budget for the task, and a timer without budget never fires.
+                Self::Own(sleep) => return pin!(unconstrained(sleep)).poll(cx),
+            };
+        }
+    }
 }
 
 /// The future of [`Deadline`].
@@ -87,13 +116,11 @@ where
         let this = &mut *self;
         match &mut this.state {
             State::Unlimited(future) => return Pin::new(future).poll(cx),
-            State::Limited(future, deadline, sleep) => {
+            State::Limited(future, deadline, timer) => {
                 if let Poll::Ready(result) = Pin::new(future).poll(cx) {
                     return Poll::Ready(result);
                 }
-                // The handler may have used up tokio's budget for the task, and a timer without budget never fires.
-                let sleep = sleep.get_or_insert_with(|| Box::pin(sleep_until(*deadline)));
-                ready!(pin!(unconstrained(sleep)).poll(cx));
+                ready!(timer.poll(*deadline, cx));
                 this.state = State::Late; // drops the handler's future: the call is cancelled
             }
             State::Late => {}

@@ -3,7 +3,6 @@ mod attempt; // one attempt at a listed server
 mod dial_pause; // the pause between dials, which all calls to a server share
 mod driver; // starts and polls the attempts of a call
 mod error; // errors of calls
-mod first_check; // the timer that attempts share
 mod record; // what the end of an attempt says about its server
 
 use std::{
@@ -64,6 +63,8 @@ pub(crate) struct Attempts {
     /// Attempts so far, without those that were steered elsewhere or resent.
     pub(crate) made: u32,
     pub(crate) in_flight: u32,
+    /// A blocking query has spent its wait at a server that lags.
+    pub(crate) has_waited: bool,
     /// Failed attempts that may have run.
     sent: u32,
     resends: u32,
@@ -126,6 +127,7 @@ impl Attempts {
             refusing: Vec::new(),
             made: 1,
             in_flight: 1,
+            has_waited: false,
             sent: 0,
             resends: 0,
             refusals: 0,

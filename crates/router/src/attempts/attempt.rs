@@ -12,8 +12,9 @@ use std::{
 
 use futures_util::{FutureExt, future::OptionFuture};
 use parking_lot::Mutex;
+use proconsul_budget::SharedAlarm;
 
-use super::{FailedAttempt, first_check::FirstCheck};
+use super::FailedAttempt;
 use crate::{
     Cause, Destination, Outcome, Peer, Pick, Pool,
     directory::QUERY_ACCEPTED_AFTER,
@@ -125,8 +126,9 @@ impl<'c> Attempt<'c> {
                 }
                 self.has_waited.store(true, Relaxed);
                 if supervisor.is_none() && self.call.driver.is_first() && !self.pick.is_suspected {
+                    // Nearly every attempt ends before its first check.
                     let first_check =
-                        first_check.get_or_insert_with(|| FirstCheck::new(self.pick.began, self.deadline));
+                        first_check.get_or_insert_with(|| SharedAlarm::new(self.pick.began, SILENCE, self.deadline));
                     ready!(first_check.poll_unpin(cx));
                 }
                 supervisor.get_or_insert_with(|| self.supervise().boxed()).poll_unpin(cx).map(Err)
