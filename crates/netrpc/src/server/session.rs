@@ -502,9 +502,9 @@ where
         self.slow.iter().any(|(_, key)| begun(key))
     }
 
-    /// Returns true while so much output waits for the socket that no further call is served.
+    /// Returns true while so much output waits for the peer that no further call is served.
     fn is_behind(&self) -> bool {
-        self.unsent.len() + self.session.output_len() >= OUTPUT_BYTES_STOP_SERVING
+        self.unsent.len() + self.session.output_len() >= OUTPUT_BYTES_STOP_SERVING || self.has_excess_backlog()
     }
 
     /// Returns true while the streams of `blocked_on_peer` have to wait.

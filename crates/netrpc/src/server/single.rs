@@ -255,7 +255,7 @@ where
     /// Charges the held bytes to the server's memory, and returns true if the rest of a large request has to wait in the socket.
     fn waits_for_memory(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
         let Some(gate) = &mut self.turn.memory else { return false };
-        gate.charge(self.stream.held());
+        gate.charge(self.stream.held() + self.unsent.len() + self.long_reply.len());
         gate.is_check_due(self.stream.held() > 0, now);
         let is_large = self.stream.unfinished().is_some_and(|(_, bytes)| bytes >= HALF_WINDOW_BYTES);
         if is_large {

@@ -29,6 +29,7 @@ const SECOND: Duration = Duration::from_secs(1);
 #[proconsul_rpc::service]
 trait Vault {
     async fn put(&self, content: Bytes) -> Result<usize>;
+    async fn get(&self, length: usize) -> Result<Bytes>;
     async fn upload(&self, parts: Streaming<Bytes>) -> Result<Streaming<usize>>;
 }
 
@@ -37,6 +38,10 @@ impl Vault for Semaphore {
     async fn put(&self, content: Bytes) -> Result<usize> {
         let _closed = self.acquire().await;
         Ok(content.len())
+    }
+
+    async fn get(&self, length: usize) -> Result<Bytes> {
+        Ok(vec![0; length].into())
     }
 
     async fn upload(&self, mut parts: Streaming<Bytes>) -> Result<Streaming<usize>> {
@@ -207,4 +212,30 @@ async fn unread_uploads_count_and_leave_room_for_another_connection() {
     for expected in [Some(MIB), Some(MIB), None] {
         assert_eq!(timeout(SECOND * 5, lengths.message()).await.unwrap().unwrap(), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_responses_count_and_hold_up_only_their_connection() {
+    let rig = Rig::new().await;
+    let mut request = Vec::new();
+    proconsul_netrpc::write_request_header(&mut request, "Vault.Get", RequestSeq(1), None);
+    request.extend(proconsul_msgpack::to_vec(&(3 * MIB)).unwrap());
+    let (control, _, driver) = proconsul_yamux::Connection::new(
+        rig.connect(4).await,
+        proconsul_yamux::Side::Client,
+        proconsul_yamux::Config::default(),
+    );
+    tokio::spawn(driver);
+    let mut unread = Vec::new();
+    let mut answered = 0;
+    for _ in 0..12 {
+        let mut stream = control.open().await.unwrap();
+        stream.write_all(&request).await.unwrap();
+        answered += usize::from(timeout(SECOND / 10, stream.read_u8()).await.is_ok());
+        unread.push(stream);
+    }
+    assert_eq!(answered, BOUND.div_ceil(3 * MIB));
+    let modest = rig.client().await;
+    assert_eq!(timeout(SECOND, modest.get(3 * MIB)).await.unwrap().unwrap().len(), 3 * MIB);
+    timeout(MINUTE * 3, unread[11].read_u8()).await.expect("abandoned responses make room").unwrap();
 }

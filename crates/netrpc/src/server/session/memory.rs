@@ -52,9 +52,15 @@ where
         self.turn.memory.as_ref().is_some_and(|gate| gate.is_excess(self.piped))
     }
 
+    /// Returns true while the server is full and the peer has left many responses unread. Its further requests then wait.
+    #[inline]
+    pub(super) fn has_excess_backlog(&self) -> bool {
+        self.turn.memory.as_ref().is_some_and(|gate| gate.is_excess(self.session.backlog_bytes_total()))
+    }
+
     /// Charges what the session holds, lets admitted requests go on, and refuses stalled ones.
     pub(super) fn settle_memory(&mut self, now: Instant, cx: &mut Context<'_>) {
-        let is_concerned = self.held > 0 || self.piped > HALF_WINDOW_BYTES;
+        let is_concerned = self.held > 0 || self.piped + self.session.backlog_bytes_total() > HALF_WINDOW_BYTES;
         let Some(gate) = &mut self.turn.memory else { return };
         if gate.is_check_due(is_concerned, now) {
             // The time for which the server holds a request back is not its sender's.
@@ -68,9 +74,10 @@ where
             let stalled = gate.stalled(sending, now);
             let text = GoStr::from(gate.bound.stalled_text.as_str());
             stalled.into_iter().for_each(|key| self.refuse(key, text.clone()));
+            self.reset_unread(now);
         }
         let Some(gate) = &mut self.turn.memory else { return };
-        gate.charge(self.held + self.piped);
+        gate.charge(self.held + self.piped + self.session.backlog_bytes_total() + self.unsent.len());
         while let Some(key) = gate.admit(cx) {
             let bytes = self.session.get_mut(key).map_or(0, |entry| std::mem::take(&mut entry.uncredited));
             self.session.consumed(key, bytes as usize);

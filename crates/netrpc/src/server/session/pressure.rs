@@ -12,6 +12,7 @@
 //! | 2 MiB wait for the socket | the session stops reading | the socket accepts the output |
 //! | 1 MiB of large responses in this turn | calls that may have one join `large_pending` | the next turn |
 //! | backlogs reach [`BACKLOG_BYTES_STOP_SERVING`] | the same, and abandoned streams are reset | the backlogs shrink |
+//! | the server's memory is full, and the backlogs are large | streams with requests join `blocked_on_peer`, and abandoned streams are reset | either shrinks |
 //! | buffered requests exceed [`HELD_BYTES_MAX`] | stalled requests are rejected with an error | the rest fits |
 //!
 //! The bytes of a buffered request are not credited to the stream's window. The client therefore runs out of window and
@@ -118,7 +119,7 @@ where
     }
 
     /// Returns when the task must wake to serve the queued streams. Returns `None` if nothing is queued, or if the
-    /// socket is full, in which case the socket wakes the task.
+    /// peer is behind, in which case the socket or the next check of memory wakes the task.
     pub(super) fn waiting_until(&self, now: Instant) -> Option<Instant> {
         if self.is_behind() {
             return None;
@@ -135,13 +136,13 @@ where
         Some(if has_room { now.max(self.large_paused_until) } else { now + RECHECK_INTERVAL })
     }
 
-    /// Resets abandoned streams until the backlogs are below [`BACKLOG_BYTES_STOP_SERVING`], beginning with the stream
+    /// Resets abandoned streams until the backlogs are within their limits, beginning with the stream
     /// whose backlog has not moved for the longest time.
     ///
     /// A stream with a backlog counts as abandoned if the client has half-closed it, as Consul's connection pool does
     /// after a timeout, or has read nothing from it for `write_timeout`.
     pub(super) fn reset_unread(&mut self, now: Instant) {
-        if self.session.backlog_bytes_total() < BACKLOG_BYTES_STOP_SERVING {
+        if !self.needs_room() {
             return;
         }
         // While the socket itself is full, every stream stalls, so a stall is no evidence against a single stream.
@@ -156,13 +157,17 @@ where
             .collect();
         unread.sort_unstable_by_key(|(moved, _)| *moved);
         for (moved, key) in unread {
-            if self.session.backlog_bytes_total() < BACKLOG_BYTES_STOP_SERVING {
+            if !self.needs_room() {
                 break;
             }
             let bytes = self.session.backlog_bytes(key);
             self.report_reset(key, ResetCause::Unread, bytes, now.saturating_duration_since(moved));
             self.reset(key);
         }
+    }
+
+    fn needs_room(&self) -> bool {
+        self.session.backlog_bytes_total() >= BACKLOG_BYTES_STOP_SERVING || self.has_excess_backlog()
     }
 
     /// Rejects incomplete requests until the session buffers at most [`HELD_BYTES_MAX`].
