@@ -1,7 +1,7 @@
 //! The compact form in which the clients and servers of `proconsul-rpc` exchange serde values.
 //!
 //! It carries what `serde_json` carries, and also byte strings, NaN, 128-bit numbers and maps with any key. The names of a struct's
-//! fields are written once for each message, so a reader of another version still finds its fields by name. `docs/develop/versions.md` has the
+//! fields are written once for each message, so a reader of another version still finds its fields by name. `docs/develop/reference.md` has the
 //! bytes. Not here: the agreement on the form, and the forms of other peers.
 //!
 //! ```
@@ -22,6 +22,6 @@ mod survey; // the digest and the byte strings of a value
 
 pub use de::{Budget, ELEMENT_BYTES, decode, decode_verified};
 pub use error::DecodeError;
-pub use message::{ENVELOPE_BYTES, Parts, byte_string_head, counted_bytes, is_compact, number_field};
+pub use message::{ENVELOPE_BYTES, Parts, counted_bytes, is_compact, number_field};
 pub use ser::{Outcome, encode_into};
 pub use survey::{ByteStrings, byte_strings, digest, has_two_forms};

@@ -10,7 +10,6 @@ use proconsul_msgpack::{EncodeError, REQUEST_MEMORY_BYTES_MAX};
 use crate::{
     Budget, DecodeError,
     error::Cause,
-    marker,
     reader::{Head, Reader},
 };
 
@@ -36,15 +35,6 @@ pub fn is_compact(bytes: &[u8]) -> bool {
 #[inline]
 pub fn counted_bytes(start: &[u8], length: usize) -> usize {
     if is_compact(start) { length.saturating_sub(ENVELOPE_BYTES) } else { length }
-}
-
-/// Returns the beginning of a message that is one byte string, for a caller that sends the `length` bytes from where they are.
-///
-/// # Errors
-/// [`EncodeError::TooLong`].
-pub fn byte_string_head(length: usize) -> Result<Vec<u8>, EncodeError> {
-    let head = [&[marker::BYTES32][..], &be_length(length)?].concat();
-    Ok([&envelope(head.len() + length, 0)?[..], &head].concat())
 }
 
 /// Returns the unsigned number in one field of a message that is a struct, without decoding the other fields.

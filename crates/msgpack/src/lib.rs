@@ -39,7 +39,7 @@ pub use go_str::GoStr;
 pub use proconsul_msgpack_derive::Wire;
 pub use rest::{Rest, Verbatim};
 pub use scan::{Scan, Scanner};
-pub use ser::{encode_into, long_raw_header, to_vec};
+pub use ser::{encode_into, to_vec};
 pub use shape::{Arm, FieldShape, Layout, NumberSet, OneOf, Shape, Shaped, StructShape, WordSet};
 pub use shared::{SHARED_BYTES_MIN, from_bytes};
 pub use skip::SKIP_DEPTH_MAX;

@@ -77,6 +77,12 @@ impl Scanner {
         !self.begun
     }
 
+    /// Returns the bytes that the string or the extension which is being scanned still lacks. The peer only claims that number.
+    #[doc(hidden)]
+    pub fn announced_bytes(&self) -> u64 {
+        self.pass
+    }
+
     /// Scans the next bytes.
     ///
     /// # Errors

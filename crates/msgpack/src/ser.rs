@@ -108,14 +108,6 @@ fn put_nonempty_raw(out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Returns the header of a byte string of more than 31 bytes, for a caller that sends the bytes from where they are.
-#[doc(hidden)]
-pub fn long_raw_header(len: usize) -> Result<Vec<u8>> {
-    let mut header = Vec::new();
-    put_len(&mut header, len, m::STR16, m::STR32)?;
-    Ok(header)
-}
-
 /// Writes a field's key. The key is a constant, so the compiler joins it with its header, and the buffer's room is checked once.
 #[cfg_attr(not(debug_assertions), inline(always))]
 fn put_key(out: &mut Vec<u8>, key: &'static str) -> Result<()> {

@@ -279,6 +279,14 @@ impl Intake {
         &mut self.additions
     }
 
+    /// Returns the bytes that an incomplete body lacks at least, by its own account.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn announced_bytes(&self) -> usize {
+        let Phase::Partial(partial) = &self.phase else { return 0 };
+        let Body::Scanned { scanner, .. } = &partial.body else { return 0 };
+        usize::try_from(scanner.announced_bytes()).unwrap_or(usize::MAX)
+    }
+
     /// Returns true while a call is being answered.
     pub fn is_busy(&self) -> bool {
         matches!(self.phase, Phase::Busy)

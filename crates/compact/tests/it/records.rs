@@ -1,8 +1,7 @@
 //! Shapes, and other versions of a struct.
 use std::{collections::BTreeMap, fmt};
 
-use bytes::Bytes;
-use proconsul_compact::{Outcome, Parts, byte_string_head, decode, encode_into};
+use proconsul_compact::{Outcome, Parts, decode, encode_into};
 use proconsul_msgpack::{GoStr, Scan, Scanner};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -140,10 +139,4 @@ fn a_field_is_replaced_without_decoding_the_message() {
     assert_eq!(decode::<Query<Line>>(&shorter, BUDGET).unwrap(), Query { argument: line(), last: line() });
     assert_eq!(parts.split_field("item"), None);
     assert_eq!(["item", "count"].map(|name| proconsul_compact::number_field(&encoded(&line()), name)), [None, Some(2)]);
-}
-
-#[test]
-fn a_byte_string_may_follow_its_head_from_another_buffer() {
-    let message = [byte_string_head(3).unwrap(), b"abc".to_vec()].concat();
-    assert_eq!(decode::<Bytes>(&message, BUDGET).unwrap(), "abc");
 }

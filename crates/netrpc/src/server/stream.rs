@@ -40,6 +40,9 @@ pub(super) struct Stream {
 /// thread for a larger buffer. So that one gets room for the largest request at once: unused capacity costs no memory.
 const STEPWISE_BYTES_MAX: usize = 1024 * 1024;
 
+/// Room for the fields that follow a large string in a body.
+const TAIL_BYTES: usize = 4096;
+
 /// Buffered bytes that count as one unit of work. They are copied to new pages and scanned, which costs more than a plain copy.
 const BUFFERED_BYTES_PER_UNIT: usize = 16;
 
@@ -237,7 +240,12 @@ impl Stream {
             After::Pending(number) => self.pending = Some(number),
             After::Wait | After::BlockedOnPeer | After::LargePending => {}
         }
-        if after != After::Close {
+        let announced = self.intake.announced_bytes();
+        if after == After::Wait && at > 0 && rest.len() >= LARGE_REQUEST_BYTES && announced > 0 {
+            // A large body has just begun. With room for what it announces, its bytes are not copied again as more of them arrive.
+            self.held = Vec::with_capacity(rest.len() + announced.min(BODY_BYTES_MAX) + TAIL_BYTES);
+            self.held.extend_from_slice(rest);
+        } else if after != After::Close {
             if let Some(mut large) = large {
                 // The allocation is reused, unless a call has kept it. Then only the requests behind that call are copied.
                 let rest = large.split_off(at.min(large.len()));

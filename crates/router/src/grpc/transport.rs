@@ -25,7 +25,7 @@ use crate::{Cause, engine::Fact, pool::Progress};
 const PREVIOUS_KEY: HeaderName = HeaderName::from_static("grpc-previous-rpc-attempts");
 /// A server marks its refusals only for this agent, because other clients would pass the mark on.
 const USER_AGENT: &str = concat!("grpc-rust-proconsul/", env!("CARGO_PKG_VERSION"));
-/// Room for the header block of a request with little metadata.
+/// Room in a request's header block for all but the values of its metadata.
 const USUAL_HEAD_BYTES: usize = 384;
 
 /// A request that several attempts can send.
@@ -140,7 +140,8 @@ impl GrpcRequest {
         server: &Connections,
         attempts_before: u32,
     ) -> Result<Vec<u8>, Status> {
-        let mut block = Vec::with_capacity(USUAL_HEAD_BYTES);
+        let value_bytes: usize = self.parts.headers.values().map(HeaderValue::len).sum();
+        let mut block = Vec::with_capacity(USUAL_HEAD_BYTES + value_bytes);
         self.put_head(&mut block, server, attempts_before);
         let limit = shared.request_header_bytes_max.load(Relaxed);
         if hpack::exceeds(&block, limit) {

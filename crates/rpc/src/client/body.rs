@@ -1,9 +1,7 @@
 //! The argument of a net/rpc call, in the form that the server of each attempt understands.
 //!
-//! serde only lends a byte string to an encoder or a visitor, so a `Bytes` inside a message is copied once on each side. A `Bytes` that is
-//! the whole message is recognized by its type, and is not copied.
+//! serde only lends a byte string to an encoder or a visitor, so a `Bytes` is copied once on each side.
 use std::{
-    any::Any,
     cell::Cell,
     sync::{
         Arc, LazyLock,
@@ -11,9 +9,8 @@ use std::{
     },
 };
 
-use bytes::Bytes;
-use proconsul_compact::{Budget, byte_string_head, counted_bytes, is_compact};
-use proconsul_msgpack::{EncodeError, long_raw_header};
+use proconsul_compact::counted_bytes;
+use proconsul_msgpack::EncodeError;
 use proconsul_netrpc::{Encode, Form, Payload, Payloads};
 
 use crate::{
@@ -117,13 +114,7 @@ pub(super) fn of_borrowed(argument: &dyn Encode, max: usize) -> Result<Body, Cal
 }
 
 fn encode(signature: &Signature, is_compact: bool, argument: &impl Message, max: usize) -> Encoded {
-    let shared = (argument as &dyn Any).downcast_ref::<Bytes>().filter(|bytes| bytes.len() >= SHARED_BYTES_MIN);
-    let behind = |start, bytes: &Bytes| Payload { start, tail: Some(bytes.clone()), form: Form::default() };
-    let mut payload = match shared {
-        Some(bytes) if is_compact => behind(byte_string_head(bytes.len())?, bytes),
-        Some(bytes) if signature.codec == Codec::Consul => behind(long_raw_header(bytes.len())?, bytes),
-        _ => encode_message(signature.codec.agreed(is_compact), argument, max)?,
-    };
+    let mut payload = encode_message(signature.codec.agreed(is_compact), argument, max)?;
     payload.form = form_of(signature, first_part(&payload));
     Ok(payload)
 }
@@ -163,43 +154,4 @@ pub(super) fn payload_of(encoded: Vec<u8>) -> Payload {
 /// Returns a payload in one piece.
 pub(super) fn joined(payload: &Payload) -> Vec<u8> {
     [&payload.start[..], payload.tail.as_deref().unwrap_or_default()].concat()
-}
-
-/// Returns a large reply as a part of its own buffer, if `R` is `Bytes`.
-pub(super) fn share_reply<R: Message>(codec: Codec, reply: &Bytes) -> Option<R> {
-    let mut shared = None::<R>;
-    let place = (&mut shared as &mut dyn Any).downcast_mut::<Option<Bytes>>()?;
-    let content: Option<&[u8]> = match reply.len() {
-        ..SHARED_BYTES_MIN => None,
-        _ if is_compact(reply) => proconsul_compact::decode(reply, Budget::of_reply(0)).ok(),
-        _ => (codec == Codec::Consul).then(|| proconsul_msgpack::from_slice(reply).ok()).flatten(),
-    };
-    *place = content.map(|content| reply.slice_ref(content));
-    shared
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_byte_string_is_shared_in_both_forms() {
-        let signature = Signature::plain::<Bytes, ()>("A.B", false, Returns::Reply);
-        for (length, is_compact) in
-            [0, 16_000, SHARED_BYTES_MIN, 65_535, 65_536].map(|it| [(it, false), (it, true)]).concat()
-        {
-            let is_large = length >= SHARED_BYTES_MIN;
-            let bytes = Bytes::from(vec![7; length]);
-            let body = encode(&signature, is_compact, &bytes, usize::MAX).unwrap();
-            assert_eq!(body.tail.as_deref().map(<[u8]>::as_ptr), is_large.then_some(bytes.as_ptr()));
-            let encoded = Bytes::from(joined(&body));
-            assert!(Codec::Consul.decode::<Bytes>(&encoded).unwrap() == bytes);
-            assert!(is_compact || encoded == Codec::Consul.encode(&bytes).unwrap());
-
-            let reply = share_reply::<Bytes>(Codec::Consul, &encoded);
-            assert!(reply == is_large.then_some(bytes));
-            assert_eq!(encoded.is_unique(), !is_large);
-            assert_eq!(share_reply::<String>(Codec::Consul, &encoded), None);
-        }
-    }
 }

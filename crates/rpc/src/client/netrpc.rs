@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::{
     CallOptions, Client, Outgoing, Servers,
-    body::{self, Body, payload_of, share_reply},
+    body::{self, Body, payload_of},
     call_error,
     streams::Opened,
 };
@@ -92,9 +92,7 @@ pub fn call<'c, A: Message, R: Message, E: FromFailure>(
     argument: A,
 ) -> impl Future<Output = Result<R, E>> + Send + use<'c, A, R, E> {
     let body = body::of_method(signature, argument, client.0.servers.message_bytes_max);
-    client.call_with(Head::of(signature), body, |head, reply, max| {
-        share_reply(head.codec, reply).map_or_else(|| head.decode(reply, max), Ok)
-    })
+    client.call_with(Head::of(signature), body, Head::decode)
 }
 
 impl Client {
@@ -114,7 +112,7 @@ impl Client {
         &self,
         head: Head,
         body: Result<Body, CallError>,
-        decode: fn(&Head, &Bytes, usize) -> Result<R, Failure>,
+        decode: fn(&Head, &[u8], usize) -> Result<R, Failure>,
     ) -> Result<R, E> {
         let reply = match self.send(head, body?).await {
             Ok(Returned::Reply(reply)) => decode(&head, &reply, self.0.servers.message_bytes_max),

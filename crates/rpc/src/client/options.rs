@@ -39,7 +39,7 @@ pub struct CallOptions {
 pub enum DeadlineInheritance {
     /// It does not apply to them.
     Off,
-    /// It limits the wait for their responses, so a stream that outlives the handler goes on. Of gRPC servers, only those of this crate
+    /// It limits the wait for their responses, so a stream that outlives the handler goes on. Only this crate's gRPC servers
     /// learn of the deadline, because any other would end a stream at it.
     #[default]
     UntilResponse,
@@ -118,15 +118,17 @@ impl CallOptions {
     }
 
     /// Returns these options with those that `later` sets. A time limit can only become shorter.
-    pub(super) fn and(self, later: Self) -> Self {
-        let merged = Self {
+    pub(super) fn and(mut self, mut later: Self) -> Self {
+        self.metadata.retain(|(key, _)| later.metadata.iter().all(|(replacing, _)| replacing != key));
+        later.metadata.splice(..0, self.metadata);
+        Self {
             timeout: earlier(later.timeout, self.timeout),
             deadline: earlier(later.deadline, self.deadline),
             token: later.token.or(self.token),
             key: later.key.or(self.key),
+            metadata: later.metadata,
             ..self
-        };
-        later.metadata.into_iter().fold(merged, |options, (key, value)| options.metadata(key, value))
+        }
     }
 
     /// Turns the timeout into a deadline, for a call that begins now.

@@ -21,6 +21,10 @@ use tokio::sync::oneshot;
 /// Size from which a write is large: it waits for its turn at a full output, and its lent bytes are not copied.
 const LARGE_WRITE_BYTES: usize = 16 * 1024;
 
+/// Size of the largest buffer that is lent. A part keeps its whole buffer alive until it is written, also after a reset of its stream,
+/// and the output has room for 16 parts. So a larger buffer is copied piece by piece.
+const LENT_BYTES_MAX: usize = 4 * 1024 * 1024;
+
 /// Index of a [`Cell`]. The session stores it for each stream; `None` once the stream's handle is gone.
 pub(super) type CellId = usize;
 

@@ -1,6 +1,6 @@
 //! Operations of a stream's handle on the shared state: read, write, close.
 
-use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, over, unread, was_reset};
+use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, LENT_BYTES_MAX, over, unread, was_reset};
 use crate::driver::{OUTPUT_WRITERS_MAX, now};
 use crate::frame::HEADER_BYTES;
 use crate::session::StreamKey;
@@ -145,9 +145,8 @@ impl Inner {
     }
 
     pub(in crate::driver) fn lend(&mut self, id: CellId, bytes: &Bytes) {
-        // A part keeps its whole buffer alive, also after a reset of its stream. So a larger buffer is copied piece by piece.
         if self.is_vectored
-            && bytes.len() <= OUTPUT_WRITERS_MAX
+            && bytes.len() <= LENT_BYTES_MAX
             && let Some(cell) = self.cells.get_mut(id)
         {
             cell.lent = Some(Box::new(bytes.clone()));
