@@ -128,6 +128,18 @@ async fn servers_that_hang_hold_up_neither_a_registration_nor_the_stop() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_later_sync_waits_for_a_write_that_is_in_flight() {
+    let (fake, agent) = Fake::start(Behaviour::Succeed).await;
+    sleep(Duration::from_secs(10)).await;
+    fake.calls.lock().clear();
+    *fake.behaviour.lock() = Behaviour::Hang;
+    agent.register_service(&parse(&json!({"Name": "web", "Port": 1})), false).await.unwrap();
+    *fake.behaviour.lock() = Behaviour::Succeed;
+    agent.register_service(&parse(&json!({"Name": "web", "Port": 2})), false).await.unwrap();
+    assert_eq!(fake.count_after(600.0, "Catalog.Register").await, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_service_whose_ttl_has_expired_for_long_is_deregistered() {
     let (fake, agent) = Fake::start(Behaviour::Succeed).await;
     for name in ["silent", "alive"] {

@@ -80,6 +80,7 @@ async fn the_channel_passes_the_suite_against_grpc_gos_server_in_clear_and_with_
         let eager = proconsul_rpc::GrpcClientSettings::default().keepalive(SECOND / 4, HOUR);
         let channel = builder.servers([address]).grpc_settings(eager).build().await.unwrap().channel();
         pass_the_suite(channel.clone()).await;
+        interop::drop_calls_beside_a_stream(channel.clone()).await.unwrap();
         // The server would close the connection at the fourth ping of this pause.
         interop::wait_for_a_message(channel, 2 * SECOND).await.unwrap();
         assert!(server.wait().unwrap().success());

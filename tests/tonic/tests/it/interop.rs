@@ -134,6 +134,33 @@ pub(crate) async fn wait_for_a_message(channel: Channel, pause: Duration) -> Res
     )
 }
 
+/// Drops calls at each of their first polls, beside a stream that has to go on.
+pub(crate) async fn drop_calls_beside_a_stream(channel: Channel) -> Result<(), Status> {
+    let mut test = TestServiceClient::new(channel);
+    let (send, sent) = mpsc::channel(1);
+    let ping = || Several { wanted: vec![Wanted { size: 1, pause_micros: 0 }], ..Several::default() };
+    drop(send.send(ping()).await);
+    let mut replies = test.full_duplex_call(ReceiverStream::new(sent)).await?.into_inner();
+    for round in 0..40 {
+        let calls = (0..50).map(|number| {
+            let mut test = test.clone();
+            async move {
+                let request = Single { size: 1, blob: blob((round * 50 + number) * 97 % 30_000), ending: None };
+                let yields = stream::iter(0..number % 6).for_each(|_| tokio::task::yield_now());
+                tokio::select! {
+                    biased;
+                    reply = test.unary_call(request) => reply.map(drop),
+                    () = yields => Ok(()),
+                }
+            }
+        });
+        futures_util::future::try_join_all(calls).await?;
+        same(replies.message().await?.map(size), Some(1))?;
+        drop(send.send(ping()).await);
+    }
+    Ok(())
+}
+
 fn same<T: PartialEq + std::fmt::Debug>(got: T, right: T) -> Result<(), Status> {
     if got == right { Ok(()) } else { Err(Status::data_loss(format!("got {got:?}, not {right:?}"))) }
 }
