@@ -79,7 +79,8 @@ pub fn all(options: &Options) -> Result<Results> {
     }
     if options.idle > 0 {
         eprintln!("{} idle connections", options.idle);
-        let without_own_client = [System::RawTcp, System::Pajamax, System::ProconsulGrpcServer];
+        let without_own_client =
+            [System::RawTcp, System::Pajamax, System::ProconsulGrpcServer, System::ProconsulBridge];
         for &system in
             options.systems.iter().filter(|system| !without_own_client.contains(system) && !system.has_defaults())
         {

@@ -28,6 +28,12 @@ pub fn print(results: &Results) {
     table("the shop on net/rpc: CPU for each call, µs", netrpc, is_shop, both);
     table("the shop on gRPC: calls a second", grpc, computes, rate);
     table("the shop on net/rpc: calls a second", netrpc, computes, rate);
+    table(
+        "the shop through the bridge: CPU of the client, µs",
+        &[ProconsulBridge, ProconsulGrpc, Tonic],
+        is_shop,
+        |figures| figures.client,
+    );
     table("net/rpc: CPU for each call, µs", &[ProconsulRpc, Tarpc, VoloThrift, Tonic, GoNetrpc, RawTcp], is_echo, both);
     table("gRPC: CPU for each call, µs", &[ProconsulGrpc, Tonic, GrpcGo], is_echo, both);
     table("server's CPU under tonic's client, µs", &[ProconsulGrpcServer, Pajamax, Tonic], is_echo, |figures| {

@@ -27,6 +27,8 @@ pub enum System {
     GoNetrpc,
     RawTcp,
     ProconsulGrpc,
+    /// Through `Channel::into_tonic`.
+    ProconsulBridge,
     Tonic,
     /// With its default settings.
     TonicDefault,
@@ -55,8 +57,8 @@ impl System {
     pub fn runs(self, Case { message, shape, has_tls }: Case) -> bool {
         match (self, message) {
             (Self::ProconsulRpc | Self::ProconsulGrpc | Self::Tonic, _) => true,
-            (Self::Tarpc | Self::TarpcDefault | Self::TonicDefault, Message::Shop(_)) => true,
-            (Self::TarpcDefault | Self::TonicDefault, _) | (_, Message::Shop(_)) => false,
+            (Self::Tarpc | Self::TarpcDefault | Self::TonicDefault | Self::ProconsulBridge, Message::Shop(_)) => true,
+            (Self::TarpcDefault | Self::TonicDefault | Self::ProconsulBridge, _) | (_, Message::Shop(_)) => false,
             (_, Message::Stream) => false,
             (Self::Tarpc, _) | (Self::RawTcp, Message::Bytes(_)) => true,
             (Self::VoloThrift, _) | (Self::GoNetrpc | Self::GrpcGo, Message::Bytes(_)) => !has_tls,
@@ -71,7 +73,9 @@ impl System {
     pub fn serve(self, runtime: &Runtime, in_flight: usize) -> Result<SocketAddr> {
         match self {
             Self::ProconsulRpc => runtime.block_on(builder::serve(builder::server())),
-            Self::ProconsulGrpc | Self::ProconsulGrpcServer => runtime.block_on(builder::serve(grpc::server())),
+            Self::ProconsulGrpc | Self::ProconsulGrpcServer | Self::ProconsulBridge => {
+                runtime.block_on(builder::serve(grpc::server()))
+            }
             Self::Tonic | Self::TonicDefault => with_tonic::serve(runtime),
             Self::Pajamax => with_pajamax::serve(),
             Self::Tarpc | Self::TarpcDefault => with_tarpc::serve(runtime),
@@ -85,6 +89,7 @@ impl System {
         match self {
             Self::ProconsulRpc => follow_commands::<builder::Client>(load, 1),
             Self::ProconsulGrpc => follow_commands::<with_tonic::Client<grpc::Proconsul>>(load, 1),
+            Self::ProconsulBridge => follow_commands::<with_tonic::Client<grpc::Bridged>>(load, 1),
             Self::Tonic | Self::TonicDefault | Self::Pajamax | Self::ProconsulGrpcServer => with_tonic::load(load),
             Self::Tarpc | Self::TarpcDefault => with_tarpc::load(load),
             Self::VoloThrift => with_volo::load(load),

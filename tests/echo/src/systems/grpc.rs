@@ -23,3 +23,14 @@ impl Transport for Proconsul {
         Ok(super::builder::connect(address, None).await?.channel())
     }
 }
+
+#[derive(Clone)]
+pub struct Bridged;
+
+impl Transport for Bridged {
+    type Channel = tonic::transport::Channel;
+
+    async fn connect(address: SocketAddr) -> Result<Self::Channel> {
+        Ok(Proconsul::connect(address).await?.into_tonic())
+    }
+}
