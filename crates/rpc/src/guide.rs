@@ -18,6 +18,10 @@ pub mod streams {}
 #[doc = include_str!("../guide/versions.md")]
 pub mod versions {}
 
+#[doc = include_str!("../guide/links.md")]
+#[doc = include_str!("../guide/reference.md")]
+pub mod reference {}
+
 // Its code is a part of the example `from_tonic`, whose test compares the two.
 #[cfg(not(doctest))]
 #[doc = include_str!("../guide/links.md")]

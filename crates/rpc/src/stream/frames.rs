@@ -1,4 +1,4 @@
-//! The items of a stream on the wire. `docs/develop/streams.md` has the table.
+//! The items of a stream on the wire. `docs/develop/reference.md` has the table.
 //!
 //! A frame is one byte for its kind, four bytes for the length of its payload (big-endian), and the payload. Only a frame ends a stream:
 //! the end of the bytes is a cut.
