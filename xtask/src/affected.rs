@@ -75,7 +75,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     doctests
 }
 
-/// Builds all tests, and meanwhile runs those of the reached packages. Returns the executables that have failed.
+/// Builds all tests, and meanwhile runs the reached packages' tests. Returns the executables that have failed.
 fn run_executables(members: &[Package], reached: &BTreeSet<String>, filter: Option<&str>) -> Result<Vec<String>> {
     let began = Instant::now();
     // The compiler yields to the tests, some of which have deadlines.

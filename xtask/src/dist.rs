@@ -156,7 +156,7 @@ fn write(path: &Path, content: &[u8], mode: u32) -> Result<()> {
     Ok(fs::set_permissions(path, fs::Permissions::from_mode(mode))?)
 }
 
-/// Runs shellcheck on the scripts of the packages, and on those of CI.
+/// Runs shellcheck on the scripts of the packages and of CI.
 pub(crate) fn lint_scripts() -> Result<()> {
     let mut shellcheck = Command::new("shellcheck");
     shellcheck.args([".ci/run", ".ci/install", "dist/docker-entrypoint.sh"]).current_dir(workspace_root());

@@ -21,7 +21,7 @@ pub fn changes_nothing(row: &MethodRow) -> bool {
     row.changes_nothing()
 }
 
-/// Returns true if this request changes nothing, so that it may be sent twice. The row of the keyring's method is that of a read, although
+/// Returns true if this request changes nothing, so that it may be sent twice. The keyring's method is listed as a read, although
 /// only its listing is one.
 #[doc(hidden)]
 pub fn is_repeatable(row: &MethodRow, body: &[u8]) -> bool {

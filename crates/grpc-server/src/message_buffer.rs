@@ -23,7 +23,7 @@ use crate::{
     unfinished::{UnfinishedMessage, UnfinishedMessages},
 };
 
-/// Longest message, in bytes, that is passed on in pieces as they come. A longer one is buffered until it is complete.
+/// Longest message, in bytes, that the decoder gets in pieces as they come. A longer one is buffered until it is complete.
 pub const PASSED_ON_BYTES_MAX: usize = 16 * 1024;
 
 /// Buffers the bytes of one request, in front of a decoder of messages of at most `max` bytes.
@@ -37,13 +37,13 @@ struct MessageBuffer {
     len: usize,
     /// Bytes that the decoder may have already.
     released: usize,
-    /// Bytes still to come of a message that is passed on in pieces.
+    /// Bytes still to come of a message that the decoder gets in pieces.
     unbuffered: usize,
     /// Length of that message with its prefix.
     unbuffered_whole: usize,
     /// Number of messages that have been released completely.
     completed: usize,
-    /// The request is base64, so it has no prefixes to read. It is passed on in pieces, as one message of the largest size.
+    /// The request is base64, so it has no prefixes to read. The decoder gets it in pieces, as one message of the largest size.
     is_text: bool,
     /// The decoder has taken bytes.
     has_begun: bool,

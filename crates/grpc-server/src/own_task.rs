@@ -1,6 +1,6 @@
 //! Runs the user's part of a call in a task: the layers, the decoder, the handler and the response's body.
 //!
-//! The connection polls a stand-in future and a stand-in body, as it polls those of a call that has no task. So deadlines, stops and
+//! The connection polls a stand-in future and a stand-in body, as it polls the real ones for a call without a task. So deadlines, stops and
 //! flow control have one implementation, and none of them waits for the user's code.
 //!
 //! ```text

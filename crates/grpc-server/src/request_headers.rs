@@ -63,7 +63,7 @@ fn content_type(headers: &HeaderMap) -> &[u8] {
     headers.get(header::CONTENT_TYPE).map_or(&[], |value| value.as_bytes())
 }
 
-/// Returns true if the content type is that of gRPC-Web, binary or as text.
+/// Returns true if the content type is gRPC-Web, binary or as text.
 pub fn is_grpc_web(headers: &HeaderMap) -> bool {
     content_type(headers).starts_with(b"application/grpc-web")
 }

@@ -11,7 +11,7 @@ pub(crate) struct Rules {
     pub(crate) serves_grpc_web: bool,
     /// Costly calls move to the process's pool. An application's handler may block, and would hold up the calls of others there.
     pub(crate) uses_pool: bool,
-    /// All streams end when a graceful stop begins. Otherwise only those of health and reflection do.
+    /// All streams end when a graceful stop begins. Otherwise only health and reflection streams do.
     pub(crate) stop_ends_streams: bool,
     /// A stream makes its messages within the trace of its call.
     pub(crate) traces_streams: bool,

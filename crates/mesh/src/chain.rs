@@ -32,7 +32,7 @@ pub(crate) struct Target {
 pub(crate) struct Split {
     /// The share of the calls, in percent.
     pub(crate) weight: f64,
-    /// The target of the branch's resolver, followed by those of its failover.
+    /// The target of the branch's resolver, followed by its failover targets.
     pub(crate) targets: Vec<Target>,
 }
 

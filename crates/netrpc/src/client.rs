@@ -66,7 +66,7 @@ pub struct Responded {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub enum RequestBody<'a> {
-    /// One encoded value, whose form is that of the [`Extras`].
+    /// One encoded value, whose form is in the [`Extras`].
     Plain(&'a [u8]),
     /// The same in two parts.
     Payload(&'a Payload),

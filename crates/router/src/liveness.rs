@@ -21,7 +21,7 @@ use futures_util::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified};
 
-use self::silence::{Backlog, Look, Silence};
+use self::silence::{Backlog, NextCheck, Silence};
 pub use self::silence::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE, SILENCE_TIMEOUT};
 pub(crate) use self::silence::{Standing, Timing};
 
@@ -38,7 +38,7 @@ pub(crate) struct Liveness {
     state: Mutex<State>,
     /// The standing is not [`Standing::Responsive`]. Calls read this without the lock.
     is_suspected: AtomicBool,
-    /// A call has begun that asks for an earlier look at the server's silence.
+    /// A call has begun that asks for an earlier check of the server's silence.
     begun: Notify,
     changed: Notify,
 }
@@ -48,9 +48,9 @@ struct State {
     standing: Standing,
     needs_successor: bool,
     in_flight: usize,
-    /// The next look at the server's silence is too late for a call that begins now.
+    /// The next check of the server's silence is too late for a call that begins now.
     is_late: bool,
-    /// Number of times that a call has asked for an earlier look.
+    /// Number of times that a call has asked for an earlier check.
     round: u64,
     /// Calls that began in this round and have had no response.
     unanswered: usize,
@@ -146,11 +146,11 @@ impl Liveness {
         let mut pong = pin!(Fuse::terminated());
         loop {
             let seen = last_input();
-            let (next, is_ping_due) = match self.look(&mut silence, seen) {
-                Look::Rest => (None, false),
-                Look::At(next) => (Some(next), false),
-                Look::Ping(next) => (Some(next), true),
-                Look::Close => return,
+            let (next, is_ping_due) = match self.check(&mut silence, seen) {
+                NextCheck::Rest => (None, false),
+                NextCheck::At(next) => (Some(next), false),
+                NextCheck::Ping(next) => (Some(next), true),
+                NextCheck::Close => return,
             };
             if (is_ping_due || silence.round_trip.needs_sample(next.is_some(), now())) && pong.is_terminated() {
                 pong.set(self.time_ping(ping()).fuse());
@@ -188,7 +188,7 @@ impl Liveness {
         })
     }
 
-    fn look(&self, silence: &mut Silence, last_input: Instant) -> Look {
+    fn check(&self, silence: &mut Silence, last_input: Instant) -> NextCheck {
         let now = now();
         let mut state = self.state.lock();
         if state.unanswered == 0 {
@@ -196,15 +196,15 @@ impl Liveness {
         }
         let is_owed = state.in_flight > 0 || state.abandoned.is_some_and(|abandoned| last_input < abandoned);
         state.backlog.uploaded.take_if(|_| !is_owed);
-        let look = silence.look(now, last_input, is_owed, state.backlog);
+        let next = silence.check(now, last_input, is_owed, state.backlog);
         state.needs_successor = silence.needs_successor;
-        state.is_late = silence.is_late(look, now);
+        state.is_late = silence.is_late(next, now);
         if std::mem::replace(&mut state.standing, silence.standing) != silence.standing {
             self.is_suspected.store(silence.standing != Standing::Responsive, SeqCst);
             drop(state);
             self.changed.notify_waiters();
         }
-        look
+        next
     }
 }
 

@@ -42,7 +42,7 @@ pub struct Policy {
     pub(crate) leaves_after_timeout: bool,
     /// Number of servers that a refused call asks before it pauses or fails.
     pub(crate) refusals_before_pause: u32,
-    /// Requests are those of Consul's methods: they say whether a read is stale, and a gRPC method's name says whether it only reads.
+    /// Calls go to Consul's methods: a request says whether a read is stale, and a gRPC method's name says whether it only reads.
     pub(crate) knows_methods: bool,
     /// Consul's error texts are advice.
     pub(crate) reads_error_texts: bool,

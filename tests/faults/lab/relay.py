@@ -59,7 +59,7 @@ class RequestCounter:
 
 
 class Link:
-    """A connection through a relay. Times are those of `time.monotonic`."""
+    """A connection through a relay. Times come from `time.monotonic`."""
 
     def __init__(self, near: socket.socket, source: str, target: str) -> None:
         self.source, self.target = source, target

@@ -42,7 +42,7 @@ class Journal:
         self.seconds = seconds
         self.calls: list[Call] = []
         self.checks: dict[str, str] = {}
-        """Outcomes that are not those of one request, in the form of `Call.error`."""
+        """Outcomes that belong to no single request, in the form of `Call.error`."""
         self.anomalies: dict[str, str] = {}
 
     def now(self) -> float:

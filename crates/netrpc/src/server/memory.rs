@@ -149,7 +149,7 @@ impl<K: Copy + Eq + Hash> MemoryGate<K> {
         self.next_check
     }
 
-    /// Returns those of the requests that may send, and have not made progress for too long while memory is tight.
+    /// Returns the requests that may send, but have made no progress for too long while memory is tight.
     pub(super) fn stalled(&mut self, sending: impl Iterator<Item = (K, Unfinished)>, now: Instant) -> Vec<K> {
         let earlier = std::mem::take(&mut self.progress);
         if !self.account.is_tight() {

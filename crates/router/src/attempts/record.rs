@@ -58,7 +58,7 @@ impl Attempt<'_> {
         let rules = &self.call.driver.rules;
         let outcome = rules.policy.outcome_of(cause, latency);
         match (&*self.stage.lock(), cause) {
-            // The failure is that of another attempt's dial.
+            // It is another attempt's dial that has failed.
             (Stage::Paused, _) => Outcome::Abandoned,
             // The caller's deadline is no failure of the server. The liveness of the connection shows whether that server is dead.
             (Stage::Sent(Some(liveness)), Cause::TimedOut(_)) if outcome == Outcome::Failed => {

@@ -3,7 +3,7 @@
 /// Calls for each server of a list after which a server with too many errors gets another chance.
 pub(super) const TRIAL_AFTER_ROUNDS: u64 = 16;
 
-/// Amount by which a server's share of errors has to exceed that of the best server.
+/// Amount by which a server's share of errors has to exceed the best server's share.
 const SHARE_GAP_MAX: f64 = 0.5;
 
 /// A reply, as far as it tells whether its server works.

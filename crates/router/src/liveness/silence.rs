@@ -83,7 +83,7 @@ pub(super) struct Silence {
     pinged: Option<Instant>,
     /// Time until which that ping may be stuck behind uploads. What is written after a ping cannot delay it.
     stuck_until: Option<Instant>,
-    /// Time of the next look at that ping.
+    /// Time of the next check of that ping.
     due: Option<Instant>,
 }
 
@@ -96,14 +96,14 @@ pub(super) struct Backlog {
     pub(super) drained: Option<Instant>,
 }
 
-/// Next step.
+/// What follows a check of a server's silence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Look {
-    /// Look again when a call begins, or when a silent server sends something.
+pub(super) enum NextCheck {
+    /// Check again when a call begins, or when a silent server sends something.
     Rest,
-    /// Look again at this time.
+    /// Check again at this time.
     At(Instant),
-    /// Ping the server, and look again at this time.
+    /// Ping the server, and check again at this time.
     Ping(Instant),
     /// The keepalive has timed out.
     Close,
@@ -125,7 +125,7 @@ impl Silence {
         }
     }
 
-    /// Begins anew: a call has begun, for which the next look would be too late.
+    /// Begins anew: a call has begun, for which the next check would be too late.
     pub(super) fn call_began(&mut self, now: Instant) {
         if self.pinged.is_none() {
             self.allowed_before = self.allowed;
@@ -141,7 +141,7 @@ impl Silence {
     }
 
     /// Decides at `now`. Any input counts as the response to a ping.
-    pub(super) fn look(&mut self, now: Instant, last_input: Instant, is_owed: bool, backlog: Backlog) -> Look {
+    pub(super) fn check(&mut self, now: Instant, last_input: Instant, is_owed: bool, backlog: Backlog) -> NextCheck {
         if let Some(pinged) = self.pinged {
             if last_input < pinged {
                 return self.judge(pinged, now, backlog);
@@ -154,19 +154,19 @@ impl Silence {
                 if self.allowed < doubles_up_to { doubled(self.allowed, interval_max) } else { interval_max };
         }
         if !is_owed {
-            return Look::Rest;
+            return NextCheck::Rest;
         }
         self.since = self.since.max(last_input);
         let due = self.since + self.allowed;
-        if now < due { Look::At(due) } else { self.ping(now, backlog) }
+        if now < due { NextCheck::At(due) } else { self.ping(now, backlog) }
     }
 
-    /// Returns whether a call that begins now has to ask for an earlier look.
-    pub(super) fn is_late(&self, look: Look, now: Instant) -> bool {
-        self.pinged.is_none() && !matches!(look, Look::At(next) if next <= now + self.timing.first_ping)
+    /// Returns whether a call that begins now has to ask for an earlier check.
+    pub(super) fn is_late(&self, next: NextCheck, now: Instant) -> bool {
+        self.pinged.is_none() && !matches!(next, NextCheck::At(due) if due <= now + self.timing.first_ping)
     }
 
-    fn judge(&mut self, pinged: Instant, now: Instant, backlog: Backlog) -> Look {
+    fn judge(&mut self, pinged: Instant, now: Instant, backlog: Backlog) -> NextCheck {
         // This process was suspended, and may have read nothing for that reason.
         if self.due.is_some_and(|due| due + PING_TIMEOUT <= now) {
             return self.ping(now, backlog);
@@ -180,7 +180,7 @@ impl Silence {
         let closed_at = self.timing.keepalive_timeout.map(|timeout| last_read + self.round_trip.timeout() + timeout);
         self.needs_successor |= successor_at <= now;
         if closed_at.is_some_and(|closed_at| closed_at <= now) {
-            return Look::Close;
+            return NextCheck::Close;
         }
         self.standing = match self.standing {
             Standing::Responsive | Standing::Suspected(_) if silent_at <= now => Standing::Silent(now - self.since),
@@ -189,17 +189,17 @@ impl Silence {
         };
         self.due =
             [suspected_at, successor_at, silent_at].into_iter().chain(closed_at).filter(|time| now < *time).min();
-        self.due.map_or(Look::Rest, Look::At)
+        self.due.map_or(NextCheck::Rest, NextCheck::At)
     }
 
     fn ping_timeout(&self) -> Duration {
         self.timing.ping_timeout.max(self.round_trip.timeout())
     }
 
-    fn ping(&mut self, now: Instant, backlog: Backlog) -> Look {
+    fn ping(&mut self, now: Instant, backlog: Backlog) -> NextCheck {
         self.pinged = Some(now);
         self.stuck_until = backlog.uploaded.filter(|_| self.timing.allows_for_uploads);
-        Look::Ping(*self.due.insert(now + self.ping_timeout()))
+        NextCheck::Ping(*self.due.insert(now + self.ping_timeout()))
     }
 }
 
@@ -210,8 +210,8 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
     const NONE: Backlog = Backlog { uploaded: None, drained: None };
 
-    /// Returns the milliseconds of all looks at a server that sends nothing, after these samples of its round trip: the ping, the
-    /// suspicion, the silence, and the keepalive's timeout. At each look, the uploads need `upload` from then on.
+    /// Returns the milliseconds of all checks of a server that sends nothing, after these samples of its round trip: the ping, the
+    /// suspicion, the silence, and the keepalive's timeout. At each check, the uploads need `upload` from then on.
     fn stages(samples: &[u32], upload: Option<Duration>) -> Vec<u128> {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing { keepalive_timeout: Some(MS * 30_000), ..Timing::DEFAULT }, begin);
@@ -219,7 +219,7 @@ mod tests {
         let mut now = begin;
         let mut times = Vec::new();
         let backlog = |now| Backlog { uploaded: upload.map(|time| now + time), drained: None };
-        while let Look::At(next) | Look::Ping(next) = silence.look(now, begin, true, backlog(now)) {
+        while let NextCheck::At(next) | NextCheck::Ping(next) = silence.check(now, begin, true, backlog(now)) {
             assert_eq!(silence.standing == Standing::Responsive, times.len() < 2);
             now = next;
             times.push((now - begin).as_millis());
@@ -241,7 +241,7 @@ mod tests {
         let mut silence = Silence::new(Timing { keepalive_timeout: Some(MS * 30_000), ..Timing::DEFAULT }, begin);
         let backlog = |now: Instant| Backlog { uploaded: None, drained: Some(now.min(begin + MS * 100_000)) };
         let mut now = begin;
-        while let Look::At(next) | Look::Ping(next) = silence.look(now, begin, true, backlog(now)) {
+        while let NextCheck::At(next) | NextCheck::Ping(next) = silence.check(now, begin, true, backlog(now)) {
             now = next;
         }
         assert_eq!(now - begin, MS * 130_000);
@@ -254,11 +254,11 @@ mod tests {
         let mut last_input = begin;
         for expected in [250, 750, 1750, 3750, 7750, 15_750, 23_750] {
             let due = begin + MS * expected;
-            assert_eq!(silence.look(last_input, last_input, true, NONE), Look::At(due));
-            assert_eq!(silence.look(due, last_input, true, NONE), Look::Ping(due + PING_TIMEOUT));
+            assert_eq!(silence.check(last_input, last_input, true, NONE), NextCheck::At(due));
+            assert_eq!(silence.check(due, last_input, true, NONE), NextCheck::Ping(due + PING_TIMEOUT));
             last_input = due;
         }
-        assert_eq!(silence.look(last_input, last_input, false, NONE), Look::Rest, "it owes nothing");
+        assert_eq!(silence.check(last_input, last_input, false, NONE), NextCheck::Rest, "it owes nothing");
     }
 
     #[test]
@@ -266,23 +266,26 @@ mod tests {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing::DEFAULT, begin);
         silence.allowed = PING_INTERVAL_MAX;
-        let look = silence.look(begin, begin, true, NONE);
-        assert!(silence.is_late(look, begin));
+        let next = silence.check(begin, begin, true, NONE);
+        assert!(silence.is_late(next, begin));
         silence.call_began(begin);
-        assert_eq!(silence.look(begin, begin, true, NONE), Look::At(begin + SILENCE));
+        assert_eq!(silence.check(begin, begin, true, NONE), NextCheck::At(begin + SILENCE));
         silence.new_calls_answered();
-        assert_eq!(silence.look(begin + SILENCE, begin + MS, true, NONE), Look::At(begin + MS + PING_INTERVAL_MAX));
+        assert_eq!(
+            silence.check(begin + SILENCE, begin + MS, true, NONE),
+            NextCheck::At(begin + MS + PING_INTERVAL_MAX)
+        );
     }
 
     #[test]
-    fn a_look_that_comes_much_too_late_suspects_nobody() {
+    fn a_check_that_comes_much_too_late_suspects_nobody() {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing::DEFAULT, begin);
-        silence.look(begin + SILENCE, begin, true, NONE);
+        silence.check(begin + SILENCE, begin, true, NONE);
         let late = begin + MS * 60_000;
-        assert_eq!(silence.look(late, begin, true, NONE), Look::Ping(late + PING_TIMEOUT));
+        assert_eq!(silence.check(late, begin, true, NONE), NextCheck::Ping(late + PING_TIMEOUT));
         assert_eq!(silence.standing, Standing::Responsive);
-        silence.look(late + PING_TIMEOUT, begin, true, NONE);
+        silence.check(late + PING_TIMEOUT, begin, true, NONE);
         assert!(matches!(silence.standing, Standing::Suspected(_)));
     }
 }

@@ -103,7 +103,7 @@ impl Policy {
         }
     }
 
-    /// Returns the pauses of a call that servers refuse. Like those of Consul's agent, they begin at a sixteenth of the hold time.
+    /// Returns the pauses of a call that servers refuse. As in Consul's agent, they begin at a sixteenth of the hold time.
     pub(crate) fn refusal_pauses(&self, hold: Duration) -> Option<Backoff> {
         (self.reads_error_texts && !self.follows_leader).then_some(Backoff { first: hold / 16, most: hold })
     }

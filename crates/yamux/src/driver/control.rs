@@ -42,7 +42,7 @@ impl Control {
         Ok(Stream::new(self.shared.clone(), id))
     }
 
-    /// Opens a stream together with its first write, which is that of [`Stream::poll_begin`]. `parts` must not be empty, and `lent` is for
+    /// Opens a stream together with its first write, which works like [`Stream::poll_begin`]. `parts` must not be empty, and `lent` is for
     /// [`Stream::lend`]. Returns the stream and the number of written bytes.
     ///
     /// # Errors

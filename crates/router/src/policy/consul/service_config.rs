@@ -31,13 +31,13 @@ const REPEATABLE: [&str; 13] = [
     "/subscribe.StateChangeSubscription/Subscribe",
 ];
 
-/// Returns true for those of Consul's methods that change nothing.
+/// Returns true if a method of Consul changes nothing.
 pub(crate) fn only_reads(path: &str) -> bool {
     let resource_method = path.strip_prefix("/hashicorp.consul.resource.ResourceService/");
     REPEATABLE.contains(&path) || matches!(resource_method, Some("Read" | "List" | "ListByOwner" | "WatchList"))
 }
 
-/// Returns true for those of Consul's reads whose response is a stream of changes.
+/// Returns true if the response of one of Consul's reads is a stream of changes.
 pub(crate) fn is_subscription(path: &str) -> bool {
     only_reads(path) && (path.contains("/Watch") || path.ends_with("/Subscribe"))
 }

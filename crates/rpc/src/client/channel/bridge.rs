@@ -1,4 +1,4 @@
-//! A channel of tonic's own type, whose calls are those of a [`Channel`]. The feature `tonic-channel`.
+//! A channel of tonic's own type, which makes its calls on a [`Channel`]. The feature `tonic-channel`.
 //!
 //! tonic's channel can only be given a connector, and so always speaks HTTP/2. Its connection here is a pipe in memory:
 //!
@@ -49,7 +49,7 @@ impl Channel {
     /// ```
     pub fn into_tonic(self) -> tonic::transport::Channel {
         let runtime = self.client.0.servers.runtime.clone();
-        // tonic spawns its tasks on the current runtime, and they spawn those of the bridge.
+        // tonic spawns its tasks on the current runtime, and they spawn the bridge's tasks.
         let _entered = runtime.enter();
         let connect = tower::service_fn(move |_: Uri| {
             let (near, far) = duplex(PIPE_BYTES);
@@ -87,7 +87,7 @@ async fn forward(
     mut respond: SendResponse<Bytes>,
 ) -> Result<(), h2::Error> {
     let mut request = request.map(|stream| Body::new(RequestBody(stream)));
-    // The authority and the agent are those of tonic's channel. Servers mark their refusals only for this crate's agent.
+    // tonic's channel has set the authority and the user agent. Servers mark their refusals only for this crate's agent.
     *request.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
     request.headers_mut().remove(header::USER_AGENT);
     let response = tokio::select! {
