@@ -219,7 +219,7 @@ impl Attempts {
         let has_other = if policy.is_refusal(cause) {
             left <= Remaining::Healthy && self.refusals < policy.refusals_before_pause
         } else {
-            left <= Remaining::Untried && (fact != Fact::Answered || !self.hold_left(rules, now).is_zero())
+            left <= Remaining::Untried && (fact != Fact::Answered || !self.hold_left(rules, cause, now).is_zero())
         };
         match remedy {
             Remedy::PauseOf(pause) => Some(pause),
@@ -240,7 +240,7 @@ impl Attempts {
     ) -> Option<Duration> {
         let CallRules { policy, hold, persistence, .. } = *rules;
         let is_refusal = policy.is_refusal(cause);
-        let hold_left = self.hold_left(rules, now);
+        let hold_left = self.hold_left(rules, cause, now);
         let backoff = policy.refusal_pauses(hold).filter(|_| is_refusal).unwrap_or(rules.backoff);
         let pause = backoff.pause(self.pauses.saturating_add(1), random).min(hold_left);
         let is_held = policy.remedy(cause, self.made, random) != Remedy::OtherServerOrReport;
@@ -257,8 +257,11 @@ impl Attempts {
         Some(pause)
     }
 
-    fn hold_left(&self, rules: &CallRules<'_>, now: Instant) -> Duration {
-        rules.hold.saturating_sub(now.saturating_duration_since(self.held_since.unwrap_or(now)))
+    fn hold_left(&self, rules: &CallRules<'_>, cause: &Cause, now: Instant) -> Duration {
+        rules
+            .policy
+            .hold_after(cause, rules)
+            .saturating_sub(now.saturating_duration_since(self.held_since.unwrap_or(now)))
     }
 }
 
@@ -343,6 +346,32 @@ mod tests {
             now += pause;
         }
         assert_eq!((now - began, attempts.pauses), (HOLD, 8));
+    }
+
+    #[test]
+    fn an_agent_holds_a_call_for_as_long_as_consuls_agent_retries_it() {
+        let cause = DialCause::Io(io::ErrorKind::UnexpectedEof.into());
+        let closed = Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }));
+        let (longer, wait) = (HOLD * 3 / 2, SEC * 300);
+        for (cause, expected) in [
+            (refused(), [Duration::ZERO; 2]),
+            (closed, [longer, wait]),
+            (Cause::ClosedByPeer, [longer, wait]),
+            (Cause::Answered(WireText::other("rpc error making call: EOF")), [longer, wait]),
+            (Cause::Answered(WireText::RATE_LIMITED), [longer, wait]),
+            (Cause::Answered(WireText::NO_LEADER), [HOLD, wait]),
+        ] {
+            let held = [false, true].map(|waits| {
+                let rules = CallRules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
+                let began = Instant::now();
+                let (mut attempts, mut now) = (Attempts::new(began), began);
+                while let Some(pause) = attempts.next(&rules, &cause, Remaining::Tried, now, 0) {
+                    now += pause;
+                }
+                now - began
+            });
+            assert_eq!(held, expected, "{cause}");
+        }
     }
 
     #[test]

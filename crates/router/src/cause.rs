@@ -181,6 +181,20 @@ impl Cause {
         }
     }
 
+    /// Returns true if the peer has closed the connection, as a proxy without a server does after it has accepted one.
+    pub(crate) fn is_closed(&self) -> bool {
+        use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+        let is_close = |error: &io::Error| {
+            matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
+        };
+        match self {
+            Self::ClosedByPeer | Self::Lost(_) | Self::Open(OpenError::Over) => true,
+            Self::Connection(error) => matches!(&**error, ConnectionError::Io(error) if is_close(error)),
+            Self::Dial(error) => matches!(&error.cause, DialCause::Io(error) if is_close(error)),
+            _ => false,
+        }
+    }
+
     /// Returns true if the server that was called has no leader itself.
     pub(crate) fn is_own_lack_of_leader(&self) -> bool {
         matches!(self, Self::Answered(text) if *text == WireText::NO_LEADER)
@@ -210,7 +224,7 @@ impl Cause {
     }
 }
 
-fn is_lost_elsewhere(text: &WireText) -> bool {
+pub(crate) fn is_lost_elsewhere(text: &WireText) -> bool {
     LOST_ELSEWHERE.iter().any(|end| text.as_str().ends_with(end))
 }
 

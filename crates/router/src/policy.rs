@@ -36,6 +36,10 @@ pub struct Policy {
     pub(crate) holds_empty_list: bool,
     /// The last pause is cut short, so that a server which returns late in the hold time still gets the call. Otherwise it is left out.
     pub(crate) fills_hold: bool,
+    /// A call that meets a rate limit or closed connections is held longer than the hold time.
+    pub(crate) extends_hold: bool,
+    /// So is a blocking query without a leader, and in all three cases for as long as it may wait.
+    pub(crate) holds_queries: bool,
     /// A call whose next pause would pass its deadline fails at once with its last error, while its own caller still waits.
     pub(crate) reports_last_error: bool,
     /// A server that lets a call time out loses the first place of its list.
@@ -85,6 +89,8 @@ impl Policy {
         holds_refused_dials: true,
         holds_empty_list: true,
         fills_hold: true,
+        extends_hold: false,
+        holds_queries: false,
         reports_last_error: false,
         leaves_after_timeout: false,
         refusals_before_pause: 3,
@@ -128,7 +134,8 @@ impl Policy {
             (_, Fact::Refused) => return Remedy::OtherServerOrReport,
             (_, Fact::Answered) if !self.retries_unavailable => Advice::Report,
             (_, fact) => match cause.advice(Operation::Read) {
-                Advice::AskAnother if fact == Fact::Answered || cause.is_refused() && !self.holds_refused_dials => {
+                Advice::AskAnother if fact == Fact::Answered => return Remedy::OtherServerOrReport,
+                Advice::AskAnother if cause.is_refused() && !cause.is_closed() && !self.holds_refused_dials => {
                     return Remedy::OtherServerOrReport;
                 }
                 advice => advice,

@@ -320,7 +320,7 @@ pub(crate) fn late(to: &Peer, limit: Duration) -> Cause {
 
 /// Error of a connection that failed before the server's first frame, and so before any call. `None`: the server stayed silent.
 pub(crate) fn no_greeting(server: String, protocol: &str, why: Option<&dyn fmt::Display>) -> Cause {
-    let kind = if why.is_some() { io::ErrorKind::Other } else { io::ErrorKind::TimedOut };
+    let kind = if why.is_some() { io::ErrorKind::ConnectionAborted } else { io::ErrorKind::TimedOut };
     let why = why.unwrap_or(&"the server has accepted the connection and stayed silent");
     let text = format!(
         "{why}, before its first frame of {protocol}; check that the server is up, has room for another connection, speaks this protocol \

@@ -83,6 +83,7 @@ fn text_of(server: &Peer, cause: &Cause) -> WireText {
     let failed = |text: &str| WireText::error_making_call(&WireText::other(text.to_owned()));
     match cause {
         Cause::Answered(text) => WireText::error_making_call(text),
+        Cause::Dial(_) if cause.is_closed() => WireText::error_getting_client("failed to get conn: EOF"),
         Cause::Dial(error) => {
             WireText::error_getting_client(&format!("failed to get conn: {}", dial_text(server, error)))
         }

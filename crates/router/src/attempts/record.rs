@@ -78,7 +78,10 @@ impl Attempt<'_> {
         let rules = &self.call.driver.rules;
         let Some(listed) = list.by_id(self.pick.id) else { return };
         match (cause, outcome) {
-            (_, Outcome::Failed) if cause.is_refused() => listed.health.refused(),
+            // A new connection that is closed costs a caller as little as a refused one, so the server does not count as silent.
+            (_, Outcome::Failed) if cause.is_refused() || cause.is_closed() && self.has_dialled.load(Relaxed) => {
+                listed.health.refused();
+            }
             (Cause::TimedOut(_), _) if !rules.waits => listed.health.took_at_least(now - self.pick.began, now),
             _ if rules.policy.reads_error_texts && cause.is_own_lack_of_leader() => {
                 list.reported_no_leader(self.pick.id, now)

@@ -181,9 +181,10 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
             _ => Remaining::Tried,
         };
         drop(directory);
-        // Peers repeat a read after the text of a lost connection, so they are told that the whole datacenter is down.
+        // Peers repeat a read after the text of a lost connection. If each attempt would wait, they are told that the datacenter is down.
         let is_harmless = driver.rules.is_repeatable || failure.cause.is_unsent();
-        if remaining == Remaining::Nothing && !failure.cause.is_refused() && is_harmless {
+        let is_prompt = failure.cause.is_refused() || failure.cause.is_closed();
+        if remaining == Remaining::Nothing && !is_prompt && is_harmless {
             *failure = Cause::NoRoute(NoRoute::NoServer).into();
         }
         if !driver.rules.policy.holds_empty_list && matches!(failure.cause, Cause::NoRoute(NoRoute::NoServer)) {

@@ -11,7 +11,7 @@ use proconsul_types::{Advice, Operation, WireText};
 
 #[cfg(feature = "grpc")]
 pub(crate) use self::service_config::ServiceConfig;
-use crate::{Backoff, Cause, Policy, transport::Fact};
+use crate::{Backoff, Cause, Policy, attempts::CallRules, cause::is_lost_elsewhere, transport::Fact};
 
 /// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
 const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
@@ -50,6 +50,8 @@ impl Policy {
     #[doc(hidden)]
     pub const CONSUL_AGENT: Self = Self {
         holds_refused_dials: false,
+        extends_hold: true,
+        holds_queries: true,
         fills_hold: true,
         retries_rejected_writes: true,
         holds_at_leaders_limit: false,
@@ -65,6 +67,7 @@ impl Policy {
     #[doc(hidden)]
     pub const CONSUL_LEADER: Self = Self {
         holds_empty_list: true,
+        extends_hold: true,
         fills_hold: true,
         retries_rejected_writes: true,
         follows_leader: true,
@@ -108,10 +111,28 @@ impl Policy {
         (self.reads_error_texts && !self.follows_leader).then_some(Backoff { first: hold / 16, most: hold })
     }
 
+    /// Returns the time for which a call with this failure is held.
+    ///
+    /// Consul checks the hold time before each pause, and its pauses double. So its last attempt comes after one to two times the hold
+    /// time, and rarely after more than one and a half. It adds the wait of a blocking query to the hold time.
+    pub(crate) fn hold_after(&self, cause: &Cause, rules: &CallRules<'_>) -> Duration {
+        let limits = [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER];
+        let is_limited = limits.iter().any(|limit| cause.original_text() == Some(limit.as_str()));
+        let is_lost = cause.is_closed() || matches!(cause, Cause::Answered(text) if is_lost_elsewhere(text));
+        match rules.timeout {
+            Some(timeout) if self.holds_queries && rules.waits && (is_limited || is_lost || cause.is_no_leader()) => {
+                timeout
+            }
+            _ if self.extends_hold && (is_limited || is_lost) => rules.hold.saturating_add(rules.hold / 2),
+            _ => rules.hold,
+        }
+    }
+
     /// Returns true if the attempt was a wait for a server or a leader, so that its duration counts towards the hold time. Consul's own
     /// callers wait on their old connection for as long as two dials to a paused server take, so the first of those does not count.
     pub(crate) fn was_held(&self, cause: &Cause) -> bool {
-        let is_paused = self.reads_error_texts && matches!(cause, Cause::Dial(_)) && !cause.is_refused();
+        let is_paused =
+            self.reads_error_texts && matches!(cause, Cause::Dial(_)) && (!cause.is_refused() || cause.is_closed());
         !self.follows_leader && !is_paused && (cause.fact() != Fact::Lost || matches!(cause, Cause::Frozen(_)))
     }
 
