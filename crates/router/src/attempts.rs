@@ -163,13 +163,13 @@ impl Attempts {
         }
         self.made -= u32::from(matches!(cause, Cause::NoRoute(_)));
         self.sent += u32::from(*was_sent && policy.fact(cause).may_have_run());
-        self.refusals += u32::from(policy.is_refusal(cause));
+        self.refusals += u32::from(policy.is_paced(cause));
         let server = server.as_ref().map(|(id, _)| *id);
         self.refusing
             .extend(server.filter(|id| (is_unread || policy.is_refusal(cause)) && !self.refusing.contains(id)));
         if self.in_flight > 0 {
-            // The server stays untried, so that it is asked at once if the other attempts fail. A handler is likely to repeat its error.
-            self.failed_seconds += if policy.is_result(cause) { 4 } else { 1 };
+            // The server stays untried, so that it is asked at once if the other attempts fail. An error or a refusal is likely to recur.
+            self.failed_seconds += if policy.is_result(cause) || policy.is_paced(cause) { 4 } else { 1 };
             self.excluded.extend(server);
         } else {
             self.tried.extend(server.filter(|id| !self.tried.contains(id)));
@@ -216,7 +216,7 @@ impl Attempts {
         self.held_since.get_or_insert(if policy.was_held(cause) && !waits { attempted_at } else { now });
 
         // The list of tried servers limits the attempts without a pause, so a healthy server gets its turn even after the hold time.
-        let has_other = if policy.is_refusal(cause) {
+        let has_other = if policy.is_paced(cause) {
             left <= Remaining::Healthy && self.refusals < policy.refusals_before_pause
         } else {
             left <= Remaining::Untried && (fact != Fact::Answered || !self.hold_left(rules, cause, now).is_zero())
@@ -239,7 +239,7 @@ impl Attempts {
         random: u64,
     ) -> Option<Duration> {
         let CallRules { policy, hold, persistence, .. } = *rules;
-        let is_refusal = policy.is_refusal(cause);
+        let is_refusal = policy.is_paced(cause);
         let hold_left = self.hold_left(rules, cause, now);
         let backoff = policy.refusal_pauses(hold).filter(|_| is_refusal).unwrap_or(rules.backoff);
         let pause = backoff.pause(self.pauses.saturating_add(1), random).min(hold_left);

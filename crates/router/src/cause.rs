@@ -104,7 +104,7 @@ impl Cause {
     /// Advice on a retry. A write is not repeated once a server may have applied it.
     pub fn advice(&self, operation: Operation) -> Advice {
         match (self, operation) {
-            (Self::Answered(text), Operation::Read) if is_lost_elsewhere(text) => Advice::AskAnother,
+            (_, Operation::Read) if self.is_lost_elsewhere() => Advice::AskAnother,
             (Self::Answered(text), _) => text.advice(),
             // All servers were tried.
             (Self::Unreachable(_) | Self::TooManyCalls(_) | Self::TooManyConnections(_), _) => Advice::TryLater,
@@ -195,6 +195,11 @@ impl Cause {
         }
     }
 
+    /// Returns true if the server has forwarded the call, and has lost that connection.
+    pub(crate) fn is_lost_elsewhere(&self) -> bool {
+        matches!(self, Self::Answered(text) if LOST_ELSEWHERE.iter().any(|end| text.as_str().ends_with(end)))
+    }
+
     /// Returns true if the server that was called has no leader itself.
     pub(crate) fn is_own_lack_of_leader(&self) -> bool {
         matches!(self, Self::Answered(text) if *text == WireText::NO_LEADER)
@@ -222,10 +227,6 @@ impl Cause {
             _ => false,
         }
     }
-}
-
-pub(crate) fn is_lost_elsewhere(text: &WireText) -> bool {
-    LOST_ELSEWHERE.iter().any(|end| text.as_str().ends_with(end))
 }
 
 impl From<client::CallError> for Cause {

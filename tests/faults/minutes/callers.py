@@ -74,8 +74,9 @@ class Journal:
         """
         outcomes = dict(self.checks)
         for call in list(self.calls):
-            # A keyring's query travels by gossip, which in both programs misses a node now and then.
-            if "nodes reported success" in call.error:
+            # A keyring's query travels by gossip, which in both programs misses a node now and then. And only Consul
+            # repeats a change of the keyring that may have run, which is how a removed key returns.
+            if " a key at " in call.name and ("nodes reported success" in call.error or ": EOF" in call.error):
                 continue
             if call.name.rpartition(" at ")[2].isdecimal():
                 outcomes[call.name] = call.error

@@ -14,6 +14,8 @@ STARVED_SHARE = 0.25
 FACTOR = 2
 DIALS_MIN = 6
 """Consul counts as having made this many dials: one for each agent and server. It often makes none at all."""
+ATTEMPTS_MIN = 30
+"""The same for attempts: about one for each caller and subscription. Those that wait at a paused server make none."""
 
 
 class Load(TypedDict):
@@ -49,7 +51,7 @@ def differences(run: Run, references: Sequence[Run]) -> Iterator[tuple[str, str]
         if load["dials"] > FACTOR * max(dials, DIALS_MIN):
             yield f"too many dials during {span}", f"{load['dials']}, and Consul {dials}"
         attempts = max(_attempts_for(load["calls"], other) for other in theirs)
-        if load["attempts"] > FACTOR * attempts:
+        if load["attempts"] > FACTOR * max(attempts, ATTEMPTS_MIN):
             yield f"too many attempts during {span}", f"{load['attempts']}, and Consul {attempts:.0f} for as many calls"
 
 

@@ -11,7 +11,7 @@ use proconsul_types::{Advice, Operation, WireText};
 
 #[cfg(feature = "grpc")]
 pub(crate) use self::service_config::ServiceConfig;
-use crate::{Backoff, Cause, Policy, attempts::CallRules, cause::is_lost_elsewhere, transport::Fact};
+use crate::{Backoff, Cause, Policy, attempts::CallRules, transport::Fact};
 
 /// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
 const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
@@ -106,6 +106,11 @@ impl Policy {
         }
     }
 
+    /// Returns true if the other servers are likely to fail the call too: this one refuses it, or has lost it on its way to another.
+    pub(crate) fn is_paced(&self, cause: &Cause) -> bool {
+        self.is_refusal(cause) || self.reads_error_texts && cause.is_lost_elsewhere()
+    }
+
     /// Returns the pauses of a call that servers refuse. As in Consul's agent, they begin at a sixteenth of the hold time.
     pub(crate) fn refusal_pauses(&self, hold: Duration) -> Option<Backoff> {
         (self.reads_error_texts && !self.follows_leader).then_some(Backoff { first: hold / 16, most: hold })
@@ -118,7 +123,7 @@ impl Policy {
     pub(crate) fn hold_after(&self, cause: &Cause, rules: &CallRules<'_>) -> Duration {
         let limits = [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER];
         let is_limited = limits.iter().any(|limit| cause.original_text() == Some(limit.as_str()));
-        let is_lost = cause.is_closed() || matches!(cause, Cause::Answered(text) if is_lost_elsewhere(text));
+        let is_lost = cause.is_closed() || cause.is_lost_elsewhere();
         match rules.timeout {
             Some(timeout) if self.holds_queries && rules.waits && (is_limited || is_lost || cause.is_no_leader()) => {
                 timeout
