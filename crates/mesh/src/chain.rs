@@ -61,10 +61,8 @@ impl Chain {
             let name = extension["Name"].as_str()?;
             let decides = match name {
                 "builtin/wasm" => is_inbound("ListenerType"),
-                // A script can stop a request only by the method `respond`.
-                "builtin/lua" => {
-                    is_inbound("Listener") && argument("Script").is_none_or(|text| text.contains("respond"))
-                }
+                // A script may load other files, so its text does not show whether it can stop a request.
+                "builtin/lua" => is_inbound("Listener"),
                 _ => is_inbound_callout(name.as_bytes(), "connect-proxy", argument),
             };
             decides.then(|| name.to_owned())

@@ -167,8 +167,14 @@ async fn what_cannot_be_identified_or_evaluated_is_denied_although_the_default_a
 
     let target =
         json!({"Config": {"GrpcService": {"Target": {"URI": instance.address()}}}, "ProxyType": "connect-proxy"});
-    for (kind, name, is_required) in [("service-defaults", "billing", false), ("proxy-defaults", "global", true)] {
-        let extension = json!({"Name": "builtin/ext-authz", "Required": is_required, "Arguments": target});
+    let authorization =
+        |is_required: bool| json!({"Name": "builtin/ext-authz", "Required": is_required, "Arguments": target});
+    let script = json!({"ProxyType": "connect-proxy", "Listener": "inbound", "Script": "dofile('gate.lua')"});
+    for (kind, name, extension) in [
+        ("service-defaults", "billing", authorization(false)),
+        ("proxy-defaults", "global", authorization(true)),
+        ("service-defaults", "billing", json!({"Name": "builtin/lua", "Arguments": script})),
+    ] {
         datacenter.put("config", json!({"Kind": kind, "Name": name, "EnvoyExtensions": [extension]})).await;
         becomes(&client, false).await;
         datacenter.lists("billing", &["critical"]).await;

@@ -131,12 +131,13 @@ impl<'d> Inbound<'d> {
         }
     }
 
-    /// Writes the entries, and waits for two marks of the seed: a permission, and a header that a harmless script adds.
+    /// Writes the entries, and waits for two marks of the seed: a permission, and a header that a script adds beside a deciding extension.
     async fn put_in_force(&self, seed: u64, entries: &Entries) {
         let normalization = json!({"RequestNormalization": {"HeadersWithUnderscoresAction": entries.underscores}});
         self.datacenter.put("config", json!({"Kind": "mesh", "HTTP": {"Incoming": normalization}})).await;
         let mark = format!("function envoy_on_response(handle) handle:headers():add('seed', '{seed}.') end");
-        let extensions: Vec<_> = entries.extension.iter().cloned().chain([lua("inbound", &mark)]).collect();
+        let mark = entries.has_deciding_extension.then(|| lua("inbound", &mark));
+        let extensions: Vec<_> = entries.extension.iter().cloned().chain(mark).collect();
         self.datacenter
             .entry("service-defaults", "stock", json!({"Protocol": "http", "EnvoyExtensions": extensions}))
             .await;
@@ -149,10 +150,15 @@ impl<'d> Inbound<'d> {
 
         let ask =
             async |address| response_head(self.marker.connect(address).await?, &format!("GET {path} HTTP/1.1")).await;
+        let has_extensions = |head: &str| {
+            if entries.has_deciding_extension {
+                head.contains(&format!("seed: {seed}."))
+            } else {
+                !head.contains("seed: ")
+            }
+        };
         until(&format!("Envoy has seed {seed}"), async || {
-            ask(self.envoy)
-                .await
-                .is_some_and(|(status, head)| status == 200 && head.contains(&format!("seed: {seed}.")))
+            ask(self.envoy).await.is_some_and(|(status, head)| status == 200 && has_extensions(&head))
         })
         .await;
         if !entries.has_deciding_extension {
@@ -226,8 +232,9 @@ impl Entries {
             }
         }
         let config = json!({"HttpService": {"Target": {"URI": authorizer, "Timeout": "30s"}}});
+        // The script does not name `respond`, like one that loads its rules from a file.
         let refuses_posts = "function envoy_on_request(handle)
-            if handle:headers():get(':method') == 'POST' then handle:respond({[':status'] = '403'}, '') end
+            if handle:headers():get(':method') == 'POST' then handle['res' .. 'pond'](handle, {[':status'] = '403'}, '') end
         end";
         let kind = random.u8(..16);
         let extension = match kind {
