@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, StatusCode, header::CONTENT_LENGTH};
 use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
 use proconsul_http2::{
@@ -297,7 +297,10 @@ pub(super) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Op
         return None;
     }
     let is_of_gateway = matches!(http_status.as_u16(), 502..=504);
-    if let Some(status) = Status::from_header_map(headers) {
+    // A status may be passed on, as by a handler. With the page's length and without its body, that response would be malformed.
+    let mut headers = headers.clone();
+    headers.remove(CONTENT_LENGTH);
+    if let Some(status) = Status::from_header_map(&headers) {
         // A proxy that has lost its server does not know whether a handler has run, whichever status it sends.
         return (is_of_gateway && status.code() != Code::Ok).then(|| with_outcome(status, true));
     }
@@ -313,7 +316,7 @@ pub(super) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Op
     let text = format!(
         "the response has the HTTP status {http_status}{content_type}, and no gRPC status: it may be a proxy's"
     );
-    Some(with_outcome(Status::with_metadata(code, text, MetadataMap::from_headers(headers.clone())), true))
+    Some(with_outcome(Status::with_metadata(code, text, MetadataMap::from_headers(headers)), true))
 }
 
 /// Status that Go's library gives this failure of HTTP/2. A lost connection is `UNAVAILABLE`, so that a retry may help.

@@ -74,6 +74,18 @@ async fn an_upload_that_is_cancelled_on_the_bridge_does_not_look_complete() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_page_of_a_proxy_keeps_its_code_on_the_bridge() {
+    const PAGE: &str = "<html>no server</html>";
+    let peer = Peer::scripted(async |_, _, mut respond| {
+        let head = http::Response::builder().status(502).header("content-length", PAGE.len());
+        respond.send_response(head.body(()).unwrap(), false).unwrap().send_data(PAGE.into(), true).unwrap();
+    });
+    let status = say(peer.channel().await.into_tonic(), "").await.unwrap_err();
+    assert!(status.code() == Code::Unavailable && status.message().contains("502"), "{status}");
+    assert!(matches!(status.into(), CallError::MayHaveRun(_)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_function_connects_by_name_without_a_look_up_and_beneath_tls() {
     let pki = Pki::new().unwrap();
     let trusting = || Certificates::ca_pem(&pki.ca).identity_pem(&pki.client.cert_pem, &pki.client.key_pem);
