@@ -75,6 +75,8 @@ pub(crate) struct Attempts {
     /// Start of the call, or end of its latest pause.
     round_began: Instant,
     attempted_at: Instant,
+    /// Beginning of the call's first attempt.
+    began: Instant,
     /// Time from which the hold time counts. `None`: no attempt has failed.
     held_since: Option<Instant>,
     /// The latest failure that the next attempt has to pay the retry budget for.
@@ -133,6 +135,7 @@ impl Attempts {
             refusals: 0,
             pauses: 0,
             failed_seconds: 0,
+            began,
             round_began: began,
             attempted_at: began,
             held_since: None,
@@ -258,10 +261,9 @@ impl Attempts {
     }
 
     fn hold_left(&self, rules: &CallRules<'_>, cause: &Cause, now: Instant) -> Duration {
-        rules
-            .policy
-            .hold_after(cause, rules)
-            .saturating_sub(now.saturating_duration_since(self.held_since.unwrap_or(now)))
+        let left = |time: Duration, since| time.saturating_sub(now.saturating_duration_since(since));
+        let (from_failure, from_beginning) = rules.policy.holds_after(cause, rules);
+        left(from_failure, self.held_since.unwrap_or(now)).max(left(from_beginning, self.began))
     }
 }
 
@@ -364,7 +366,9 @@ mod tests {
             let held = [false, true].map(|waits| {
                 let rules = CallRules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
                 let began = Instant::now();
-                let (mut attempts, mut now) = (Attempts::new(began), began);
+                // What a query has waited before its first failure counts.
+                let has_waited = waits && !expected[1].is_zero();
+                let (mut attempts, mut now) = (Attempts::new(began), began + wait / 3 * u32::from(has_waited));
                 while let Some(pause) = attempts.next(&rules, &cause, Remaining::Tried, now, 0) {
                     now += pause;
                 }
@@ -372,6 +376,13 @@ mod tests {
             });
             assert_eq!(held, expected, "{cause}");
         }
+    }
+
+    #[test]
+    fn a_follower_holds_only_the_limit_that_no_other_server_can_avoid() {
+        let is_held = |text| next(&Policy::CONSUL_LEADER, &Cause::Answered(text)).map(|pause| pause.is_some());
+        assert_eq!(is_held(WireText::RATE_LIMITED), [false; 2]);
+        assert_eq!(is_held(WireText::RATE_LIMITED_AT_LEADER), [true; 2]);
     }
 
     #[test]

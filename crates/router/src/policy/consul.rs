@@ -97,7 +97,9 @@ impl Policy {
 
     pub(super) fn advice_of_text(&self, cause: &Cause) -> Advice {
         let is_leaders_limit = matches!(cause, Cause::Answered(text) if *text == WireText::RATE_LIMITED_AT_LEADER);
-        if cause.is_datacenter_down() || is_leaders_limit && !self.holds_at_leaders_limit {
+        // This limit asks for another server. A follower has no other leader, and its caller repeats the call.
+        let is_callers_matter = self.follows_leader && cause.original_text() == Some(WireText::RATE_LIMITED.as_str());
+        if cause.is_datacenter_down() || is_callers_matter || is_leaders_limit && !self.holds_at_leaders_limit {
             Advice::Report
         } else if self.is_deposed(cause) {
             Advice::TryLater
@@ -116,21 +118,17 @@ impl Policy {
         (self.reads_error_texts && !self.follows_leader).then_some(Backoff { first: hold / 16, most: hold })
     }
 
-    /// Returns the time for which a call with this failure is held.
+    /// Returns the times for which a call with this failure is held at least: from its first failure, and from its beginning.
     ///
     /// Consul checks the hold time before each pause, and its pauses double. So its last attempt comes after one to two times the hold
-    /// time, and rarely after more than one and a half. It adds the wait of a blocking query to the hold time.
-    pub(crate) fn hold_after(&self, cause: &Cause, rules: &CallRules<'_>) -> Duration {
+    /// time, and rarely after more than one and a half. It retries a blocking query until its wait and the hold time are over.
+    pub(crate) fn holds_after(&self, cause: &Cause, rules: &CallRules<'_>) -> (Duration, Duration) {
         let limits = [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER];
         let is_limited = limits.iter().any(|limit| cause.original_text() == Some(limit.as_str()));
-        let is_lost = cause.is_closed() || cause.is_lost_elsewhere();
-        match rules.timeout {
-            Some(timeout) if self.holds_queries && rules.waits && (is_limited || is_lost || cause.is_no_leader()) => {
-                timeout
-            }
-            _ if self.extends_hold && (is_limited || is_lost) => rules.hold.saturating_add(rules.hold / 2),
-            _ => rules.hold,
-        }
+        let is_passing = is_limited || cause.is_closed() || cause.is_lost_elsewhere();
+        let extension = if self.extends_hold && is_passing { rules.hold / 2 } else { Duration::ZERO };
+        let wait = rules.timeout.filter(|_| self.holds_queries && rules.waits && (is_passing || cause.is_no_leader()));
+        (rules.hold.saturating_add(extension), wait.unwrap_or_default())
     }
 
     /// Returns true if the attempt was a wait for a server or a leader, so that its duration counts towards the hold time. Consul's own

@@ -1,7 +1,7 @@
 //! Keeps a caller's view from going back. Its stale reads stay with one server, and another server's reply counts only if it is as current.
 use std::{
     collections::HashMap,
-    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hasher},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
 };
 
 use proconsul_msgpack::{Decoder, from_slice};
@@ -10,6 +10,19 @@ use crate::{Cause, Outgoing, ServerId, attempts::Attempt, picker::Fitness};
 
 /// Number of queries whose last index is remembered at least. Twice as many are remembered at most.
 const QUERIES_MAX: usize = 4096;
+
+/// Fields that say how a query waits and is cached, and not what it reads.
+const WISHES: [&str; 9] = [
+    "MinQueryIndex",
+    "MaxQueryTime",
+    "AllowStale",
+    "UseCache",
+    "MaxStaleDuration",
+    "MaxAge",
+    "MustRevalidate",
+    "StaleIfError",
+    "AllowNotModifiedResponse",
+];
 
 /// The index and the server of the latest reply to each stale query. A query that is not repeated is forgotten with its generation.
 #[derive(Default)]
@@ -28,18 +41,17 @@ impl SeenIndexes {
     }
 }
 
-/// Returns a hash of what a stale read asks for, whether it blocks or not. `None`: the request is no stale read.
+/// Returns a hash of what a stale read asks for, in any order of its fields. `None`: the request is no stale read.
 pub(crate) fn stale_query(call: &Outgoing<'_>) -> Option<u64> {
-    let mut hasher = BuildHasherDefault::<DefaultHasher>::default().build_hasher();
-    hasher.write(call.method.as_bytes());
-    let mut is_stale = false;
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    let (mut hash, mut is_stale) = (hasher.hash_one(call.method), false);
     for (name, value) in fields(call.body) {
         is_stale |= name == b"AllowStale" && value == [0xc3];
-        if name != b"MinQueryIndex" && name != b"MaxQueryTime" {
-            hasher.write(value);
+        if !WISHES.iter().any(|wish| wish.as_bytes() == name) {
+            hash = hash.wrapping_add(hasher.hash_one((name, value)));
         }
     }
-    is_stale.then(|| hasher.finish())
+    is_stale.then_some(hash)
 }
 
 impl Attempt<'_> {
@@ -61,15 +73,12 @@ impl Attempt<'_> {
             return Ok(());
         }
         let Some(index) = number(reply, "Index") else { return Ok(()) };
-        let lags = if is_second_query {
-            index < number(call.request.body, "MinQueryIndex").unwrap_or(call.seen_index)
-        } else {
-            let seen = call.stale_query.and_then(|query| call.router.seen_indexes.lock().get(query));
-            let has_other =
-                || matches!(call.alternative_to(self.pick.id), Fitness::Fresh | Fitness::Behind | Fitness::Suspected);
-            seen.is_some_and(|(seen, server)| index < seen && server != self.pick.id)
-                && (self.has_rival() || has_other())
-        };
+        let seen = call.stale_query.and_then(|query| call.router.seen_indexes.lock().get(query));
+        let has_other =
+            || matches!(call.alternative_to(self.pick.id), Fitness::Fresh | Fitness::Behind | Fitness::Suspected);
+        let lags = is_second_query && index < number(call.request.body, "MinQueryIndex").unwrap_or(call.seen_index)
+            || seen.is_some_and(|(seen, server)| index < seen && server != self.pick.id)
+                && (self.has_rival() || has_other());
         if lags {
             tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
             call.driver.attempts().lags(self.pick.id);
@@ -106,4 +115,32 @@ fn fields(structure: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
         rest.split_off(..decoder.position())
     };
     std::iter::from_fn(move || Some((next_value()?.get(1..)?, next_value()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the hash of a request with these fields, whose values are one byte each.
+    fn hash(fields: &[(&str, u8)]) -> Option<u64> {
+        let mut body = vec![0x80 + fields.len() as u8];
+        for (name, value) in fields {
+            body.extend([&[0xa0 + name.len() as u8], name.as_bytes(), &[*value]].concat());
+        }
+        let call =
+            Outgoing { method: "KVS.Get", body: &body, repeatable: true, waits: false, timeout: None, caller: None };
+        stale_query(&call)
+    }
+
+    #[test]
+    fn a_query_is_the_same_however_it_waits_and_orders_its_fields() {
+        const STALE: (&str, u8) = ("AllowStale", 0xc3);
+        let plain = hash(&[("Key", 1), ("Token", 2), STALE]).unwrap();
+        assert_eq!(
+            hash(&[STALE, ("Token", 2), ("MinQueryIndex", 7), ("MaxStaleDuration", 9), ("Key", 1)]),
+            Some(plain)
+        );
+        assert_ne!(hash(&[("Key", 2), ("Token", 1), STALE]), Some(plain));
+        assert_eq!(hash(&[("Key", 1), ("Token", 2), ("AllowStale", 0xc2)]), None);
+    }
 }
