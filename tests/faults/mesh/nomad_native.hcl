@@ -10,6 +10,7 @@ job "native" {
     count = 2
 
     network {
+      mode = "host" # without a mode, Nomad does not set CONSUL_HTTP_ADDR
       port "rpc" {}
     }
 
@@ -43,6 +44,7 @@ job "native" {
   # The scenario runs the callers in this task, whose environment has the token of the service `shop`.
   group "shop" {
     network {
+      mode = "host"
       port "unused" {}
     }
 
