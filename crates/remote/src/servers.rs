@@ -37,7 +37,7 @@ const RETURNING_PER_SECOND: u32 = 50;
 
 /// Limits of the time over which they return.
 const RETURN_SPREAD_MIN: Duration = Duration::from_secs(2);
-const RETURN_SPREAD_MAX: Duration = Duration::from_secs(60);
+pub(crate) const RETURN_SPREAD_MAX: Duration = Duration::from_secs(60);
 
 /// The call by which a server shows that it responds.
 const PING: Outgoing<'_> = Outgoing {
@@ -77,6 +77,8 @@ pub(crate) struct CallFailure {
     pub(crate) error: CallError,
     /// True if the failure says nothing about the request: no server was reached, or none could serve it now.
     pub(crate) is_transient: bool,
+    /// True if a server has responded with this error, and so has paid for the attempt.
+    pub(crate) is_response: bool,
 }
 
 /// An encoded request.
@@ -276,7 +278,7 @@ impl Upstream for Servers {
 
 impl CallFailure {
     pub(crate) fn transient(text: WireText) -> Self {
-        Self { error: CallError::Failed(String::from(text).into()), is_transient: true }
+        Self { error: CallError::Failed(String::from(text).into()), is_transient: true, is_response: false }
     }
 
     /// Classifies the router's error. Its text is what Consul's client agent reports, with `rpc error making call: ` in front of a
@@ -285,7 +287,7 @@ impl CallFailure {
         match error {
             RouteError::NoRoute(_) => Self::transient(WireText::NO_SERVERS),
             RouteError::Call { cause: Cause::Answered(_), .. } => {
-                Self::of_forwarded(Self::transient(error.wire_text()).error)
+                Self { is_response: true, ..Self::of_forwarded(Self::transient(error.wire_text()).error) }
             }
             RouteError::Call { .. } => Self::transient(error.wire_text()),
         }
@@ -298,7 +300,7 @@ impl CallFailure {
             || WireText::is_token_limit(text.as_bytes())
             || Cause::Answered(WireText::other(text)).advice(Operation::Read).may_retry();
         // An ACL error quotes names that a user chose, which may contain any phrase.
-        Self { is_transient: is_transient && !error.kind().is_acl_error(), error }
+        Self { is_transient: is_transient && !error.kind().is_acl_error(), error, is_response: false }
     }
 }
 

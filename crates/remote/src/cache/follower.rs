@@ -26,7 +26,7 @@ use super::{
 use crate::{
     RateLimit,
     encoded::{QueryKey, index_of},
-    servers::CallFailure,
+    servers::{CallFailure, RETURN_SPREAD_MAX},
     upstream::OTHER_DATACENTER_REFRESH_WAIT,
 };
 
@@ -39,7 +39,10 @@ const FIRST_STATE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Shortest time between two queries if the first one brought nothing new, as from a server that is stopping.
 const UNCHANGED_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// Limits of the pause between two looks at the bucket of `cache.entry_fetch_rate`.
+/// Factor of the pause after a server's error, for an entry that nobody reads. Its attempts would only add to the servers' load.
+const UNREAD_PAUSE_FACTOR: u32 = 16;
+
+/// Limits of the pause between two checks of the bucket of `cache.entry_fetch_rate`.
 const FETCH_PAUSE_MIN: Duration = Duration::from_millis(1);
 const FETCH_PAUSE_MAX: Duration = Duration::from_secs(10);
 
@@ -92,12 +95,23 @@ impl<'a> Follower<'a> {
             }
             self.lose_contact();
             self.failures = self.failures.saturating_add(1);
-            sleep(self.state.upstream.retry_pause(self.failures)).await;
+            let pause = self.state.upstream.retry_pause(self.failures);
+            let read = self.id.notified();
+            let is_unread = failure.is_response && !has_reader(self.id);
+            sleep(pause).await;
+            if is_unread {
+                let _read_or_due =
+                    timeout((pause * UNREAD_PAUSE_FACTOR).min(RETURN_SPREAD_MAX).saturating_sub(pause), read).await;
+            }
         }
     }
 
     async fn follow(&mut self) -> Result<Infallible, CallFailure> {
         let topic = self.state.topic_of(self.key);
+        if topic.is_some() && self.failures > 0 {
+            // A subscription has several attempts of its own, so a query finds out first whether the servers are back.
+            self.query(0).await?;
+        }
         loop {
             if let Some(topic) = &topic {
                 self.subscribe(topic).await?;

@@ -68,6 +68,8 @@ struct State {
     handled: Mutex<Vec<(&'static str, Vec<u8>)>>,
     /// The server that last received a call.
     last_called: AtomicUsize,
+    /// Calls that the servers have received, without pings.
+    calls: AtomicUsize,
 }
 
 /// A log that applies at once.
@@ -127,6 +129,7 @@ impl Cluster {
             conditions: watch::Sender::new([Condition::Up; SERVERS]),
             handled: Mutex::default(),
             last_called: AtomicUsize::new(0),
+            calls: AtomicUsize::new(0),
         }))
     }
 
@@ -201,7 +204,11 @@ impl Cluster {
         self.0.log.changes.receiver_count()
     }
 
-    /// Returns the requests of a method that were handled since the last look.
+    pub(super) fn calls(&self) -> usize {
+        self.0.calls.load(Relaxed)
+    }
+
+    /// Removes and returns the requests of a method that were handled.
     pub(super) fn take_requests(&self, method: &str) -> Vec<Vec<u8>> {
         self.0.handled.lock().extract_if(.., |(name, _)| *name == method).map(|(_, body)| body).collect()
     }
@@ -288,6 +295,7 @@ impl Session for Link {
         let (cluster, server) = (&self.cluster, self.server);
         if !["Status.Ping", "Status.Leader"].contains(&call.method) {
             cluster.0.last_called.store(server, Relaxed);
+            cluster.0.calls.fetch_add(1, Relaxed);
         }
         let given_up = async move {
             loop {

@@ -91,6 +91,27 @@ async fn blocking_queries_keep_an_entry_current_only_while_its_subscription_stal
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_entry_that_servers_refuse_retries_rarely_until_it_is_read() {
+    let cluster = Cluster::new();
+    let remote = cluster.agent();
+    assert_eq!(web(&remote, cached()).await.unwrap().instances, 0);
+    sleep(SECOND).await;
+    cluster.set_all(Condition::Down);
+    sleep(SECOND).await;
+    cluster.set_all(Condition::Refuses("rate limit exceeded, try again later or against a different server"));
+    let before = cluster.calls();
+    sleep(60 * SECOND).await;
+    let attempts = cluster.calls() - before;
+    assert!((2..=20).contains(&attempts), "{attempts}");
+
+    cluster.set_all(Condition::Up);
+    cluster.add_web("a");
+    web(&remote, cached()).await.unwrap();
+    sleep(3 * SECOND).await;
+    assert_eq!(web(&remote, cached()).await.unwrap().instances, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_entry_follows_the_leader_while_the_successor_of_its_server_lags() {
     let cluster = Cluster::new();
     let remote = cluster.agent();
