@@ -231,7 +231,7 @@ impl Router {
         self.0.unreachable.notified().await;
     }
 
-    /// Returns a value that is true while subscriptions have been waiting at a suspected server for seconds. They stay there, but their
+    /// Returns a value that is true while subscriptions have been waiting at a suspected server or connection for seconds. They stay there, but their
     /// readers may also query another server.
     #[doc(hidden)]
     pub fn stalls(&self) -> watch::Receiver<bool> {

@@ -24,7 +24,7 @@ use crate::{
     pool::{Progress, no_greeting},
 };
 
-/// Time after which a call that waits for a dial looks at the existing connections again.
+/// Time after which a call that waits for a dial checks the existing connections again.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Pause after a failed dial before full connections lead to another dial.
 const EXTRA_DIAL_PAUSE: Duration = Duration::from_secs(1);
@@ -164,6 +164,14 @@ impl Connections {
         } else if now().saturating_duration_since(*state.idle_since.get_or_insert_with(now)) >= idle_max {
             state.open.clear();
         }
+    }
+
+    /// Returns true if streams wait on a connection that is suspected.
+    pub(super) fn has_stalled_streams(&self) -> bool {
+        let is_stalled = |connection: &Arc<Connection>| {
+            Arc::strong_count(connection) > 1 && connection.shared.liveness.standing() != Standing::Responsive
+        };
+        self.state.lock().open.iter().any(is_stalled)
     }
 
     /// Appends the pseudo-header fields of a request to this server.

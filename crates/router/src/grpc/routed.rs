@@ -55,6 +55,11 @@ impl GrpcPool {
         });
     }
 
+    /// Returns true if streams wait on a silent connection. Their server may respond on others, as after a NAT has forgotten this one.
+    pub(crate) fn has_stalled_streams(&self) -> bool {
+        self.0.lock().values().any(|connections| connections.has_stalled_streams())
+    }
+
     /// Returns the test of a server that has been called by gRPC.
     pub(crate) fn probe(&self, server: &Peer) -> Option<impl Exchange + use<>> {
         self.0.lock().get(server).cloned()

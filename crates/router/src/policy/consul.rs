@@ -36,7 +36,6 @@ impl Policy {
         greets: false,
         checks_health: false,
         rebalances: true,
-        redial: Backoff { first: Duration::from_millis(50), most: Duration::from_millis(500) },
         holds_empty_list: false,
         fills_hold: false,
         reports_last_error: true,

@@ -38,10 +38,13 @@ pub(super) async fn run(inner: &Inner) {
                 inner.grpc.reap(inner.options.pool.idle_max, |server| {
                     inner.directory.lock().server_at(&server.datacenter, server.address).is_some()
                 });
-                let mut directory = inner.directory.lock();
-                stalled_ticks = if directory.has_stalled_streams() { stalled_ticks.saturating_add(1) } else { 0 };
+                let has_stall = inner.directory.lock().has_stalled_streams();
+                #[cfg(feature = "grpc")]
+                let has_stall = has_stall || inner.grpc.has_stalled_streams();
+                stalled_ticks = if has_stall { stalled_ticks.saturating_add(1) } else { 0 };
                 let is_stalled = stalled_ticks >= STALL_TICKS;
                 inner.stalls.send_if_modified(|stalls| std::mem::replace(stalls, is_stalled) != is_stalled);
+                let mut directory = inner.directory.lock();
                 let mut pings = directory.trials(now());
                 if inner.policy.checks_health {
                     pings.extend(directory.health_checks(|server| inner.pool.has_session(server), now()));

@@ -12,11 +12,11 @@ fn number(name: &str) -> Option<u64> {
 }
 
 /// Runs the seeds on all processors, and returns the first that breaks a promise.
-fn first_violation(seeds: std::ops::Range<u64>, mutant: Option<Mutant>) -> Option<(u64, Violation)> {
+fn first_violation(seeds: std::ops::Range<u64>) -> Option<(u64, Violation)> {
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let run_part = |part: usize| {
         let mut seeds = seeds.clone().skip(part).step_by(threads);
-        seeds.find_map(|seed| Some((seed, run(seed, mutant).err()?)))
+        seeds.find_map(|seed| Some((seed, run(seed, None).err()?)))
     };
     thread::scope(|scope| {
         let parts: Vec<_> = (0..threads).map(|part| scope.spawn(move || run_part(part))).collect();
@@ -28,7 +28,7 @@ fn first_violation(seeds: std::ops::Range<u64>, mutant: Option<Mutant>) -> Optio
 fn calls_survive_faults() {
     let from = number("SIM_FROM").unwrap_or(0);
     let seeds = number("SIM_SEEDS").unwrap_or(SEEDS);
-    if let Some((seed, violation)) = first_violation(from..from + seeds, None) {
+    if let Some((seed, violation)) = first_violation(from..from + seeds) {
         println!("{}", log_of(seed));
         panic!("seed {seed}: {violation:?}; repeat it with `cargo xtask sim --from {seed} --seeds 1`");
     }
@@ -46,7 +46,8 @@ fn faults_in_the_code_are_found() {
     for (mutant, expected) in
         [(Mutant::NoBreaker, "NotLeftOut"), (Mutant::WriteSentTwice, "AppliedTwice"), (Mutant::WaiterNotTold, "Hangs")]
     {
-        let (_, violation) = first_violation(0..100, Some(mutant)).expect("it is found");
-        assert!(format!("{violation:?}").starts_with(expected), "{mutant:?}: {violation:?}");
+        // With some seeds another check finds the fault first.
+        let mut violations = (0..100).filter_map(|seed| run(seed, Some(mutant)).err());
+        assert!(violations.any(|violation| format!("{violation:?}").starts_with(expected)), "{mutant:?}");
     }
 }

@@ -167,6 +167,13 @@ async fn suspicion_moves_no_subscription_and_no_agent() {
     let (ended, _second) = tokio::join!(timeout(SECOND * 30, items.message()), during_pause);
     assert!(ended.is_err() && !*router.stalls().borrow(), "{ended:?}");
     assert!(router.view().iter().any(|server| server.position == 0 && server.address == Some(address(0))));
+
+    // The server responds on a new connection, while the subscription's connection passes nothing.
+    world.machines[0].link.send_modify(|link| link.losses += 1);
+    sleep(SECOND * 15).await;
+    let _has_no_such_method = send(&router, Job::read(0)).await;
+    sleep(SECOND * 15).await;
+    assert!(*router.stalls().borrow());
 }
 
 #[tokio::test(start_paused = true)]

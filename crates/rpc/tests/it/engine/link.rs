@@ -1,5 +1,5 @@
 //! The network between a client and one server.
-use std::time::Duration;
+use std::{future::pending, pin::pin, time::Duration};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split},
@@ -21,6 +21,8 @@ pub(crate) struct Link {
     pub(crate) has_proxy: bool,
     /// A change closes the open connections.
     pub(crate) cuts: u32,
+    /// A change silences the open connections for good, as when a NAT forgets them.
+    pub(crate) losses: u32,
 }
 
 /// Returns the client's end of a connection over this link.
@@ -28,14 +30,18 @@ pub(crate) fn relay(link: watch::Receiver<Link>, server: DuplexStream) -> Duplex
     let (client, near) = duplex(PACKET_BYTES * 16);
     let (from_client, to_client) = split(near);
     let (from_server, to_server) = split(server);
-    let cuts = link.borrow().cuts;
+    let Link { cuts, losses, .. } = *link.borrow();
     for (from, to) in [(from_client, to_server), (from_server, to_client)] {
         let mut link = link.clone();
         tokio::spawn(async move {
-            let carried = carry(link.clone(), from, to);
+            let carried = pin!(carry(link.clone(), from, to));
+            let changed = link.wait_for(|link| (link.cuts, link.losses) != (cuts, losses));
+            let is_lost = async { changed.await.is_ok_and(|link| link.losses != losses) };
             tokio::select! {
                 biased;
-                _ = link.wait_for(|link| link.cuts != cuts) => {}
+                is_lost = is_lost => if is_lost {
+                    pending::<()>().await;
+                },
                 () = carried => {}
             }
         });
