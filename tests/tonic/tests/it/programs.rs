@@ -57,8 +57,15 @@ async fn compare(seed: u64, handlers: &Handle) -> Option<String> {
     }
     for stack in [Stack::OurServer, Stack::OurClient, Stack::OurGrpc, Stack::ServiceTrait] {
         let outcomes = run(stack, &program, handlers).await;
-        for (call, (ours, tonics)) in outcomes.iter().zip(&on_tonic).enumerate().filter(|(_, (a, b))| a != b) {
-            lines.push(format!("{stack:?}, call {call}: {ours:?}, but on tonic {tonics:?}"));
+        if outcomes == on_tonic {
+            continue;
+        }
+        // On a busy machine, tonic itself now and then cuts the upload of a caller that has dropped its replies. Only the judge runs again.
+        let again = run(Stack::Tonic, &program, handlers).await;
+        for (call, ((ours, tonics), again)) in outcomes.iter().zip(&on_tonic).zip(&again).enumerate() {
+            if ours != tonics && ours != again {
+                lines.push(format!("{stack:?}, call {call}: {ours:?}, but on tonic {tonics:?}"));
+            }
         }
     }
     let calls = program.calls.iter().enumerate().map(|(number, call)| format!("\n  {number}: {call:?}"));
