@@ -231,8 +231,8 @@ impl Router {
         self.0.unreachable.notified().await;
     }
 
-    /// Returns a value that is true while subscriptions have been waiting at a suspected server or connection for seconds. They stay there, but their
-    /// readers may also query another server.
+    /// Returns a value that is true while subscriptions have been waiting at a suspected server or connection for seconds. They stay
+    /// there, but their readers may also query another server.
     #[doc(hidden)]
     pub fn stalls(&self) -> watch::Receiver<bool> {
         self.0.stalls.subscribe()
