@@ -297,7 +297,7 @@ pub(super) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Op
         return None;
     }
     let is_of_gateway = matches!(http_status.as_u16(), 502..=504);
-    // A status may be passed on, as by a handler. With the page's length and without its body, that response would be malformed.
+    // A handler may forward this status. With the page's length and without its body, that response would be malformed.
     let mut headers = headers.clone();
     headers.remove(CONTENT_LENGTH);
     if let Some(status) = Status::from_header_map(&headers) {
