@@ -8,7 +8,6 @@ from urllib.parse import quote
 
 from faults.lab import CALL_ERRORS
 from faults.lab.bed import Bed, Node, between, bulky, federate, instance, leader_first
-from faults.lab.relay import YAMUX
 from faults.minutes.history import Fault, History
 
 SERVICE = "web"
@@ -52,13 +51,18 @@ class Deployment:
         if self.far is not self.near:
             federate(self.near.servers, self.far.servers)
         self.agent.registered()
+        self._roles = {"subscriber": [self.subscriber], "all": self.near.servers}
         with contextlib.ExitStack() as pins:
             for datacenter in self.datacenters:
                 datacenter.leader().insist("PUT", "catalog/register", instance(SERVICE))
                 self.agent.insist("GET", f"health/service/{SERVICE}?dc={datacenter.name}&cached")
                 is_near = datacenter is self.near
                 callers = self.agents if is_near else self.near.servers
-                pins.enter_context(self.bed.pinning(callers, datacenter.servers, is_near and history.own_leads))
+                own = pins.enter_context(self.bed.pinning(callers, datacenter.servers, is_near and history.own_leads))
+                leader = datacenter.leader()
+                spare = next(server for server in datacenter.servers if server not in (own, leader))
+                for role, server in (("own", own), ("leader", leader), ("spare", spare)):
+                    self._roles[role if is_near else f"far-{role}"] = [server]
                 self.agent.insist("GET", f"catalog/service/{SERVICE}?dc={datacenter.name}&stale")
             self.subscriber.start()
             self.subscriber.registered()
@@ -80,7 +84,7 @@ class Deployment:
                 some, others = self._link_ends(fault.target)
                 nodes, links = [*some, *others], between(some, others)
             else:
-                nodes = self._nodes(fault.target)
+                nodes = self._roles[fault.target]
             match fault.kind:
                 case "pause":
                     stack.enter_context(nodes[0].paused())
@@ -111,26 +115,10 @@ class Deployment:
             losses += 1
         return _RETRANSMISSION_SECONDS * ((1 << losses) - 1)
 
-    def _nodes(self, role: str) -> list[Node]:
-        if role == "subscriber":
-            return [self.subscriber]
-        is_far = role.startswith("far-")
-        datacenter = self.far if is_far else self.near
-        own = self.bed.called(self.near.servers if is_far else [self.agent], datacenter.servers, YAMUX)
-        match role.removeprefix("far-"):
-            case "own":
-                return [own]
-            case "leader":
-                return [datacenter.leader()]
-            case "spare":
-                taken = (own, datacenter.leader())
-                return [next(server for server in datacenter.servers if server not in taken)]
-        return datacenter.servers
-
     def _link_ends(self, link: str) -> tuple[list[Node], list[Node]]:
         if link == "wan":
             return self.near.servers, self.far.servers
         if link == "own-leader":
-            own, leader = self._nodes("own"), self._nodes("leader")
-            return own, self._nodes("spare") if own == leader else leader
-        return [self.agent], self._nodes(link.removeprefix("agent-"))
+            own, leader = self._roles["own"], self._roles["leader"]
+            return own, self._roles["spare"] if own == leader else leader
+        return [self.agent], self._roles[link.removeprefix("agent-")]

@@ -12,7 +12,8 @@ BEAT = 4
 """All callers begin a call at each multiple of this many seconds. Faults begin just before one, so none goes unfelt."""
 _LEAD_SECONDS = 0.4
 
-# A target is a role, because the programs elect and choose other servers. It is looked up when the fault begins.
+# A target is the role that a server has at the start. It keeps that role, so that two faults of one role hit one server
+# in both programs, wherever their callers have moved meanwhile.
 _LINKS = ("agent-own", "agent-own", "agent-all", "own-leader")
 KINDS: dict[str, tuple[int, float, tuple[str, ...], tuple[str, ...]]] = {
     # The kind's weight, its shortest duration, its targets, and the further targets with a second datacenter.

@@ -64,6 +64,9 @@ def run(binary: Path, history: History) -> Run:
     starved = max(seconds - waits.get(thread, 0) for thread, seconds in _core_waits(deployment).items()) / journal.now()
     load = {"the history": _load(deployment, journal, 0, history.seconds)}
     load |= {f"fault #{fault.number}": _load(deployment, journal, fault.start, fault.end) for fault in history.faults}
+    for link in deployment.bed.relays.chosen(dialled_by(deployment.agents, near.servers)):
+        second = link.dialled - journal.origin
+        print(f"second {second:.1f}: {link.source} dials {link.target}, type byte {link.protocol}", file=sys.stderr)
     if not load["the history"]["attempts"]:
         raise Failure("the relays have recognized no request")
     if exited := [node.name for node in deployment.bed.nodes if not node.running]:
