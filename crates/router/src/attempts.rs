@@ -65,6 +65,8 @@ pub(crate) struct Attempts {
     pub(crate) in_flight: u32,
     /// A blocking query has spent its wait at a server that lags.
     pub(crate) has_waited: bool,
+    /// At the latest failure, a server was silent, and the policy waits for that.
+    pub(crate) waits_out_silence: bool,
     /// Failed attempts that may have run.
     sent: u32,
     resends: u32,
@@ -130,6 +132,7 @@ impl Attempts {
             made: 1,
             in_flight: 1,
             has_waited: false,
+            waits_out_silence: false,
             sent: 0,
             resends: 0,
             refusals: 0,
@@ -262,7 +265,7 @@ impl Attempts {
 
     fn hold_left(&self, rules: &CallRules<'_>, cause: &Cause, now: Instant) -> Duration {
         let left = |time: Duration, since| time.saturating_sub(now.saturating_duration_since(since));
-        let (from_failure, from_beginning) = rules.policy.holds_after(cause, rules);
+        let (from_failure, from_beginning) = rules.policy.holds_after(cause, rules, self.waits_out_silence);
         left(from_failure, self.held_since.unwrap_or(now)).max(left(from_beginning, self.began))
     }
 }

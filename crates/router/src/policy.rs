@@ -28,6 +28,8 @@ pub struct Policy {
     pub(crate) rebalances: bool,
     /// Pauses between the dials of a server. They stay short, because calls wait for them.
     pub(crate) redial: Backoff,
+    /// While a server is silent, the caller dials as rarely, and is as patient, as one that only waits there.
+    pub(crate) waits_out_silence: bool,
     /// The next server is dialled even for a call that has no second attempt.
     pub(crate) dials_each_server: bool,
     /// A call that every server has refused to connect is held.
@@ -85,6 +87,7 @@ impl Policy {
         checks_health: true,
         rebalances: false,
         redial: Backoff { first: Duration::from_millis(50), most: Duration::from_secs(1) },
+        waits_out_silence: false,
         dials_each_server: false,
         holds_refused_dials: true,
         holds_empty_list: true,

@@ -251,7 +251,7 @@ impl Inner {
             }
             match table.dial(to) {
                 Some(dial) => dial,
-                None => progress.may_dial().and_then(|()| Self::begin_dial(this, &mut table, to))?,
+                None => progress.may_dial().and_then(|()| Self::begin_dial(this, &mut table, to, progress))?,
             }
         };
         progress.connecting(dial.began)?;
@@ -263,14 +263,15 @@ impl Inner {
     }
 
     /// Dials in a separate task: the caller that needs the session first may not wait until the end.
-    fn begin_dial(this: &Arc<Self>, table: &mut Table, to: &Arc<Peer>) -> Result<Dial, Cause> {
+    fn begin_dial(this: &Arc<Self>, table: &mut Table, to: &Arc<Peer>, progress: &dyn Progress) -> Result<Dial, Cause> {
         let place = table.connection(&to.datacenter, &this.options)?;
         let (tell, told) = oneshot::channel();
         let dial = Dial { began: now(), result: told.shared() };
         let must_answer = table.begin(to, dial.clone()) || this.greets;
+        let greeting_time = progress.greeting_time().or(must_answer.then_some(this.options.connect_timeout));
         let (this, to) = (Arc::clone(this), Arc::clone(to));
         tokio::spawn(async move {
-            let dialled = this.dial(&to, must_answer, place).await;
+            let dialled = this.dial(&to, greeting_time, place).await;
             let told = this.table.lock().end(&to, dialled);
             // Everybody may have stopped waiting.
             let _ = tell.send(told);
@@ -278,9 +279,9 @@ impl Inner {
         Ok(dial)
     }
 
-    async fn dial(&self, to: &Peer, must_answer: bool, place: OwnedSemaphorePermit) -> Dialled {
+    async fn dial(&self, to: &Peer, greeting_time: Option<Duration>, place: OwnedSemaphorePermit) -> Dialled {
         let session = self.within(to, self.connect.connect(to)).await?;
-        if must_answer {
+        if let Some(greeting_time) = greeting_time {
             let began = Instant::now();
             let greeting = async {
                 match session.as_rpc_session() {
@@ -289,7 +290,7 @@ impl Inner {
                 }
             };
             let failed = |why: &dyn fmt::Display| no_greeting(self.name_of(to), "yamux", Some(why));
-            match timeout(self.options.connect_timeout, greeting).await {
+            match timeout(greeting_time, greeting).await {
                 Ok(Ok(()) | Err(Cause::Answered(_))) => {}
                 Err(_) if self.greets => return Err(no_greeting(self.name_of(to), "yamux", None)),
                 Ok(Err(Cause::Frozen(_))) | Err(_) => return Err(late(to, began.elapsed())),

@@ -7,7 +7,10 @@ use std::{
     collections::BTreeMap,
     fmt,
     net::SocketAddr,
-    sync::{Arc, OnceLock, Weak},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -52,6 +55,8 @@ pub(crate) struct Inner {
     pub(crate) policy: Policy,
     pub(crate) metrics: Metrics,
     pub(crate) dial_pauses: Mutex<BTreeMap<ServerId, DialPause>>,
+    /// A server is suspected, and gossip has not lost it. Dials read this without the directory's lock, and it may be a tick old.
+    pub(crate) has_silent_server: AtomicBool,
     pub(crate) cut_offs: CutOffs,
     pub(crate) route_check: Mutex<RouteCheck>,
     pub(crate) seen_indexes: Mutex<SeenIndexes>,
@@ -73,6 +78,7 @@ impl Inner {
 
     pub(crate) fn suspect(&self, pick: &Pick) {
         if self.directory.lock().suspect(pick, now()) {
+            self.has_silent_server.store(true, Relaxed);
             self.metrics.suspected.increment(1);
             self.unreachable.notify_one();
             tracing::info!(server = %pick.server, "a server is slow to respond, and new calls prefer other servers");
@@ -122,6 +128,7 @@ impl Router {
             random: Mutex::new(Rng::with_seed(options.seed)),
             cut_offs: CutOffs::default(),
             dial_pauses: Mutex::default(),
+            has_silent_server: AtomicBool::new(false),
             route_check: Mutex::default(),
             seen_indexes: Mutex::default(),
             policy,

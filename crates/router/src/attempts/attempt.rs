@@ -14,12 +14,13 @@ use futures_util::{FutureExt, future::OptionFuture};
 use parking_lot::Mutex;
 use proconsul_budget::SharedAlarm;
 
-use super::FailedAttempt;
+use super::{DialPause, FailedAttempt};
 use crate::{
     Cause, Destination, Outcome, Peer, Pick, Pool,
     directory::QUERY_ACCEPTED_AFTER,
     liveness::{Liveness, PING_TIMEOUT, SILENCE, Standing, now, sleep_until},
     picker::{Fitness, RoutedCall},
+    policy::consul::{SILENCE_DIAL_PAUSE, SILENCE_WAIT},
     pool::Progress,
     transport::Exchange,
 };
@@ -154,10 +155,20 @@ impl<'c> Attempt<'c> {
         })
     }
 
+    /// Returns the pause after the server's failed dial, as it applies to this attempt. Probes have their own pauses.
+    fn dial_pause(&self) -> Option<DialPause> {
+        let mut pause = self.call.router.dial_pauses.lock().get(&self.pick.id)?.clone();
+        if self.call.waits_out_silence() {
+            pause.until = pause.until.max(pause.since + SILENCE_DIAL_PAUSE);
+        } else if self.call.is_probe {
+            return None;
+        }
+        Some(pause)
+    }
+
     /// Waits out the pause after the server's failed dial. A dial that has failed during this round of the call stands for its own dial.
     async fn wait_for_dial(&self) -> Result<(), Cause> {
-        let pause = self.call.router.dial_pauses.lock().get(&self.pick.id).cloned();
-        if let Some(pause) = pause {
+        if let Some(pause) = self.dial_pause() {
             let is_news = self.call.driver.attempts().round_began < pause.since;
             if matches!(pause.cause, Cause::Dial(_)) && (is_news || now() + DIAL_PAUSE_WAIT_MAX < pause.until) {
                 return Err(pause.cause);
@@ -281,13 +292,15 @@ impl<'c> Attempt<'c> {
 
 impl Progress for Attempt<'_> {
     fn may_dial(&self) -> Result<(), Cause> {
-        // Probes have their own pauses.
-        let pauses = self.call.router.dial_pauses.lock();
-        if self.call.is_probe || pauses.get(&self.pick.id).is_none_or(|pause| pause.until <= now()) {
+        if self.dial_pause().is_none_or(|pause| pause.until <= now()) {
             return Ok(());
         }
         *self.stage.lock() = Stage::Paused;
         Err(Cause::Avoided)
+    }
+
+    fn greeting_time(&self) -> Option<Duration> {
+        self.call.waits_out_silence().then_some(SILENCE_WAIT)
     }
 
     fn connecting(&self, since: Instant) -> Result<(), Cause> {

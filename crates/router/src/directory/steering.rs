@@ -57,6 +57,12 @@ impl Directory {
         lists.flat_map(|list| &list.servers).any(|listed| listed.usage.waiting > 0 && listed.health.is_suspected)
     }
 
+    /// Returns true if a server is suspected although gossip has not lost it.
+    pub(crate) fn has_silent_server(&self) -> bool {
+        let mut servers = self.datacenters.values().flatten().flat_map(|list| &list.servers);
+        servers.any(|listed| listed.health.is_suspected && !listed.has_failed)
+    }
+
     pub(crate) fn budget(&mut self, datacenter: &str) -> Option<&mut RetryBudget> {
         Some(&mut self.datacenters.get_mut(datacenter)?.first_mut()?.budget)
     }

@@ -37,6 +37,8 @@ use crate::{
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Wait for the answer to a ping; as in Consul's agents.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Wait for a server's first frame; as in Consul's agents.
+const CONSUL_CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of calls of a channel that are in progress at once; others wait. A stream counts for as long as it lasts.
 pub const CALLS_MAX: usize = 4096;
 /// Pauses between attempts to connect. Calls in between fail at once with the last attempt's error.
@@ -109,8 +111,13 @@ impl Router {
     /// As [`grpc`](Self::grpc), with the settings for Consul's servers.
     #[doc(hidden)]
     pub fn consul_grpc(&self, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
-        // A further connection opens only at the server's own limit of streams.
-        let settings = Http2Settings { streams_max: usize::MAX, connections_max: 4, ..Http2Settings::for_consul() };
+        let settings = Http2Settings {
+            // A further connection opens only at the server's own limit of streams.
+            streams_max: usize::MAX,
+            connections_max: 4,
+            connect_timeout: CONSUL_CONNECT_TIMEOUT,
+            ..Http2Settings::for_consul()
+        };
         GrpcChannel::of(datacenter.into(), Servers::Routed(self.routed(settings)), options)
     }
 

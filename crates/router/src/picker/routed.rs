@@ -2,7 +2,7 @@
 use std::{
     future::poll_fn,
     pin::pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -135,6 +135,10 @@ impl<'c> RoutedCall<'c> {
         })
     }
 
+    pub(crate) fn waits_out_silence(&self) -> bool {
+        self.driver.rules.policy.waits_out_silence && self.router.has_silent_server.load(Relaxed)
+    }
+
     pub(crate) fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T {
         use_budget(self.router.directory.lock().budget(self.datacenter()).unwrap_or(&mut RetryBudget::default()))
     }
@@ -166,6 +170,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         let RoutedCall { router, to, driver, key, .. } = self.0;
         let Destination::Datacenter(datacenter) = *to else { return Remaining::Tried };
         let best = self.0.with_choice(None, |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
+        driver.attempts().waits_out_silence = self.0.waits_out_silence();
         let tried = driver.attempts().tried.clone();
         let mut directory = router.directory.lock();
         let has_other = directory.has_other(datacenter, &tried, now());

@@ -13,6 +13,13 @@ use proconsul_types::{Advice, Operation, WireText};
 pub(crate) use self::service_config::ServiceConfig;
 use crate::{Backoff, Cause, Policy, attempts::CallRules, transport::Fact};
 
+/// Time for which Consul's agent waits on a silent connection. While a server is silent, a new connection has as long for its first response,
+/// and a call that meets a rate limit is held as long.
+pub(crate) const SILENCE_WAIT: Duration = Duration::from_secs(40);
+
+/// Least pause after a failed dial while a server is silent. It is shorter than the hold time, so a held call finds a server that returns.
+pub(crate) const SILENCE_DIAL_PAUSE: Duration = Duration::from_secs(5);
+
 /// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
 const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
 
@@ -48,6 +55,7 @@ impl Policy {
     /// For a client agent.
     #[doc(hidden)]
     pub const CONSUL_AGENT: Self = Self {
+        waits_out_silence: true,
         holds_refused_dials: false,
         extends_hold: true,
         holds_queries: true,
@@ -121,13 +129,19 @@ impl Policy {
     ///
     /// Consul checks the hold time before each pause, and its pauses double. So its last attempt comes after one to two times the hold
     /// time, and rarely after more than one and a half. It retries a blocking query until its wait and the hold time are over.
-    pub(crate) fn holds_after(&self, cause: &Cause, rules: &CallRules<'_>) -> (Duration, Duration) {
+    pub(crate) fn holds_after(
+        &self,
+        cause: &Cause,
+        rules: &CallRules<'_>,
+        waits_out_silence: bool,
+    ) -> (Duration, Duration) {
         let limits = [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER];
         let is_limited = limits.iter().any(|limit| cause.original_text() == Some(limit.as_str()));
         let is_passing = is_limited || cause.is_closed() || cause.is_lost_elsewhere();
         let extension = if self.extends_hold && is_passing { rules.hold / 2 } else { Duration::ZERO };
         let wait = rules.timeout.filter(|_| self.holds_queries && rules.waits && (is_passing || cause.is_no_leader()));
-        (rules.hold.saturating_add(extension), wait.unwrap_or_default())
+        let silence = (waits_out_silence && is_limited).then_some(SILENCE_WAIT);
+        (rules.hold.saturating_add(extension), wait.max(silence).unwrap_or_default())
     }
 
     /// Returns true if the attempt was a wait for a server or a leader, so that its duration counts towards the hold time. Consul's own

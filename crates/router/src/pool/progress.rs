@@ -13,6 +13,11 @@ pub(crate) trait Progress: Sync {
         Ok(())
     }
 
+    /// Returns the time that the server has to respond on that connection, if it must do so before it gets a call.
+    fn greeting_time(&self) -> Option<Duration> {
+        None
+    }
+
     /// The attempt waits for a dial that began at `since`.
     fn connecting(&self, _since: Instant) -> Result<(), Cause> {
         Ok(())

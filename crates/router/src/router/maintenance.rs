@@ -1,5 +1,5 @@
 //! Work beside the calls: pings of servers that are left out, leader checks, rebalances, idle sessions.
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::time::{MissedTickBehavior, interval};
@@ -45,6 +45,7 @@ pub(super) async fn run(inner: &Inner) {
                 let is_stalled = stalled_ticks >= STALL_TICKS;
                 inner.stalls.send_if_modified(|stalls| std::mem::replace(stalls, is_stalled) != is_stalled);
                 let mut directory = inner.directory.lock();
+                inner.has_silent_server.store(directory.has_silent_server(), Relaxed);
                 let mut pings = directory.trials(now());
                 if inner.policy.checks_health {
                     pings.extend(directory.health_checks(|server| inner.pool.has_session(server), now()));

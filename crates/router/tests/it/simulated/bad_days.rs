@@ -270,3 +270,36 @@ async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times_and_moves_no
     run.succeeds("dc1", Some(1), HOLD).await.unwrap();
     assert_eq!(&*run.router.view()[0].name, "b.dc1", "the agent has left a server that another one outdoes");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_that_waits_at_a_silent_server_rarely_dials_the_others_and_finds_one_that_returns() {
+    let run = Run::agent();
+    run.network.world().set(address(0, 0), Condition::CutOff);
+    (1..NODES.len()).for_each(|node| run.network.world().set(address(0, node), Condition::Down));
+    for _ in 0..40 {
+        let router = run.router.clone();
+        tokio::spawn(async move { call(&router, "dc1", None).await });
+        sleep(MS * 500).await;
+    }
+    let dials = run.network.world().machines[&address(0, 1)].attempts;
+    assert!(dials <= 5, "{dials} dials in 20 s");
+    run.network.world().set(address(0, 1), Condition::Up);
+    sleep(HOLD).await;
+    run.succeeds("dc1", Some(1), SEC).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_holds_a_limited_call_for_as_long_as_consuls_agent_would_wait_at_a_silent_server() {
+    let run = Run::agent();
+    let limit = |refusal: Option<WireText>| {
+        (1..NODES.len())
+            .for_each(|node| with_machine(&run.network, address(0, node), |it| it.refusal = refusal.clone()))
+    };
+    run.network.world().set(address(0, 0), Condition::CutOff);
+    limit(Some(WireText::RATE_LIMITED));
+    let lift = async {
+        sleep(SEC * 25).await;
+        limit(None);
+    };
+    assert_eq!(tokio::join!(run.succeeds("dc1", Some(1), SEC * 40), lift).0, Ok(()));
+}
