@@ -66,28 +66,28 @@ struct Outbox {
 ///
 /// # Panics
 /// The task has panicked. So does the returned body, and the panic is handled as if there were no task.
-pub(crate) async fn in_own_task(
+pub(crate) fn in_own_task(
     start: impl FnOnce() -> BoxFuture<Response<Body>, Infallible> + Send + 'static,
     TaskTicket { running, standby }: TaskTicket,
-) -> Response<Body> {
+) -> impl Future<Output = Response<Body>> {
     let outbox = Arc::<Mutex<Outbox>>::default();
     let mut sender = Sender { outbox: Arc::clone(&outbox), result: None, _running: running };
     let task = tokio::spawn(standby.around(Span::current().instrument(async move {
-        let result = catching_panics(sender.respond(start)).await;
+        let result = catching_panics(pin!(sender.respond(start))).await;
         sender.finish(result);
     })));
     let receiver = Receiver { outbox, task: task.abort_handle(), sending_bytes: 0 };
-    let (head, is_whole) = poll_fn(|cx| receiver.poll_head(cx)).await;
-    Response::from_parts(head, if is_whole { Body::empty() } else { Body::new(receiver) })
+    async move {
+        let (head, is_whole) = poll_fn(|cx| receiver.poll_head(cx)).await;
+        Response::from_parts(head, if is_whole { Body::empty() } else { Body::new(receiver) })
+    }
 }
 
-async fn catching_panics(work: impl Future<Output = ()>) -> Result<(), Panic> {
-    let mut work = pin!(work);
-    poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
+fn catching_panics(mut work: Pin<&mut impl Future<Output = ()>>) -> impl Future<Output = Result<(), Panic>> {
+    poll_fn(move |cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
         Ok(polled) => polled.map(Ok),
         Err(panic) => Poll::Ready(Err(panic)),
     })
-    .await
 }
 
 /// The task's end of the outbox.

@@ -21,6 +21,7 @@ pub fn parse(name: &[u8], value: &[u8]) -> Option<(HeaderName, HeaderValue)> {
     let name = match name {
         b"content-type" => header::CONTENT_TYPE,
         b"user-agent" => header::USER_AGENT,
+        b"authorization" => header::AUTHORIZATION,
         b"te" if value == b"trailers" => header::TE,
         b"grpc-status" => const { HeaderName::from_static("grpc-status") },
         b"grpc-timeout" => const { HeaderName::from_static("grpc-timeout") },

@@ -7,7 +7,10 @@ use std::{
     future::poll_fn,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+        atomic::{
+            AtomicBool, AtomicUsize,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
     task::{Context, Poll},
 };
@@ -121,8 +124,11 @@ pub(crate) struct Stopped {
 impl<R> Next<R> {
     /// Waits until the layers are ready, and makes one call. `passes` is the counter that `request` carries.
     pub(crate) async fn run(mut self, request: R, passes: Passes) -> Result<Response, Stopped> {
-        let result = match poll_fn(|cx| self.poll_ready(cx)).await {
-            Ok(()) => self.call(request).await,
+        let result = match poll_fn(|cx| passes.note_wait(self.poll_ready(cx))).await {
+            Ok(()) => {
+                let mut calling = self.call(request);
+                poll_fn(|cx| passes.note_wait(calling.as_mut().poll(cx))).await
+            }
             Err(error) => Err(error),
         };
         result.map_err(|error| Stopped { error, passes: passes.close() })
@@ -137,6 +143,7 @@ pub(crate) struct Passes(Arc<Progress>);
 struct Progress {
     passes: AtomicUsize,
     is_read: AtomicBool,
+    has_waited: AtomicBool,
 }
 
 impl Passes {
@@ -169,6 +176,18 @@ impl Passes {
 
     pub(crate) fn is_read(&self) -> bool {
         self.0.is_read.load(SeqCst)
+    }
+
+    /// Notes whether the layers wait. Only the task that polls them reads this.
+    fn note_wait<T>(&self, polled: Poll<T>) -> Poll<T> {
+        if polled.is_pending() {
+            self.0.has_waited.store(true, Relaxed);
+        }
+        polled
+    }
+
+    pub(crate) fn has_waited(&self) -> bool {
+        self.0.has_waited.load(Relaxed)
     }
 }
 

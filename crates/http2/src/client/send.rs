@@ -19,7 +19,7 @@ use crate::{
     frame::{self, ErrorCode, FLAGS_OFFSET, PAYLOAD_BYTES_MAX, U31_MAX, flag, kind},
 };
 
-/// Room that a new request reserves in the output, so that a small call allocates once.
+/// Room that a new request reserves in the output beside its headers, so that a small call allocates once.
 const SMALL_REQUEST_BYTES: usize = 512;
 /// Largest medium request: the customary chunk of 64 KiB with the rest of its message.
 const MEDIUM_BYTES_MAX: usize = 65 * 1024;
@@ -170,7 +170,7 @@ impl Session {
     fn put_headers(&mut self, id: u32, fields: &[u8]) {
         self.open_streams += 1;
         self.last_taken = id;
-        self.output.frames.reserve(SMALL_REQUEST_BYTES);
+        self.output.frames.reserve(fields.len() + SMALL_REQUEST_BYTES);
         frame::put_block(&mut self.output.frames, id, false, |block| {
             self.encoder_table.begin_block(block);
             block.extend_from_slice(fields);

@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use proconsul_http2::fields;
 
 pub(super) const TIMEOUT_KEY: HeaderName = HeaderName::from_static("grpc-timeout");
 
@@ -10,7 +11,7 @@ const DIGITS_MAX: u64 = 99_999_999;
 
 /// Reads the header; `None` where it is absent or invalid.
 pub(super) fn read(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(TIMEOUT_KEY)?.to_str().ok()?;
+    let text = fields::find(headers, TIMEOUT_KEY.as_str())?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let count = u32::try_from(digits.parse::<u64>().ok().filter(|count| *count <= DIGITS_MAX)?).ok()?;
     let unit = match unit {

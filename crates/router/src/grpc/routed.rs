@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use http::Response;
 use parking_lot::Mutex;
+use proconsul_http2::fields;
 use proconsul_mux::Route;
 use tokio::time::Instant;
 use tonic::Status;
@@ -149,7 +150,7 @@ impl Routed {
 
 /// Returns the error of a response that ends with its headers.
 pub(super) fn error_in(response: &Response<AnswerBody>) -> Option<Cause> {
-    response.headers().get(Status::GRPC_STATUS).filter(|code| *code != "0")?;
+    fields::find(response.headers(), "grpc-status").filter(|code| *code != "0")?;
     retryable_status(response).map(|status| Cause::Grpc(Fact::Answered, status))
 }
 

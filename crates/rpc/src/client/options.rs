@@ -197,7 +197,7 @@ fn check_entry(key: &str, value: &str) -> Result<(), &'static str> {
         "upgrade",
         "x-consul-token",
     ];
-    if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
+    if key.is_empty() || !all_bytes(key, |byte| byte.is_ascii_alphanumeric() | matches!(byte, b'-' | b'_' | b'.')) {
         Err("a key consists of ASCII letters, digits, `-`, `_` and `.`")
     } else if is_of_grpc(key) || OF_THE_TRANSPORT.contains(&key) {
         Err("its key is reserved, so choose another")
@@ -209,7 +209,12 @@ fn check_entry(key: &str, value: &str) -> Result<(), &'static str> {
 }
 
 fn is_header_value(text: &str) -> bool {
-    text.trim_ascii() == text && text.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')
+    text.trim_ascii() == text && all_bytes(text, |byte| (b' '..=b'~').contains(&byte))
+}
+
+/// Has no early exit, so that the compiler tests many bytes at once.
+fn all_bytes(text: &str, is_valid: impl Fn(u8) -> bool) -> bool {
+    text.bytes().fold(true, |all, byte| all & is_valid(byte))
 }
 
 pub(super) fn is_sendable(token: &str) -> bool {
@@ -231,7 +236,9 @@ impl Client {
     /// ```
     #[must_use]
     pub fn with_options(&self, options: CallOptions) -> Self {
-        let mut earlier = self.1.as_deref().cloned().unwrap_or_default();
+        let Some(mut earlier) = self.1.as_deref().cloned() else {
+            return Self(Arc::clone(&self.0), Some(Arc::new(options)));
+        };
         earlier.timeout.take_if(|_| options.timeout.is_some() && self.0.servers.replaces_timeouts);
         Self(Arc::clone(&self.0), Some(Arc::new(earlier.and(options))))
     }

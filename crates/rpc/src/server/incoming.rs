@@ -1,12 +1,7 @@
 //! A call of either RPC system, as the layers of a server see it.
-use std::{
-    error::Error,
-    fmt,
-    future::{poll_fn, ready},
-    pin::pin,
-};
+use std::{error::Error, fmt, future::ready};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use serde::de::DeserializeOwned;
 
 use super::netrpc::{NetRpcRequest, OwnFailure};
@@ -63,24 +58,24 @@ impl Incoming {
     }
 
     /// Sends a call through the layers, if there are any, to its handler.
-    pub(super) async fn run(
+    ///
+    /// Each `async fn` on this path would keep one more copy of the call in its task, which tokio moves a dozen times.
+    pub(super) fn run(
         layers: Option<Next<Self>>,
         context: Context,
         request: Request,
-    ) -> Result<Response, Stopped> {
+    ) -> impl Future<Output = Result<Response, Stopped>> {
         let passes = Passes::default();
         let call = Self { context, request, passes: passes.clone() };
-        let Some(layers) = layers else { return call.dispatch().await.map_err(|error| Stopped { error, passes: 1 }) };
-        let (mut running, mut polls) = (pin!(layers.run(call, passes.clone())), 0_usize);
-        let result = poll_fn(|cx| {
-            polls += 1;
-            running.as_mut().poll(cx)
-        });
-        result.await.map_err(|stopped| {
+        let Some(layers) = layers else {
+            return call.dispatch().map_err(|error| Stopped { error, passes: 1 }).left_future();
+        };
+        let running = layers.run(call, passes.clone()).map_err(move |stopped| {
             // Forwarding counts as a pass, because a handler may have run on another server.
-            let is_forwarded = may_be_forwarded(&*stopped.error, passes.is_read() && polls > 1);
+            let is_forwarded = may_be_forwarded(&*stopped.error, passes.is_read() && passes.has_waited());
             Stopped { passes: stopped.passes.max(is_forwarded.into()), ..stopped }
-        })
+        });
+        running.right_future()
     }
 
     /// Starts the handler.

@@ -2,6 +2,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use proconsul_netrpc::{Arity, Fault};
 use proconsul_router::ErrorChain;
@@ -61,31 +62,29 @@ impl NetRpcRequest {
     /// Sends the request through the layers to its handler.
     ///
     /// Whether an error is a refusal follows from where the request has been, and never from a layer's text or type.
-    pub(super) async fn run(self, layers: Option<Next<Incoming>>, context: Context) -> Result<Reply, Failure> {
+    pub(super) fn run(
+        self,
+        layers: Option<Next<Incoming>>,
+        context: Context,
+    ) -> impl Future<Output = Result<Reply, Failure>> {
         let own = OwnFailure::default();
-        let Stopped { error, passes } =
-            match Incoming::run(layers, context, Request::NetRpc(self, Arc::clone(&own))).await {
-                Ok(response) => return Ok(response.0),
-                Err(stopped) => stopped,
-            };
-        let own = own.lock().take();
-        Err(match own {
-            Some(own) if error.downcast_ref() == Some(&own.fault) => own,
-            _ if passes == 0 => error_texts::refused(ErrorChain(&*error)).into(),
-            _ => error_texts::aborted(ErrorChain(&*error)).into(),
+        Incoming::run(layers, context, Request::NetRpc(self, Arc::clone(&own))).map(move |result| {
+            result.map(|response| response.0).map_err(|Stopped { error, passes }| match own.lock().take() {
+                Some(own) if error.downcast_ref() == Some(&own.fault) => own,
+                _ if passes == 0 => error_texts::refused(ErrorChain(&*error)).into(),
+                _ => error_texts::aborted(ErrorChain(&*error)).into(),
+            })
         })
     }
 
     /// Runs the handler, behind the layers. They see its error as a [`Fault`].
     pub(crate) async fn dispatch(self, context: Context, own: OwnFailure) -> Result<Response> {
-        self.handle(context).await.map(Response).map_err(|failure| own.lock().insert(failure).fault.clone().into())
-    }
-
-    async fn handle(self, context: Context) -> Result<Reply, Failure> {
         let Self { method, body, requests, message_bytes_max, mut charge } = self;
-        let handling = (method.start)(Invocation { context, requests, message_bytes_max }, &body)?;
+        let failed = |failure| own.lock().insert(failure).fault.clone();
+        let started = (method.start)(Invocation { context, requests, message_bytes_max }, &body);
+        let handling = started.map_err(|fault| failed(fault.into()))?;
         drop(body);
         charge.iter_mut().for_each(CallCharge::end_body);
-        handling.await
+        Ok(Response(handling.await.map_err(failed)?))
     }
 }
