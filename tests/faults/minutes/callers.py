@@ -43,6 +43,7 @@ class Journal:
         self.calls: list[Call] = []
         self.checks: dict[str, str] = {}
         """Outcomes that belong to no single request, in the form of `Call.error`."""
+        self.views: dict[str, int] = {}
         self.anomalies: dict[str, str] = {}
 
     def now(self) -> float:
@@ -231,7 +232,8 @@ class View:
         age = self._beacon.age(self._port)
         if not CURRENT_SECONDS < age < OUTDATED_SECONDS:
             outdated = f"it lacks a change that is {age:.0f} s old" if age > CURRENT_SECONDS else ""
-            self._journal.checks[f"freshness of the {self._name} at {second}"] = outdated
+            name = f"freshness of the {self._name} at {second}"
+            self._journal.views[name], self._journal.checks[name] = self._port, outdated
 
     def _see(self, response: Response) -> None:
         at = f"at {self._journal.now():.0f}"

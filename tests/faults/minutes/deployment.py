@@ -7,7 +7,9 @@ from pathlib import Path
 from urllib.parse import quote
 
 from faults.lab import CALL_ERRORS
+from faults.lab.agents import SETUP_SECONDS
 from faults.lab.bed import Bed, Node, between, bulky, federate, instance, leader_first
+from faults.lab.checks import wait_for
 from faults.minutes.history import Fault, History
 
 SERVICE = "web"
@@ -67,6 +69,13 @@ class Deployment:
             self.subscriber.start()
             self.subscriber.registered()
             self._subscribe()
+        wait_for("all members know each other", self._is_joined, SETUP_SECONDS, pause=0.2)
+
+    def _is_joined(self) -> bool:
+        """A change of the keyring counts the members that its server knows, and so may miss one that has just joined."""
+        lan, wan = [*self.near.servers, *self.agents], [node for each in self.datacenters for node in each.servers]
+        pools = ((lan, "agent/members"), (wan, "agent/members?wan=1"))
+        return all(len(node.call("GET", path)) == len(pool) for pool, path in pools for node in pool)
 
     def _subscribe(self) -> None:
         for number in range(_IDLE_SUBSCRIPTIONS):

@@ -29,6 +29,8 @@ class Load(TypedDict):
 class Run(TypedDict):
     calls: dict[str, str]
     """The error of each call that was made, or "" if it was served."""
+    views: dict[str, int]
+    """For each check of a view in `calls`, the second of the latest change that the view has."""
     anomalies: dict[str, str]
     """The evidence for each kind of anomaly."""
     load: dict[str, Load]
@@ -43,7 +45,10 @@ def differences(run: Run, references: Sequence[Run]) -> Iterator[tuple[str, str]
         if not any(kind in reference["anomalies"] for reference in references):
             yield kind, evidence
     for name, error in run["calls"].items():
-        if error and {reference["calls"][name] for reference in references if name in reference["calls"]} == {""}:
+        made = [reference for reference in references if name in reference["calls"]]
+        # A view is also current if its program has acknowledged no change meanwhile. That makes it no better than ours.
+        is_as_new = name in run["views"] and any(other["views"][name] <= run["views"][name] for other in made)
+        if error and {reference["calls"][name] for reference in made} == {""} and not is_as_new:
             yield name, error
     for span, load in run["load"].items():
         theirs = [reference["load"][span] for reference in references]

@@ -76,7 +76,8 @@ def run(binary: Path, history: History) -> Run:
             writer.audit()
         locks.audit()
         keyring.audit(near.leader())
-    return {"calls": outcomes, "anomalies": dict(journal.anomalies), "load": load, "starved": starved}
+    views_seen, anomalies = dict(journal.views), dict(journal.anomalies)
+    return {"calls": outcomes, "views": views_seen, "anomalies": anomalies, "load": load, "starved": starved}
 
 
 def _core_waits(deployment: Deployment) -> dict[Path, float]:

@@ -15,6 +15,7 @@ from faults.proxies.plan import PATHS, RELOAD, Path, is_worse
 def run(calls: dict[str, str] | None = None, anomaly: str = "", load: tuple[int, int, int] = (50, 0, 50)) -> judge.Run:
     return {
         "calls": calls or {},
+        "views": {},
         "anomalies": {anomaly: "seen"} if anomaly else {},
         "load": {"the history": {"calls": load[0], "dials": load[1], "attempts": load[2]}},
         "starved": 0,
@@ -64,6 +65,12 @@ class BadMinutes(unittest.TestCase):
         self.assertEqual(differences(failed, served, run()), ["write at 4"])
         for references in ([failed], [run()], [served, failed]):
             self.assertFalse(differences(failed, *references))
+
+    def test_an_outdated_view_counts_only_if_that_of_consul_is_newer(self) -> None:
+        for second, expected in ((7, []), (11, ["view at 29"])):
+            ours, consuls = run({"view at 29": "outdated"}), run({"view at 29": ""})
+            ours["views"], consuls["views"] = {"view at 29": 7}, {"view at 29": second}
+            self.assertEqual(differences(ours, consuls), expected)
 
     def test_consul_excuses_only_the_same_kind_of_anomaly(self) -> None:
         self.assertEqual(differences(run(anomaly="lost"), run(anomaly="goes back")), ["lost"])
