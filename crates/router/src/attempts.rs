@@ -389,6 +389,13 @@ mod tests {
     }
 
     #[test]
+    fn an_agent_takes_a_call_that_the_leader_limits_to_one_follower_and_does_not_hold_it() {
+        let (now, limited) = (Instant::now(), Cause::Answered(WireText::RATE_LIMITED_AT_LEADER));
+        let next = |left| Attempts::new(now).next(&read(&Policy::CONSUL_AGENT), &limited, left, now, 0);
+        assert_eq!([Remaining::Healthy, Remaining::Tried].map(next), [NOW, None]);
+    }
+
+    #[test]
     fn a_servers_hold_time_counts_and_a_blocking_query_outlasts_failures_that_are_minutes_apart() {
         let began = Instant::now();
         let no_leader = Cause::Answered(WireText::NO_LEADER);

@@ -133,6 +133,7 @@ impl Policy {
         }
         let advice = match (cause, cause.fact()) {
             (Cause::NoRoute(_), _) if !self.holds_empty_list => Advice::Report,
+            _ if self.leaves_hold_to_follower(cause) => return Remedy::OtherServerOrReport,
             (Cause::Answered(_), Fact::Answered) if self.reads_error_texts => self.advice_of_text(cause),
             (_, Fact::Refused) => return Remedy::OtherServerOrReport,
             (_, Fact::Answered) if !self.retries_unavailable => Advice::Report,

@@ -158,7 +158,8 @@ impl<'c> Attempt<'c> {
     /// Returns the pause after the server's failed dial, as it applies to this attempt. Probes have their own pauses.
     fn dial_pause(&self) -> Option<DialPause> {
         let mut pause = self.call.router.dial_pauses.lock().get(&self.pick.id)?.clone();
-        if self.call.waits_out_silence() {
+        // A dial that has timed out was its own pause.
+        if self.call.waits_out_silence() && (pause.cause.is_refused() || pause.cause.is_closed()) {
             pause.until = pause.until.max(pause.since + SILENCE_DIAL_PAUSE);
         } else if self.call.is_probe {
             return None;
@@ -238,7 +239,7 @@ impl<'c> Attempt<'c> {
             }
             Stage::Sent(liveness) => {
                 let can_leave =
-                    || rules.policy.holds_empty_list || self.call.alternative_to(self.pick.id) < Fitness::Down;
+                    || rules.policy.holds_empty_list || self.call.alternative_to(&[self.pick.id]) < Fitness::Down;
                 if rules.waits && rules.is_repeatable && !self.is_listed() && can_leave() {
                     return Err(Cause::Unlisted);
                 }
@@ -254,13 +255,13 @@ impl<'c> Attempt<'c> {
     /// Suspects the server of an unsent attempt, and leaves it for a server that is not suspected, unless the call stays with its server.
     fn steer_away(&self) -> Result<(), Cause> {
         self.call.router.suspect(&self.pick);
-        let leaves = !self.call.stays && self.call.alternative_to(self.pick.id) < Fitness::Suspected;
+        let leaves = !self.call.stays && self.call.alternative_to(&[self.pick.id]) < Fitness::Suspected;
         if leaves { Err(Cause::Avoided) } else { Ok(()) }
     }
 
     /// Ends an unsent attempt if the call has a healthy server left to try.
     fn prefer_untried(&self) -> Result<(), Cause> {
-        if self.call.alternative_to(self.pick.id) > Fitness::Fresh {
+        if self.call.alternative_to(&[self.pick.id]) > Fitness::Fresh {
             return Ok(());
         }
         *self.stage.lock() = Stage::Starting;

@@ -81,11 +81,11 @@ impl<'c> RoutedCall<'c> {
     }
 
     /// Lends what the call asks of its next server.
-    fn with_choice<T>(&self, other_than: Option<ServerId>, choose: impl FnOnce(Choice<'_>) -> T) -> T {
+    fn with_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
         let Self { request, key, is_sticky, stays, .. } = *self;
         let attempts = self.driver.attempts.get().map(|attempts| attempts.lock());
-        let excluded = attempts.iter().flat_map(|attempts| attempts.excluded.iter().chain(&attempts.busy)).copied();
-        let exclude: Vec<_> = excluded.chain(other_than).collect();
+        let excluded = attempts.iter().flat_map(|attempts| attempts.excluded.iter().chain(&attempts.busy));
+        let exclude: Vec<_> = excluded.chain(other_than).copied().collect();
         choose(Choice {
             any_server: request.repeatable,
             is_sticky,
@@ -103,7 +103,7 @@ impl<'c> RoutedCall<'c> {
         let mut span = Span::child("choose server");
         let made = self.driver.attempts.get().map_or(1, |attempts| attempts.lock().made);
         span.set("consul.attempt", i64::from(made));
-        let picked = self.with_choice(None, |choice| {
+        let picked = self.with_choice(&[], |choice| {
             let mut directory = self.router.directory.lock();
             let mut pick = match self.to {
                 Destination::Datacenter(name) => directory.choose(name, choice, now),
@@ -125,14 +125,12 @@ impl<'c> RoutedCall<'c> {
         picked
     }
 
-    /// Returns the fitness of the best server that the call could move to from this one.
-    pub(crate) fn alternative_to(&self, server: impl Into<Option<ServerId>>) -> Fitness {
+    /// Returns the fitness of the best server that the call could move to from these.
+    pub(crate) fn alternative_to(&self, servers: &[ServerId]) -> Fitness {
         if !self.driver.rules.may_move() {
             return Fitness::Down;
         }
-        self.with_choice(server.into(), |choice| {
-            self.router.directory.lock().alternative(self.datacenter(), choice, now())
-        })
+        self.with_choice(servers, |choice| self.router.directory.lock().alternative(self.datacenter(), choice, now()))
     }
 
     pub(crate) fn waits_out_silence(&self) -> bool {
@@ -169,7 +167,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     fn remaining(&self, failure: &mut FailedAttempt) -> Remaining {
         let RoutedCall { router, to, driver, key, .. } = self.0;
         let Destination::Datacenter(datacenter) = *to else { return Remaining::Tried };
-        let best = self.0.with_choice(None, |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
+        let best = self.0.with_choice(&[], |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
         driver.attempts().waits_out_silence = self.0.waits_out_silence();
         let tried = driver.attempts().tried.clone();
         let mut directory = router.directory.lock();
@@ -200,7 +198,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     }
 
     fn has_second(&self) -> bool {
-        self.1.can_hedge() && self.0.alternative_to(None) < Fitness::Down
+        self.1.can_hedge() && self.0.alternative_to(&[]) < Fitness::Down
     }
 
     fn can_send_again(&self) -> bool {
@@ -210,7 +208,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     async fn pause(&self, time: Duration) -> bool {
         let listed = self.0.router.listed.notified();
         // A server may have been listed since the call has found none.
-        let is_listed = self.0.driver.attempts().made == 0 && self.0.alternative_to(None) < Fitness::Down;
+        let is_listed = self.0.driver.attempts().made == 0 && self.0.alternative_to(&[]) < Fitness::Down;
         is_listed || timeout(time, listed).await.is_ok()
     }
 }

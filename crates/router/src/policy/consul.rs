@@ -17,7 +17,7 @@ use crate::{Backoff, Cause, Policy, attempts::CallRules, transport::Fact};
 /// and a call that meets a rate limit is held as long.
 pub(crate) const SILENCE_WAIT: Duration = Duration::from_secs(40);
 
-/// Least pause after a failed dial while a server is silent. It is shorter than the hold time, so a held call finds a server that returns.
+/// Least pause after a refused dial while a server is silent. It is shorter than the hold time, so a held call finds a server that returns.
 pub(crate) const SILENCE_DIAL_PAUSE: Duration = Duration::from_secs(5);
 
 /// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
@@ -102,11 +102,17 @@ impl Policy {
             && cause.original_text().is_some_and(|text| NOT_LEADING.iter().any(|end| text.ends_with(end)))
     }
 
+    /// Returns true if the leader's own limit has refused a call that this caller does not hold. A follower holds it, and Consul's agent
+    /// gets to one because it leaves its server after any error.
+    pub(super) fn leaves_hold_to_follower(&self, cause: &Cause) -> bool {
+        !self.holds_at_leaders_limit
+            && matches!(cause, Cause::Answered(text) if *text == WireText::RATE_LIMITED_AT_LEADER)
+    }
+
     pub(super) fn advice_of_text(&self, cause: &Cause) -> Advice {
-        let is_leaders_limit = matches!(cause, Cause::Answered(text) if *text == WireText::RATE_LIMITED_AT_LEADER);
         // This limit asks for another server. A follower has no other leader, and its caller repeats the call.
         let is_callers_matter = self.follows_leader && cause.original_text() == Some(WireText::RATE_LIMITED.as_str());
-        if cause.is_datacenter_down() || is_callers_matter || is_leaders_limit && !self.holds_at_leaders_limit {
+        if cause.is_datacenter_down() || is_callers_matter {
             Advice::Report
         } else if self.is_deposed(cause) {
             Advice::TryLater

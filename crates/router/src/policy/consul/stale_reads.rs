@@ -74,8 +74,10 @@ impl Attempt<'_> {
         }
         let Some(index) = number(reply, "Index") else { return Ok(()) };
         let seen = call.stale_query.and_then(|query| call.router.seen_indexes.lock().get(query));
-        let has_other =
-            || matches!(call.alternative_to(self.pick.id), Fitness::Fresh | Fitness::Behind | Fitness::Suspected);
+        let has_other = || {
+            let asked = [&call.driver.attempts().tried[..], &[self.pick.id]].concat();
+            call.alternative_to(&asked) <= Fitness::Suspected
+        };
         let lags = is_second_query && index < number(call.request.body, "MinQueryIndex").unwrap_or(call.seen_index)
             || seen.is_some_and(|(seen, server)| index < seen && server != self.pick.id)
                 && (self.has_rival() || has_other());

@@ -206,6 +206,18 @@ async fn a_read_leaves_its_paused_server_only_for_one_that_is_as_current() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_refusal_by_a_third_server_does_not_let_a_lagging_one_stand_in_for_a_paused_one() {
+    let world = with_indexes(&[9, 5, 9]).await;
+    let router = router(&world, true);
+    read(&router, STALE).await.unwrap();
+    world.machines[0].freeze(true);
+    world.machines[2].state.lock().refuses = true;
+    drop(timeout(SECOND * 2, send(&router, Job::write(9000))).await);
+    let index = meanwhile(read(&router, STALE), SECOND * 10, async || world.machines[0].freeze(false)).await;
+    assert_ne!(index, Some(5));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lower_index_is_accepted_after_a_restore_and_from_the_last_servers() {
     let world = with_indexes(&[9, 5, 5]).await;
     let router = router(&world, true);
