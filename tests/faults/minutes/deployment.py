@@ -72,7 +72,7 @@ class Deployment:
         wait_for("all members know each other", self._is_joined, SETUP_SECONDS, pause=0.2)
 
     def _is_joined(self) -> bool:
-        """A change of the keyring counts the members that its server knows, and so may miss one that has just joined."""
+        """A change of the keyring counts the members that its server knows, and may miss one that has just joined."""
         lan, wan = [*self.near.servers, *self.agents], [node for each in self.datacenters for node in each.servers]
         pools = ((lan, "agent/members"), (wan, "agent/members?wan=1"))
         return all(len(node.call("GET", path)) == len(pool) for pool, path in pools for node in pool)
