@@ -211,10 +211,10 @@ async fn a_refusal_by_a_third_server_does_not_let_a_lagging_one_stand_in_for_a_p
     let router = router(&world, true);
     read(&router, STALE).await.unwrap();
     world.machines[0].freeze(true);
-    world.machines[2].state.lock().refuses = true;
+    world.machines[2].state.lock().limits_reads = true;
     drop(timeout(SECOND * 2, send(&router, Job::write(9000))).await);
     let index = meanwhile(read(&router, STALE), SECOND * 10, async || world.machines[0].freeze(false)).await;
-    assert_ne!(index, Some(5));
+    assert_eq!(index, Some(9));
 }
 
 #[tokio::test(start_paused = true)]

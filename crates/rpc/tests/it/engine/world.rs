@@ -133,6 +133,8 @@ pub(crate) struct State {
     pub(crate) fails: bool,
     /// Index of the state that stale reads see.
     pub(crate) index: u64,
+    /// Stale reads get the error of Consul's rate limit.
+    pub(crate) limits_reads: bool,
     /// Every handler takes the connections down with it.
     pub(crate) crashes: bool,
     /// The link has been slow or frozen, so nobody knows when the client hears of a stop.
@@ -157,8 +159,11 @@ impl Machine {
                 ready(Ok(watches.value.clone()))
             }))
             .service(Method::once("Jobs.Read", move |_, query: Query| {
-                let index = reads.state.lock().index;
+                let State { index, limits_reads, .. } = *reads.state.lock();
                 async move {
+                    if limits_reads {
+                        return Err(proconsul_types::WireText::RATE_LIMITED.as_str().into());
+                    }
                     if index < query.min_query_index {
                         sleep(Duration::from_secs(query.max_query_time)).await;
                     }
