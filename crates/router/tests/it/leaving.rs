@@ -4,16 +4,20 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use proconsul_mux::{Route, driver::dial::DialError};
 use proconsul_netrpc::{
     Dispatch, Registry,
-    server::{Connection, Limits, Server, Stop},
+    server::{Connection, End, Limits, Server, Stop},
     waiting,
 };
 use proconsul_router::{Call, Connect, Io, Peer, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session};
 use proconsul_types::{CallInfo, Listener, MethodRow};
-use tokio::time::sleep;
+use tokio::{
+    sync::watch,
+    task::{JoinHandle, JoinSet},
+    time::sleep,
+};
 
 static METHODS: [MethodRow; 1] = [MethodRow::bare("Test.Call")];
 
@@ -21,15 +25,18 @@ static METHODS: [MethodRow; 1] = [MethodRow::bare("Test.Call")];
 #[derive(Clone)]
 struct Memory {
     server: Server<Dispatch>,
-    connections: Arc<Mutex<Vec<Arc<Connection>>>>,
+    connections: Arc<Mutex<Vec<Served>>>,
 }
+
+/// A connection of the server, and the task that serves it.
+type Served = (Arc<Connection>, JoinHandle<Result<(), End>>);
 
 impl Connect for Memory {
     fn connect<'a>(&'a self, _: &'a Peer) -> BoxFuture<'a, Result<Arc<dyn Session>, Arc<DialError>>> {
         let (here, there) = tokio::io::duplex(64 * 1024);
         let connection = Connection::new(([127, 0, 0, 1], 0).into());
-        self.connections.lock().unwrap().push(Arc::clone(&connection));
-        tokio::spawn(self.server.session(there, connection));
+        let task = tokio::spawn(self.server.session(there, Arc::clone(&connection)));
+        self.connections.lock().unwrap().push((connection, task));
         Box::pin(
             async move { Ok(Arc::new(RpcSession::start(here, &RpcSessionOptions::default())) as Arc<dyn Session>) },
         )
@@ -59,29 +66,34 @@ async fn no_write_fails_because_its_server_leaves() {
     let (name, address) = ("server-1".into(), ([10, 0, 0, 1], 8300).into());
     let to = Arc::new(Peer { datacenter: "dc1".into(), name, address, use_tls: false });
 
-    let writes = (0..8_u8).map(|caller| {
+    let mut callers = JoinSet::new();
+    let mut answered = Vec::new();
+    for caller in 0..8_u8 {
         let (pool, to) = (pool.clone(), Arc::clone(&to));
-        tokio::spawn(async move {
-            for number in 0..500 {
+        let (count, counted) = watch::channel(0_u32);
+        answered.push(counted);
+        callers.spawn(async move {
+            while !count.is_closed() {
                 // Some callers are answered at once, others after a millisecond.
                 let body = [caller % 2];
                 let call = Call { method: "Test.Call", body: &body, timeout: None, repeatable: false, caller: None };
                 let answer = pool.call(&to, call).await;
-                assert!(answer.is_ok(), "call {number} of caller {caller}: {answer:?}");
+                assert!(answer.is_ok(), "caller {caller}: {answer:?}");
+                count.send_modify(|count| *count += 1);
             }
-        })
-    });
-    let writes = join_all(writes.collect::<Vec<_>>());
-    let leaves = async {
-        loop {
-            sleep(Duration::from_millis(5)).await;
-            for connection in net.connections.lock().unwrap().drain(..) {
-                connection.stop(Stop::Drain);
-            }
-        }
-    };
-    tokio::select! {
-        written = writes => written.into_iter().for_each(|caller| caller.expect("every call is answered")),
-        () = leaves => {}
+        });
     }
+    // A pool tries one other session, and leaves further attempts to a router. So the server leaves once during a call at
+    // most: the second response after a connection has closed belongs to a call that began on its successor.
+    for _ in 0..40 {
+        for counted in &mut answered {
+            let before = *counted.borrow();
+            counted.wait_for(|count| *count >= before + 2).await.expect("every call is answered");
+        }
+        let (connection, task) = net.connections.lock().unwrap().pop().expect("the calls had a connection");
+        connection.stop(Stop::Drain);
+        task.await.unwrap().expect("the connection is drained");
+    }
+    drop(answered);
+    callers.join_all().await;
 }
