@@ -303,3 +303,11 @@ async fn an_agent_holds_a_limited_call_for_as_long_as_consuls_agent_would_wait_a
     };
     assert_eq!(tokio::join!(run.succeeds("dc1", Some(1), SEC * 40), lift).0, Ok(()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn while_a_server_is_silent_an_agent_sends_no_write_before_its_new_connection_has_responded() {
+    let run = Run::agent();
+    run.network.world().set(address(0, 0), Condition::CutOff);
+    run.network.world().set(address(0, 1), Condition::Frozen);
+    run.succeeds("dc1", Some(1), SEC * 5).await.unwrap();
+}
