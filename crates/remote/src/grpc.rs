@@ -19,7 +19,7 @@ use tonic::{
     metadata::MetadataMap,
 };
 
-use crate::servers::Servers;
+use crate::{servers::Servers, subscriptions::Subscriptions};
 
 /// The channel to the servers. Subscriptions and reads move to another server when their server is cut off.
 pub(crate) struct Grpc(GrpcChannel);
@@ -33,7 +33,7 @@ impl Grpc {
     }
 
     pub(crate) fn subscriptions(&self) -> Arc<dyn Source> {
-        Arc::new(self.0.clone())
+        Arc::new(Subscriptions { source: self.0.clone(), own_datacenter: self.0.server().to_string() })
     }
 
     pub(crate) async fn unary(&self, call: GrpcRequest) -> Result<GrpcReply, GrpcStatus> {

@@ -20,6 +20,7 @@ mod remote; // the handle, which wires the parts
 mod servers; // calls through the router: limits, errors, outages
 mod settings; // settings
 mod snapshot; // saving and restoring snapshots
+mod subscriptions; // the time limit of forwarded subscriptions
 #[cfg(test)]
 mod tests;
 mod tokens; // token resolution

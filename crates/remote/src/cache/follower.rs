@@ -27,14 +27,12 @@ use crate::{
     RateLimit,
     encoded::{QueryKey, index_of},
     servers::{CallFailure, RETURN_SPREAD_MAX},
+    subscriptions::SUBSCRIBE_TIMEOUT,
     upstream::OTHER_DATACENTER_REFRESH_WAIT,
 };
 
 /// Time after a failed subscription for which blocking queries take its place. Servers may have streaming turned off.
 const RESUBSCRIBE_AFTER: Duration = Duration::from_secs(30);
-
-/// Time in which a subscription must deliver its snapshot. Consul's servers never respond to one for a datacenter that they cannot reach.
-const FIRST_STATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Shortest time between two queries if the first one brought nothing new, as from a server that is stopping.
 const UNCHANGED_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -141,7 +139,7 @@ impl<'a> Follower<'a> {
         let whole = ServiceHealth { health: HealthFilterType::INCLUDE_ALL, ..topic.clone() };
         let Ok(view) = View::start(whole, Arc::clone(source), ViewOptions::default()) else { return Ok(()) };
         let mut states = view.states();
-        let mut state = timeout(FIRST_STATE_TIMEOUT, states.next()).await.ok().flatten();
+        let mut state = timeout(SUBSCRIBE_TIMEOUT, states.next()).await.ok().flatten();
         while let Some(Ok(reading)) = state {
             let Some((reply, whole_bytes)) = encode(&reading, topic.health) else { break };
             let view_bytes = whole_bytes * VIEW_WEIGHT + topic.filter.len() * FILTER_WEIGHT;

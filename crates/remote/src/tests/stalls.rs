@@ -1,10 +1,11 @@
-use std::sync::Arc;
+use std::{future::pending, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use proconsul_client::views::{Message, Source, Subscribed};
 use proconsul_proto::pbsubscribe::SubscribeRequest;
 use proconsul_router::TimeLimits;
+use proconsul_structs::health::IndexedCheckServiceNodes;
 use tokio::sync::watch;
 
 use super::*;
@@ -13,6 +14,7 @@ use crate::{
     backend::{Queries, special_path},
     encoded::QueryKey,
     servers::{CallFailure, Request, Servers},
+    subscriptions::Subscriptions,
     upstream::Upstream,
 };
 
@@ -58,24 +60,51 @@ impl Upstream for Stalling {
     }
 }
 
+/// A server whose first subscription is lost after its empty snapshot, and that does not respond to the next one.
+struct SilentAfterLoss;
+
+impl Source for SilentAfterLoss {
+    fn subscribe(&self, request: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, tonic::Status>> {
+        if request.index > 0 {
+            return Box::pin(pending());
+        }
+        let loss = stream::once(sleep(SECOND)).map(|()| Err(tonic::Status::unavailable("the connection is lost")));
+        Box::pin(async { Ok(stream::iter([Ok(Message::EndOfSnapshot { index: 1 })]).chain(loss).boxed()) })
+    }
+}
+
+/// Returns the number of instances of `web` in `dc1`, from the cache.
+async fn instances(queries: &Queries) -> usize {
+    let (datacenter, service_name) = ("dc1".into(), "web".into());
+    let request = ServiceSpecificRequest { datacenter, service_name, query_options: cached(), ..Default::default() };
+    let call = EncodedCall::new::<health::ServiceNodes>(Origin::local(), &request).unwrap();
+    let (path, key, options) = special_path(&call).unwrap();
+    let reply = Box::pin(queries.query(path, key, options, call)).await.unwrap();
+    from_bytes::<IndexedCheckServiceNodes>(&reply).unwrap().nodes.unwrap_or_default().len()
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocking_queries_replace_a_subscription_that_another_datacenter_does_not_accept_again() {
+    // In the agent's own datacenter, the subscription waits for its server.
+    for (own_datacenter, expected) in [("dc1", 0), ("dc2", 1)] {
+        let cluster = Cluster::new();
+        let remote = cluster.agent();
+        let source = Arc::new(Subscriptions { source: SilentAfterLoss, own_datacenter: own_datacenter.into() });
+        let queries = Queries::new(remote.0.servers.clone(), &remote.0.tokens, Some(source), RateLimit::NONE);
+        assert_eq!(instances(&queries).await, 0);
+        cluster.add_web("a");
+        sleep(4 * SECOND).await;
+        assert_eq!(instances(&queries).await, expected, "{own_datacenter}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn blocking_queries_keep_an_entry_current_only_while_its_subscription_stalls_and_it_is_read() {
     let cluster = Cluster::new();
     let remote = cluster.agent();
     let upstream = Arc::new(Stalling { servers: Arc::clone(&remote.0.servers), stalls: watch::Sender::new(false) });
     let queries = Queries::new(upstream.clone(), &remote.0.tokens, Some(upstream.clone()), RateLimit::NONE);
-    let instances = async || {
-        let request =
-            ServiceSpecificRequest { service_name: "web".into(), query_options: cached(), ..Default::default() };
-        let call = EncodedCall::new::<health::ServiceNodes>(Origin::local(), &request).unwrap();
-        let (path, key, options) = special_path(&call).unwrap();
-        let reply = Box::pin(queries.query(path, key, options, call)).await.unwrap();
-        from_bytes::<proconsul_structs::health::IndexedCheckServiceNodes>(&reply)
-            .unwrap()
-            .nodes
-            .unwrap_or_default()
-            .len()
-    };
+    let instances = async || instances(&queries).await;
     assert_eq!(instances().await, 0);
     upstream.stalls.send_replace(true);
     sleep(SECOND).await;
