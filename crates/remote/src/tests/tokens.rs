@@ -1,4 +1,5 @@
 use proconsul_backend::ErrorKind;
+use proconsul_router::ServerMeta;
 use proconsul_services::{Access, Features, acl::DownPolicy};
 use proconsul_state::Entry;
 use proconsul_structs::Token;
@@ -256,4 +257,13 @@ async fn a_policy_that_applied_here_between_two_lookups_leaves_nothing_in_the_ca
     limit_to_dc2();
     sleep(AFTER_TTL).await;
     assert_eq!(instances(&remote, SECRET, cached()).await, Ok(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_works_as_soon_as_the_agent_knows_a_server() {
+    let (_cluster, remote) = secured(DownPolicy::ExtendCache);
+    remote.router().set_servers("dc1", Vec::new());
+    assert_eq!(reads_web(&remote, SECRET).await, Ok(false));
+    remote.router().set_servers("dc1", vec![ServerMeta::at("dc1", "s1", ([127, 0, 0, 1], 1).into())]);
+    assert_eq!(reads_web(&remote, SECRET).await, Ok(true));
 }

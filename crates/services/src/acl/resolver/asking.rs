@@ -120,7 +120,9 @@ impl Resolver {
         let ask = || async {
             let limit = if self.has_replicated_tokens() { PRIMARY_TIMEOUT_REPLICATED } else { PRIMARY_TIMEOUT };
             let fetched = timeout(limit, self.fetch_whole(secret)).await;
-            let told = match fetched.unwrap_or_else(|_| Err(WireText::DATACENTER_NOT_AVAILABLE.into())) {
+            let fetched = fetched.unwrap_or_else(|_| Err(WireText::DATACENTER_NOT_AVAILABLE.into()));
+            let has_no_server = self.is_client() && fetched.as_ref().is_err_and(|it| says(it, &WireText::NO_SERVERS));
+            let told = match fetched {
                 Ok(fetched) => PrimaryLookup::Token(Arc::new(fetched)),
                 Err(fault) if says(&fault, &WireText::ACL_NOT_FOUND) => PrimaryLookup::Missing,
                 // A caller can exhaust a limiter. That must neither earn it the down policy nor keep its revoked token alive.
@@ -133,7 +135,9 @@ impl Resolver {
             if let PrimaryLookup::Token(fetched) = &told {
                 self.list_secret(&fetched.token);
             }
-            let ttl = self.ttl(&told);
+            // That lookup has cost nothing, and an agent that has just started may know a server by the next request.
+            let is_unasked = has_no_server && told == PrimaryLookup::Down;
+            let ttl = if is_unasked { Duration::ZERO } else { self.ttl(&told) };
             self.cache_changed.fetch_or(self.cache.put(secret, told, ttl), Relaxed);
             Ok(())
         };

@@ -56,11 +56,12 @@ impl Entry {
 pub(super) struct Cache(Mutex<BySecret<Entry>>);
 
 impl Cache {
-    /// Finds a result that is within its TTL, or [extended](Self::extend).
+    /// Finds a result that is within its TTL, or [extended](Self::extend). `Down` without a TTL is only for the calls that have waited for it.
     pub(super) fn fresh(&self, secret: SecretRef<'_>) -> Option<PrimaryLookup> {
         let holds =
             |entry: &&Entry| entry.is_fresh() || entry.extended_until.is_some_and(|until| Instant::now() < until);
-        self.0.lock().get(&secret).filter(holds).map(|entry| entry.told.clone())
+        let is_spent = |entry: &Entry| entry.ttl.is_zero() && entry.told == PrimaryLookup::Down;
+        self.0.lock().get(&secret).filter(|entry| holds(entry) && !is_spent(entry)).map(|entry| entry.told.clone())
     }
 
     /// Makes an outdated token [due](Self::due), and serves it until its renewal has a result, for at most `limit`.
