@@ -101,6 +101,16 @@ impl Slot {
         Some(retired)
     }
 
+    /// Retires a session that is over. A silent one stays while it has calls and no successor, because it may respond again first.
+    fn retire_if_over(&mut self) -> Option<Arc<Pooled>> {
+        let pooled = self.session.as_ref().filter(|pooled| pooled.session.is_over())?;
+        if pooled.session.is_frozen() && Arc::strong_count(pooled) > 1 {
+            self.must_answer = true;
+            return None;
+        }
+        self.retire()
+    }
+
     /// Returns whether nobody has used the session for `idle_max`.
     fn is_idle(&mut self, now: Instant, idle_max: Duration) -> bool {
         let in_use = self.dial.is_some()
@@ -166,7 +176,7 @@ impl Table {
     pub(super) fn begin(&mut self, to: &Arc<Peer>, dial: Dial) -> bool {
         let unused = || Box::new(Slot { session: None, dial: None, must_answer: false, used_at: Instant::now() });
         let slot = self.slots.entry(Arc::clone(to)).or_insert_with(unused);
-        drop(slot.retire());
+        drop(slot.retire_if_over());
         slot.dial = Some(dial);
         slot.must_answer
     }
@@ -181,7 +191,7 @@ impl Table {
         if let Ok(pooled) = &dialled {
             slot.must_answer = false;
             slot.session = Some(Arc::clone(pooled));
-        } else if !slot.must_answer {
+        } else if !slot.must_answer && slot.session.is_none() {
             self.slots.remove(to);
         }
         dialled
@@ -204,9 +214,7 @@ impl Table {
         let mut reaped = Vec::new();
         self.slots.retain(|_, slot| {
             let is_idle = slot.is_idle(now, idle_max);
-            if is_idle || slot.session.as_ref().is_some_and(|pooled| pooled.session.is_over()) {
-                reaped.extend(slot.retire());
-            }
+            reaped.extend(if is_idle { slot.retire() } else { slot.retire_if_over() });
             !is_idle
         });
         self.shares.retain(|_, share| !share.is_unused());

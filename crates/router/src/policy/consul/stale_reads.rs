@@ -24,16 +24,19 @@ const WISHES: [&str; 9] = [
     "AllowNotModifiedResponse",
 ];
 
-/// The index and the server of the latest reply to each stale query. A query that is not repeated is forgotten with its generation.
+/// The latest reply to each stale query. A query that is not repeated is forgotten with its generation.
 #[derive(Default)]
-pub(crate) struct SeenIndexes([HashMap<u64, (u64, ServerId)>; 2]);
+pub(crate) struct SeenIndexes([HashMap<u64, Seen>; 2]);
+
+/// The index of a reply, its server, and whether the query was a blocking one.
+type Seen = (u64, ServerId, bool);
 
 impl SeenIndexes {
-    fn get(&self, query: u64) -> Option<(u64, ServerId)> {
+    fn get(&self, query: u64) -> Option<Seen> {
         self.0.iter().find_map(|generation| generation.get(&query).copied())
     }
 
-    fn set(&mut self, query: u64, seen: (u64, ServerId)) {
+    fn set(&mut self, query: u64, seen: Seen) {
         if self.0[0].len() >= QUERIES_MAX {
             self.0[1] = std::mem::take(&mut self.0[0]);
         }
@@ -65,7 +68,8 @@ impl Attempt<'_> {
     }
 
     /// Rejects the reply of a server that lags behind what the caller has seen, as long as another server may do better. A lower index from
-    /// the same server is accepted, because it stems from a restore.
+    /// the same server is accepted, because it stems from a restore. But a server that lags forwards a blocking query to its leader, so
+    /// the reply to that query says nothing about the state that its plain reads show.
     pub(crate) fn check_current(&self, reply: &[u8]) -> Result<(), Cause> {
         let call = self.call;
         let is_second_query = call.stays && self.has_rival();
@@ -78,8 +82,9 @@ impl Attempt<'_> {
             let asked = [&call.driver.attempts().tried[..], &[self.pick.id]].concat();
             call.alternative_to(&asked) <= Fitness::Suspected
         };
+        let is_restore = |server, has_waited: bool| server == self.pick.id && (call.request.waits || !has_waited);
         let lags = is_second_query && index < number(call.request.body, "MinQueryIndex").unwrap_or(call.seen_index)
-            || seen.is_some_and(|(seen, server)| index < seen && server != self.pick.id)
+            || seen.is_some_and(|(seen, server, has_waited)| index < seen && !is_restore(server, has_waited))
                 && (self.has_rival() || has_other());
         if lags {
             tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
@@ -92,7 +97,7 @@ impl Attempt<'_> {
             return Err(Cause::Avoided);
         }
         if let Some(query) = call.stale_query {
-            call.router.seen_indexes.lock().set(query, (index, self.pick.id));
+            call.router.seen_indexes.lock().set(query, (index, self.pick.id, call.request.waits));
         }
         Ok(())
     }

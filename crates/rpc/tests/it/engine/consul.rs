@@ -218,6 +218,32 @@ async fn a_refusal_by_a_third_server_does_not_let_a_lagging_one_stand_in_for_a_p
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_blocking_query_that_a_lagging_server_forwards_does_not_make_that_server_look_current() {
+    let world = with_indexes(&[9, 5]).await;
+    let router = router(&world, true);
+    read(&router, STALE).await.unwrap();
+    world.machines[0].freeze(true);
+    world.machines[1].state.lock().forwards_to = Some(9);
+    assert_eq!(read(&router, Query { min_query_index: 9, ..STALE }).await, Some(9));
+    let index = meanwhile(read(&router, STALE), SECOND * 3, async || world.machines[0].freeze(false)).await;
+    assert_eq!(index, Some(9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_responds_again_gets_new_calls_while_the_dial_of_its_successor_hangs() {
+    let world = World::new(1).await;
+    let router = router(&world, true);
+    send(&router, Job::read(0)).await.unwrap();
+    world.machines[0].state.lock().drops_dials = true;
+    world.machines[0].freeze(true);
+    let dials_successor = async || drop(timeout(SECOND, send(&router, Job::read(0))).await);
+    let stalled = meanwhile(send(&router, Job::write(0)), SECOND * 8, dials_successor);
+    meanwhile(stalled, SECOND * 14, async || world.machines[0].freeze(false)).await.unwrap();
+    assert_eq!(world.machines[0].state.lock().dials, 2);
+    timeout(SECOND, send(&router, Job::write(0))).await.expect("it does not wait for the dial").unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lower_index_is_accepted_after_a_restore_and_from_the_last_servers() {
     let world = with_indexes(&[9, 5, 5]).await;
     let router = router(&world, true);

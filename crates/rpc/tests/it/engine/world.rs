@@ -1,5 +1,11 @@
 //! Servers behind links, with one service of each RPC system whose handlers record their runs.
-use std::{future::ready, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    future::{pending, ready},
+    io,
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -127,12 +133,16 @@ pub(crate) struct State {
     pub(crate) runs: Vec<Run>,
     pub(crate) dials: usize,
     pub(crate) queries: usize,
+    /// Dials never end.
+    pub(crate) drops_dials: bool,
     /// A layer refuses every call.
     pub(crate) refuses: bool,
     /// Every handler fails at once.
     pub(crate) fails: bool,
     /// Index of the state that stale reads see.
     pub(crate) index: u64,
+    /// Index of the leader, to which a blocking query goes if this server lacks its index.
+    pub(crate) forwards_to: Option<u64>,
     /// Stale reads get the error of Consul's rate limit.
     pub(crate) limits_reads: bool,
     /// Every handler takes the connections down with it.
@@ -159,7 +169,8 @@ impl Machine {
                 ready(Ok(watches.value.clone()))
             }))
             .service(Method::once("Jobs.Read", move |_, query: Query| {
-                let State { index, limits_reads, .. } = *reads.state.lock();
+                let State { index, limits_reads, forwards_to, .. } = *reads.state.lock();
+                let index = forwards_to.filter(|_| index < query.min_query_index).unwrap_or(index);
                 async move {
                     if limits_reads {
                         return Err(proconsul_types::WireText::RATE_LIMITED.as_str().into());
@@ -222,6 +233,9 @@ impl Machine {
 
     pub(crate) async fn dial(self: Arc<Self>, route: Route) -> io::Result<DuplexStream> {
         self.state.lock().dials += 1;
+        if self.state.lock().drops_dials {
+            return pending().await;
+        }
         let link = *self.link.borrow();
         if !link.has_proxy {
             sleep(link.round_trip).await;
