@@ -36,7 +36,7 @@ use crate::{
     connection::IncomingBody,
     error::{Error, Result},
     json::Style,
-    request::{Request, header_value},
+    request::{Request, abandonment::ClientWatch, header_value},
     response::{Content, JSON, PLAIN_TEXT, Response},
     settings::limit,
     state::State,
@@ -74,10 +74,11 @@ pub(crate) fn respond(
     state: &Arc<State>,
     connection: &Arc<Connection>,
     request: http::Request<impl Into<IncomingBody>>,
+    client: ClientWatch,
 ) -> (ResponseFuture, bool) {
     let (parts, body) = request.into_parts();
     let is_read = parts.method == Method::GET;
-    let (response, may_block) = respond_to(state, connection, parts, Some(body.into()));
+    let (response, may_block) = respond_to(state, connection, parts, Some(body.into()), client);
     match limit(state.settings.write_timeout) {
         None => (response, may_block),
         Some(time_max) => (Box::pin(within(time_max, is_read, response)), may_block),
@@ -103,6 +104,7 @@ pub(crate) fn respond_to(
     connection: &Arc<Connection>,
     parts: http::request::Parts,
     body: Option<IncomingBody>,
+    client: ClientWatch,
 ) -> (ResponseFuture, bool) {
     let Some(mut in_flight) = connection.begin() else {
         let closing = plain_error(StatusCode::SERVICE_UNAVAILABLE, "The server has too many open connections");
@@ -128,6 +130,7 @@ pub(crate) fn respond_to(
     let record = auditor.map(|auditor| audit::record(auditor, &request, &parts.method, &parts.uri));
     let may_block = parts.method == Method::GET && !has_body && (request.has("index") || request.has("hash"));
     request.record.clone_from(&record);
+    request.client = client;
     if may_block {
         in_flight.set_blocking();
         request.headers = detached_headers(&request.headers);
@@ -294,7 +297,7 @@ impl Exchange {
                         "Internal error; the server's log has details",
                     )),
                 };
-                (Some(pattern), result)
+                (Some(pattern), self.request.client.error().map_or(result, Err))
             }
         };
         // Boxed, so that a blocking query has no room for these steps while it waits.

@@ -5,7 +5,7 @@ use http::{HeaderValue, Version};
 use http_body_util::BodyExt;
 use proconsul_agent::watches::{ApiFuture, ApiRequest, ApiResponse, WatchApi};
 
-use crate::{clients::Clients, dispatch, state::State};
+use crate::{clients::Clients, dispatch, request::abandonment::ClientWatch, state::State};
 
 pub(crate) struct InProcess {
     state: Arc<State>,
@@ -29,7 +29,8 @@ impl WatchApi for InProcess {
                 head.headers.insert("x-consul-token", token);
             }
             let admission = self.clients.admit(None).ok_or("too many watches")?;
-            let (response, _may_block) = dispatch::respond_to(&self.state, &admission.connection, head, None);
+            let (response, _may_block) =
+                dispatch::respond_to(&self.state, &admission.connection, head, None, ClientWatch::default());
             let (head, body) = response.await.into_parts();
             let index = head.headers.get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
             let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();

@@ -1,4 +1,5 @@
 //! A request as its handler sees it.
+pub(crate) mod abandonment; // cancels a write whose client has given up
 mod body; // reads the body within its limits
 mod calls; // calls methods, and sets the headers of their replies
 mod options; // Consul's common parameters: token, datacenter, consistency, blocking
@@ -43,6 +44,7 @@ pub(crate) struct Request {
     cache_report: OnceLock<CacheReport>,
     /// `None`: the audit log is off.
     pub(crate) record: Option<CallRecord>,
+    pub(crate) client: abandonment::ClientWatch,
 }
 
 impl Request {
@@ -65,6 +67,7 @@ impl Request {
             response_headers: Mutex::default(),
             cache_report: OnceLock::new(),
             record: None,
+            client: abandonment::ClientWatch::default(),
         }
     }
 

@@ -24,7 +24,8 @@ use std::{fmt, pin::Pin};
 
 use crate::{error::Result, request::Request, response::Response};
 
-/// Future of a [`Handler`]. A blocking query is cancelled when its client disconnects; a write always runs to its end.
+/// Future of a [`Handler`]. A blocking query is cancelled when its client disconnects; the handler of a write runs to its end, but
+/// [its calls may fail](crate::request::abandonment).
 pub(crate) type HandlerFuture<'a> = Pin<Box<dyn Future<Output = Result<Response>> + Send + 'a>>;
 
 /// Function that serves a route. See [`handler`].

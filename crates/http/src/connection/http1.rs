@@ -40,6 +40,7 @@ use super::{
 use crate::{
     clients::{BufferReservation, Connection, Peer, count_rejection},
     dispatch::{self, HttpResponse, ResponseFuture},
+    request::abandonment::{ClientPresence, ClientWatch},
     settings::limit,
     state::State,
 };
@@ -166,7 +167,7 @@ struct ParkedQuery {
 async fn run_hyper(exchange: &Arc<Exchange>, stream: Stream, head_bytes: usize) -> (Stream, Outcome) {
     let head_bytes_max = exchange.head_bytes_max();
     let mut builder = Builder::new();
-    // With `half_close`, hyper does not drop a handler when the client closes its side, so a write always runs to its end.
+    // With `half_close`, hyper does not drop a handler when the client closes its side, so the handler of a write runs to its end.
     builder.half_close(true).title_case_headers(true).header_read_timeout(None);
     builder.max_header_size(head_bytes_max).max_buf_size(BUFFER_BYTES_MAX.max(stream.input().len()));
     let io = TokioIo::new(WatchedStream { stream, exchange: Arc::clone(exchange) });
@@ -213,6 +214,8 @@ struct Progress {
     unread_bytes: Option<u64>,
     /// True if the last response has a body of unknown length.
     is_streaming: bool,
+    /// `Some` from the start of a write until its client closes its side.
+    presence: Option<ClientPresence>,
     parked: Option<ParkedQuery>,
     /// The response for the stand-in request.
     resumed: Option<Box<HttpResponse>>,
@@ -245,8 +248,10 @@ impl Service<http::Request<Incoming>> for Responder {
     type Future = Responding;
 
     fn call(&self, request: http::Request<Incoming>) -> Responding {
+        let (presence, client) = ClientWatch::of(request.method());
         let resumed = {
             let progress = &mut *self.0.progress.lock();
+            progress.presence = presence;
             (progress.is_settled, progress.has_request, progress.is_streaming) = (false, true, false);
             progress.unread_bytes = request.body().size_hint().exact();
             progress.resumed.take()
@@ -257,7 +262,7 @@ impl Service<http::Request<Incoming>> for Responder {
         }
         let (version, connection_headers) = (request.version(), request.headers().get_all(CONNECTION));
         let connection_headers: Vec<_> = connection_headers.iter().cloned().collect();
-        let (response, may_block) = dispatch::respond(&exchange.state, &exchange.connection, request);
+        let (response, may_block) = dispatch::respond(&exchange.state, &exchange.connection, request, client);
         let stand_in = may_block.then(|| stand_in_request(version, &connection_headers));
         Responding { exchange, response: Some(response), stand_in }
     }
@@ -365,6 +370,9 @@ impl AsyncWrite for WatchedStream {
         progress.is_settled = progress.has_request && !is_responding;
         if is_responding && progress.is_streaming && stream.poll_client_gone(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        if is_responding && progress.unread_bytes.is_none_or(|unread| unread == 0) {
+            progress.presence.take_if(|_| stream.has_ended(cx));
         }
         Poll::Ready(Ok(()))
     }

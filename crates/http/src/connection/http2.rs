@@ -29,6 +29,7 @@ use super::{IncomingBody, Stream};
 use crate::{
     clients::{Connection, Peer, count_rejection},
     dispatch::{self, HttpResponse, ResponseFuture},
+    request::abandonment::ClientWatch,
     settings::limit,
     state::State,
 };
@@ -131,15 +132,16 @@ fn respond(state: &Arc<State>, connection: &Arc<Connection>, request: http::Requ
         let text = "Too many requests are in flight on this connection";
         return Box::pin(std::future::ready(dispatch::plain_error(StatusCode::TOO_MANY_REQUESTS, text)));
     }
-    let is_read = request.method() == Method::GET;
-    let (response, _) = dispatch::respond(state, connection, request);
-    if is_read {
-        return response;
-    }
-    // The future of a stream that is reset is dropped, and a write must not stop halfway.
+    let (presence, client) = ClientWatch::of(request.method());
+    let (response, _) = dispatch::respond(state, connection, request, client);
+    let Some(presence) = presence else { return response };
+    // The future of a stream that is reset is dropped, and the handler of a write must not stop halfway.
     let task = tokio::spawn(charged_to_connection(response));
     let stopped = |_| dispatch::plain_error(StatusCode::SERVICE_UNAVAILABLE, "The server is stopping");
-    Box::pin(async move { task.await.unwrap_or_else(stopped) })
+    Box::pin(async move {
+        let _dropped_at_a_reset = presence;
+        task.await.unwrap_or_else(stopped)
+    })
 }
 
 async fn send(mut sender: SendResponse<Bytes>, response: HttpResponse, is_head: bool) -> Result<(), h2::Error> {

@@ -112,6 +112,19 @@ impl Stream {
         Poll::Ready(())
     }
 
+    /// Returns true if the client has closed its side and has sent nothing that is unread. The task is woken when that may have changed.
+    pub(super) fn has_ended(&mut self, cx: &mut Context<'_>) -> bool {
+        if !self.input.is_empty() {
+            return false;
+        }
+        let read = self.poll_read_ahead(cx);
+        if matches!(read, Poll::Ready(Ok(()))) {
+            // These bytes may be a chunk of the body, for which hyper waits.
+            cx.waker().wake_by_ref();
+        }
+        matches!(read, Poll::Ready(Err(_)))
+    }
+
     /// Sends a last response and closes. Input is discarded for a while, because TCP resets a connection that is closed with unread
     /// bytes, and the client could lose the response.
     pub(crate) async fn reject(self, response: &str) {

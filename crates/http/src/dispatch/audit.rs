@@ -7,7 +7,10 @@ use proconsul_audit::{Auditor, CallRecord, Ids};
 use proconsul_types::is_uuid;
 
 use super::{HttpResponse, ResponseFuture, url::hide_tokens};
-use crate::{clients::Peer, request::Request};
+use crate::{
+    clients::Peer,
+    request::{Request, abandonment::ABANDONED},
+};
 
 /// Paths with an ID, in whose place a user may put a secret by mistake.
 const PATHS_WITH_IDS: [(&str, Ids); 5] = [
@@ -50,7 +53,10 @@ pub(super) fn record(auditor: &Auditor, request: &Request, method: &Method, uri:
 pub(super) async fn around(record: CallRecord, response: ResponseFuture) -> HttpResponse {
     record.start().await;
     let response = record.around(response).await;
-    record.complete(response.status().as_str()).await;
+    // The record of a cancelled write writes its second event itself, once the outcome is known.
+    if response.status() != ABANDONED {
+        record.complete(response.status().as_str()).await;
+    }
     response
 }
 

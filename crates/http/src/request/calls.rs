@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http::{HeaderName, HeaderValue};
 use proconsul_audit::may_change;
 use proconsul_backend::{CacheReport, CacheStatus, CallError, Callable, EncodedBackend, EncodedCall, EncodedReply};
@@ -12,7 +13,7 @@ use proconsul_structs::{
 };
 use serde::de::DeserializeOwned;
 
-use super::Request;
+use super::{Request, abandonment::GIVEN_UP};
 use crate::error::{Error, Result};
 
 /// Duration of a hash-based blocking query without `?wait`, and the longest one.
@@ -54,7 +55,13 @@ impl Request {
     /// Starts an encoded call. After its reply, the caller [reports the cache status](Request::report_cache_status).
     pub(crate) fn send(&self, mut call: EncodedCall) -> EncodedReply<'_> {
         call.cache_report = self.cache_report.get().cloned();
-        self.backend().call_encoded(call)
+        let reply = self.backend().call_encoded(call);
+        if !self.client.is_watching() {
+            return reply;
+        }
+        Box::pin(
+            self.client.unless_given_up(reply).map(|reply| reply.unwrap_or(Err(CallError::Failed(GIVEN_UP.into())))),
+        )
     }
 
     /// Sets `X-Cache` and `Age` as the backend's cache has reported them, if there is such a cache.

@@ -99,8 +99,9 @@ async fn wrapper(state: Arc<State>, admission: Admission, socket: DuplexStream) 
 }
 
 async fn plain_hyper(state: Arc<State>, admission: Admission, socket: DuplexStream) {
-    let service =
-        service_fn(|request| dispatch::respond(&state, &admission.connection, request).0.map(Ok::<_, Infallible>));
+    let service = service_fn(|request| {
+        dispatch::respond(&state, &admission.connection, request, Default::default()).0.map(Ok::<_, Infallible>)
+    });
     let mut builder = Builder::new();
     builder.half_close(true).title_case_headers(true).header_read_timeout(None);
     let _the_client_sees_it = builder.serve_connection(TokioIo::new(socket), service).await;

@@ -132,7 +132,7 @@ async fn a_blocking_query_and_a_stream_are_dropped_when_their_client_goes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_runs_to_its_end_although_its_client_has_gone() {
+async fn a_write_runs_to_its_end_if_its_client_goes_right_after_the_request() {
     let api = Api::start().await;
     let mut client = api.connect();
     client.send(&(put("slow", 1) + "x")).await;
@@ -143,6 +143,40 @@ async fn a_write_runs_to_its_end_although_its_client_has_gone() {
     api.server.release();
     api.server.until_waiting(0).await;
     assert_eq!(api.server.written.lock().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_its_client_gives_up_is_cancelled() {
+    let api = Api::start().await;
+    let chunked = "PUT /v1/kv/slow HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
+    let (mut gone, mut half_closed) = (api.connect(), api.connect());
+    gone.send(&(put("slow", 1) + "x")).await;
+    half_closed.send(chunked).await;
+    let response = http2(api.socket(1 << 20)).await.send_request(http2_request("PUT", "slow"));
+    api.server.until_waiting(3).await;
+    sleep(Duration::from_secs(1)).await;
+    drop((gone, response));
+    half_closed.0.shutdown().await.unwrap();
+    api.server.until_waiting(0).await;
+    assert!(half_closed.response().await.starts_with("499 the client has closed its connection"));
+    assert!(api.server.written.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_close_after_a_slow_body_or_a_further_request_cancels_no_write() {
+    for (at_once, later, writes) in [(put("slow", 1), "x".into(), 1), (put("slow", 1) + "x", put("b", 1) + "x", 2)] {
+        let api = Api::start().await;
+        let mut client = api.connect();
+        client.send(&at_once).await;
+        sleep(Duration::from_secs(1)).await;
+        client.send(&later).await;
+        client.0.shutdown().await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+        api.server.release();
+        for _ in 0..writes {
+            assert_eq!(client.response().await, "200 true");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
