@@ -13,7 +13,6 @@ use serde::de::DeserializeOwned;
 use crate::{
     json::{self, Mode},
     prelude::*,
-    request::abandonment::GIVEN_UP,
 };
 
 /// gRPC's status code `Unknown`.
@@ -56,8 +55,7 @@ async fn send_grpc(request: &Request, mut call: GrpcRequest) -> Result<GrpcReply
         .map_err(|_| GrpcStatus::new(GRPC_UNKNOWN, WireText::ACL_NOT_FOUND.as_str()))?;
     token.set_sensitive(true);
     call.metadata.insert("x-consul-token", token);
-    let reply = request.client.unless_given_up(request.host().grpc(request.origin().peer, call)).await;
-    reply.unwrap_or_else(|| Err(GrpcStatus::new(GRPC_UNKNOWN, GIVEN_UP)))
+    request.host().grpc(request.origin().peer, call).await
 }
 
 /// The options of a blocking query as gRPC metadata.

@@ -104,11 +104,7 @@ impl Slot {
     /// Retires a session that is over. A silent one stays while it has calls and no successor, because it may respond again first.
     fn retire_if_over(&mut self) -> Option<Arc<Pooled>> {
         let pooled = self.session.as_ref().filter(|pooled| pooled.session.is_over())?;
-        if pooled.session.is_frozen() && Arc::strong_count(pooled) > 1 {
-            self.must_answer = true;
-            return None;
-        }
-        self.retire()
+        if pooled.session.is_frozen() && Arc::strong_count(pooled) > 1 { None } else { self.retire() }
     }
 
     /// Returns whether nobody has used the session for `idle_max`.
@@ -177,6 +173,7 @@ impl Table {
         let unused = || Box::new(Slot { session: None, dial: None, must_answer: false, used_at: Instant::now() });
         let slot = self.slots.entry(Arc::clone(to)).or_insert_with(unused);
         drop(slot.retire_if_over());
+        slot.must_answer |= slot.session.is_some();
         slot.dial = Some(dial);
         slot.must_answer
     }
@@ -191,7 +188,7 @@ impl Table {
         if let Ok(pooled) = &dialled {
             slot.must_answer = false;
             slot.session = Some(Arc::clone(pooled));
-        } else if !slot.must_answer && slot.session.is_none() {
+        } else if !slot.must_answer {
             self.slots.remove(to);
         }
         dialled

@@ -58,10 +58,14 @@ pub(crate) fn stale_query(call: &Outgoing<'_>) -> Option<u64> {
 }
 
 impl Attempt<'_> {
-    /// Returns the request as a query that does not block, if the call has spent its wait at a server that lags.
+    /// Returns true if the call has spent its wait at a server that lags.
+    fn has_waited_elsewhere(&self) -> bool {
+        self.call.driver.attempts.get().is_some_and(|attempts| attempts.lock().has_waited)
+    }
+
+    /// Returns the request as a query that does not block, if the call has waited elsewhere.
     pub(crate) fn without_wait(&self) -> Option<Vec<u8>> {
-        self.call.driver.attempts.get().filter(|attempts| attempts.lock().has_waited)?;
-        let body = self.call.request.body;
+        let body = self.has_waited_elsewhere().then_some(self.call.request.body)?;
         let (_, index) = fields(body).find(|(name, _)| *name == b"MinQueryIndex")?;
         let start = index.as_ptr().addr() - body.as_ptr().addr();
         Some([&body[..start], &[0], &body[start + index.len()..]].concat())
@@ -82,9 +86,10 @@ impl Attempt<'_> {
             let asked = [&call.driver.attempts().tried[..], &[self.pick.id]].concat();
             call.alternative_to(&asked) <= Fitness::Suspected
         };
-        let is_restore = |server, has_waited: bool| server == self.pick.id && (call.request.waits || !has_waited);
+        let blocks = call.request.waits && !self.has_waited_elsewhere();
+        let is_restore = |server, had_blocked: bool| server == self.pick.id && (blocks || !had_blocked);
         let lags = is_second_query && index < number(call.request.body, "MinQueryIndex").unwrap_or(call.seen_index)
-            || seen.is_some_and(|(seen, server, has_waited)| index < seen && !is_restore(server, has_waited))
+            || seen.is_some_and(|(seen, server, had_blocked)| index < seen && !is_restore(server, had_blocked))
                 && (self.has_rival() || has_other());
         if lags {
             tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
@@ -97,7 +102,7 @@ impl Attempt<'_> {
             return Err(Cause::Avoided);
         }
         if let Some(query) = call.stale_query {
-            call.router.seen_indexes.lock().set(query, (index, self.pick.id, call.request.waits));
+            call.router.seen_indexes.lock().set(query, (index, self.pick.id, blocks));
         }
         Ok(())
     }
