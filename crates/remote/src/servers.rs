@@ -148,6 +148,11 @@ impl Servers {
         Ok(limits.times)
     }
 
+    /// Takes a call out of the count of `limits.rpc_rate` again.
+    fn give_back(&self) {
+        self.limits.lock().bucket.iter_mut().for_each(TokenBucket::give_back);
+    }
+
     /// Makes a call.
     pub(crate) async fn call(&self, request: Request<'_>) -> Result<Bytes, CallFailure> {
         let Request { method, body, waits, persistence, deadline } = request;
@@ -174,12 +179,12 @@ impl Servers {
             RouteError::Call { cause: Cause::Answered(text), .. } => {
                 self.set_outage(false);
                 // A token that is over its own limit must not use up the agent's rate for other tokens.
-                if WireText::is_token_limit(text.as_str().as_bytes())
-                    && let Some(bucket) = &mut self.limits.lock().bucket
-                {
-                    bucket.give_back();
+                if WireText::is_token_limit(text.as_str().as_bytes()) {
+                    self.give_back();
                 }
             }
+            // As in Consul, a call without a server does not count.
+            RouteError::NoRoute(_) => self.give_back(),
             // Connections that are refused cost a caller nothing, so they need no shortcut.
             RouteError::Call { cause: Cause::Frozen(_) | Cause::Dial(_), .. }
                 if persistence == Persistence::EachServerOnce && began.elapsed() >= SILENCE =>

@@ -14,6 +14,8 @@ pub(crate) const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// A view subscribes again by itself when its connection is lost, and then expects no event until something changes. The agent's router
 /// notices if its own server is silent. But it cannot see that this server has forwarded the subscription to a server that has paused.
+/// Consul's servers send their headers only with the first event. With them, a quiet service is therefore queried for a while after each
+/// lost connection, and then gets a new snapshot.
 pub(crate) struct Subscriptions<S> {
     pub(crate) source: S,
     pub(crate) own_datacenter: String,

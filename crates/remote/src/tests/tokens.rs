@@ -263,7 +263,10 @@ async fn a_policy_that_applied_here_between_two_lookups_leaves_nothing_in_the_ca
 async fn a_token_works_as_soon_as_the_agent_knows_a_server() {
     let (_cluster, remote) = secured(DownPolicy::ExtendCache);
     remote.router().set_servers("dc1", Vec::new());
-    assert_eq!(reads_web(&remote, SECRET).await, Ok(false));
+    remote.set_rpc_rate(RateLimit::new(0.0, 3));
+    for _ in 0..5 {
+        assert_eq!(reads_web(&remote, SECRET).await, Ok(false), "a lookup without a server is not rate-limited");
+    }
     remote.router().set_servers("dc1", vec![ServerMeta::at("dc1", "s1", ([127, 0, 0, 1], 1).into())]);
     assert_eq!(reads_web(&remote, SECRET).await, Ok(true));
 }
