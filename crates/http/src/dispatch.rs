@@ -85,7 +85,7 @@ pub(crate) fn respond(
     }
 }
 
-/// Applies `http_config.write_timeout`. A write is never stopped, because the client could not learn its outcome.
+/// Applies `http_config.write_timeout`. It never stops a write, because the client could not learn its outcome.
 async fn within(time_max: Duration, is_read: bool, mut response: ResponseFuture) -> HttpResponse {
     let mut deadline = Box::pin(tokio::time::sleep(time_max));
     tokio::select! {

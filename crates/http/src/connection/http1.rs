@@ -68,8 +68,8 @@ pub(super) async fn serve(state: &Arc<State>, connection: &Arc<Connection>, mut 
     let exchange =
         Arc::new(Exchange { state: Arc::clone(state), connection: Arc::clone(connection), progress: Mutex::default() });
     let last_response = 'requests: loop {
-        // Some clients send a line end after a body. It does not begin a request, so no time limit starts with it.
-        while matches!(stream.input(), b"" | b"\r\n") {
+        // The time limit of a head starts with its first byte.
+        while stream.is_idle() {
             match limit(state.settings.idle_timeout) {
                 None => stream.read_ahead().await.ok()?,
                 Some(idle_max) => Box::pin(timeout(idle_max, stream.read_ahead())).await.ok()?.ok()?,
@@ -328,6 +328,7 @@ impl AsyncRead for WatchedStream {
                     ready!(stream.poll_read_ahead(cx))?;
                 }
                 ready!(stream.poll_read_at_most(cx, buffer, possible_end_of_chunks(stream.input())))?;
+                progress.presence.iter_mut().for_each(ClientPresence::note_sending);
             }
         }
         Poll::Ready(Ok(()))
@@ -373,6 +374,7 @@ impl AsyncWrite for WatchedStream {
         }
         if is_responding && progress.unread_bytes.is_none_or(|unread| unread == 0) {
             progress.presence.take_if(|_| stream.has_ended(cx));
+            progress.presence.iter_mut().for_each(ClientPresence::note_waiting);
         }
         Poll::Ready(Ok(()))
     }

@@ -134,7 +134,8 @@ fn respond(state: &Arc<State>, connection: &Arc<Connection>, request: http::Requ
     }
     let (presence, client) = ClientWatch::of(request.method());
     let (response, _) = dispatch::respond(state, connection, request, client);
-    let Some(presence) = presence else { return response };
+    let Some(mut presence) = presence else { return response };
+    presence.note_waiting();
     // The future of a stream that is reset is dropped, and the handler of a write must not stop halfway.
     let task = tokio::spawn(charged_to_connection(response));
     let stopped = |_| dispatch::plain_error(StatusCode::SERVICE_UNAVAILABLE, "The server is stopping");

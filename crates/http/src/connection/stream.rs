@@ -53,6 +53,11 @@ impl Stream {
         &self.input
     }
 
+    /// Returns true if the input has no part of a request. Some clients send a line end after a body.
+    pub(super) fn is_idle(&self) -> bool {
+        matches!(&*self.input, b"" | b"\r\n")
+    }
+
     /// Replaces the first `count` bytes of the input. With a `count` of zero, `bytes` are put back in front of the input.
     pub(super) fn replace_input(&mut self, count: usize, bytes: &[u8]) {
         let rest = self.input.get(count..).unwrap_or_default();
@@ -114,7 +119,7 @@ impl Stream {
 
     /// Returns true if the client has closed its side and has sent nothing that is unread. The task is woken when that may have changed.
     pub(super) fn has_ended(&mut self, cx: &mut Context<'_>) -> bool {
-        if !self.input.is_empty() {
+        if !self.is_idle() {
             return false;
         }
         let read = self.poll_read_ahead(cx);

@@ -9,7 +9,7 @@ use proconsul_types::is_uuid;
 use super::{HttpResponse, ResponseFuture, url::hide_tokens};
 use crate::{
     clients::Peer,
-    request::{Request, abandonment::ABANDONED},
+    request::{Request, abandonment::CANCELLED_STATUS},
 };
 
 /// Paths with an ID, in whose place a user may put a secret by mistake.
@@ -54,7 +54,7 @@ pub(super) async fn around(record: CallRecord, response: ResponseFuture) -> Http
     record.start().await;
     let response = record.around(response).await;
     // The record of a cancelled write writes its second event itself, once the outcome is known.
-    if response.status() != ABANDONED {
+    if response.status() != CANCELLED_STATUS {
         record.complete(response.status().as_str()).await;
     }
     response

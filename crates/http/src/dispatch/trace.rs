@@ -5,7 +5,7 @@ use http::{HeaderName, Method};
 use proconsul_trace::{Context, STATE_KEY, Span, TraceParent};
 
 use super::{HttpResponse, ResponseFuture, Target};
-use crate::request::Request;
+use crate::request::{Request, abandonment::CANCELLED_STATUS};
 
 const TRACEPARENT: HeaderName = HeaderName::from_static(TraceParent::KEY);
 
@@ -37,7 +37,9 @@ pub(super) fn around(mut span: Span, mut response: ResponseFuture) -> impl Futur
         if let Poll::Ready(response) = &polled {
             let mut span = std::mem::take(&mut span);
             span.set("http.response.status_code", i64::from(response.status().as_u16()));
-            span.set_error(response.status().is_server_error().then_some("_OTHER"));
+            if response.status() != CANCELLED_STATUS {
+                span.set_error(response.status().is_server_error().then_some("_OTHER"));
+            }
         }
         polled
     })

@@ -3,23 +3,52 @@
 //! Servers hold a write for seconds while they have no leader or are over a rate limit. A client that gives up meanwhile goes on to its
 //! next write, which the held one would then overwrite. But a client may also close its side right after its request, and still read
 //! the response or rely on the write. TCP does not tell these two apart, so the time of the close decides.
-use std::{future::poll_fn, task::Poll, time::Duration};
+use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use futures_util::FutureExt;
-use http::StatusCode;
+use http::{Method, StatusCode};
 use parking_lot::Mutex;
+use proconsul_backend::CallError;
 use tokio::{sync::oneshot, time::Instant};
 
 use crate::error::Error;
 
-/// Time after the start of a call in which a close by its client merely ends the request.
+/// Time after a request in which a close by its client merely ends that request.
 const HALF_CLOSE_TIME: Duration = Duration::from_millis(250);
 
-/// Status of a request that its client has given up, in logs and metrics. It is nginx's.
-pub(crate) const ABANDONED: u16 = 499;
+/// Status of a write that was cancelled, as in nginx. Only a client that has half-closed can read it.
+pub(crate) const CANCELLED_STATUS: u16 = 499;
 
-/// The connection drops this when the client closes it, or resets the stream of the write.
-pub(crate) type ClientPresence = oneshot::Sender<()>;
+const CANCELLED_TEXT: &str =
+    "the client has closed its connection, so its write was cancelled; it may have been applied before";
+
+/// The connection's end of a [`ClientWatch`]. The connection drops it when the client closes its side, or resets the write's stream.
+pub(crate) struct ClientPresence {
+    gives_up: Option<oneshot::Sender<()>>,
+    waiting_since: Option<Instant>,
+}
+
+impl ClientPresence {
+    /// Notes that the client sends nothing and has not closed its side.
+    pub(crate) fn note_waiting(&mut self) {
+        self.waiting_since.get_or_insert_with(Instant::now);
+    }
+
+    /// Notes that the client has sent more of its request.
+    pub(crate) fn note_sending(&mut self) {
+        self.waiting_since = None;
+    }
+}
+
+impl Drop for ClientPresence {
+    fn drop(&mut self) {
+        if let Some(gives_up) = self.gives_up.take().filter(|it| !it.is_closed())
+            && self.waiting_since.is_some_and(|since| since.elapsed() >= HALF_CLOSE_TIME)
+        {
+            let _the_request_may_have_ended = gives_up.send(());
+        }
+    }
+}
 
 /// What a request knows about its client. By default the client is not watched.
 #[derive(Default)]
@@ -29,45 +58,48 @@ pub(crate) struct ClientWatch(Mutex<State>);
 enum State {
     #[default]
     Unwatched,
-    Present(oneshot::Receiver<()>),
-    GaveUp,
+    Watched(oneshot::Receiver<()>),
+    Cancelled,
 }
 
 impl ClientWatch {
-    /// Returns the two ends for a request. Only a write is watched, because the connection simply drops a read.
-    pub(crate) fn of(method: &http::Method) -> (Option<ClientPresence>, Self) {
-        let (presence, gone) = (method != http::Method::GET).then(oneshot::channel).unzip();
-        (presence, Self(Mutex::new(gone.map_or(State::Unwatched, State::Present))))
+    /// Returns both ends for a request. A `GET` is not watched, because it changes nothing.
+    pub(crate) fn of(method: &Method) -> (Option<ClientPresence>, Self) {
+        if method == Method::GET {
+            return (None, Self::default());
+        }
+        let (gives_up, gave_up) = oneshot::channel();
+        (
+            Some(ClientPresence { gives_up: Some(gives_up), waiting_since: None }),
+            Self(Mutex::new(State::Watched(gave_up))),
+        )
     }
 
-    pub(crate) fn is_watching(&self) -> bool {
-        !matches!(*self.0.lock(), State::Unwatched)
-    }
-
-    /// Returns the result of a call, or drops the call and returns `None` if the client gives up first.
-    pub(crate) async fn unless_given_up<T>(&self, mut call: impl Future<Output = T> + Unpin) -> Option<T> {
-        let began = Instant::now();
+    /// Returns the result of a call. If the client gives up first, the call is dropped and fails.
+    pub(crate) async fn unless_given_up<T>(
+        &self,
+        call: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
+        let mut call = pin!(call);
         poll_fn(|cx| {
             let mut state = self.0.lock();
-            if let State::Present(gone) = &mut *state
-                && gone.poll_unpin(cx).is_ready()
+            if let State::Watched(gave_up) = &mut *state
+                && let Poll::Ready(result) = gave_up.poll_unpin(cx)
             {
-                *state = if began.elapsed() < HALF_CLOSE_TIME { State::Unwatched } else { State::GaveUp };
+                *state = if result.is_ok() { State::Cancelled } else { State::Unwatched };
             }
-            let has_given_up = matches!(*state, State::GaveUp);
+            if matches!(*state, State::Cancelled) {
+                return Poll::Ready(Err(CallError::Failed(CANCELLED_TEXT.into())));
+            }
             drop(state);
-            if has_given_up { Poll::Ready(None) } else { call.poll_unpin(cx).map(Some) }
+            call.poll_unpin(cx)
         })
         .await
     }
 
-    /// Returns the error of the whole request if a call was dropped, whatever its handler has made of that.
+    /// Returns the error of the whole request if a call was cancelled, whatever its handler has made of that.
     pub(crate) fn error(&self) -> Option<Error> {
-        let status = StatusCode::from_u16(ABANDONED).ok().filter(|_| matches!(*self.0.lock(), State::GaveUp))?;
-        Some(Error::new(status, GIVEN_UP))
+        let status = StatusCode::from_u16(CANCELLED_STATUS).ok()?;
+        matches!(*self.0.lock(), State::Cancelled).then(|| Error::new(status, CANCELLED_TEXT))
     }
 }
-
-/// Text of the error of a call that was dropped.
-pub(crate) const GIVEN_UP: &str =
-    "the client has closed its connection, so its write was cancelled; it may have been applied before";

@@ -2,7 +2,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use http::{HeaderName, HeaderValue};
 use proconsul_audit::may_change;
 use proconsul_backend::{CacheReport, CacheStatus, CallError, Callable, EncodedBackend, EncodedCall, EncodedReply};
@@ -11,9 +10,10 @@ use proconsul_structs::{
     GoDuration, HasQueryMeta, HasQueryOptions, RpcInfo,
     query::{QueryBackend, QueryMeta, QueryOptions},
 };
+use proconsul_types::Operation;
 use serde::de::DeserializeOwned;
 
-use super::{Request, abandonment::GIVEN_UP};
+use super::Request;
 use crate::error::{Error, Result};
 
 /// Duration of a hash-based blocking query without `?wait`, and the longest one.
@@ -55,13 +55,11 @@ impl Request {
     /// Starts an encoded call. After its reply, the caller [reports the cache status](Request::report_cache_status).
     pub(crate) fn send(&self, mut call: EncodedCall) -> EncodedReply<'_> {
         call.cache_report = self.cache_report.get().cloned();
-        let reply = self.backend().call_encoded(call);
-        if !self.client.is_watching() {
-            return reply;
+        // A change of the keyring has the row of a read. It goes to every datacenter, and must not stop halfway.
+        if call.method.operation != Operation::Write {
+            return self.backend().call_encoded(call);
         }
-        Box::pin(
-            self.client.unless_given_up(reply).map(|reply| reply.unwrap_or(Err(CallError::Failed(GIVEN_UP.into())))),
-        )
+        Box::pin(self.client.unless_given_up(async { self.backend().call_encoded(call).await }))
     }
 
     /// Sets `X-Cache` and `Age` as the backend's cache has reported them, if there is such a cache.

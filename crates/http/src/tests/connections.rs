@@ -15,6 +15,9 @@ use crate::{
     state::State,
 };
 
+/// A write that waits, without the last chunk of its body.
+const CHUNKED_WRITE: &str = "PUT /v1/kv/slow HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n";
+
 pub(super) struct Api {
     pub(super) server: Arc<FakeServer>,
     state: Arc<State>,
@@ -148,10 +151,9 @@ async fn a_write_runs_to_its_end_if_its_client_goes_right_after_the_request() {
 #[tokio::test(start_paused = true)]
 async fn a_write_that_its_client_gives_up_is_cancelled() {
     let api = Api::start().await;
-    let chunked = "PUT /v1/kv/slow HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
     let (mut gone, mut half_closed) = (api.connect(), api.connect());
-    gone.send(&(put("slow", 1) + "x")).await;
-    half_closed.send(chunked).await;
+    gone.send(&(put("slow", 1) + "x\r\n")).await;
+    half_closed.send(&format!("{CHUNKED_WRITE}0\r\n\r\n")).await;
     let response = http2(api.socket(1 << 20)).await.send_request(http2_request("PUT", "slow"));
     api.server.until_waiting(3).await;
     sleep(Duration::from_secs(1)).await;
@@ -164,7 +166,11 @@ async fn a_write_that_its_client_gives_up_is_cancelled() {
 
 #[tokio::test(start_paused = true)]
 async fn a_late_close_after_a_slow_body_or_a_further_request_cancels_no_write() {
-    for (at_once, later, writes) in [(put("slow", 1), "x".into(), 1), (put("slow", 1) + "x", put("b", 1) + "x", 2)] {
+    for (at_once, later, writes) in [
+        (put("slow", 1), "x".into(), 1),
+        (CHUNKED_WRITE.into(), "0\r\n\r\n".into(), 1),
+        (put("slow", 1) + "x", put("b", 1) + "x", 2),
+    ] {
         let api = Api::start().await;
         let mut client = api.connect();
         client.send(&at_once).await;
