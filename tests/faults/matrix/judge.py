@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias, TypedDict
 
-from faults.matrix.plan import BACK_SECONDS_MAX, CALM_SECONDS, DEADLINE, DEPENDENCIES, PERIOD, PROBES
+from faults.matrix.plan import BACK_SECONDS_MAX, CALM_SECONDS, DEADLINE, DEPENDENCIES, PERIOD, PROBES, waits_out
 
 FAILOVER_SECONDS_MAX = 15
 """For a probe that has to leave the failed part for its replacement."""
@@ -82,7 +82,7 @@ def spread_faults(ours: Rows) -> list[str]:
             cause = next(iter(found["errors"]), "no attempt has finished")
             if not found["recovered"]:
                 faults.append(f"{name} {probe}: still out {BACK_SECONDS_MAX} s after the fault ({cause})")
-            elif dependency not in PROBES[probe].needs and seconds > limit:
+            elif dependency not in PROBES[probe].needs and not waits_out(name, probe) and seconds > limit:
                 faults.append(f"{name} {probe}: out for {seconds:g} s, and the limit is {limit:g} s ({cause})")
     return faults
 

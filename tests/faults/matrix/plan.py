@@ -86,3 +86,13 @@ PROBES = {
     "peer-read": Probe("read"),
     "peer-watch": Probe("remote", ("peer", "leader")),
 }
+
+
+def waits_out(row: str, probe: str) -> bool:
+    """Whether a probe is meant to wait for the end of a row's fault, as with Consul, although it has a replacement.
+
+    An agent stays with a server that responds, however slowly. And its syncs wait behind a write that it has sent.
+    """
+    if row == "server:slow":
+        return "server" in PROBES[probe].leaves
+    return row in ("server:silent", "server:cut-off") and PROBES[probe].group == "agent"

@@ -54,6 +54,10 @@ class Goals(unittest.TestCase):
             (rows("datacenter:silent", "remote-read", 25, recovered=False), True),
             (rows("server:cut-off", "xds", 15), False),
             (rows("server:cut-off", "xds", 16), True),
+            (rows("server:cut-off", "register", 24), False),
+            (rows("server:refusing", "register", 24), True),
+            (rows("server:slow", "read", 24), False),
+            (rows("server:slow", "leaf", 2), True),
         ):
             self.assertEqual(bool(judge.spread_faults(measured)), is_fault, measured)
 
