@@ -165,6 +165,18 @@ async fn a_write_that_its_client_gives_up_is_cancelled() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_of_the_keyring_goes_on_although_its_client_gives_up() {
+    let api = Api::start().await;
+    let mut client = api.connect();
+    client.send("POST /v1/operator/keyring HTTP/1.1\r\nHost: a\r\nContent-Length: 11\r\n\r\n{\"Key\":\"a\"}").await;
+    api.server.until_waiting(1).await;
+    sleep(Duration::from_secs(1)).await;
+    drop(client);
+    sleep(Duration::from_secs(1)).await;
+    api.server.until_waiting(1).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_late_close_after_a_slow_body_or_a_further_request_cancels_no_write() {
     for (at_once, later, writes) in [
         (put("slow", 1), "x".into(), 1),

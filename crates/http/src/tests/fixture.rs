@@ -23,7 +23,8 @@ use self::test_stub::StubHost;
 
 /// A key/value store in which every key has the value `KEY by TOKEN`.
 ///
-/// Blocking queries and calls for the key `slow` wait until [`FakeServer::release`]. The key `panic` panics. A snapshot never ends.
+/// Blocking queries, keyring operations and calls for the key `slow` wait until [`FakeServer::release`]. The key `panic` panics. A
+/// snapshot never ends.
 #[derive(Default)]
 pub(super) struct FakeServer {
     /// Has a receiver for each call that waits.
@@ -88,6 +89,10 @@ impl FakeServer {
                 }
                 self.written.lock().push((entry.key.to_string(), entry.value.unwrap_or_default().len()));
                 to_vec(&true)
+            }
+            "Internal.KeyringOperation" => {
+                wait().await;
+                return Err(CallError::NoLeader);
             }
             _ => return Err(CallError::NoLeader),
         };
