@@ -23,6 +23,9 @@ const QUICK_SEEDS: Range<u64> = 0..120;
 const PROGRAMS_AT_ONCE: usize = 4;
 /// Differing programs after which a run stops, as each may have waited for [`PATIENCE`].
 const DIFFERENCES_MAX: usize = 4;
+/// Further runs on tonic before a difference counts. On a busy machine, tonic itself cuts the large upload of a caller that has dropped its
+/// replies, in about one run of six. The other stacks run once.
+const JUDGE_RERUNS_MAX: usize = 12;
 /// Time after which something that should happen at once counts as stuck.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -57,16 +60,17 @@ async fn compare(seed: u64, handlers: &Handle) -> Option<String> {
     }
     for stack in [Stack::OurServer, Stack::OurClient, Stack::OurGrpc, Stack::ServiceTrait] {
         let outcomes = run(stack, &program, handlers).await;
-        if outcomes == on_tonic {
-            continue;
-        }
-        // On a busy machine, tonic itself now and then cuts the upload of a caller that has dropped its replies. Only the judge runs again.
-        let again = run(Stack::Tonic, &program, handlers).await;
-        for (call, ((ours, tonics), again)) in outcomes.iter().zip(&on_tonic).zip(&again).enumerate() {
-            if ours != tonics && ours != again {
-                lines.push(format!("{stack:?}, call {call}: {ours:?}, but on tonic {tonics:?}"));
+        let mut differing: Vec<_> = (0..outcomes.len()).filter(|call| outcomes[*call] != on_tonic[*call]).collect();
+        for _ in 0..JUDGE_RERUNS_MAX {
+            if differing.is_empty() || outcomes.iter().chain(&on_tonic).any(Outcome::is_stuck) {
+                break;
             }
+            let again = run(Stack::Tonic, &program, handlers).await;
+            differing.retain(|call| outcomes[*call] != again[*call]);
         }
+        let describe =
+            |call: usize| format!("{stack:?}, call {call}: {:?}, but on tonic {:?}", outcomes[call], on_tonic[call]);
+        lines.extend(differing.into_iter().map(describe));
     }
     let calls = program.calls.iter().enumerate().map(|(number, call)| format!("\n  {number}: {call:?}"));
     (!lines.is_empty())
