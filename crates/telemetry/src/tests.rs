@@ -212,11 +212,14 @@ fn what_a_server_emits_stands_in_the_table() {
     // Only a client agent or a node with connected proxies emits these.
     let clients_and_proxies =
         ["cache.", "client.rpc.failed", "client.rpc.shared", "envoy_extension.", "proxycfg.", "xds."];
+    // Only programs on `proconsul-rpc` emit these, and the tests of that crate check them.
+    let own_services = ["grpc.client.", "grpc.server.call.", "rpc.standby."];
     let is_missing = |name: &&str| {
         !seen.contains(name)
             && !routers.contains(name)
             // An application emits these, and the tests of `proconsul-mesh` check them.
             && !name.starts_with("mesh.native.")
+            && !own_services.iter().any(|prefix| name.starts_with(prefix))
             // Only a failing disk causes this one.
             && *name != metric::DATA_DIR_WRITE_FAILED.name
             && !clusters.iter().chain(&nodes).chain(&clients_and_proxies).any(|prefix| name.starts_with(prefix))

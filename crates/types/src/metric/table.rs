@@ -152,6 +152,18 @@ metrics! {
         "time to check and decode the arguments of an Envoy extension";
     FEDERATION_STATE_APPLY = "federation_state.apply", Histogram, Milliseconds, [],
         "duration of `FederationState.Apply` requests";
+    GRPC_CLIENT_ATTEMPT_DURATION = "grpc.client.attempt.duration", Histogram, Seconds,
+        ["grpc.method", "grpc.target", "grpc.status"],
+        "duration of an attempt of a `proconsul-rpc` client, on gRPC or net/rpc; each retry and hedged request is an attempt";
+    GRPC_CLIENT_ATTEMPT_STARTED = "grpc.client.attempt.started", Counter, Count, ["grpc.method", "grpc.target"],
+        "attempts that a `proconsul-rpc` client started, on gRPC or net/rpc";
+    GRPC_CLIENT_CALL_DURATION = "grpc.client.call.duration", Histogram, Seconds,
+        ["grpc.method", "grpc.target", "grpc.status"],
+        "duration of a call of a `proconsul-rpc` client, on gRPC or net/rpc, with all its attempts and its wait for a server";
+    GRPC_SERVER_CALL_DURATION = "grpc.server.call.duration", Histogram, Seconds, ["grpc.method", "grpc.status"],
+        "duration of a call on a `proconsul-rpc` server, on gRPC or net/rpc, from its request to its status";
+    GRPC_SERVER_CALL_STARTED = "grpc.server.call.started", Counter, Count, ["grpc.method"],
+        "calls that a `proconsul-rpc` server received, on gRPC or net/rpc";
     GRPC_SERVER_CONNECTION_COUNT = "grpc.server.connection.count", Counter, Count, ["server_type"],
         "gRPC connections opened";
     GRPC_SERVER_CONNECTIONS = "grpc.server.connections", Gauge, Count, ["server_type"],
@@ -400,6 +412,8 @@ metrics! {
         "connections on routes that this server does not serve";
     RPC_SERVER_CALL = "rpc.server.call", Histogram, Milliseconds, ["method", "errored", "request_type", "rpc_type", "leader"],
         "time from a request's first byte to its response; a blocking query counts when it returns";
+    RPC_STANDBY_TAKEOVERS = "rpc.standby.takeovers", Counter, Count, [],
+        "times that a connection of `proconsul-rpc` moved to another task because a busy worker thread did not run it";
     RPC_STREAM_RESET = "rpc.stream.reset", Counter, Count, ["cause"],
         "streams reset so that the rest of their session can continue: `unread` responses, `unfinished` requests";
     RUNTIME_ALLOC_BYTES = "runtime.alloc_bytes", Gauge, Count, [],
