@@ -18,6 +18,9 @@ mod meter; // counts the work of this thread, and interrupts it
 mod pool; // lanes of threads for costly work
 mod scoped; // thread-local values that last for a scope
 #[cfg(feature = "tokio")]
+#[doc(hidden)]
+pub mod standby; // keeps connections running while a user's code blocks a worker
+#[cfg(feature = "tokio")]
 mod work; // drives a call in its connection's turns or on the pool
 
 #[cfg(feature = "tokio")]

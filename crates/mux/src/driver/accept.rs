@@ -113,7 +113,8 @@ pub async fn serve_from<H: Serve>(
     let dispatcher = Dispatcher::new(settings, handler, registry);
     let (counts, reserved) = (Arc::default(), Arc::default());
     let reserve = dispatcher.registry.reserve.as_ref();
-    let admission = dispatcher.handler.application().map(|application| application.admission());
+    let application = dispatcher.handler.application();
+    let admission = application.map(|application| application.admission());
     let lane = reserve.filter(|_| dispatcher.settings.only.is_none());
     // Consul's counter covers the server port only. The gRPC server counts the connections of its own ports.
     let accepted_total = match dispatcher.settings.only {
@@ -200,7 +201,10 @@ pub async fn serve_from<H: Serve>(
                 tokio::spawn(dispatcher.serve_server(io, guard, calls.cloned()))
             }
             Some(calls) => calls.spawn(dispatcher.serve_connection(io, guard)),
-            None => tokio::spawn(dispatcher.serve_connection(io, guard)),
+            None => match application {
+                Some(application) => application.spawn(Box::pin(dispatcher.serve_connection(io, guard))),
+                None => tokio::spawn(dispatcher.serve_connection(io, guard)),
+            },
         };
         entry.set_task(task.abort_handle());
     }

@@ -1,6 +1,7 @@
 //! The port of a program other than Consul.
-use std::sync::Arc;
+use std::{pin::Pin, sync::Arc};
 
+use tokio::task::JoinHandle;
 #[cfg(feature = "tls")]
 use {proconsul_tls::Incoming, tokio_rustls::rustls::ServerConfig};
 
@@ -24,6 +25,11 @@ pub trait Application: Send + Sync {
 
     /// Serves a connection that speaks HTTP/1.
     fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_>;
+
+    /// Spawns the task of a connection.
+    fn spawn(&self, connection: Pin<Box<dyn Future<Output = ()> + Send>>) -> JoinHandle<()> {
+        tokio::spawn(connection)
+    }
 }
 
 /// Response to HTTP/1 in clear on a port that requires TLS.

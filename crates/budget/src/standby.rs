@@ -1,0 +1,171 @@
+//! A thread that keeps connections running while a user's code computes or blocks on one of tokio's workers.
+//!
+//! tokio leaves a connection waiting for such code in two ways, although other workers are idle:
+//!
+//! 1. **Nobody polls the sockets.** One idle worker waits for sockets and timers, and the others sleep. If that worker receives a single
+//!    request, it runs the handler itself and wakes nobody.
+//! 2. **The connection's task is in the busy worker's LIFO slot.** A task that another task wakes or spawns goes there, and no other worker
+//!    can steal it. A handler wakes a connection whenever it reads an upload, sends an item, drops a stream or makes a call.
+//!
+//! Waking a second worker each time would cost more than a short call does. So the fast path only leaves a note for the standby thread,
+//! which looks at its notes after [`TICK`]. For the first case it spawns an empty task: the worker that wakes up for that task then
+//! waits for sockets. For the second case it moves the connection to a substitute task, as [`spawn`] describes.
+//!
+//! The thread sleeps without a timer while it has no notes. Consul's handlers never block, so an agent does not [`start`] it.
+mod movable; // a future that a substitute task can take over
+
+use std::{
+    io,
+    mem::take,
+    sync::{
+        Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    thread,
+    time::Duration,
+};
+
+use tokio::{runtime::Handle, task::JoinHandle};
+
+use self::movable::Movable;
+
+/// Time between two checks. A task is overdue at the second check that finds it waiting, so it waits for at most twice this time.
+pub const TICK: Duration = Duration::from_millis(5);
+
+/// Set once the thread runs. Each substitute task calls the function.
+static ON_TAKEOVER: OnceLock<fn()> = OnceLock::new();
+
+/// What the thread checks next. Each task and each [`PollFlag`] has at most one note.
+static NOTES: Mutex<Notes> = Mutex::new(Notes { list: Vec::new(), is_thread_asleep: false });
+static HAS_NOTES: Condvar = Condvar::new();
+
+struct Notes {
+    list: Vec<Note>,
+    is_thread_asleep: bool,
+}
+
+enum Note {
+    /// A handler was polled on this runtime.
+    Polled(PollFlag, Handle),
+    /// A task was woken.
+    Woken(Arc<Movable>),
+}
+
+/// Starts the standby thread of the process, unless it runs already or the current runtime has no second worker.
+///
+/// # Errors
+/// The operating system has refused a thread. Until a later call succeeds, [`spawn`] is tokio's.
+pub fn start(on_takeover: fn()) -> io::Result<()> {
+    // The lock keeps two callers from starting two threads.
+    let _notes = lock(&NOTES);
+    if ON_TAKEOVER.get().is_none() && runtime_with_second_worker().is_some() {
+        thread::Builder::new().name("rpc-standby".into()).spawn(run)?;
+        ON_TAKEOVER.get_or_init(|| on_takeover);
+    }
+    Ok(())
+}
+
+/// Spawns the task of a connection. If the task is woken and its worker does not run it in time, a substitute task on another worker
+/// polls the future until the original task runs again.
+///
+/// Without the standby thread, or without a second worker, this is `tokio::spawn`.
+///
+/// # Panics
+/// There is no current runtime.
+pub fn spawn(connection: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    match watched_runtime() {
+        Some(runtime) => Movable::spawn(Box::pin(connection), runtime),
+        None => tokio::spawn(connection),
+    }
+}
+
+/// Tells the standby thread that handlers are being polled. Clones share one flag.
+#[derive(Clone, Debug, Default)]
+pub struct PollFlag(Arc<AtomicBool>);
+
+impl PollFlag {
+    /// Makes sure that an idle worker is woken within [`TICK`]. That usually costs one load.
+    #[inline]
+    pub fn raise(&self) {
+        if !self.0.load(Relaxed) {
+            self.leave_note();
+        }
+    }
+
+    #[cold]
+    fn leave_note(&self) {
+        // Where no worker could take over, the flag stays raised.
+        if let (false, Some(runtime)) = (self.0.swap(true, Relaxed), watched_runtime()) {
+            leave(Note::Polled(self.clone(), runtime));
+        }
+    }
+}
+
+fn watched_runtime() -> Option<Handle> {
+    ON_TAKEOVER.get().and_then(|_| runtime_with_second_worker())
+}
+
+fn runtime_with_second_worker() -> Option<Handle> {
+    Handle::try_current().ok().filter(|runtime| runtime.metrics().num_workers() > 1)
+}
+
+fn leave(note: Note) {
+    let mut notes = lock(&NOTES);
+    notes.list.push(note);
+    let was_asleep = take(&mut notes.is_thread_asleep);
+    drop(notes);
+    if was_asleep {
+        HAS_NOTES.notify_one();
+    }
+}
+
+fn run() {
+    let mut due: Vec<Note> = Vec::new();
+    loop {
+        if due.is_empty() {
+            wait_for_notes();
+        }
+        thread::sleep(TICK);
+        due.append(&mut lock(&NOTES).list);
+        let mut runtimes: Vec<Handle> = Vec::new();
+        due.retain(|note| {
+            let (runtime, stays) = note.check();
+            if runtimes.iter().all(|known| known.id() != runtime.id()) {
+                runtimes.push(runtime.clone());
+            }
+            stays
+        });
+        for runtime in runtimes {
+            runtime.spawn(async {});
+        }
+    }
+}
+
+fn wait_for_notes() {
+    let mut notes = lock(&NOTES);
+    while notes.list.is_empty() {
+        notes.is_thread_asleep = true;
+        notes = HAS_NOTES.wait(notes).unwrap_or_else(PoisonError::into_inner);
+    }
+}
+
+impl Note {
+    /// Returns the runtime whose sockets may be unattended, and whether the note needs another check.
+    fn check(&self) -> (&Handle, bool) {
+        match self {
+            Self::Polled(flag, runtime) => {
+                flag.0.store(false, Relaxed);
+                (runtime, false)
+            }
+            Self::Woken(task) => (&task.runtime, task.check()),
+        }
+    }
+}
+
+/// No code of a user runs under these locks, so a poisoned one has nothing broken.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests;

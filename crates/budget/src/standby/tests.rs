@@ -1,0 +1,153 @@
+use std::{
+    future::{pending, poll_fn},
+    sync::mpsc,
+    task::Poll,
+};
+
+use tokio::{
+    runtime::{Builder, Runtime},
+    sync::{mpsc::channel, oneshot},
+    task::{self, coop},
+};
+
+use super::*;
+
+/// Ends a test that would hang.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn runtime(workers: usize) -> Runtime {
+    let runtime = Builder::new_multi_thread().worker_threads(workers).max_blocking_threads(1).enable_time().build();
+    let runtime = runtime.unwrap();
+    runtime.block_on(async { start(|| {}).unwrap() });
+    runtime
+}
+
+/// Runs a future on a worker, where it may block.
+fn on_worker<T: Send + 'static>(runtime: &Runtime, future: impl Future<Output = T> + Send + 'static) -> T {
+    runtime.block_on(runtime.spawn(future)).unwrap()
+}
+
+/// Spawns a connection that responds to each message with the ID of the task that polls it.
+fn echo() -> (impl Fn() -> task::Id + Clone + Send + 'static, JoinHandle<()>) {
+    let (requests, mut incoming) = channel::<mpsc::Sender<task::Id>>(8);
+    let connection = spawn(async move {
+        while let Some(caller) = incoming.recv().await {
+            caller.send(task::id()).unwrap();
+        }
+    });
+    let blocking_call = move || {
+        let (caller, response) = mpsc::channel();
+        requests.try_send(caller).unwrap();
+        response.recv_timeout(PATIENCE).unwrap()
+    };
+    (blocking_call, connection)
+}
+
+#[test]
+fn a_substitute_serves_while_the_worker_blocks_and_then_ends() {
+    let runtime = runtime(2);
+    let (call, owner) = on_worker(&runtime, async {
+        let (call, connection) = echo();
+        assert_ne!(call(), connection.id());
+        for _ in 0..10 {
+            call();
+        }
+        (call, connection.id())
+    });
+    let began = std::time::Instant::now();
+    while call() != owner || runtime.metrics().num_alive_tasks() > 1 {
+        assert!(began.elapsed() < PATIENCE, "the owner has not taken the future back");
+        thread::sleep(TICK);
+    }
+}
+
+#[test]
+fn no_wake_up_is_lost_while_several_blocking_tasks_pass_a_connection_around() {
+    let runtime = runtime(4);
+    let (call, connection) = runtime.block_on(async { echo() });
+    let callers = [(); 3].map(|()| {
+        let call = call.clone();
+        runtime.spawn(async move {
+            for _ in 0..30 {
+                call();
+                task::yield_now().await;
+            }
+        })
+    });
+    drop(call);
+    callers.into_iter().chain([connection]).for_each(|task| runtime.block_on(task).unwrap());
+}
+
+#[test]
+fn a_connection_without_budget_goes_on_beside_the_handler_that_it_has_spawned() {
+    let runtime = runtime(2);
+    let (tell, told) = oneshot::channel();
+    runtime.block_on(async {
+        spawn(async move {
+            let (resumes, resumed) = mpsc::channel();
+            tell.send(tokio::spawn(async move { resumed.recv_timeout(PATIENCE) })).unwrap();
+            while coop::has_budget_remaining() {
+                coop::consume_budget().await;
+            }
+            coop::consume_budget().await;
+            resumes.send(()).unwrap();
+        });
+        told.await.unwrap().await.unwrap().unwrap();
+    });
+}
+
+#[test]
+fn the_owner_ends_when_the_future_completes_or_panics_in_a_substitute() {
+    let runtime = runtime(2);
+    for panics in [false, true] {
+        on_worker(&runtime, async move {
+            let (held, dropped) = mpsc::channel::<()>();
+            let connection = spawn(poll_fn(move |_| {
+                let _held = &held;
+                assert!(!panics, "a bug");
+                Poll::Ready(())
+            }));
+            assert_eq!(dropped.recv_timeout(PATIENCE), Err(mpsc::RecvTimeoutError::Disconnected));
+            connection.await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn an_abort_drops_the_future() {
+    runtime(2).block_on(async {
+        let (held, dropped) = oneshot::channel::<()>();
+        spawn(async move {
+            let _held = held;
+            pending().await
+        })
+        .abort();
+        tokio::time::timeout(PATIENCE, dropped).await.unwrap().unwrap_err();
+    });
+}
+
+#[test]
+fn timers_fire_beside_a_blocking_handler_while_the_blocking_pool_is_full() {
+    let runtime = runtime(2);
+    let (_release, occupied) = mpsc::channel::<()>();
+    runtime.spawn_blocking(move || occupied.recv());
+    let (fires, fired) = mpsc::channel();
+    on_worker(&runtime, async move {
+        // The worker that waits for timers wakes this task, and runs it without waking the other worker.
+        tokio::time::sleep(TICK * 4).await;
+        PollFlag::default().raise();
+        let mut timer = Box::pin(tokio::time::sleep(TICK * 4));
+        let waker = std::task::Waker::from(Arc::new(Tell(fires)));
+        if timer.as_mut().poll(&mut std::task::Context::from_waker(&waker)).is_pending() {
+            fired.recv_timeout(PATIENCE).unwrap();
+        }
+    });
+}
+
+struct Tell(mpsc::Sender<()>);
+
+impl std::task::Wake for Tell {
+    fn wake(self: Arc<Self>) {
+        let _test_has_ended = self.0.send(());
+    }
+}
