@@ -5,6 +5,9 @@
 //! what another call does. `from-tonic.md` lists the deliberate differences that a program can see: the status of a panic, and when a chat
 //! of a service trait opens.
 //!
+//! Every stack runs once. tonic has a race of its own: it may cut the upload of a caller that has dropped its replies. So what a handler
+//! must receive follows from the program, and not from the run on tonic.
+//!
 //! `PROGRAM_SEEDS=FIRST..END` selects other seeds than the quick set.
 mod callers; // what a caller does, and what it observes
 mod handlers; // what a handler does, and what it observes
@@ -16,28 +19,51 @@ use std::{env, ops::Range, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream};
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use self::{callers::Outcome, handlers::World, plan::Program, stacks::Stack};
+use self::{
+    callers::Outcome,
+    handlers::World,
+    plan::{Call, Caller, Ending, Kind, Program, Reading, Work},
+    stacks::Stack,
+};
 
 const QUICK_SEEDS: Range<u64> = 0..120;
 /// Programs that run at a time. Each has its own server and connection.
 const PROGRAMS_AT_ONCE: usize = 4;
 /// Differing programs after which a run stops, as each may have waited for [`PATIENCE`].
 const DIFFERENCES_MAX: usize = 4;
-/// Further runs on tonic before a difference counts. On a busy machine, tonic itself cuts the large upload of a caller that has dropped its
-/// replies, in about one run of six. The other stacks run once.
-const JUDGE_RERUNS_MAX: usize = 12;
 /// Time after which something that should happen at once counts as stuck.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[test]
 fn every_program_has_the_results_that_it_has_on_tonic() {
     let (callers, handlers) = (runtime(), runtime());
-    let compared = stream::iter(seeds()).map(|seed| compare(seed, handlers.handle())).buffered(PROGRAMS_AT_ONCE);
+    let compared = stream::iter(seeds()).map(|seed| judge(seed, handlers.handle())).buffered(PROGRAMS_AT_ONCE);
     let differences: Vec<_> =
         callers.block_on(compared.filter_map(async |found| found).take(DIFFERENCES_MAX).collect());
     // A handler that is stuck must not hold up the report.
     [callers, handlers].into_iter().for_each(Runtime::shutdown_background);
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
+}
+
+/// The fault is tonic's own race, so the judge must report it whether or not the run on tonic has it too.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_judge_reports_an_upload_that_is_cut() {
+    let call = Call {
+        kind: Kind::Chat,
+        caller: Caller::DropsReplies,
+        work: Work::Nothing,
+        reading: Reading::InTask,
+        ending: Ending::Completes,
+        requests: vec![100, 300_000, 100],
+        replies: vec![100],
+    };
+    let program = Arc::new(Program { calls: vec![call] });
+    for faulty in [&[][..], &[Stack::OurClient], &[Stack::ServiceTrait], &[Stack::Tonic, Stack::OurGrpc]] {
+        let lines = compare(&program, faulty, &Handle::current()).await;
+        let reported: Vec<_> = lines.iter().map(|line| line.split(',').next().unwrap()).collect();
+        let expected = faulty.iter().filter(|stack| **stack != Stack::Tonic).map(|stack| format!("{stack:?}"));
+        assert_eq!(reported, Vec::from_iter(expected), "{lines:?}");
+    }
 }
 
 fn runtime() -> Runtime {
@@ -50,35 +76,34 @@ fn seeds() -> Range<u64> {
     first.parse().unwrap()..end.parse().unwrap()
 }
 
-/// Runs a seed's program on every stack, and describes the calls whose outcome is not the one on tonic.
-async fn compare(seed: u64, handlers: &Handle) -> Option<String> {
+/// Returns the report for a seed whose program has an unexpected outcome.
+async fn judge(seed: u64, handlers: &Handle) -> Option<String> {
     let program = Arc::new(Program::of(seed));
-    let on_tonic = run(Stack::Tonic, &program, handlers).await;
-    let mut lines = Vec::new();
-    if on_tonic.iter().any(Outcome::is_stuck) {
-        lines.push(format!("tonic cannot judge this program: {on_tonic:?}"));
-    }
-    for stack in [Stack::OurServer, Stack::OurClient, Stack::OurGrpc, Stack::ServiceTrait] {
-        let outcomes = run(stack, &program, handlers).await;
-        let mut differing: Vec<_> = (0..outcomes.len()).filter(|call| outcomes[*call] != on_tonic[*call]).collect();
-        for _ in 0..JUDGE_RERUNS_MAX {
-            if differing.is_empty() || outcomes.iter().chain(&on_tonic).any(Outcome::is_stuck) {
-                break;
-            }
-            let again = run(Stack::Tonic, &program, handlers).await;
-            differing.retain(|call| outcomes[*call] != again[*call]);
-        }
-        let describe =
-            |call: usize| format!("{stack:?}, call {call}: {:?}, but on tonic {:?}", outcomes[call], on_tonic[call]);
-        lines.extend(differing.into_iter().map(describe));
-    }
+    let lines = compare(&program, &[], handlers).await;
     let calls = program.calls.iter().enumerate().map(|(number, call)| format!("\n  {number}: {call:?}"));
     (!lines.is_empty())
         .then(|| format!("PROGRAM_SEEDS={seed}..{}\n{}{}", seed + 1, lines.join("\n"), calls.collect::<String>()))
 }
 
-async fn run(stack: Stack, program: &Arc<Program>, handlers: &Handle) -> Vec<Outcome> {
-    let world = Arc::new(World::new(Arc::clone(program)));
-    let (_server, stub) = stack.start(Arc::clone(&world), handlers).await;
-    callers::run(&world, &stub).await
+/// Runs a program on every stack, and describes the calls whose outcome is not the expected one. The `faulty` stacks cut their uploads.
+async fn compare(program: &Arc<Program>, faulty: &[Stack], handlers: &Handle) -> Vec<String> {
+    let run = async |stack: Stack| {
+        let world = Arc::new(World { cuts_uploads: faulty.contains(&stack), ..World::new(Arc::clone(program)) });
+        let (_server, stub) = stack.start(Arc::clone(&world), handlers).await;
+        callers::run(&world, &stub).await
+    };
+    let on_tonic = run(Stack::Tonic).await;
+    if on_tonic.iter().any(Outcome::is_stuck) {
+        return vec![format!("tonic cannot judge this program: {on_tonic:?}")];
+    }
+    let expected: Vec<_> = on_tonic.into_iter().zip(&program.calls).map(|(seen, call)| seen.expected(call)).collect();
+    let mut lines = Vec::new();
+    for stack in [Stack::OurServer, Stack::OurClient, Stack::OurGrpc, Stack::ServiceTrait] {
+        for (call, (outcome, expected)) in run(stack).await.iter().zip(&expected).enumerate() {
+            if outcome != expected {
+                lines.push(format!("{stack:?}, call {call}: {outcome:?}, but expected {expected:?}"));
+            }
+        }
+    }
+    lines
 }

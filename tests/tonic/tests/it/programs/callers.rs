@@ -18,7 +18,7 @@ use tokio::{
 use super::{
     PATIENCE,
     handlers::{Error, Observed, Received, World},
-    plan::{Call, Caller, Ending, Kind, message},
+    plan::{Call, Caller, Ending, Kind, Reading, message},
     stacks::Stub,
 };
 
@@ -50,6 +50,14 @@ enum End {
 impl Outcome {
     pub(super) fn is_stuck(&self) -> bool {
         self.caller == End::Stuck || self.is_leaked
+    }
+
+    /// Turns a call's outcome on tonic into the outcome that every stack must have. Only the caller's end is taken from tonic. The handler
+    /// runs once, and receives all requests if it reads them.
+    pub(super) fn expected(self, call: &Call) -> Self {
+        let all = Received { intact: call.requests.len(), ..Received::default() };
+        let handler = (!call.caller.gives_up()).then_some((1, (call.reading != Reading::Never).then_some(all)));
+        Self { caller: self.caller, handler, is_corrupt: false, is_leaked: false }
     }
 
     fn new(call: &Call, caller: End, observed: Observed) -> Self {
@@ -128,7 +136,8 @@ async fn as_planned(world: Arc<World>, stub: Stub, number: usize, rest: mpsc::Re
 
 async fn call(world: Arc<World>, stub: Stub, number: usize) -> End {
     let call = &world.program.calls[number];
-    let requests = call.requests.iter().enumerate().map(|(place, bytes)| message(number, place, *bytes));
+    let sent = call.requests.len() - usize::from(world.cuts_uploads && call.requests.len() > 1);
+    let requests = call.requests[..sent].iter().enumerate().map(|(place, bytes)| message(number, place, *bytes));
     let mut received = Received::default();
     let opens_early = matches!(stub, Stub::ServiceTrait(_)) && call.kind == Kind::Chat;
     let mut opened = stub.call(call.kind, requests.collect()).await;

@@ -66,6 +66,8 @@ pub(super) struct World {
     pub(super) have_others_ended: watch::Sender<bool>,
     /// Streams of replies that stay unread until the run ends.
     pub(super) unread: Mutex<Vec<Messages>>,
+    /// A planted fault, which tests the judge: each upload loses its last message.
+    pub(super) cuts_uploads: bool,
 }
 
 /// Counts a part of a handler for as long as it exists.
@@ -100,7 +102,13 @@ fn panic_quietly() -> ! {
 impl World {
     pub(super) fn new(program: Arc<Program>) -> Self {
         let observed = watch::Sender::new(vec![Observed::default(); program.calls.len()]);
-        Self { program, observed, have_others_ended: watch::Sender::new(false), unread: Mutex::default() }
+        Self {
+            program,
+            observed,
+            have_others_ended: watch::Sender::new(false),
+            unread: Mutex::default(),
+            cuts_uploads: false,
+        }
     }
 
     /// Handles a call of any kind. Its first request has its number.
