@@ -11,7 +11,6 @@ mod micro; // the crates' own criterion benches
 mod report; // whole servers beside Consul, for docs/performance.md
 mod router; // calls to other servers, beside Go's
 mod samples; // figures of all rounds, and their medians
-mod structs; // our codec and Go's, on large replies
 mod table; // markdown tables
 
 use std::cell::OnceCell;
@@ -35,11 +34,10 @@ cargo xtask bench [--quick] [--rounds N] [--only TEXT] [--units N] [--no-micro] 
 cargo xtask bench --report --consul PATH [--only PART,PART] [--quick] [--rounds N] [--units N] [--limit TIME] [--server PATH]
 
   --report         the figures of docs/performance.md, and its chart docs/datacenter.svg. --only selects among the parts
-                   datacenter, real-agents, floor, calls, catalog, raft, http, client, callers and proxies
+                   datacenter, real-agents, calls, catalog, raft, http, client, callers and proxies
   --quick          shorter loads, and a tenth of connections, queries and keys: to see that it works, not to keep
   --rounds N       rounds of each load, 3 or more (default 3); the table shows medians
-  --only TEXT      only the loads whose names contain the text; no micro-benches. `structs`: only large replies written and
-                   read by proconsul's codec and by Go's.
+  --only TEXT      only the loads whose names contain the text; no micro-benches.
                    `router`: calls to other servers, and faults of these, which the full run leaves out.
                    `raft`: proconsul's Raft beside hashicorp/raft, left out too;
                    `raft/PART,PART` of writes, reads, recovery, snapshot, failover
@@ -85,10 +83,6 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if options.only.as_deref() == Some(report::COUNTS) {
         return report::count(&go, &options);
     }
-    if options.only.as_deref() == Some(structs::NAME) {
-        println!("{}", structs::run(options.quick)?);
-        return Ok(());
-    }
     if let Some(selection) = options.only.as_deref().and_then(raft::selection) {
         return raft::bench(&go, options.server.as_deref(), &selection, options.rounds, options.quick);
     }
@@ -116,10 +110,6 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     let mut failures = samples.failures().to_vec();
     if let Some(micro) = &micro {
         println!("{}", table::micro(&micro.figures));
-        match structs::run(options.quick) {
-            Ok(table) => println!("{table}"),
-            Err(error) => failures.push(format!("structs: {error:#}")),
-        }
     }
     failures.extend(micro.into_iter().flat_map(|micro| micro.failures));
     ensure!(failures.is_empty(), "not everything could be measured:\n{}", failures.join("\n"));

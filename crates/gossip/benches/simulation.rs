@@ -3,8 +3,6 @@
 //!
 //! `joined`: each member joins an earlier one, which takes time that grows with the square of their number. `known`: all know each other
 //! from the start. The default is `joined` for up to 2,000 members.
-//!
-//! Prints the same figures as `tests/interop/go/cmd/gossipsim` prints of HashiCorp's memberlist.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a measurement that fails panics")]
 #[path = "../tests/it/network/mod.rs"]
 mod network;

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::{Options, table};
 use crate::interop::go::Go;
-use crate::interop::servers::{Profile, build_floor, build_proconsul, workspace_root};
+use crate::interop::servers::{Profile, build_proconsul, workspace_root};
 use crate::run::succeed;
 
 /// Value of `--only` that selects the datacenter, and the name of its program.
@@ -22,9 +22,6 @@ pub(super) const COUNTS: &str = "counts";
 
 /// Name of the part in which the agents are processes too. Like the datacenter, it is measured once.
 const REAL_AGENTS: &str = "real-agents";
-
-/// Name of the part, and of its program, that measures `tests/floor` and neither proconsul nor Consul.
-const FLOOR: &str = "floor";
 
 /// Time after which a part is stopped, so that the other parts still run. It is multiplied by the number of rounds. The
 /// longest round is that of the proxies, in which each program spreads a root rotation over 30 s.
@@ -50,7 +47,6 @@ pub(super) struct Part {
 const PARTS: &[Part] = &[
     Part { name: DATACENTER, heading: "A datacenter", program: DATACENTER, args: &[] },
     Part { name: REAL_AGENTS, heading: "A datacenter of real agents", program: "realagents", args: &[] },
-    Part { name: FLOOR, heading: "The floor", program: FLOOR, args: &[] },
     Part { name: "calls", heading: "Calls", program: "load", args: &["compare", "-only", "calls"] },
     Part { name: "catalog", heading: "A large catalog", program: "load", args: &["compare", "-only", "catalog"] },
     Part { name: "raft", heading: "Raft", program: "load", args: &["compare", "-only", "raft"] },
@@ -82,16 +78,12 @@ pub(super) fn run(go: &Go, parts: &[&Part], ours: &Path, options: &Options) -> R
     println!("{}", head(&ours, consul.as_deref(), options.quick)?);
 
     // All programs are built first, so that no compiler runs between measurements.
-    let floor = parts.iter().any(|part| part.name == FLOOR).then(build_floor).transpose()?;
     let programs: Vec<_> = parts.iter().map(|part| go.build_program(&module(), part.program)).collect();
     let mut failures = Vec::new();
     for (part, program) in parts.iter().zip(programs) {
         println!("## {}\n", part.heading);
         let started = Instant::now();
-        let binaries = match part.name {
-            FLOOR => [("-floor", floor.as_deref()), ("-consul", None)],
-            _ => [("-proconsul", Some(&*ours)), ("-consul", consul.as_deref())],
-        };
+        let binaries = [("-proconsul", Some(&*ours)), ("-consul", consul.as_deref())];
         let outcome = program.and_then(|program| part.run(&program, binaries, options));
         eprintln!("{}: {:.0} s", part.name, started.elapsed().as_secs_f64());
         if let Err(error) = outcome {

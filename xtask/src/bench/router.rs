@@ -106,7 +106,16 @@ fn alone(quick: bool) -> Result<Rows> {
 
 /// Converts a criterion estimate with its unit to microseconds.
 fn micros(estimate: &str) -> Option<f64> {
-    super::structs::nanos(estimate).map(|nanos| nanos / 1e3)
+    let (value, unit) = estimate.split_once(' ')?;
+    let factor = match unit {
+        "ps" => 1e-6,
+        "ns" => 1e-3,
+        "µs" | "us" => 1.0,
+        "ms" => 1e3,
+        "s" => 1e6,
+        _ => return None,
+    };
+    Some(value.parse::<f64>().ok()? * factor)
 }
 
 /// Starts a program that calls these servers for some seconds.

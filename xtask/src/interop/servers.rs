@@ -91,13 +91,6 @@ pub(crate) fn build_proconsul(profile: Profile) -> Result<PathBuf> {
     build(&[scope, "--features=proconsul/otlp", "--bin", "proconsul"], "proconsul", profile)
 }
 
-/// Builds `tests/floor` in the release profile and returns the path of its binary.
-pub(crate) fn build_floor() -> Result<PathBuf> {
-    // With proconsul's package selected too, the TLS library is the one that proconsul's release build has compiled.
-    let what = ["--package=proconsul", "--package=proconsul-floor", "--features=proconsul/otlp", "--bin", "floor"];
-    build(&what, "floor", Profile::Release)
-}
-
 /// Builds a crate's example in the release profile and returns the path of its binary.
 pub(crate) fn build_example(package: &str, example: &str) -> Result<PathBuf> {
     build(&["-p", package, "--example", example], example, Profile::Release)

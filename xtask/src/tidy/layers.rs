@@ -105,7 +105,6 @@ const FAMILIES: &[(&str, &[Crate])] = &[
         &[
             ("proconsul-testkit", None),
             ("proconsul-tests", None),
-            ("proconsul-floor", None),
             ("proconsul-tonic-tests", None),
             ("xtask", None),
             ("xtask-pins", None),

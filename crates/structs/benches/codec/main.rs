@@ -1,4 +1,4 @@
-//! Two large replies, written and read. `cargo xtask bench --only structs` runs this beside Go on the same bytes.
+//! Two large replies, written and read.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a measurement that fails panics")]
 #![allow(missing_docs)]
 

@@ -1,4 +1,4 @@
-//! The two replies that are measured, the same at every run: `codec_fixtures` writes them for the Go bench.
+//! The two replies that are measured, the same at every run.
 
 use std::collections::BTreeMap;
 

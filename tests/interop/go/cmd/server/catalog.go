@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"proconsul.test/interop/peer"
-	"proconsul.test/interop/structbench"
+	"proconsul.test/interop/structs"
 )
 
 // catalog is the least that answers for a service's instances: its answers are there before they are asked for, and all that a
@@ -12,7 +12,7 @@ import (
 type catalog struct {
 	mu     sync.RWMutex
 	index  uint64
-	nodes  map[string]*structbench.IndexedCheckServiceNodes
+	nodes  map[string]*structs.IndexedCheckServiceNodes
 	static map[string]*IndexedServiceNodes
 }
 
@@ -24,7 +24,7 @@ type Health struct{ *catalog }
 
 // NewCatalog makes both over one empty catalog.
 func NewCatalog() (Catalog, Health) {
-	c := &catalog{index: 1, nodes: map[string]*structbench.IndexedCheckServiceNodes{}, static: map[string]*IndexedServiceNodes{}}
+	c := &catalog{index: 1, nodes: map[string]*structs.IndexedCheckServiceNodes{}, static: map[string]*IndexedServiceNodes{}}
 	return Catalog{c}, Health{c}
 }
 
@@ -41,23 +41,23 @@ type ServiceNode struct {
 	ServiceName              string
 	ServiceTags              []string
 	ServiceAddress           string
-	ServiceTaggedAddresses   map[string]structbench.ServiceAddress
-	ServiceWeights           structbench.Weights
+	ServiceTaggedAddresses   map[string]structs.ServiceAddress
+	ServiceWeights           structs.Weights
 	ServiceMeta              map[string]string
 	ServicePort              int
 	ServiceSocketPath        string
 	ServiceEnableTagOverride bool
-	ServiceProxy             structbench.ConnectProxyConfig
-	ServiceConnect           structbench.ServiceConnect
-	ServiceLocality          *structbench.Locality
+	ServiceProxy             structs.ConnectProxyConfig
+	ServiceConnect           structs.ServiceConnect
+	ServiceLocality          *structs.Locality
 	PeerName                 string
-	structbench.RaftIndex
+	structs.RaftIndex
 }
 
 // IndexedServiceNodes answers Catalog.ServiceNodes.
 type IndexedServiceNodes struct {
 	ServiceNodes []*ServiceNode
-	structbench.QueryMeta
+	structs.QueryMeta
 }
 
 // Register adds an instance, or puts it in the place of the node's former one.
@@ -68,18 +68,18 @@ func (c Catalog) Register(args *peer.RegisterRequest, _ *peer.Empty) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.index++
-	at := structbench.RaftIndex{CreateIndex: c.index, ModifyIndex: c.index}
+	at := structs.RaftIndex{CreateIndex: c.index, ModifyIndex: c.index}
 	name := args.Service.Service
-	service := &structbench.NodeService{
+	service := &structs.NodeService{
 		ID: args.Service.ID, Service: name, Tags: args.Service.Tags, Address: args.Service.Address,
-		Meta: args.Service.Meta, Port: args.Service.Port, Weights: &structbench.Weights{Passing: 1, Warning: 1}, RaftIndex: at,
+		Meta: args.Service.Meta, Port: args.Service.Port, Weights: &structs.Weights{Passing: 1, Warning: 1}, RaftIndex: at,
 	}
-	node := &structbench.Node{
+	node := &structs.Node{
 		ID: args.ID, Node: args.Node, Address: args.Address, Datacenter: peer.Datacenter, Meta: args.NodeMeta, RaftIndex: at,
 	}
-	var checks []*structbench.HealthCheck
+	var checks []*structs.HealthCheck
 	for _, check := range args.Checks {
-		checks = append(checks, &structbench.HealthCheck{
+		checks = append(checks, &structs.HealthCheck{
 			Node: args.Node, CheckID: check.CheckID, Name: check.Name, Status: check.Status, ServiceID: check.ServiceID,
 			ServiceName: check.ServiceName, RaftIndex: at,
 		})
@@ -89,7 +89,7 @@ func (c Catalog) Register(args *peer.RegisterRequest, _ *peer.Empty) error {
 		ServiceID: service.ID, ServiceName: name, ServiceTags: service.Tags, ServiceAddress: service.Address,
 		ServiceWeights: *service.Weights, ServiceMeta: service.Meta, ServicePort: service.Port, RaftIndex: at,
 	}
-	health, catalog := &structbench.IndexedCheckServiceNodes{}, &IndexedServiceNodes{}
+	health, catalog := &structs.IndexedCheckServiceNodes{}, &IndexedServiceNodes{}
 	if old := c.nodes[name]; old != nil { // copied: somebody may be writing the old ones
 		for i, instance := range old.Nodes {
 			if instance.Node.Node != args.Node {
@@ -98,9 +98,9 @@ func (c Catalog) Register(args *peer.RegisterRequest, _ *peer.Empty) error {
 			}
 		}
 	}
-	health.Nodes = append(health.Nodes, structbench.CheckServiceNode{Node: node, Service: service, Checks: checks})
+	health.Nodes = append(health.Nodes, structs.CheckServiceNode{Node: node, Service: service, Checks: checks})
 	catalog.ServiceNodes = append(catalog.ServiceNodes, static)
-	meta := structbench.QueryMeta{Index: c.index, KnownLeader: true, ConsistencyLevel: "leader"}
+	meta := structs.QueryMeta{Index: c.index, KnownLeader: true, ConsistencyLevel: "leader"}
 	health.QueryMeta, catalog.QueryMeta = meta, meta
 	c.nodes[name], c.static[name] = health, catalog
 	return nil
@@ -117,7 +117,7 @@ func (c Catalog) ServiceNodes(args *peer.ServiceSpecificRequest, reply *IndexedS
 }
 
 // ServiceNodes gives the instances of a service with their nodes and checks.
-func (h Health) ServiceNodes(args *peer.ServiceSpecificRequest, reply *structbench.IndexedCheckServiceNodes) error {
+func (h Health) ServiceNodes(args *peer.ServiceSpecificRequest, reply *structs.IndexedCheckServiceNodes) error {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	if answer := h.nodes[args.ServiceName]; answer != nil {

@@ -1,6 +1,5 @@
-// Package structbench measures Consul's own codec on two large replies, beside the Rust bench of the same name and bytes
-// (crates/structs/benches/codec). `cargo xtask bench --only structs` runs both.
-package structbench
+// Package structs has the structures of the catalog replies that cmd/server sends.
+package structs
 
 import "time"
 
@@ -19,22 +18,6 @@ type QueryMeta struct {
 	NotModified           bool
 	Backend               int
 	ResultsFilteredByACLs bool
-}
-
-// IndexedDirEntries answers KVS.List.
-type IndexedDirEntries struct {
-	Entries []*DirEntry
-	QueryMeta
-}
-
-// DirEntry is one key and its value.
-type DirEntry struct {
-	LockIndex uint64
-	Key       string
-	Flags     uint64
-	Value     []byte
-	Session   string
-	RaftIndex
 }
 
 // IndexedCheckServiceNodes answers Health.ServiceNodes.
