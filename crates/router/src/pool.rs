@@ -270,7 +270,7 @@ impl Inner {
         let must_answer = table.begin(to, dial.clone()) || this.greets;
         let greeting_time = progress.greeting_time().or(must_answer.then_some(this.options.connect_timeout));
         let (this, to) = (Arc::clone(this), Arc::clone(to));
-        tokio::spawn(async move {
+        proconsul_budget::standby::spawn(async move {
             let dialled = this.dial(&to, greeting_time, place).await;
             let told = this.table.lock().end(&to, dialled);
             // Everybody may have stopped waiting.

@@ -87,7 +87,11 @@ impl Connection {
         if !is_known {
             shared.state.lock().session.pace_resets();
         }
-        tokio::spawn(driver.run(settings.timing(is_known), handshake, settings.keepalive_while_idle));
+        proconsul_budget::standby::spawn(driver.run(
+            settings.timing(is_known),
+            handshake,
+            settings.keepalive_while_idle,
+        ));
         Ok(Self { shared, handshake, marks_refusals })
     }
 

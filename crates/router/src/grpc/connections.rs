@@ -129,7 +129,7 @@ impl Connections {
     fn dial(self: &Arc<Self>) -> Dial {
         let (tell, told) = oneshot::channel();
         let this = Arc::clone(self);
-        tokio::spawn(async move {
+        proconsul_budget::standby::spawn(async move {
             let began = now();
             let result = match timeout(this.dial_timeout, (this.open)()).await {
                 Ok(Ok(io)) => {

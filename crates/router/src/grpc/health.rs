@@ -122,7 +122,7 @@ impl Watches {
             message: message.collect(),
             reports,
         };
-        let task = tokio::spawn(watcher.run()).abort_handle();
+        let task = proconsul_budget::standby::spawn(watcher.run()).abort_handle();
         let expected = now() + SILENCE + connection.handshake * 2;
         self.running.push(HealthWatch { service: service.into(), is_serving, expected, task });
         self.running.last()

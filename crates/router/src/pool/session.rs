@@ -96,7 +96,7 @@ impl RpcSession {
         let closes = control.clone();
         let liveness = Arc::clone(&calls.liveness);
         let timing = options.ping_timeout.map(|ping_timeout| Timing { ping_timeout, ..Timing::DEFAULT });
-        tokio::spawn(async move {
+        proconsul_budget::standby::spawn(async move {
             // The driver comes first: what has arrived is read before the server is judged.
             let end = tokio::select! {
                 biased;

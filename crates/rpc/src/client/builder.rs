@@ -408,6 +408,7 @@ impl ClientBuilder {
         if self.token.as_ref().is_some_and(|token| !is_sendable(token.reveal())) {
             return Err(BuildError::Token);
         }
+        proconsul_layers::Standby::start_thread();
         self.load_certificates()?;
         let looks_up = self.dialler.tunnel.is_none();
         self.choose_transport()?;

@@ -308,6 +308,7 @@ impl ServerBuilder {
         #[cfg(not(feature = "grpc"))]
         let grpc_services = [];
         self.netrpc.inline.check(&Vec::from_iter(self.methods.iter().map(Method::name)), &grpc_services)?;
+        proconsul_layers::Standby::start_thread();
         let layers = self.layers.around(Incoming::dispatch);
         let stop = watch::Sender::new(Stop::No);
         #[cfg(feature = "grpc")]

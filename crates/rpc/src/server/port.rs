@@ -12,13 +12,14 @@ use futures_util::{
     FutureExt,
     future::{BoxFuture, Either},
 };
+use proconsul_budget::standby;
 use proconsul_mux::{
     Reason, Route,
     driver::{Accepted, Admission, Application, Entry, OwnProtocol, Serve, ServingOwn, Stream},
 };
 use proconsul_netrpc::server::Connection;
 use proconsul_types::Stop;
-use tokio::{io::DuplexStream, sync::watch};
+use tokio::{io::DuplexStream, sync::watch, task::JoinHandle};
 
 use super::{
     OwnConnection,
@@ -94,7 +95,7 @@ impl Port {
     /// Starts a task for which [`ended`](Self::ended) waits.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let running = self.tasks.subscribe();
-        tokio::spawn(task.map(move |()| drop(running)));
+        standby::spawn(task.map(move |()| drop(running)));
     }
 
     pub(super) async fn ended(&self) {
@@ -210,6 +211,10 @@ impl Application for Port {
 
     fn admission(&self) -> &Admission {
         &self.admission
+    }
+
+    fn spawn(&self, connection: BoxFuture<'static, ()>) -> JoinHandle<()> {
+        standby::spawn(connection)
     }
 
     #[cfg(feature = "grpc")]

@@ -1,6 +1,7 @@
 //! What a program on tonic relies on, on proconsul-rpc.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
+mod blocking; // handlers that block their thread
 mod channel; // the channel against tonic's server, and against proxies
 mod dialling; // addresses, certificates and wrong servers
 mod fixture; // a service that obeys commands, and clients of it

@@ -13,11 +13,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use h2::{RecvStream, SendStream, server::SendResponse};
 use http::{HeaderMap, Request, Response, Uri, header};
 use http_body::{Body as _, Frame};
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
+use proconsul_budget::standby;
 use proconsul_router::grpc::may_have_run;
 use tokio::io::{DuplexStream, duplex};
 use tonic::{Status, body::Body, transport::Endpoint};
@@ -53,14 +55,25 @@ impl Channel {
         let _entered = runtime.enter();
         let connect = tower::service_fn(move |_: Uri| {
             let (near, far) = duplex(PIPE_BYTES);
-            tokio::spawn(serve(self.clone(), far));
+            standby::spawn(serve(self.clone(), far).map(drop));
             ready(Ok::<_, Infallible>(TokioIo::new(near)))
         });
         Endpoint::from_static("http://bridge")
+            .executor(StandbyExecutor)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_max_header_list_size(HEADER_LIST_BYTES_MAX)
             .connect_with_connector_lazy(connect)
+    }
+}
+
+/// Spawns tonic's tasks, which all callers of the channel share, as the client's own connections are spawned.
+#[derive(Clone)]
+struct StandbyExecutor;
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StandbyExecutor {
+    fn execute(&self, task: F) {
+        standby::spawn(task);
     }
 }
 
