@@ -13,6 +13,7 @@ pub mod http2; // HTTP/2 as a pure core
 mod legacy; // superseded items
 mod long_status; // shortens a status that repeats a large request
 mod mark; // metadata that says who has made a status
+mod measured; // metrics by method and status
 mod message_buffer; // large requests, until they are complete
 mod method_filter; // methods that one connection may call
 mod own_task; // the user's part of a call, in a task

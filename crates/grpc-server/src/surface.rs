@@ -5,7 +5,8 @@ use foldhash::HashMap;
 use http::{Request, Response, request::Parts};
 use metrics::Counter;
 use proconsul_layers::{
-    RequestLimits, RequestMemory, RequestRates, RpcType, SlowCalls, Stack, Standby, Trace, TraceLayer, stack,
+    MetricsByMethod, RequestLimits, RequestMemory, RequestRates, RpcType, SlowCalls, Stack, Standby, Trace, TraceLayer,
+    stack,
 };
 use proconsul_types::{CallInfo, ColdSort, GrpcListener, GrpcRow, metric};
 use tokio::{sync::watch, time::Instant};
@@ -17,6 +18,7 @@ use crate::{
     Answer, Application, BUILTIN_METHODS, GrpcCall, GrpcServerSettings, Handler, IsInline, Mark, MethodFilter, Peer,
     dispatch::Dispatch,
     go_status::{malformed_method, unknown_method, unknown_service},
+    measured::Measured,
     message_buffer::BufferedBody,
     own_task::TaskTicket,
     request_headers,
@@ -60,6 +62,7 @@ struct ApplicationServer {
     is_inline: Option<IsInline>,
     tasks: watch::Sender<()>,
     standby: Standby,
+    metrics: Arc<MetricsByMethod>,
 }
 
 /// The layers, and behind them the handlers.
@@ -151,7 +154,13 @@ impl Surface {
             plain_http: plain_http.map(|handler| method(0, handler)),
             unknown: unknown.map(|handler| method(1, handler)),
             settings: Arc::new(settings.on(listener).within_memory(memory.bytes_max())),
-            server: Some(ApplicationServer { memory, is_inline, tasks, standby: Standby::default() }),
+            server: Some(ApplicationServer {
+                memory,
+                is_inline,
+                tasks,
+                standby: Standby::default(),
+                metrics: Arc::new(MetricsByMethod::of_server()),
+            }),
             ..Self::without_rate_limits(first_rows.into_iter().chain(own_rows).chain(&BUILTIN_METHODS), listener)
         };
         services.into_iter().fold(surface, |surface, (name, handler)| surface.with_named(name, handler))
@@ -330,14 +339,27 @@ impl Surface {
         peer: SocketAddr,
         filter: &dyn MethodFilter,
     ) -> Response<Body> {
-        let body = BufferedBody::wrap(body, &head, self, &Arc::default());
+        let mut body = BufferedBody::wrap(body, &head, self, &Arc::default());
+        let mut measured = self.measure(&head, &mut body);
         let (mut response, end) = match self.begin(head, body, peer, filter) {
             Ok(call) => self.layers().call(call).await.map_or_else(|refusal| (*refusal.0, None), Answer::into_parts),
             Err(response) => (*response, None),
         };
+        measured.head(&response);
+        measured.end(None);
         end.into_iter().for_each(|end| end.finish(None));
         Mark::write(None, response.headers_mut());
         response
+    }
+
+    /// Begins to measure a call of an application's server. Plain HTTP and a browser's preflight are no calls.
+    pub(crate) fn measure(&self, head: &Parts, body: &mut Body) -> Measured {
+        match &self.server {
+            Some(server) if head.method == http::Method::POST && !self.is_plain_http(head) => {
+                Measured::begin(&server.metrics, &head.uri, body)
+            }
+            _ => Measured::default(),
+        }
     }
 
     /// Makes a call of a request.

@@ -10,7 +10,7 @@ use proconsul_types::{
 /// Returns one row that stands for all methods of the service `package.Service`, on the internal and the external surface. With it, a
 /// service that tonic has generated needs no table.
 ///
-/// Metrics count its calls as `package.Service.*`, so that no caller can create labels. As any method may stream, every call is treated as
+/// `rpc.server.call` counts its calls as `package.Service.*`, so that no caller can create labels. As any method may stream, every call is treated as
 /// a stream. The row is allocated once for each name, and never freed.
 pub fn whole_service(name: &'static str) -> &'static GrpcRow {
     static ROWS: Mutex<BTreeMap<&str, &GrpcRow>> = Mutex::new(BTreeMap::new());

@@ -38,6 +38,7 @@
 //! assert!(matches!(CatchPanicLayer.layer(Buggy).call(call).await, Err(Rejected::Panicked)));
 //! # }
 //! ```
+mod call_metrics; // durations by method and status, as in gRFC A66
 mod caller_limits; // rate limits for each caller
 mod catch_panic; // panics of handlers, as refusals
 mod deadline; // deadlines of calls
@@ -51,6 +52,8 @@ mod stack; // order of the layers
 mod standby; // wakes an idle worker while a handler blocks
 mod trace; // the span of each call
 
+#[doc(hidden)]
+pub use call_metrics::{CallTimer, MethodMetrics, MetricsByMethod};
 pub use caller_limits::{CALLER_BUCKETS_MAX, CallerLimits, CallerRates, Charge};
 pub use catch_panic::{CatchPanic, CatchPanicFuture, CatchPanicLayer};
 pub use deadline::{Deadline, DeadlineFuture, DeadlineLayer};

@@ -74,8 +74,11 @@ pub struct Server<S> {
     registry: Arc<Registry>,
     limits: Arc<Limits>,
     resets: ResetObserver,
+    refusals: Option<RefusalObserver>,
     memory: Option<Arc<MemoryBound>>,
 }
+
+type RefusalObserver = Arc<dyn Fn(Option<u16>, &[u8]) + Send + Sync>;
 
 /// Bounds and timeouts of a connection. See `docs/configuration.md`.
 #[derive(Clone, Debug)]
@@ -114,17 +117,25 @@ impl Default for Limits {
 impl<S> Server<S> {
     /// Creates a server whose calls go to `service`, which leads to the handlers of `registry`, perhaps through layers.
     pub fn new(service: S, registry: Arc<Registry>, limits: Limits) -> Self {
-        Self { service, registry, limits: Arc::new(limits), resets: ResetObserver::default(), memory: None }
+        Self {
+            service,
+            registry,
+            limits: Arc::new(limits),
+            resets: ResetObserver::default(),
+            refusals: None,
+            memory: None,
+        }
     }
 
     /// Returns a server with the same methods and limits whose calls go to `service`, for a service that belongs to one connection.
     pub fn with_service<T>(&self, service: T) -> Server<T> {
-        let Self { registry, limits, resets, memory, .. } = self;
+        let Self { registry, limits, resets, refusals, memory, .. } = self;
         Server {
             service,
             registry: Arc::clone(registry),
             limits: Arc::clone(limits),
             resets: resets.clone(),
+            refusals: refusals.clone(),
             memory: memory.clone(),
         }
     }
@@ -142,6 +153,14 @@ impl<S> Server<S> {
     pub fn on_stream_reset(mut self, observe: impl Fn(&Connection, &StreamReset) + Send + Sync + 'static) -> Self {
         self.resets = ResetObserver(Some(Arc::new(observe)));
         self
+    }
+
+    /// Calls `observe` for every request that is refused before the service, with the index of its method and the error's text. An
+    /// unknown method has no index.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_refusal(self, observe: impl Fn(Option<u16>, &[u8]) + Send + Sync + 'static) -> Self {
+        Self { refusals: Some(Arc::new(observe)), ..self }
     }
 
     /// Returns the methods that the listener offers.

@@ -13,7 +13,7 @@ use std::{
 
 use foldhash::HashMap;
 use proconsul_types::GrpcRow;
-use tonic::body::Body;
+use tonic::{Code, body::Body};
 use tower_service::Service;
 
 use super::{
@@ -24,6 +24,7 @@ use super::{
 use crate::{
     Connection, GrpcCall, Mark, Surface,
     http2::{ErrorCode, Event, NewRequest, Session},
+    measured::Measured,
     message_buffer::BufferedBody,
     surface::Layers,
 };
@@ -70,6 +71,8 @@ struct Call {
     /// The call is a stream of messages, and its response has begun.
     streams: bool,
     understands_marks: bool,
+    /// Moves to the response's body when that begins.
+    measured: Measured,
 }
 
 enum Stage {
@@ -188,7 +191,7 @@ impl Calls {
         let Shared { connection, surface, wakeups, .. } = &self.shared;
         connection.count_call();
         let understands_marks = session.rules().marks_statuses && Mark::is_understood(&head.headers);
-        let (writer, body) = if is_complete && body.len() <= WHOLE_BODY_BYTES_MAX.min(surface.message_bytes_max()) {
+        let (writer, mut body) = if is_complete && body.len() <= WHOLE_BODY_BYTES_MAX.min(surface.message_bytes_max()) {
             session.release(stream, body.len());
             (None, Body::new(WholeBody(body)))
         } else {
@@ -200,11 +203,12 @@ impl Calls {
             };
             ((!is_complete).then_some(writer), body)
         };
+        let measured = surface.measure(&head, &mut body);
         let call = match surface.begin(head, body, connection.peer, &*connection.filter) {
             Ok(call) => call,
             Err(response) => {
                 connection.count_refusal();
-                ResponseBody::begin(*response, None, understands_marks, stream, session);
+                ResponseBody::begin(*response, None, measured, understands_marks, stream, session);
                 session.close_answered(stream);
                 return None;
             }
@@ -229,6 +233,7 @@ impl Calls {
             listed: None,
             streams: false,
             understands_marks,
+            measured,
         })
     }
 
@@ -273,7 +278,13 @@ impl Shared {
 
 impl Call {
     fn step(&mut self, shared: &Shared, session: &mut Session) -> Progress {
-        isolated(self.stream, session, |session| self.advance(shared, session)).unwrap_or(Progress::Done)
+        isolated(self.stream, session, |session| self.advance(shared, session)).unwrap_or_else(|| {
+            match &mut self.stage {
+                Stage::Responding(body) => body.measured.finish(Code::Internal),
+                _ => self.measured.finish(Code::Internal),
+            }
+            Progress::Done
+        })
     }
 
     fn advance(&mut self, shared: &Shared, session: &mut Session) -> Progress {
@@ -309,7 +320,8 @@ impl Call {
             if let Some(key) = self.listed.filter(|_| self.streams) {
                 shared.connection.mark_streaming(key);
             }
-            let body = ResponseBody::begin(response, end, self.understands_marks, self.stream, session);
+            let measured = std::mem::take(&mut self.measured);
+            let body = ResponseBody::begin(response, end, measured, self.understands_marks, self.stream, session);
             self.stage = body.map_or(Stage::Answered, Stage::Responding);
         }
     }

@@ -7,12 +7,13 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, Response};
 use http_body::Body as _;
-use tonic::{Status, body::Body};
+use tonic::{Code, Status, body::Body};
 
 use crate::{
     Mark,
     answer::StreamEnd,
     http2::{ErrorCode, Session},
+    measured::Measured,
 };
 
 /// Bytes that a response takes from its body before the connection's other calls have their turn.
@@ -38,6 +39,7 @@ pub(super) struct ResponseBody {
     unsent: Bytes,
     /// `Some` for a stream of messages.
     end: Option<StreamEnd>,
+    pub(super) measured: Measured,
 }
 
 impl ResponseBody {
@@ -45,6 +47,7 @@ impl ResponseBody {
     pub(super) fn begin(
         mut response: Response<Body>,
         mut end: Option<StreamEnd>,
+        mut measured: Measured,
         understands_marks: bool,
         stream: u32,
         session: &mut Session,
@@ -57,6 +60,7 @@ impl ResponseBody {
         if session.rules().marks_statuses {
             Mark::write(mark.filter(|_| understands_marks), response.headers_mut());
         }
+        measured.head(&response);
         let ends_stream = response.body().is_end_stream();
         session.send_head(stream, response.status(), response.headers(), ends_stream);
         if ends_stream {
@@ -67,7 +71,7 @@ impl ResponseBody {
             }
             return None;
         }
-        Some(Self { body: response.into_body(), unsent: Bytes::new(), end })
+        Some(Self { body: response.into_body(), unsent: Bytes::new(), end, measured })
     }
 
     /// Sends what the body has ready. With `is_stopping`, a stream of messages ends when it has nothing ready.
@@ -102,7 +106,7 @@ impl ResponseBody {
                     }
                     Err(frame) => return self.finish(frame.into_trailers().ok(), None, stream, session),
                 },
-                Poll::Ready(Some(Err(_))) => return reset(stream, session),
+                Poll::Ready(Some(Err(_))) => return self.reset(stream, session),
                 Poll::Ready(None) => return self.finish(None, None, stream, session),
                 Poll::Pending => return self.wait(stream, session, is_stopping, cx),
             }
@@ -122,7 +126,7 @@ impl ResponseBody {
         let mut trailers = HeaderMap::new();
         match status.add_header(&mut trailers) {
             Ok(()) => self.finish(Some(trailers), Some(Mark::Aborted), stream, session),
-            Err(_) => reset(stream, session),
+            Err(_) => self.reset(stream, session),
         }
     }
 
@@ -143,19 +147,21 @@ impl ResponseBody {
         if let Some(limit) = trailers.as_ref().and_then(|trailers| session.exceeded_header_limit(trailers)) {
             return self.abort(&metadata_too_large(limit), stream, session);
         }
+        self.measured.end(trailers.as_ref());
         session.send_end(stream, trailers.as_ref());
         if mark.is_some() {
             session.close_answered(stream);
         }
         Progress::Done
     }
+
+    fn reset(&mut self, stream: u32, session: &mut Session) -> Progress {
+        self.measured.finish(Code::Internal);
+        session.send_reset(stream, ErrorCode::Internal);
+        Progress::Done
+    }
 }
 
 fn metadata_too_large(limit: u32) -> Status {
     Status::internal(format!("the response's metadata exceeds the client's `max_header_list_size` of {limit} bytes"))
-}
-
-fn reset(stream: u32, session: &mut Session) -> Progress {
-    session.send_reset(stream, ErrorCode::Internal);
-    Progress::Done
 }

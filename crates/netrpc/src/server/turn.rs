@@ -516,6 +516,9 @@ where
     ) {
         self.refused = true;
         tracing::trace!(stream = sink.id(stream), seq = seq.0, "refused a request");
+        if let Some(observe) = &self.server.refusals {
+            observe(self.server.methods().find(method.as_bytes()).ok(), text.as_bytes());
+        }
         self.errors += 1;
         sink.send(stream, |out| {
             write_extended_response(out, text.as_bytes(), seq, method.as_bytes(), None, self.has_own_services());

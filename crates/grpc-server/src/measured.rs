@@ -1,0 +1,141 @@
+//! Records the method and the status of each call of an application's server, as gRFC A66 describes.
+//!
+//! A service that tonic has generated does not list its methods, and a caller can make up any path. An interceptor rejects a made-up path
+//! with the same status as a real one, so the status alone proves nothing. But a generated server reads the request only of a method that
+//! it has. So a path gets its own label once a call of it has succeeded, has begun to respond, or has had its request read and has not
+//! ended with `UNIMPLEMENTED`. Every other call of an unlabelled path counts as `other`.
+use std::{
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use bytes::Bytes;
+use http::{HeaderMap, Response, StatusCode, Uri};
+use http_body::{Frame, SizeHint};
+use proconsul_http2::fields;
+use proconsul_layers::{CallTimer, MetricsByMethod};
+use tonic::{Code, Status, body::Body};
+
+/// The measurement of one call. Dropping it records the call as `CANCELLED`, unless it has a status.
+///
+/// The default measures nothing. It stands for a call on one of Consul's ports, or for a request that is no call.
+#[derive(Default)]
+pub(crate) struct Measured(Stage);
+
+#[derive(Default)]
+enum Stage {
+    #[default]
+    Off,
+    Labelled(CallTimer),
+    Unlabelled(Box<Unlabelled>),
+}
+
+/// A call whose method is not known to exist. Its start is counted when its label is decided.
+struct Unlabelled {
+    methods: Arc<MetricsByMethod>,
+    uri: Uri,
+    received: Instant,
+    was_read: Arc<AtomicBool>,
+}
+
+impl Measured {
+    /// Begins to measure the call of `uri` with this request body.
+    pub(crate) fn begin(methods: &Arc<MetricsByMethod>, uri: &Uri, body: &mut Body) -> Self {
+        let received = tokio::time::Instant::now().into_std();
+        if let Some(method) = methods.get(uri.path()) {
+            method.count_start();
+            return Self(Stage::Labelled(CallTimer::new(method, received)));
+        }
+        let was_read = Arc::default();
+        *body = Body::new(NotingReads { body: std::mem::take(body), was_read: Arc::clone(&was_read) });
+        let call = Unlabelled { methods: Arc::clone(methods), uri: uri.clone(), received, was_read };
+        Self(Stage::Unlabelled(Box::new(call)))
+    }
+
+    /// Takes the head of the response, which may have the status.
+    pub(crate) fn head(&mut self, response: &Response<Body>) {
+        if matches!(self.0, Stage::Off) {
+            return;
+        }
+        match code_in(response.headers()).or_else(|| code_of_page(response.status())) {
+            Some(code) => self.finish(code),
+            None if http_body::Body::is_end_stream(response.body()) => self.finish(Code::Ok),
+            None => self.decide_label(Code::Ok),
+        }
+    }
+
+    /// Takes the end of the response. gRPC-Web has its trailers inside the body, so such a response counts as `OK`.
+    pub(crate) fn end(&mut self, trailers: Option<&HeaderMap>) {
+        if !matches!(self.0, Stage::Off) {
+            self.finish(trailers.map_or(Code::Ok, |trailers| code_in(trailers).unwrap_or(Code::Unknown)));
+        }
+    }
+
+    /// Records the call. Only the first status counts.
+    pub(crate) fn finish(&mut self, code: Code) {
+        self.decide_label(code);
+        if let Stage::Labelled(timer) = &mut self.0 {
+            timer.finish(code as usize);
+        }
+    }
+
+    fn decide_label(&mut self, code: Code) {
+        let Stage::Unlabelled(call) = &self.0 else { return };
+        let exists = code == Code::Ok || call.was_read.load(Relaxed) && code != Code::Unimplemented;
+        let method = if exists { call.methods.add(call.uri.path()) } else { call.methods.other() };
+        method.count_start();
+        self.0 = Stage::Labelled(CallTimer::new(method, call.received));
+    }
+}
+
+impl Drop for Measured {
+    fn drop(&mut self) {
+        self.finish(Code::Cancelled);
+    }
+}
+
+fn code_in(metadata: &HeaderMap) -> Option<Code> {
+    fields::find(metadata, "grpc-status").map(|code| Code::from_bytes(code.as_bytes()))
+}
+
+/// Returns the status that a client makes of an HTTP error, such as a layer's. Source: gRPC's `http-grpc-status-mapping.md`.
+fn code_of_page(status: StatusCode) -> Option<Code> {
+    Some(match status.as_u16() {
+        200 => return None,
+        400 => Code::Internal,
+        401 => Code::Unauthenticated,
+        403 => Code::PermissionDenied,
+        404 => Code::Unimplemented,
+        429 | 502..=504 => Code::Unavailable,
+        _ => Code::Unknown,
+    })
+}
+
+/// A request body that notes its first poll.
+struct NotingReads {
+    body: Body,
+    was_read: Arc<AtomicBool>,
+}
+
+impl http_body::Body for NotingReads {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        self.was_read.store(true, Relaxed);
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
