@@ -323,8 +323,8 @@ pub(super) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Op
 pub(super) fn status(failure: &Failure, deadline: Option<Instant>) -> Status {
     let code = match *failure {
         Failure::Reset(code) if code == ErrorCode::RefusedStream as u32 => Code::Unavailable,
-        // The server has the same deadline, and its reset can beat the client's timer.
-        Failure::Reset(_) if is_due(deadline) => return deadline_exceeded(false),
+        // The server has the same deadline, and its reset can beat the client's timer. So can the timer of the upload.
+        Failure::Reset(_) | Failure::Cancelled if is_due(deadline) => return deadline_exceeded(false),
         Failure::Reset(code) if code == ErrorCode::Cancel as u32 => Code::Cancelled,
         Failure::Reset(code) if code == ErrorCode::EnhanceYourCalm as u32 => Code::ResourceExhausted,
         Failure::Reset(code) if code == ErrorCode::InadequateSecurity as u32 => Code::PermissionDenied,

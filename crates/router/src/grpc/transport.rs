@@ -109,7 +109,7 @@ impl GrpcRequest {
         let (writer, mut reader) = shared
             .open(block)
             .map_err(|failure| Cause::Grpc(Fact::Unsent, Status::unavailable(failure.to_string())))?;
-        upload::start(writer, self.body.attempt(), hold);
+        upload::start(writer, self.body.attempt(), self.deadline, hold);
         let (http_status, headers) = reader.head().await.map_err(|error| match self.body.error() {
             Some(status) => Cause::Grpc(Fact::Lost, status),
             None if error.is_unprocessed => Cause::Grpc(Fact::Unsent, answer::status(&error.failure, None)),

@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use http_body::Body as _;
+use tokio::time::{Instant, timeout_at};
 
 use super::{
     connection::RequestWriter,
@@ -17,15 +18,20 @@ use super::{
 const PIECES_PER_POLL: usize = 64;
 
 /// Sends what is ready, which for a unary call is everything. The rest gets a task, because it may outlast the response. That task ends
-/// with the body or with the stream, and holds the result of `hold` until then.
-pub(super) fn start<T: Send + 'static>(writer: RequestWriter, body: Attempt, hold: impl FnOnce() -> T) {
+/// with the body, the stream or the `deadline`, and holds the result of `hold` until then.
+pub(super) fn start<T: Send + 'static>(
+    writer: RequestWriter,
+    body: Attempt,
+    deadline: Option<Instant>,
+    hold: impl FnOnce() -> T,
+) {
     let mut upload = Upload { writer, body, next: Bytes::new(), sent_bytes: 0 };
     if upload.poll(&mut Context::from_waker(Waker::noop())).is_ready() {
         return;
     }
     let held = hold();
     tokio::spawn(async move {
-        poll_fn(|cx| {
+        let sending = poll_fn(|cx| {
             let mut polled = if upload.writer.is_complete { Poll::Ready(()) } else { upload.poll(cx) };
             // The connection may close with this task. So the task stays until its last piece is on its way.
             if upload.writer.is_complete {
@@ -33,8 +39,16 @@ pub(super) fn start<T: Send + 'static>(writer: RequestWriter, body: Attempt, hol
             }
             upload.writer.flush();
             polled
-        })
-        .await;
+        });
+        // The caller may never poll the response, whose timer would cancel the stream, and a tonic server has no timer after its head.
+        let is_in_time = match deadline {
+            Some(deadline) => timeout_at(deadline, sending).await.is_ok(),
+            None => {
+                sending.await;
+                true
+            }
+        };
+        upload.writer.is_complete &= is_in_time;
         drop(upload);
         drop(held);
     });

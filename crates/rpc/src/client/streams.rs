@@ -174,7 +174,14 @@ impl Replies {
             let (sender, replies_ended) = oneshot::channel();
             let uploading =
                 keep_uploading(send_requests(encode(codec, max), writer, max), replies_ended, client.clone());
-            tokio::spawn(Span::current().instrument(uploading));
+            tokio::spawn(Span::current().instrument(async move {
+                // The replies have a timer too, but nobody may poll them.
+                tokio::select! {
+                    biased;
+                    () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
+                    () = uploading => {}
+                }
+            }));
             sender
         });
         Ok(Self {

@@ -5,3 +5,4 @@ mod connections; // full, dead and closed connections, and probes
 mod health; // watches of the servers' health
 mod peers; // servers in memory, and the network to them
 mod statuses; // pages, resets and refusals
+mod uploads; // uploads whose responses nobody reads
