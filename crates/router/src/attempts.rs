@@ -77,6 +77,8 @@ pub(crate) struct Attempts {
     /// Start of the call, or end of its latest pause.
     round_began: Instant,
     attempted_at: Instant,
+    /// Duration of the latest failed attempt.
+    attempt_time: Duration,
     /// Beginning of the call's first attempt.
     began: Instant,
     /// Time from which the hold time counts. `None`: no attempt has failed.
@@ -111,7 +113,18 @@ impl CallRules<'_> {
 
     /// Returns true if a failed attempt may be followed by another.
     pub(crate) fn retries(&self) -> bool {
-        !self.hold.is_zero() && matches!(self.persistence, Persistence::Hold | Persistence::EachServerOnce)
+        !self.hold.is_zero() && (self.holds() || self.persistence == Persistence::EachServerOnce)
+    }
+
+    /// Returns true if a round of failed attempts may be followed by a pause and another round.
+    fn holds(&self) -> bool {
+        matches!(self.persistence, Persistence::Hold | Persistence::HoldAndResend)
+    }
+
+    /// Returns true if the call may be made again after this failure although a handler may have run.
+    fn may_run_again(&self, cause: &Cause) -> bool {
+        let has_closed = || cause.fact() == Fact::Lost || cause.is_lost_elsewhere();
+        self.is_repeatable || self.persistence == Persistence::HoldAndResend && has_closed()
     }
 }
 
@@ -141,6 +154,7 @@ impl Attempts {
             began,
             round_began: began,
             attempted_at: began,
+            attempt_time: Duration::ZERO,
             held_since: None,
             unpaid: None,
             last_cause: None,
@@ -194,11 +208,11 @@ impl Attempts {
         now: Instant,
         random: u64,
     ) -> Option<Duration> {
-        let CallRules { policy, is_repeatable, waits, hold, .. } = *rules;
+        let CallRules { policy, waits, hold, .. } = *rules;
         let fact = policy.fact(cause);
         let remedy = policy.remedy(cause, self.made, random);
         // Safety comes before any remedy: a call that is not repeatable runs at most once.
-        if fact.may_have_run() && !is_repeatable || remedy == Remedy::Report {
+        if fact.may_have_run() && !rules.may_run_again(cause) || remedy == Remedy::Report {
             return None;
         }
         if policy.dials_each_server && matches!(cause, Cause::Dial(_)) && left <= Remaining::Untried {
@@ -210,7 +224,8 @@ impl Attempts {
 
         // A blocking query that has waited at a working server since its last failure starts afresh, like the next query of its watch.
         let attempted_at = std::mem::replace(&mut self.attempted_at, now);
-        if waits && fact != Fact::Unsent && now.saturating_duration_since(attempted_at) > hold.saturating_mul(2) {
+        self.attempt_time = now.saturating_duration_since(attempted_at);
+        if waits && fact != Fact::Unsent && self.attempt_time > hold.saturating_mul(2) {
             self.held_since = None;
             self.pauses = 0;
             self.refusals = 0;
@@ -244,14 +259,14 @@ impl Attempts {
         now: Instant,
         random: u64,
     ) -> Option<Duration> {
-        let CallRules { policy, hold, persistence, .. } = *rules;
+        let CallRules { policy, hold, .. } = *rules;
         let is_refusal = policy.is_paced(cause);
         let hold_left = self.hold_left(rules, cause, now);
         let backoff = policy.refusal_pauses(hold).filter(|_| is_refusal).unwrap_or(rules.backoff);
         let pause = backoff.pause(self.pauses.saturating_add(1), random).min(hold_left);
         let is_held = policy.remedy(cause, self.made, random) != Remedy::OtherServerOrReport;
         let is_over = hold_left.is_zero() || pause == hold_left && !policy.fills_hold;
-        if is_over || !is_held || persistence != Persistence::Hold {
+        if is_over || !is_held || !rules.holds() {
             return None;
         }
         // A refused call asks one server after each pause, and the servers in turn.
@@ -265,7 +280,8 @@ impl Attempts {
 
     fn hold_left(&self, rules: &CallRules<'_>, cause: &Cause, now: Instant) -> Duration {
         let left = |time: Duration, since| time.saturating_sub(now.saturating_duration_since(since));
-        let (from_failure, from_beginning) = rules.policy.holds_after(cause, rules, self.waits_out_silence);
+        let (from_failure, from_beginning) =
+            rules.policy.holds_after(cause, rules, self.attempt_time, self.waits_out_silence);
         left(from_failure, self.held_since.unwrap_or(now)).max(left(from_beginning, self.began))
     }
 }
@@ -364,7 +380,7 @@ mod tests {
             (Cause::ClosedByPeer, [longer, wait]),
             (Cause::Answered(WireText::other("rpc error making call: EOF")), [longer, wait]),
             (Cause::Answered(WireText::RATE_LIMITED), [longer, wait]),
-            (Cause::Answered(WireText::NO_LEADER), [HOLD, wait]),
+            (Cause::Answered(WireText::NO_LEADER), [longer, wait]),
         ] {
             let held = [false, true].map(|waits| {
                 let rules = CallRules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
@@ -378,6 +394,28 @@ mod tests {
                 now - began
             });
             assert_eq!(held, expected, "{cause}");
+        }
+    }
+
+    #[test]
+    fn an_agent_does_not_hold_a_call_again_that_its_server_has_held() {
+        let (began, no_leader) = (Instant::now(), Cause::Answered(WireText::NO_LEADER));
+        let rules = read(&Policy::CONSUL_AGENT);
+        assert_eq!(Attempts::new(began).next(&rules, &no_leader, Remaining::Tried, began + HOLD, 0), None);
+    }
+
+    #[test]
+    fn a_write_that_consul_resends_is_made_again_only_after_its_connection_has_closed() {
+        let now = Instant::now();
+        let persistence = Persistence::HoldAndResend;
+        let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
+        for (cause, expected) in [
+            (Cause::ClosedByPeer, NOW),
+            (Cause::Answered(WireText::other("rpc error making call: EOF")), NOW),
+            (Cause::Answered(WireText::other("invalid name: No cluster leader")), None),
+            (Cause::TimedOut(SEC), None),
+        ] {
+            assert_eq!(Attempts::new(now).next(&rules, &cause, Remaining::Healthy, now, 0), expected, "{cause}");
         }
     }
 

@@ -23,6 +23,8 @@ use proconsul_members::{ServerMeta, wan_name};
 pub use self::budget::QUERY_ACCEPTED_AFTER;
 #[cfg(feature = "driver")]
 pub(crate) use self::errors::ReplyKind;
+#[cfg(feature = "driver")]
+pub(crate) use self::members::removes_server;
 pub(crate) use self::server_list::{Listed, ServerList};
 pub use self::{
     area::Area,
@@ -162,7 +164,7 @@ impl Directory {
         None
     }
 
-    /// Removes a server that left, and returns it. Its datacenter goes with its last server.
+    /// Removes a server, and returns it. Its datacenter goes with its last server.
     pub fn remove(&mut self, area: Area, datacenter: &str, name: &str) -> Option<Arc<Peer>> {
         self.misfits.remove(&(area, name.into()));
         let lists = self.datacenters.get_mut(datacenter)?;

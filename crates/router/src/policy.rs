@@ -38,9 +38,9 @@ pub struct Policy {
     pub(crate) holds_empty_list: bool,
     /// The last pause is cut short, so that a server which returns late in the hold time still gets the call. Otherwise it is left out.
     pub(crate) fills_hold: bool,
-    /// A call that meets a rate limit or closed connections is held longer than the hold time.
+    /// A call that meets a rate limit, closed connections or no leader is held longer than the hold time.
     pub(crate) extends_hold: bool,
-    /// So is a blocking query without a leader, and in all three cases for as long as it may wait.
+    /// In these cases a blocking query is held for as long as it may wait.
     pub(crate) holds_queries: bool,
     /// A call whose next pause would pass its deadline fails at once with its last error, while its own caller still waits.
     pub(crate) reports_last_error: bool,
@@ -58,8 +58,8 @@ pub struct Policy {
     pub(crate) holds_at_leaders_limit: bool,
     /// A gRPC read tries each server once when a handler returns `UNAVAILABLE`.
     pub(crate) retries_unavailable: bool,
-    /// The servers forward the calls for other datacenters, and are compared when one of them reports a datacenter as down.
-    pub(crate) checks_routes: bool,
+    /// The caller is a client agent, whose error for an empty list is `No known Consul servers`.
+    pub(crate) is_agent: bool,
     /// The caller waits for the next leader when a server no longer leads.
     pub(crate) follows_leader: bool,
     /// gRPC's service config of Consul's agents takes the place of the other rules for failures.
@@ -102,7 +102,7 @@ impl Policy {
         retries_rejected_writes: false,
         holds_at_leaders_limit: true,
         retries_unavailable: false,
-        checks_routes: false,
+        is_agent: false,
         follows_leader: false,
         #[cfg(feature = "grpc")]
         service_config: None,

@@ -34,9 +34,10 @@ use crate::{
     Area, Cause, Connect, DatacenterMap, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, RpcStream,
     SendError, ServerId, ServerView,
     attempts::{Attempt, DialPause},
+    directory::removes_server,
     liveness::now,
     picker::{Choice, Fitness, RoutedCall},
-    policy::consul::{cut_off::CutOffs, route_check::RouteCheck, stale_reads::SeenIndexes},
+    policy::consul::{cut_off::CutOffs, stale_reads::SeenIndexes},
     transport::{Exchange, NetRpcCall, OpenRoute, OpenStream},
 };
 
@@ -58,7 +59,6 @@ pub(crate) struct Inner {
     /// A server is suspected, and gossip has not lost it. Dials read this without the directory's lock, and it may be a tick old.
     pub(crate) has_silent_server: AtomicBool,
     pub(crate) cut_offs: CutOffs,
-    pub(crate) route_check: Mutex<RouteCheck>,
     pub(crate) seen_indexes: Mutex<SeenIndexes>,
     /// Wakes held calls when [`Router::set_servers`] adds a server.
     pub(crate) listed: Notify,
@@ -129,7 +129,6 @@ impl Router {
             cut_offs: CutOffs::default(),
             dial_pauses: Mutex::default(),
             has_silent_server: AtomicBool::new(false),
-            route_check: Mutex::default(),
             seen_indexes: Mutex::default(),
             policy,
             listed: Notify::new(),
@@ -162,8 +161,7 @@ impl Router {
         options: SendOptions<'_>,
     ) -> Result<Bytes, SendError> {
         let exchange = NetRpcCall { call, extras: options.extras };
-        let result = RoutedCall::new(&self.0, &self.0.policy, to, &exchange.call, &options).run(&exchange).await;
-        result.inspect_err(|error| self.0.ask_for_route_check(&exchange.call, error))
+        RoutedCall::new(&self.0, &self.0.policy, to, &exchange.call, &options).run(&exchange).await
     }
 
     /// Begins a call that keeps its own stream. Each run of `begin` is an attempt that counts as sent, and gets the time that is left.
@@ -245,10 +243,12 @@ impl Router {
         self.0.stalls.subscribe()
     }
 
-    /// Takes a member event of an area's pool.
+    /// Takes a member event of an area's pool. A server that has left, or that has failed in the LAN pool, is [removed](Self::remove).
+    /// A server that has failed in the WAN pool [moves to the end of its list](Self::failed).
     pub fn member_changed(&self, area: Area, change: MemberChange, member: &Member) {
-        let left = matches!(change, MemberChange::Left | MemberChange::Reaped);
-        if left && let Some(server) = ServerMeta::of(member) {
+        if removes_server(area, change)
+            && let Some(server) = ServerMeta::of(member)
+        {
             self.remove(area, &server.datacenter, &server.name);
             return;
         }
@@ -287,7 +287,8 @@ impl Router {
         }
     }
 
-    /// Removes a server that left. It gets no new call, its blocking queries move, and its connections close after their last calls.
+    /// Removes a server. It gets no new call, and its connections close after their last calls. Its blocking queries move to another
+    /// server, if there is one.
     pub fn remove(&self, area: Area, datacenter: &str, name: &str) {
         let mut directory = self.0.directory.lock();
         let id = directory.servers(area, datacenter).find(|(listed, _)| *listed == name).map(|(_, id)| id);
@@ -305,7 +306,7 @@ impl Router {
         self.0.cut_offs.signal(id);
     }
 
-    /// Learns that gossip lost a server.
+    /// Moves a server that gossip has lost to the end of its list. It is still called if no other server works.
     pub fn failed(&self, area: Area, datacenter: &str, name: &str) {
         self.0.directory.lock().failed(area, datacenter, name, now());
     }

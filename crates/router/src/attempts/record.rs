@@ -69,13 +69,15 @@ impl Attempt<'_> {
             // A connection that has not read a request has retired in good order, unless it is a new session that nobody has greeted.
             (Stage::Sent(_), Cause::Open(_)) if !rules.policy.greets && self.has_dialled.load(Relaxed) => outcome,
             (Stage::Sent(_), _) if cause.is_unsent() => Outcome::Abandoned,
-            _ if rules.is_repeatable && rules.policy.checks_route_after(cause) => Outcome::Answered(latency),
             _ => outcome,
         }
     }
 
     fn record_failure(&self, list: &mut ServerList, cause: &Cause, outcome: Outcome, now: Instant) {
         let rules = &self.call.driver.rules;
+        if rules.policy.changes_server_after(cause) {
+            list.cycle(self.pick.id);
+        }
         let Some(listed) = list.by_id(self.pick.id) else { return };
         match (cause, outcome) {
             // A new connection that is closed costs a caller as little as a refused one, so the server does not count as silent.

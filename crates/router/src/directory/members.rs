@@ -41,8 +41,20 @@ pub enum Misfit {
     TooManyServers,
 }
 
+/// Returns true if this event takes a server out of its list.
+///
+/// A failed server's address may pass to a server of another cluster, which would accept this cluster's writes. Only gossip can tell
+/// the two apart, so a failed server of the LAN pool is not called until gossip reports it again. Gossip between datacenters fails
+/// more often than the servers do, so there a failed server only loses its place. Consul has both rules.
+pub(crate) fn removes_server(area: Area, change: MemberChange) -> bool {
+    matches!((change, area), (MemberChange::Left | MemberChange::Reaped, _) | (MemberChange::Failed, Area::Lan))
+}
+
 impl Directory {
     /// Takes a member event of an area's pool. Returns why a member that should be a server is not called, if so.
+    ///
+    /// A server that has left, or that has failed in the LAN pool, is [removed](Self::remove). A server that has failed in the WAN pool
+    /// [moves to the end of its list](Self::failed).
     pub fn member_changed(
         &mut self,
         area: Area,
@@ -52,14 +64,14 @@ impl Directory {
     ) -> Option<Misfit> {
         let datacenter = member.tag("dc");
         match (change, ServerMeta::of(member)) {
-            (MemberChange::Left | MemberChange::Reaped, _) => drop(self.remove(area, datacenter, &member.name)),
-            (MemberChange::Failed, _) => self.failed(area, datacenter, &member.name, now),
+            _ if removes_server(area, change) => drop(self.remove(area, datacenter, &member.name)),
             (MemberChange::Joined | MemberChange::Updated, Some(server)) => return self.upsert(area, server, now),
             (MemberChange::Joined | MemberChange::Updated, None) => {
                 let misfit = unreadable(area, member)?;
                 self.note_misfit(area, &member.name, misfit.clone());
                 return Some(misfit);
             }
+            _ => self.failed(area, datacenter, &member.name, now),
         }
         None
     }

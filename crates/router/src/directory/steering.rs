@@ -33,15 +33,6 @@ impl Directory {
         is_new
     }
 
-    /// Moves a server to the front of its list.
-    pub(crate) fn prefer(&mut self, pick: &Pick) {
-        if let Some(list) = self.list_of(pick)
-            && let Some(at) = list.servers.iter().position(|listed| listed.id == pick.id)
-        {
-            list.servers.rotate_left(at);
-        }
-    }
-
     /// Returns the fitness of the best server that a call could go to.
     pub(crate) fn alternative(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Fitness {
         self.best_fitness(datacenter, choice, now).unwrap_or(Fitness::Down)

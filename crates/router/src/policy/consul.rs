@@ -1,6 +1,6 @@
 //! The rules of Consul's callers: their presets, their pauses, and what Consul's error texts mean.
 pub(crate) mod cut_off; // leader checks, and moves away from a server that is cut off
-pub(crate) mod route_check; // finds a server that reaches another datacenter
+pub(crate) mod server_errors; // the errors after which a caller changes its server
 #[cfg(feature = "grpc")]
 pub(crate) mod service_config; // the retries of Consul's gRPC clients
 pub(crate) mod stale_reads; // keeps a caller's view from going back
@@ -63,7 +63,7 @@ impl Policy {
         retries_rejected_writes: true,
         holds_at_leaders_limit: false,
         retries_unavailable: true,
-        checks_routes: true,
+        is_agent: true,
         ..Self::CONSUL
     };
     /// For a client that was given its servers by name. It stays with one of them.
@@ -75,6 +75,7 @@ impl Policy {
     pub const CONSUL_LEADER: Self = Self {
         holds_empty_list: true,
         extends_hold: true,
+        holds_queries: true,
         fills_hold: true,
         retries_rejected_writes: true,
         follows_leader: true,
@@ -135,19 +136,30 @@ impl Policy {
     ///
     /// Consul checks the hold time before each pause, and its pauses double. So its last attempt comes after one to two times the hold
     /// time, and rarely after more than one and a half. It retries a blocking query until its wait and the hold time are over.
+    ///
+    /// `attempt_time` is the duration of the failed attempt. A server that has itself waited for a leader for the whole hold time would
+    /// wait as long again, so that call gets no further attempt, as with Consul.
     pub(crate) fn holds_after(
         &self,
         cause: &Cause,
         rules: &CallRules<'_>,
+        attempt_time: Duration,
         waits_out_silence: bool,
     ) -> (Duration, Duration) {
         let limits = [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER];
         let is_limited = limits.iter().any(|limit| cause.original_text() == Some(limit.as_str()));
         let is_passing = is_limited || cause.is_closed() || cause.is_lost_elsewhere();
-        let extension = if self.extends_hold && is_passing { rules.hold / 2 } else { Duration::ZERO };
-        let wait = rules.timeout.filter(|_| self.holds_queries && rules.waits && (is_passing || cause.is_no_leader()));
+        let lacks_leader = self.lacks_leader(cause);
+        let is_extended = self.extends_hold && (is_passing || lacks_leader && attempt_time < rules.hold);
+        let extension = if is_extended { rules.hold / 2 } else { Duration::ZERO };
+        let wait = rules.timeout.filter(|_| self.holds_queries && rules.waits && (is_passing || lacks_leader));
         let silence = (waits_out_silence && is_limited).then_some(SILENCE_WAIT);
         (rules.hold.saturating_add(extension), wait.max(silence).unwrap_or_default())
+    }
+
+    /// Returns true if the call has failed for want of a leader, here or at a server that it has reached.
+    fn lacks_leader(&self, cause: &Cause) -> bool {
+        cause.is_no_leader() || self.is_deposed(cause) || self.follows_leader && matches!(cause, Cause::NoRoute(_))
     }
 
     /// Returns true if the attempt was a wait for a server or a leader, so that its duration counts towards the hold time. Consul's own
@@ -167,15 +179,15 @@ impl Policy {
         }
     }
 
-    /// Returns true if this failure of a read leads to a check of the other servers, and so does not move the caller by itself.
-    pub(crate) fn checks_route_after(&self, cause: &Cause) -> bool {
-        self.checks_routes && matches!(cause, Cause::Answered(text) if *text == WireText::DATACENTER_NOT_AVAILABLE)
+    /// Returns true if the caller's next calls should begin at another server, because that one may not give this error.
+    pub(crate) fn changes_server_after(&self, cause: &Cause) -> bool {
+        self.reads_error_texts && server_errors::depends_on_server(cause)
     }
 
     /// Returns the text that Consul's peers expect of a gRPC call that has found no server.
     #[cfg(feature = "grpc")]
     pub(crate) fn text_of(&self, reason: crate::NoRoute) -> WireText {
-        if self.checks_routes { WireText::NO_SERVERS } else { reason.text() }
+        if self.is_agent { WireText::NO_SERVERS } else { reason.text() }
     }
 }
 

@@ -33,7 +33,6 @@ pub(super) async fn run(inner: &Inner) {
                 inner.pool.reap();
                 inner.cut_offs.prune();
                 inner.dial_pauses.lock().retain(|_, pause| !pause.is_forgotten(now()));
-                jobs.extend(inner.due_route_check().map(FutureExt::boxed));
                 #[cfg(feature = "grpc")]
                 inner.grpc.reap(inner.options.pool.idle_max, |server| {
                     inner.directory.lock().server_at(&server.datacenter, server.address).is_some()

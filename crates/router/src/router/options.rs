@@ -55,6 +55,10 @@ pub enum Persistence {
     Once,
     /// No attempt follows a failure, but the call may go to another server while its server is suspected.
     UntilFailure,
+    /// As [`Hold`](Self::Hold), and even a call that is not repeatable is made again after its connection has closed. Such a call may
+    /// run twice, but it is never hedged. Consul's agent treats a few of its writes like this.
+    #[doc(hidden)]
+    HoldAndResend,
 }
 
 /// Options of one call, for [`Router::send`](crate::Router::send).

@@ -4,10 +4,17 @@ use std::{collections::BTreeMap, future::pending, sync::Arc};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proconsul_msgpack::{GoStr, from_slice};
-use tokio::sync::{Notify, futures::OwnedNotified};
+use tokio::{
+    sync::{Notify, futures::OwnedNotified},
+    time::sleep,
+};
 
 use crate::{
-    Call, Cause, Outcome, Peer, Pick, Policy, ServerId, TRIAL_TIME, liveness::now, router::Inner, transport::NetRpcCall,
+    Call, Cause, Outcome, Peer, Pick, Policy, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME,
+    liveness::now,
+    picker::{Choice, Fitness},
+    router::Inner,
+    transport::NetRpcCall,
 };
 
 /// The call of a leader check. Every server handles it itself, without a token and outside its rate limits. Its request is
@@ -79,7 +86,8 @@ impl Drop for InUse<'_> {
 }
 
 impl Inner {
-    /// Resolves when a stream that its reader can start again should leave its server, because that server is cut off or removed.
+    /// Resolves when a stream that its reader can start again should leave its server, because that server is cut off, or is removed
+    /// and another one is listed.
     pub(crate) async fn until_stream_moves(&self, server: &Peer) -> Cause {
         let picked = self.directory.lock().pick_at(&server.datacenter, server.address, now());
         // A server that has left closes its connections itself.
@@ -87,6 +95,13 @@ impl Inner {
         self.directory.lock().waits(&mut pick);
         let in_use = InUse(self, pick);
         self.cut_offs.wait(in_use.1.id).await;
-        if self.directory.lock().listed(&in_use.1).is_some() { Cause::CutOff } else { Cause::Unlisted }
+        if self.directory.lock().listed(&in_use.1).is_some() {
+            return Cause::CutOff;
+        }
+        // Gossip may lose every server while their ports still work, and the stream is then the caller's only source of changes.
+        while self.directory.lock().alternative(&server.datacenter, Choice::default(), now()) == Fitness::Down {
+            sleep(TRIAL_PAUSE_MIN).await;
+        }
+        Cause::Unlisted
     }
 }

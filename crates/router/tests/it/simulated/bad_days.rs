@@ -33,6 +33,11 @@ impl Run {
         Self { network, router }
     }
 
+    /// Reports a member event of the LAN pool for a server of [`Run::agent`].
+    fn report(&self, node: usize, change: MemberChange) {
+        self.router.member_changed(Area::Lan, change, &member(0, node));
+    }
+
     fn set_dc2(&self, condition: Condition) {
         (0..NODES.len()).for_each(|node| self.network.world().set(address(1, node), condition));
     }
@@ -235,24 +240,74 @@ async fn a_write_is_not_given_up_while_its_server_pauses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_leaves_a_server_that_reports_a_datacenter_as_down_only_for_a_server_that_reaches_it() {
-    let Run { network, router } = Run::agent();
-    let set_down = |node, is_down: bool| {
-        let refusal = is_down.then_some(WireText::DATACENTER_NOT_AVAILABLE);
-        with_machine(&network, address(0, node), |machine| machine.refusal = refusal);
-    };
-    (0..NODES.len()).for_each(|node| set_down(node, true));
-    for number in 0..4 {
-        set_down(3, number < 3);
-        let error = call(&router, "dc1", None).await.unwrap_err();
-        assert!(matches!(&error, RouteError::Call { server, .. } if *server.name == *NODES[0]), "{error:?}");
-        sleep(SEC * 6).await;
+async fn an_agent_changes_its_server_only_after_an_error_that_another_server_may_not_give() {
+    let forwarded = |text: &'static str| WireText::error_making_call(&WireText::other(text));
+    for (error, changes) in [
+        (WireText::NO_PATH_TO_DATACENTER, true),
+        (WireText::DATACENTER_NOT_AVAILABLE, true),
+        (WireText::RATE_LIMITED_AT_LEADER, true),
+        (forwarded("EOF"), true),
+        (forwarded("i/o deadline reached"), true),
+        (WireText::PERMISSION_DENIED, false),
+        (forwarded("Must provide key"), false),
+    ] {
+        for write in [None, Some(1)] {
+            let run = Run::agent();
+            with_machine(&run.network, address(0, 0), |machine| machine.refusal = Some(error.clone()));
+            let _may_be_retried = call(&run.router, "dc1", write).await;
+            let attempts = || run.network.world().machines[&address(0, 0)].attempts;
+            let before = attempts();
+            let next = call(&run.router, "dc1", Some(2)).await;
+            assert_eq!((next.is_ok(), attempts() == before), (changes, changes), "{error}, {write:?}");
+        }
     }
-    call(&router, "dc1", None).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times_and_moves_nothing() {
+async fn an_agent_neither_calls_nor_dials_a_server_that_gossip_has_lost_until_it_returns() {
+    let run = Run::agent();
+    run.succeeds("dc1", None, SEC).await.unwrap();
+    run.report(0, MemberChange::Failed);
+    let attempts = || run.network.world().machines[&address(0, 0)].attempts;
+    let before = attempts();
+    // The list is rebalanced several times, and at the end no other server works.
+    for number in 0..600 {
+        run.succeeds("dc1", Some(number), SEC).await.unwrap();
+        sleep(SEC).await;
+    }
+    (1..NODES.len()).for_each(|node| run.network.world().set(address(0, node), Condition::Down));
+    call(&run.router, "dc1", Some(600)).await.unwrap_err();
+    assert_eq!(attempts(), before);
+
+    run.report(0, MemberChange::Joined);
+    run.succeeds("dc1", Some(601), SEC).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_live_server_new_calls_fail_at_once_and_calls_in_flight_go_on() {
+    let run = Run::agent();
+    let watch = run.watch();
+    let (_, stream) = run.stream().await;
+    run.network.world().set(address(0, 0), Condition::Frozen);
+    let lose_all = async {
+        sleep(MS * 100).await;
+        (0..NODES.len()).for_each(|node| run.report(node, MemberChange::Failed));
+        for write in [None, Some(2)] {
+            let error = timeout(MS, call(&run.router, "dc1", write)).await.expect("it fails at once").unwrap_err();
+            assert!(matches!(error, RouteError::NoRoute(_)), "{error:?}");
+        }
+        sleep(SEC * 5).await;
+        run.network.world().set(address(0, 0), Condition::Up);
+    };
+    tokio::join!(call(&run.router, "dc1", Some(1)), lose_all).0.unwrap();
+    assert!(watch.await.unwrap() && !stream.is_finished());
+
+    run.report(1, MemberChange::Joined);
+    assert!(timeout(SEC * 2, stream).await.expect("the stream moves to a live server").unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times() {
     let run = Run::agent();
     let refuse = |node, is_on: bool| {
         with_machine(&run.network, address(0, node), |machine| {
@@ -264,11 +319,10 @@ async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times_and_moves_no
         let error = call(&run.router, "dc1", None).await.unwrap_err();
         assert!(matches!(error, RouteError::Call { attempts: 5..=8, .. }), "{error:?}");
     }
-    assert_eq!(&*run.router.view()[0].name, "a.dc1");
 
     refuse(1, false);
     run.succeeds("dc1", Some(1), HOLD).await.unwrap();
-    assert_eq!(&*run.router.view()[0].name, "b.dc1", "the agent has left a server that another one outdoes");
+    assert_eq!(&*run.router.view()[0].name, "b.dc1", "the agent stays with the server that accepts its calls");
 }
 
 #[tokio::test(start_paused = true)]
