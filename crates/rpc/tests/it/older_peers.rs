@@ -1,4 +1,4 @@
-//! Peers without the compact form keep their wire, and what they cannot be sent fails at the sender.
+//! Peers of 0.1.4 and 0.1.5 keep their wire, and what they cannot be sent fails at the sender.
 mod shop; // the recorded service
 
 use std::{
@@ -22,11 +22,14 @@ use tokio::{
 
 use crate::fixture::*;
 
+const OF_0_1_4: &str = include_str!("older_peers/shop-0.1.4.txt");
+const OF_0_1_5: &str = include_str!("older_peers/shop-0.1.5.txt");
+
 /// Returns the method, the request and the response of each recorded call.
-fn recorded() -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
+fn recorded(record: &'static str) -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
     let bytes =
         |hex: &str| (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
-    let lines = include_str!("older_peers/shop-0.1.4.txt").lines().filter(|line| !line.starts_with('#'));
+    let lines = record.lines().filter(|line| !line.starts_with('#'));
     let calls = lines.map(|line| Vec::from_iter(line.split(' '))).map(|it| (it[0], bytes(it[1]), bytes(it[2])));
     Some(Vec::from_iter(calls)).filter(|calls| calls.len() == 8).unwrap()
 }
@@ -38,18 +41,34 @@ fn comparable(mut bytes: Vec<u8>) -> Bytes {
             bytes[at + key.len()..][..8].fill(0);
         }
     }
+    // In the compact form, a watch's reply ends with the hash and the index 0, and then its shapes follow.
+    if bytes.ends_with(b"\x93\xa5Value\xa6Digest\xa5Index") {
+        let at = bytes.windows(6).position(|window| window[0] == 0xc9 && window[5] == 0x50).unwrap();
+        let end = at + 10 + u32::from_be_bytes(*bytes[at + 6..].first_chunk().unwrap()) as usize;
+        bytes[end - 9..end - 1].fill(0);
+    }
     bytes.into()
 }
 
 #[tokio::test]
 async fn a_client_of_0_1_4_gets_the_responses_of_its_own_version() {
+    replay_requests(OF_0_1_4).await;
+}
+
+#[tokio::test]
+async fn a_client_of_0_1_5_gets_the_responses_of_its_own_version() {
+    replay_requests(OF_0_1_5).await;
+}
+
+/// A server responds in the form of each request.
+async fn replay_requests(record: &'static str) {
     let builder = Server::builder().service(shop::ShopServer::new(())).service(shop::StandardServer::new(()));
     let server = builder.bind(ANY_PORT).await.unwrap();
     let mut socket = TcpStream::connect(server.address()).await.unwrap();
     socket.write_u8(4).await.unwrap();
     let (control, _streams, driver) = Connection::new(socket, Side::Client, Config::default());
     tokio::spawn(driver);
-    for (method, request, expected) in recorded() {
+    for (method, request, expected) in recorded(record) {
         let mut stream = control.open().await.unwrap();
         stream.write_all(&request).await.unwrap();
         let mut response = vec![0; expected.len()];
@@ -60,13 +79,25 @@ async fn a_client_of_0_1_4_gets_the_responses_of_its_own_version() {
 
 #[tokio::test]
 async fn a_server_of_0_1_4_gets_the_requests_of_its_own_version() {
-    for (method, expected, response) in recorded() {
+    replay_responses(OF_0_1_4, false).await;
+}
+
+#[tokio::test]
+async fn a_server_of_0_1_5_gets_the_requests_of_its_own_version() {
+    replay_responses(OF_0_1_5, true).await;
+}
+
+async fn replay_responses(record: &'static str, has_compact_form: bool) {
+    for (method, expected, response) in recorded(record) {
         let listener = TcpListener::bind(ANY_PORT).await.unwrap();
         let client = Client::connect(listener.local_addr().unwrap()).await.unwrap();
         let replay = async {
             let (mut socket, _) = listener.accept().await.unwrap();
             assert_eq!(socket.read_u8().await.unwrap(), 4);
             let (control, mut streams, driver) = Connection::new(socket, Side::Server, Config::default());
+            if has_compact_form {
+                control.offer_extension();
+            }
             tokio::spawn(driver);
             let mut stream = streams.accept().await.unwrap();
             // A client sends items only after the server has opened the stream, and may drop the call once it has the last reply.
@@ -83,9 +114,11 @@ async fn a_server_of_0_1_4_gets_the_requests_of_its_own_version() {
 }
 
 #[test]
-fn a_schema_of_0_1_4_passes_for_the_same_types() {
-    let earlier = include_str!("older_peers/shop-0.1.4.schema").parse().unwrap();
-    assert_eq!(Schema::of::<shop::ShopClient>().allow_unchecked("Order.payment").breaking_changes(&earlier), [""; 0]);
+fn the_schemas_of_0_1_4_and_0_1_5_pass_for_the_same_types() {
+    let schema = Schema::of::<shop::ShopClient>().allow_unchecked("Order.payment");
+    for earlier in [include_str!("older_peers/shop-0.1.4.schema"), include_str!("older_peers/shop-0.1.5.schema")] {
+        assert_eq!(schema.breaking_changes(&earlier.parse().unwrap()), [""; 0]);
+    }
 }
 
 /// A link to a server, which counts the client's bytes.
