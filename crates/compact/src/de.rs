@@ -1,111 +1,69 @@
 //! Decodes a message.
 //!
-//! The decoder says that it is human-readable, as the encoder does. Under `tag`, `untagged` and `flatten`, serde reads a value into a
-//! buffer first, and that buffer always says so. An address that was written in its binary form could not be read from it.
-//!
-//! As in Consul's dialect, nil also stands for an empty string or container and, inside a container, for zero.
+//! Where the receiver's type differs from the sender's, the result is what `serde_json` would give, or an error. So nil is no zero and
+//! no empty string, as it is in Consul's dialect.
 mod access; // the parts of lists, maps, records and enums
 mod budget; // the limit on the memory of a decoded value
 mod name; // a key that is a string
+mod number; // numbers whose type differs between the sender and the receiver
+mod passes; // decodes again where a type wants something else than it was offered
 
-use std::any::type_name;
+use std::{any::type_name, cell::Cell};
 
 use proconsul_msgpack::DEPTH_MAX;
 use serde::{
-    Deserialize, Deserializer, Serialize,
+    Deserialize, Deserializer,
     de::{Error, Visitor, value::BorrowedStrDeserializer},
 };
 
-use self::access::{ByteList, Elements, Entries};
 pub use self::budget::{Budget, ELEMENT_BYTES};
+pub(crate) use self::passes::{Decoded, Inspect, read};
+use self::{
+    access::{ByteList, Elements, Entries, KnownFields},
+    number::widened,
+    passes::{Hints, Input, Seen},
+};
 use crate::{
-    DecodeError, byte_strings,
+    DecodeError,
     error::Cause,
-    marker as m, message,
-    reader::{self, Head, Reader},
+    marker as m,
+    reader::{self, Head, PRECISE_NUMBER, RAW_JSON, Reader},
 };
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
-/// Decodes a message. Prefer [`decode_verified`] for a type that has `Serialize`.
-///
-/// # Errors
-/// The message is malformed, is no `T`, or exceeds `budget`.
-pub fn decode<'de, T: Deserialize<'de>>(message: &'de [u8], budget: Budget) -> Result<T> {
-    decode_with(message, budget, None)
-}
-
-/// Decodes a message, and checks that no byte string has become a text.
-///
-/// # Errors
-/// As [`decode`].
-pub fn decode_verified<'de, T: Deserialize<'de> + Serialize>(message: &'de [u8], budget: Budget) -> Result<T> {
-    decode_with(message, budget, Some(|value| byte_strings(value, true).all))
-}
-
-/// Decodes a message, and does so again if its byte strings may have gone astray in serde's buffer.
-///
-/// From that buffer a `String` takes any byte string that is UTF-8, so `Data(b"abc")` of an untagged enum would arrive as `Text("abc")`.
-/// JSON avoids that by writing bytes as a list of numbers, which takes 32 times the memory in the buffer. So bytes are offered as bytes
-/// first, and as lists only if that has failed, or if `count` does not find them in the result.
-#[inline]
-fn decode_with<'de, T: Deserialize<'de>>(
-    message: &'de [u8],
-    budget: Budget,
-    count: Option<fn(&T) -> usize>,
-) -> Result<T> {
-    let mut decoder = Decoder::new(message, budget, false)?;
-    let first = decoder.whole::<T>();
-    let seen = decoder.seen;
-    let is_settled = match (&first, count) {
-        (Err(_), _) => !seen.is_untyped,
-        (Ok(_), _) if !seen.is_untyped_text => true,
-        (Ok(value), count) => count.is_some_and(|count| count(value) >= seen.count),
-    };
-    if is_settled {
-        return first;
-    }
-    match (first, Decoder::new(message, budget, true)?.whole::<T>(), count) {
-        (Ok(first), Ok(second), Some(count)) if count(&second) <= count(&first) => Ok(first),
-        (_, Ok(second), _) => Ok(second),
-        // The first result has lost a byte string, and there is no room to find out whether that is right.
-        (Ok(_), Err(error), Some(_)) if error.is_too_large() => Err(error),
-        (first, Err(_), _) => first,
-    }
-}
-
-/// The byte strings that visitors have got.
-#[derive(Clone, Copy, Default)]
-struct SeenBytes {
-    count: usize,
-    /// A visitor that had not asked for bytes has got some.
-    is_untyped: bool,
-    /// Such bytes were UTF-8.
-    is_untyped_text: bool,
-}
-
 struct Decoder<'de> {
+    input: Input<'de>,
     reader: Reader<'de>,
     budget: Budget,
     depth: u16,
     /// The length of `reader.rest` at the last key of a map.
     key_at: usize,
-    /// A visitor that does not ask for bytes gets them as a list of numbers.
-    lists_bytes: bool,
-    seen: SeenBytes,
+    hints: Hints,
+    seen: Seen,
+    has_asked: Cell<bool>,
 }
 
 /// One of the ten integer types.
-trait Integer: Default + TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128> {}
+trait Integer: TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128> {}
 
-impl<T: Default + TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128>> Integer for T {}
+impl<T: TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128>> Integer for T {}
 
 impl<'de> Decoder<'de> {
     #[inline]
-    fn new(message: &'de [u8], mut budget: Budget, lists_bytes: bool) -> Result<Self> {
-        let (value, table) = message::open(message)?;
-        let reader = Reader::new(value, table, &mut budget)?;
-        Ok(Self { reader, budget, depth: 0, key_at: usize::MAX, lists_bytes, seen: SeenBytes::default() })
+    fn new(input: Input<'de>, hints: Hints) -> Result<Self> {
+        let mut budget = input.budget;
+        let reader = Reader::new(input.value, input.table, &mut budget)?;
+        let (seen, has_asked) = Default::default();
+        Ok(Self { input, reader, budget, depth: 0, key_at: usize::MAX, hints, seen, has_asked })
+    }
+
+    /// Returns true if the next value is a binary representation, or a part of one.
+    #[inline]
+    fn is_in_binary(&self) -> bool {
+        let Input { value, binary, .. } = self.input;
+        let offset = value.len() - self.reader.rest.len();
+        binary.get(binary.partition_point(|place| place.end <= offset)).is_some_and(|place| place.contains(&offset))
     }
 
     fn whole<T: Deserialize<'de>>(&mut self) -> Result<T> {
@@ -133,24 +91,23 @@ impl<'de> Decoder<'de> {
 
     #[inline(never)]
     fn other_integer<T: Integer>(&mut self) -> Result<T> {
-        match Head::read(&mut self.reader.rest)? {
+        let head = Head::read(&mut self.reader.rest)?;
+        match if let Head::Record(_) = head { self.plain_number(head)? } else { head } {
             Head::Uint(number) => narrowed(number),
             Head::Int(number) => narrowed(number),
             Head::WideUint(bytes) => narrowed(u128::from_be_bytes(*bytes)),
             Head::WideInt(bytes) => narrowed(i128::from_be_bytes(*bytes)),
-            Head::Nil if self.depth > 0 => Ok(T::default()),
             float @ (Head::F32(_) | Head::F64(_)) => Err(float.unexpected("an integer")),
             other => Err(other.unexpected("a number")),
         }
     }
 
     fn float(&mut self, head: Head<'de>) -> Result<f64> {
-        Ok(match head {
+        Ok(match self.plain_number(head)? {
             Head::F64(number) => number,
-            Head::F32(number) => number.into(),
+            Head::F32(number) => widened(number),
             Head::Uint(number) => number as f64,
             Head::Int(number) => number as f64,
-            Head::Nil if self.depth > 0 => 0.0,
             other => return Err(other.unexpected("a number")),
         })
     }
@@ -161,18 +118,13 @@ impl<'de> Decoder<'de> {
             self.reader.rest = rest;
             return Ok(*byte == m::TRUE);
         }
-        match self.reader.head()? {
-            Head::Uint(number @ (0 | 1)) => Ok(number == 1),
-            Head::Nil if self.depth > 0 => Ok(false),
-            other => Err(other.unexpected("a bool")),
-        }
+        Err(self.reader.head()?.unexpected("a bool"))
     }
 
     #[inline(never)]
     fn string(&mut self) -> Result<&'de str> {
         match Head::read(&mut self.reader.rest)? {
-            Head::Str(bytes) | Head::Bytes(bytes) => text(bytes),
-            Head::Nil => Ok(""),
+            Head::Str(bytes) => text(bytes),
             other => Err(other.unexpected("a string")),
         }
     }
@@ -186,7 +138,6 @@ impl<'de> Decoder<'de> {
             Head::Int(key) => key.to_string(),
             Head::WideUint(key) => u128::from_be_bytes(*key).to_string(),
             Head::WideInt(key) => i128::from_be_bytes(*key).to_string(),
-            Head::Bytes(key) => text(key)?.to_owned(),
             other => return Err(other.unexpected("a string")),
         })
     }
@@ -209,10 +160,7 @@ impl<'de> Decoder<'de> {
         self.within(|decoder| {
             let mut elements = Elements::<IS_OPEN> { decoder, left: count };
             let value = visitor.visit_seq(&mut elements)?;
-            if elements.left > 0 {
-                elements.decoder.reader.skip(elements.left)?;
-            }
-            Ok(value)
+            all_read(elements.left).map(|()| value)
         })
     }
 
@@ -221,39 +169,62 @@ impl<'de> Decoder<'de> {
         self.within(|decoder| {
             let mut entries = Entries::new(decoder, head, is_open)?;
             let value = visitor.visit_map(&mut entries)?;
-            entries.skip_rest().map(|()| value)
+            all_read(entries.left).map(|()| value)
         })
     }
 
     fn byte_list<V: Visitor<'de>>(&mut self, bytes: &[u8], visitor: V) -> Result<V::Value> {
-        visitor.visit_seq(ByteList { bytes, budget: &mut self.budget })
+        let mut list = ByteList { bytes, budget: &mut self.budget };
+        let value = visitor.visit_seq(&mut list)?;
+        all_read(list.bytes.len()).map(|()| value)
     }
 
-    /// Returns the number of a record's fields, if `V` can read them by position, which saves looking up each name.
-    #[inline]
-    fn positional<V>(&mut self, number: usize, fields: &'static [&'static str]) -> Option<usize> {
-        let shape = self.reader.shapes.get_mut(number)?;
-        let visitor = type_name::<V>();
-        let identity = (fields.as_ptr().addr(), visitor.as_ptr().addr());
-        if shape.compared_with != identity {
-            shape.compared_with = identity;
-            // serde's derive reads a list as it reads a map with the same fields. A handwritten visitor may know only maps.
-            shape.is_positional = has_names(shape, fields) && is_derived(visitor);
+    /// Visits a map or a record for a type that has asked for a map or a struct.
+    fn typed_map<V: Visitor<'de>>(&mut self, head: Head<'de>, is_open: bool, visitor: V) -> Result<V::Value> {
+        if [PRECISE_NUMBER, RAW_JSON].iter().any(|field| self.reader.is_record_of(head, field)) {
+            return Err(Error::custom("expected a map or a structure, found a `Number` or a `RawValue` of serde_json"));
         }
-        shape.is_positional.then_some(shape.count)
+        self.map(head, is_open, visitor)
+    }
+
+    /// Returns true if a shape has exactly these names. serde lists aliases among them, so they say nothing about positions in a struct.
+    #[inline]
+    fn has_names(&mut self, number: usize, fields: &'static [&'static str]) -> bool {
+        let Some(shape) = self.reader.shapes.get_mut(number) else { return false };
+        let identity = (fields.as_ptr().addr(), fields.len());
+        if shape.compared_with != identity {
+            let mut names = shape.names;
+            shape.compared_with = identity;
+            shape.is_equal = shape.count == fields.len()
+                && fields.iter().all(|field| reader::name(&mut names).is_ok_and(|name| name == field.as_bytes()));
+        }
+        shape.is_equal
+    }
+
+    /// Visits a record that has exactly these fields.
+    #[inline]
+    fn record<V: Visitor<'de>>(&mut self, fields: &'static [&'static str], visitor: V) -> Result<V::Value> {
+        let identity = || (fields.as_ptr().addr(), type_name::<V>());
+        if self.hints.by_position.iter().any(|known| *known == identity()) {
+            return self.list::<V, false>(fields.len(), visitor);
+        }
+        self.within(|decoder| {
+            let mut known = KnownFields { decoder, names: fields, left: fields.len() };
+            let result = visitor.visit_map(&mut known);
+            match result {
+                Ok(_) => all_read(known.left)?,
+                Err(_) if known.names.len() == fields.len() => known.decoder.seen.refuses_map = Some(identity()),
+                Err(_) => {}
+            }
+            result
+        })
     }
 }
 
-fn has_names(shape: &reader::Shape<'_>, fields: &[&str]) -> bool {
-    let mut names = shape.names;
-    shape.count == fields.len()
-        && fields.iter().all(|field| reader::name(&mut names).is_ok_and(|name| name == field.as_bytes()))
-}
-
-/// Returns true for the name of a visitor that serde's derive has written. The first two tests are cheap, and cover structs without generics.
+/// Fails if a visitor has left elements or entries unread, which would be lost without an error.
 #[inline]
-fn is_derived(visitor: &str) -> bool {
-    visitor.ends_with("::__Visitor<'_>") || visitor.ends_with("::__Visitor") || visitor.contains("::__Visitor<")
+fn all_read(left: usize) -> Result<()> {
+    if left == 0 { Ok(()) } else { Err(Cause::Unread(left).into()) }
 }
 
 #[inline]
@@ -283,6 +254,11 @@ macro_rules! integers {
 impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     type Error = DecodeError;
 
+    fn is_human_readable(&self) -> bool {
+        self.has_asked.set(true);
+        !self.is_in_binary()
+    }
+
     integers! {
         deserialize_i8 visit_i8,
         deserialize_i16 visit_i16,
@@ -297,6 +273,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        let is_binary = self.is_in_binary();
         match self.reader.head()? {
             Head::Nil | Head::UnitStruct => visitor.visit_unit(),
             Head::Bool(value) => visitor.visit_bool(value),
@@ -304,16 +281,18 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
             Head::Int(number) => visitor.visit_i64(number),
             Head::WideUint(bytes) => visitor.visit_u128(u128::from_be_bytes(*bytes)),
             Head::WideInt(bytes) => visitor.visit_i128(i128::from_be_bytes(*bytes)),
-            Head::F32(number) => visitor.visit_f32(number),
+            Head::F32(number) if is_binary || !number.is_finite() => visitor.visit_f32(number),
+            Head::F32(number) => visitor.visit_f64(widened(number)),
             Head::F64(number) => visitor.visit_f64(number),
             Head::Str(bytes) => visitor.visit_borrowed_str(text(bytes)?),
-            Head::Bytes(bytes) if self.lists_bytes => self.byte_list(bytes, visitor),
+            Head::Bytes(bytes) if is_binary => visitor.visit_borrowed_bytes(bytes),
+            Head::Bytes(bytes) if self.hints.lists_bytes => self.byte_list(bytes, visitor),
             Head::Bytes(bytes) => {
-                let is_untyped_text = self.seen.is_untyped_text || str::from_utf8(bytes).is_ok();
-                self.seen = SeenBytes { count: self.seen.count + 1, is_untyped: true, is_untyped_text };
+                self.seen.note_untyped(bytes);
                 visitor.visit_borrowed_bytes(bytes)
             }
             Head::List(count) => self.list::<V, true>(count, visitor),
+            head if self.reader.is_record_of(head, PRECISE_NUMBER) => self.precise_number(visitor),
             head @ (Head::Map(_) | Head::Record(_)) => self.map(head, true, visitor),
         }
     }
@@ -353,13 +332,13 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        let is_binary = self.is_in_binary();
         match self.reader.head()? {
             Head::Bytes(bytes) => {
-                self.seen.count += 1;
+                self.seen.byte_strings += usize::from(!is_binary);
                 visitor.visit_borrowed_bytes(bytes)
             }
             Head::Str(bytes) => visitor.visit_borrowed_bytes(bytes),
-            Head::Nil => visitor.visit_borrowed_bytes(&[]),
             Head::List(count) => self.list::<V, true>(count, visitor),
             other => Err(other.unexpected("a byte string")),
         }
@@ -378,10 +357,12 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         visitor.visit_some(self)
     }
 
-    /// Takes any structure, as Go's empty one does.
+    /// Also takes the empty map, which stands for no argument. A whole message may be any structure, so that a caller can ignore a reply.
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match Head::read(&mut { self.reader.rest })? {
-            Head::Nil | Head::UnitStruct | Head::List(_) | Head::Map(_) | Head::Record(_) => self.reader.skip(1)?,
+            Head::Nil | Head::UnitStruct | Head::Map(0) => self.reader.skip(1)?,
+            Head::List(_) | Head::Map(_) | Head::Record(_) if self.depth == 0 => self.reader.skip(1)?,
+            other if self.depth > 0 => return Err(other.unexpected("nil")),
             other => return Err(other.unexpected("a structure")),
         }
         visitor.visit_unit()
@@ -394,8 +375,9 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     #[inline]
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
         // `serde_json::value::RawValue` writes itself as a struct, and asks for it under the name of a newtype.
-        if name == "$serde_json::private::RawValue" {
-            return self.deserialize_map(visitor);
+        if name == RAW_JSON {
+            let head = self.reader.head()?;
+            return self.map(head, true, visitor);
         }
         visitor.visit_newtype_struct(self)
     }
@@ -404,7 +386,6 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let count = match self.reader.head()? {
             Head::List(count) => count,
-            Head::Nil => 0,
             Head::Bytes(bytes) => return self.byte_list(bytes, visitor),
             other => return Err(other.unexpected("a list")),
         };
@@ -426,7 +407,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let head = self.reader.head()?;
-        self.map(head, true, visitor)
+        self.typed_map(head, true, visitor)
     }
 
     #[inline]
@@ -442,14 +423,13 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         } else {
             self.reader.head()?
         };
-        let positional = match head {
-            Head::Record(number) => self.positional::<V>(number, fields),
-            Head::List(count) => self.budget.charge_elements(count).map(|()| Some(count))?,
-            _ => None,
-        };
-        match positional {
-            Some(count) => self.list::<V, false>(count, visitor),
-            None => self.map(head, false, visitor),
+        match head {
+            Head::Record(number) if self.has_names(number, fields) => self.record(fields, visitor),
+            Head::List(count) => {
+                self.budget.charge_elements(count).and_then(|()| self.list::<V, false>(count, visitor))
+            }
+            Head::Bytes(bytes) => self.byte_list(bytes, visitor),
+            _ => self.typed_map(head, false, visitor),
         }
     }
 
@@ -469,36 +449,17 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         }
     }
 
+    /// A flattened map may have any key. A tag is a string, because serde would take a number for the position of a variant.
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.deserialize_any(visitor)
+        if self.key_at == self.reader.rest.len() {
+            self.deserialize_any(visitor)
+        } else {
+            self.deserialize_str(visitor)
+        }
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         self.reader.skip(1)?;
         visitor.visit_unit()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn derived_structs_and_variants_are_read_by_position() {
-        #[derive(Serialize, Deserialize)]
-        struct Plain {
-            kind: Kind<u8>,
-        }
-        #[derive(Serialize, Deserialize)]
-        enum Kind<T> {
-            Generic { value: T },
-        }
-        let mut message = Vec::new();
-        crate::encode_into(&mut message, &Plain { kind: Kind::Generic { value: 1 } }).unwrap();
-        let mut decoder = Decoder::new(&message, Budget::of_reply(1000), false).unwrap();
-        decoder.whole::<Plain>().unwrap();
-        let by_position: Vec<_> =
-            decoder.reader.shapes.iter().filter(|it| it.is_positional).map(|it| it.names).collect();
-        assert_eq!(by_position, [&b"\xa5value"[..], b"\xa4kind"]);
     }
 }

@@ -21,12 +21,16 @@ pub(crate) enum Cause {
     NoValue(u8),
     #[error("the table of shapes is not made of lists of names")]
     Table,
+    #[error("the appendix of binary representations is malformed")]
+    Appendix,
     #[error("a record has the shape {0}, which the message does not define")]
     NoShape(usize),
     #[error("a string is not UTF-8")]
     NotUtf8,
     #[error("{0} bytes follow the value")]
     Trailing(usize),
+    #[error("a list or a map has {0} more elements than its type takes")]
+    Unread(usize),
     #[error("it is nested deeper than {DEPTH_MAX} levels")]
     TooDeep,
     #[error("it would take too much memory")]

@@ -1,6 +1,6 @@
 //! The compact form in which the clients and servers of `proconsul-rpc` exchange serde values.
 //!
-//! It carries what `serde_json` carries, and also byte strings, NaN, 128-bit numbers and maps with any key. The names of a struct's
+//! It carries what `serde_json` or bincode carries, with byte strings, NaN, 128-bit numbers and maps with any key. The names of a struct's
 //! fields are written once for each message, so a reader of another version still finds its fields by name. `docs/develop/reference.md` has the
 //! bytes. Not here: the agreement on the form, and the forms of other peers.
 //!
@@ -12,16 +12,19 @@
 //! assert_eq!(decode::<(u128, String)>(&message, Budget::of_request(1024))?, (u128::MAX, "text".into()));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+mod appendix; // the binary representations that a message carries beside the readable ones
 mod de; // decodes a message
 mod error; // why a message cannot be decoded
+mod exact; // chooses the representation that brings a value back unchanged
 mod marker; // the first byte of each kind of value
 mod message; // the envelope, and the parts of a message that is not decoded
 mod reader; // reads the heads of values, and the table of shapes
 mod ser; // encodes a message
 mod survey; // the digest and the byte strings of a value
 
-pub use de::{Budget, ELEMENT_BYTES, decode, decode_verified};
+pub use de::{Budget, ELEMENT_BYTES};
 pub use error::DecodeError;
+pub use exact::{decode, decode_verified, encode_verified, have_same_contents};
 pub use message::{ENVELOPE_BYTES, Parts, counted_bytes, is_compact, number_field};
 pub use ser::{Outcome, encode_into};
 pub use survey::{ByteStrings, byte_strings, digest, has_two_forms};

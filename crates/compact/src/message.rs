@@ -9,6 +9,7 @@ use proconsul_msgpack::{EncodeError, REQUEST_MEMORY_BYTES_MAX};
 
 use crate::{
     Budget, DecodeError,
+    appendix::{self, Alternative, Opened},
     error::Cause,
     reader::{Head, Reader},
 };
@@ -70,8 +71,7 @@ pub(crate) fn open(message: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
 /// A message whose value is taken apart without being decoded. Values refer only to the table, so they can be dropped and moved.
 #[derive(Debug)]
 pub struct Parts<'m> {
-    value: &'m [u8],
-    table: &'m [u8],
+    message: Opened<'m>,
     reader: Reader<'m>,
 }
 
@@ -87,13 +87,13 @@ impl<'m> Parts<'m> {
     /// # Errors
     /// They are malformed, or the table exceeds `budget`.
     pub fn of(message: &'m [u8], mut budget: Budget) -> Result<Self, DecodeError> {
-        let (value, table) = open(message)?;
-        Ok(Self { value, table, reader: Reader::new(value, table, &mut budget)? })
+        let message = Opened::of(message)?;
+        Ok(Self { reader: Reader::new(message.value, message.table, &mut budget)?, message })
     }
 
     /// Returns the encoded value.
     pub fn value(&self) -> &'m [u8] {
-        self.value
+        self.message.value
     }
 
     /// Splits a piece of the message after its first value.
@@ -104,7 +104,7 @@ impl<'m> Parts<'m> {
 
     /// Splits the value, which is a struct or a map, into what comes before the value of `name`, that value, and what follows.
     pub fn split_field(&self, name: &str) -> Option<[&'m [u8]; 3]> {
-        let mut rest = self.value;
+        let mut rest = self.value();
         let (count, mut names) = match Head::read(&mut rest).ok()? {
             Head::Record(number) => self.reader.shape(number).ok().map(|shape| (shape.count, Some(shape.names)))?,
             Head::Map(count) => (count, None),
@@ -114,19 +114,38 @@ impl<'m> Parts<'m> {
             let Head::Str(key) = Head::read(names.as_mut().unwrap_or(&mut rest)).ok()? else { return None };
             let (field, after) = self.split_first(rest)?;
             if key == name.as_bytes() {
-                return Some([&self.value[..self.value.len() - rest.len()], field, after]);
+                return Some([&self.value()[..self.value().len() - rest.len()], field, after]);
             }
             rest = after;
         }
         None
     }
 
-    /// Returns the message with another value, which consists of these pieces.
+    /// Returns the message with another value, which consists of these pieces. A piece that is a slice of [`value`](Self::value) keeps
+    /// the binary representations of its parts.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`].
     pub fn with_value(&self, pieces: &[&[u8]]) -> Result<Vec<u8>, EncodeError> {
-        let envelope = envelope(pieces.iter().map(|piece| piece.len()).sum(), self.table.len())?;
-        Ok([&[&envelope[..]], pieces, &[self.table]].concat().concat())
+        let Opened { value, table, alternatives, status } = &self.message;
+        let mut out = vec![0; ENVELOPE_BYTES];
+        let mut moved = Vec::new();
+        for piece in pieces {
+            if value.as_ptr_range().contains(&piece.as_ptr()) {
+                let (from, to) = (piece.as_ptr().addr() - value.as_ptr().addr(), out.len() - ENVELOPE_BYTES);
+                let within =
+                    alternatives.iter().filter(|it| from <= it.place.start && it.place.end <= from + piece.len());
+                moved.extend(within.map(|Alternative { place, binary }| Alternative {
+                    place: place.start - from + to..place.end - from + to,
+                    binary,
+                }));
+            }
+            out.extend_from_slice(piece);
+        }
+        let value_bytes = out.len() - ENVELOPE_BYTES;
+        out.extend_from_slice(table);
+        appendix::write(&mut out, moved.into_iter(), *status)?;
+        appendix::seal(&mut out, 0, value_bytes)?;
+        Ok(out)
     }
 }

@@ -5,6 +5,12 @@ use crate::{Budget, DecodeError, error::Cause, marker as m};
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
+/// The name and the only field of the struct that `serde_json` writes for a `Number`, if it has the feature `arbitrary_precision`.
+pub(crate) const PRECISE_NUMBER: &str = "$serde_json::private::Number";
+
+/// The same for a `RawValue`.
+pub(crate) const RAW_JSON: &str = "$serde_json::private::RawValue";
+
 /// A whole scalar, or the beginning of a container.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Head<'de> {
@@ -120,10 +126,10 @@ pub(crate) struct Shape<'de> {
     /// The encoded names.
     pub(crate) names: &'de [u8],
     pub(crate) count: usize,
-    /// The addresses of the fields and of the visitor's name that this shape was last compared with.
+    /// The address and the number of the fields that this shape was last compared with.
     pub(crate) compared_with: (usize, usize),
-    /// That visitor can read the record by position.
-    pub(crate) is_positional: bool,
+    /// The shape has exactly these names, in their order.
+    pub(crate) is_equal: bool,
 }
 
 #[derive(Debug)]
@@ -144,7 +150,7 @@ impl<'de> Reader<'de> {
             }
             budget.charge(size_of::<Shape<'_>>())?;
             let names = &from_names[..from_names.len() - table.len()];
-            shapes.push(Shape { names, count, compared_with: (0, 0), is_positional: false });
+            shapes.push(Shape { names, count, compared_with: (0, 0), is_equal: false });
         }
         Ok(Self { rest: value, shapes })
     }
@@ -158,6 +164,14 @@ impl<'de> Reader<'de> {
     #[inline]
     pub(crate) fn shape(&self, number: usize) -> Result<&Shape<'de>> {
         self.shapes.get(number).ok_or_else(|| Cause::NoShape(number).into())
+    }
+
+    /// Returns true for a record whose only field has this name.
+    #[inline]
+    pub(crate) fn is_record_of(&self, head: Head<'_>, field: &str) -> bool {
+        let Head::Record(number) = head else { return false };
+        let is_it = |shape: &Shape<'_>| name(&mut { shape.names }).is_ok_and(|name| name == field.as_bytes());
+        self.shapes.get(number).is_some_and(|shape| shape.count == 1 && is_it(shape))
     }
 
     /// Skips `count` values.

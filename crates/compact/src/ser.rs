@@ -1,8 +1,9 @@
 //! Encodes a message.
-mod put; // scalars and the heads of containers
+pub(crate) mod put; // scalars and the heads of containers
 mod shapes; // numbers the lists of field names
+mod two_forms; // values with a readable and a binary representation
 
-use std::{any::type_name, cell::Cell, fmt::Display, io::Write};
+use std::{any::type_name, cell::Cell, fmt::Display, io::Write, ops::Range};
 
 use proconsul_msgpack::{DEPTH_MAX, EncodeError};
 use serde::{
@@ -13,8 +14,9 @@ use serde::{
 use self::{
     put::Counted,
     shapes::{Node, Shapes},
+    two_forms::TwoForms,
 };
-use crate::{ENVELOPE_BYTES, marker as m, message::envelope};
+use crate::{ENVELOPE_BYTES, appendix::seal, marker as m};
 
 type Result<T = ()> = std::result::Result<T, EncodeError>;
 
@@ -29,6 +31,8 @@ pub enum Outcome {
 }
 
 /// Appends the message of `value` to `out`. After an error `out` is as long as before.
+///
+/// A part with two representations is written in both. Prefer [`encode_verified`](crate::encode_verified) for a type that has `Deserialize`.
 ///
 /// # Errors
 /// The value is nested deeper than a decoder allows, is longer than 4 GiB, or its `Serialize` fails.
@@ -53,36 +57,51 @@ struct Encoder<'o> {
     /// The type whose `Serialize` was called last.
     current: &'static str,
     needs_dialect: Cell<bool>,
+    two_forms: TwoForms,
 }
 
 impl<'o> Encoder<'o> {
     fn begin(out: &'o mut Vec<u8>) -> Self {
         let start = out.len();
         out.extend_from_slice(&[0; ENVELOPE_BYTES]);
-        Self { out, start, shapes: Shapes::borrow(), depth: 0, current: "", needs_dialect: Cell::new(false) }
+        let (needs_dialect, two_forms) = Default::default();
+        Self { out, start, shapes: Shapes::borrow(), depth: 0, current: "", needs_dialect, two_forms }
     }
 
     fn finish(self, result: Result) -> Result<Outcome> {
-        let Self { out, start, shapes, needs_dialect, .. } = self;
-        let value_end = out.len();
+        let Self { out, start, shapes, needs_dialect, two_forms, .. } = self;
+        let value_bytes = out.len() - start - ENVELOPE_BYTES;
         shapes.give_back(out);
-        let envelope = result.and_then(|()| envelope(value_end - start - ENVELOPE_BYTES, out.len() - value_end));
-        match envelope {
-            Ok(envelope) if !needs_dialect.get() => {
-                out[start..][..ENVELOPE_BYTES].copy_from_slice(&envelope);
-                Ok(Outcome::Written)
+        if needs_dialect.get() {
+            out.truncate(start);
+            return Ok(Outcome::NeedsDialect);
+        }
+        let result = result.and_then(|()| two_forms.append_to(out, start)).and_then(|()| seal(out, start, value_bytes));
+        result.map(|()| Outcome::Written).inspect_err(|_| out.truncate(start))
+    }
+
+    /// Writes a value, and writes it again if it has two representations.
+    #[inline]
+    fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
+        self.current = type_name::<T>();
+        let is_nested = self.two_forms.is_asked.get();
+        loop {
+            let result = value.serialize(&mut *self);
+            if is_nested || !self.two_forms.is_asked.get() {
+                return result;
             }
-            other => {
-                out.truncate(start);
-                if needs_dialect.get() { Ok(Outcome::NeedsDialect) } else { other.map(|_| Outcome::Written) }
+            if let Some(result) = self.after_asking(result) {
+                return result;
             }
         }
     }
 
-    #[inline]
-    fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
-        self.current = type_name::<T>();
-        value.serialize(self)
+    /// Replaces the head of a container whose content is written.
+    fn replace_head(&mut self, place: Range<usize>, kind: Counted, number: usize) -> Result {
+        let before = self.out.len();
+        put::replace_head(self.out, place.clone(), kind, number)?;
+        self.two_forms.shift(place.end, self.out.len().wrapping_sub(before).cast_signed());
+        Ok(())
     }
 
     #[inline]
@@ -93,9 +112,14 @@ impl<'o> Encoder<'o> {
 
     /// Begins a variant with content, which is a record with one field.
     fn enter_variant(&mut self, variant: &'static str) -> Result {
-        let node = self.shapes.then(Node::ROOT, variant);
-        let number = self.shapes.number(node)?;
-        put::head(self.out, Counted::Record, number)?;
+        if self.two_forms.is_binary {
+            put::head(self.out, Counted::Map, 1)?;
+            put::text(self.out, variant)?;
+        } else {
+            let node = self.shapes.then(Node::ROOT, variant);
+            let number = self.shapes.number(node)?;
+            put::head(self.out, Counted::Record, number)?;
+        }
         self.enter()
     }
 
@@ -113,7 +137,7 @@ impl<'o> Encoder<'o> {
         self.enter()?;
         let start = self.out.len();
         self.out.extend_from_slice(&[m::RECORD8, 0]);
-        Ok(Fields { encoder: self, start, node: Node::ROOT, levels })
+        Ok(Fields { encoder: self, start, node: Node::ROOT, entries: 0, levels })
     }
 }
 
@@ -143,12 +167,14 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     type SerializeStruct = Fields<'a, 'o>;
     type SerializeStructVariant = Fields<'a, 'o>;
 
-    /// The module `de` says why this is true.
     fn is_human_readable(&self) -> bool {
-        if is_of_dialect(self.current) {
+        let TwoForms { is_asked, asked_at, is_binary, .. } = &self.two_forms;
+        if !is_binary && is_of_dialect(self.current) {
             self.needs_dialect.set(true);
+        } else if !is_asked.replace(true) {
+            asked_at.set((self.out.len(), self.depth));
         }
-        true
+        !is_binary
     }
 
     integers! {
@@ -304,7 +330,7 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
 struct Items<'a, 'o> {
     encoder: &'a mut Encoder<'o>,
     kind: Counted,
-    head: std::ops::Range<usize>,
+    head: Range<usize>,
     declared: usize,
     count: usize,
     /// The levels of depth that end with it.
@@ -324,7 +350,7 @@ impl Items<'_, '_> {
         if self.count == self.declared {
             return Ok(());
         }
-        put::replace_head(self.encoder.out, self.head, self.kind, self.count)
+        self.encoder.replace_head(self.head, self.kind, self.count)
     }
 }
 
@@ -380,21 +406,23 @@ struct Fields<'a, 'o> {
     start: usize,
     /// The names so far.
     node: Node,
+    /// The number of fields within a binary representation, where a struct is a map.
+    entries: usize,
     levels: u16,
 }
 
 impl Fields<'_, '_> {
     #[inline]
     fn finish(self) -> Result {
-        let Self { encoder, start, node, levels } = self;
+        let Self { encoder, start, node, entries, levels } = self;
         encoder.depth -= levels;
         if node == Node::ROOT {
-            return put::replace_head(encoder.out, start..start + 2, Counted::Map, 0);
+            return encoder.replace_head(start..start + 2, Counted::Map, entries);
         }
         let number = encoder.shapes.number(node)?;
         match u8::try_from(number) {
             Ok(number) => encoder.out[start + 1] = number,
-            Err(_) => put::replace_head(encoder.out, start..start + 2, Counted::Record, number)?,
+            Err(_) => encoder.replace_head(start..start + 2, Counted::Record, number)?,
         }
         Ok(())
     }
@@ -408,7 +436,12 @@ macro_rules! records {
 
             #[inline]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result {
-                self.node = self.encoder.shapes.then(self.node, name);
+                if self.encoder.two_forms.is_binary {
+                    self.entries += 1;
+                    put::text(self.encoder.out, name)?;
+                } else {
+                    self.node = self.encoder.shapes.then(self.node, name);
+                }
                 self.encoder.value(value)
             }
 

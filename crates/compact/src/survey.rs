@@ -8,18 +8,37 @@ use std::{
 use proconsul_msgpack::EncodeError;
 use serde::{Serialize, Serializer, ser};
 
-use crate::ser::is_of_dialect;
+use crate::{reader::PRECISE_NUMBER, ser::is_of_dialect};
 
 type Result<T = ()> = std::result::Result<T, EncodeError>;
 
-/// Returns a hash of a value that does not depend on the order within its maps and hash sets, nor on a form of the wire. Programs that
-/// were built with different compilers may hash differently.
+/// Returns a hash of all that a value writes, in its order and in both of its representations. It does not depend on a form of the wire.
+/// Two equal `HashMap`s hash differently, and so may programs that were built with different compilers.
 ///
 /// # Errors
-/// The value's `Serialize` fails.
+/// The value's `Serialize` fails for both kinds of formats.
 pub fn digest<T: Serialize + ?Sized>(value: &T) -> Result<u64> {
     let mut survey = Survey::<DefaultHasher>::new(true);
-    survey.value(value).map(|()| survey.hasher.finish())
+    let mut result = survey.value(value);
+    if survey.has_two_forms.get() {
+        survey.is_human_readable = false;
+        result = result.or(survey.value(value));
+    }
+    result.map(|()| survey.hasher.finish())
+}
+
+/// What a decoder looks for in its result.
+#[derive(Clone, Copy)]
+pub(crate) struct Contents {
+    pub(crate) byte_strings: usize,
+    /// It has a number of `serde_json` with `arbitrary_precision`.
+    pub(crate) has_precise_number: bool,
+}
+
+pub(crate) fn contents<T: Serialize>(value: &T) -> Contents {
+    let mut survey = Survey::<NoHash>::new(true);
+    let _an_encoder_reports_it = survey.value(value);
+    Contents { byte_strings: survey.byte_strings.all, has_precise_number: survey.has_precise_number }
 }
 
 /// The byte strings of a value.
@@ -65,6 +84,7 @@ impl Hasher for NoHash {
 #[repr(u8)]
 enum Kind {
     Nil,
+    UnitStruct,
     Some,
     Bool,
     Int,
@@ -82,6 +102,7 @@ struct Survey<H> {
     byte_strings: ByteStrings,
     is_human_readable: bool,
     has_two_forms: Cell<bool>,
+    has_precise_number: bool,
     /// The type whose `Serialize` was called last.
     current: &'static str,
 }
@@ -89,7 +110,7 @@ struct Survey<H> {
 impl<H: Hasher + Default> Survey<H> {
     fn new(is_human_readable: bool) -> Self {
         let (hasher, byte_strings, has_two_forms) = Default::default();
-        Self { hasher, byte_strings, is_human_readable, has_two_forms, current: "" }
+        Self { hasher, byte_strings, is_human_readable, has_two_forms, has_precise_number: false, current: "" }
     }
 
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
@@ -104,30 +125,17 @@ impl<H: Hasher + Default> Survey<H> {
 
     fn begin(&mut self, variant: &str) -> Result<Container<'_, H>> {
         self.note(Kind::Begin, variant)?;
-        Ok(Container { survey: self, outer: None, sum: 0 })
+        Ok(Container { survey: self })
     }
 }
 
 struct Container<'s, H> {
     survey: &'s mut Survey<H>,
-    /// The container's hasher, while an unordered part has one of its own.
-    outer: Option<H>,
-    /// The sum of the hashes of the unordered parts.
-    sum: u64,
 }
 
 impl<H: Hasher + Default> Container<'_, H> {
-    fn begin_unordered(&mut self) {
-        self.outer = Some(std::mem::take(&mut self.survey.hasher));
-    }
-
-    fn end_unordered(&mut self) {
-        let inner = std::mem::replace(&mut self.survey.hasher, self.outer.take().unwrap_or_default());
-        self.sum = self.sum.wrapping_add(inner.finish());
-    }
-
     fn finish(self) -> Result {
-        self.survey.note(Kind::End, self.sum)
+        self.survey.note(Kind::End, ())
     }
 }
 
@@ -172,7 +180,7 @@ impl<'s, H: Hasher + Default> Serializer for &'s mut Survey<H> {
         serialize_f64(number: f64) => Float number.to_bits(),
         serialize_char(letter: char) => Text letter.encode_utf8(&mut [0; 4]),
         serialize_str(text: &str) => Text text,
-        serialize_unit_struct(_name: &'static str) => Nil (),
+        serialize_unit_struct(_name: &'static str) => UnitStruct (),
     }
 
     fn serialize_bytes(self, bytes: &[u8]) -> Result {
@@ -216,22 +224,6 @@ impl<'s, H: Hasher + Default> Serializer for &'s mut Survey<H> {
         self.value(value)
     }
 
-    /// To serde a set is a list, so only the name of its type shows that its order means nothing.
-    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Result {
-        let is_set = type_name::<I>().split('<').next().is_some_and(|outer| outer.ends_with("HashSet"));
-        let mut container = self.begin("")?;
-        for element in elements {
-            if is_set {
-                container.begin_unordered();
-            }
-            container.survey.value(&element)?;
-            if is_set {
-                container.end_unordered();
-            }
-        }
-        container.finish()
-    }
-
     fn serialize_seq(self, _: Option<usize>) -> Result<Container<'s, H>> {
         self.begin("")
     }
@@ -252,7 +244,8 @@ impl<'s, H: Hasher + Default> Serializer for &'s mut Survey<H> {
         self.begin("{")
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Container<'s, H>> {
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Container<'s, H>> {
+        self.has_precise_number |= name == PRECISE_NUMBER;
         self.begin("{")
     }
 
@@ -293,14 +286,11 @@ impl<H: Hasher + Default> ser::SerializeMap for Container<'_, H> {
     type Error = EncodeError;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
-        self.begin_unordered();
         self.survey.value(key)
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
-        self.survey.value(value)?;
-        self.end_unordered();
-        Ok(())
+        self.survey.value(value)
     }
 
     fn end(self) -> Result {

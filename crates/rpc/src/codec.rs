@@ -5,7 +5,9 @@
 #[cfg(feature = "standard-msgpack")]
 mod standard; // rmp-serde, within limits
 
-use proconsul_compact::{Budget, ELEMENT_BYTES, Outcome, byte_strings, digest, has_two_forms, is_compact};
+use proconsul_compact::{
+    Budget, ELEMENT_BYTES, Outcome, byte_strings, encode_verified, has_two_forms, have_same_contents, is_compact,
+};
 use proconsul_msgpack::{DecodeError, EncodeError, REQUEST_MEMORY_BYTES_MAX, decoding_message, expanding_up_to};
 use proconsul_netrpc::client::REPLY_BYTES_MAX;
 use serde::{Serialize, de::DeserializeOwned};
@@ -119,6 +121,23 @@ impl Codec {
         if self != self.declared() && proconsul_compact::encode_into(out, value)? == Outcome::Written {
             return Ok(());
         }
+        self.encode_declared(out, value)
+    }
+
+    /// Appends a value that is read as a `T`. The compact form then carries only the binary representations that `T` needs.
+    #[inline]
+    pub(crate) fn encode_as<T: Serialize + DeserializeOwned>(
+        self,
+        out: &mut Vec<u8>,
+        value: &impl Serialize,
+    ) -> Result<(), EncodeError> {
+        if self != self.declared() && encode_verified::<T>(out, value)? == Outcome::Written {
+            return Ok(());
+        }
+        self.encode_declared(out, value)
+    }
+
+    fn encode_declared(self, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), EncodeError> {
         match self.declared() {
             #[cfg(feature = "standard-msgpack")]
             Self::Standard => standard::encode(out, value),
@@ -138,7 +157,7 @@ impl Codec {
     ) -> Result<(), EncodeError> {
         let start = out.len();
         self.check(value)?;
-        self.encode_into(out, value)?;
+        self.encode_as::<T>(out, value)?;
         if out.len() - start > bytes_max
             && is_compact(&out[start..])
             && let Some(declared) = self.declared().encode_if_exact(value)
@@ -152,7 +171,7 @@ impl Codec {
     #[cold]
     fn encode_if_exact<T: Serialize + DeserializeOwned>(self, value: &T) -> Option<Vec<u8>> {
         let encoded = self.encode(value).ok()?;
-        (digest(&self.decode::<T>(&encoded).ok()?) == digest(value)).then_some(encoded)
+        have_same_contents(&self.decode::<T>(&encoded).ok()?, value).then_some(encoded)
     }
 
     /// Fails if a declared form would turn one of the value's byte strings into a text, as it does in an untagged enum.

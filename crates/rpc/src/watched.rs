@@ -8,7 +8,10 @@ use proconsul_router::TimeLimits;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::{Message, codec::Codec};
+use crate::{
+    Message,
+    codec::{Codec, MESSAGE_BYTES},
+};
 
 /// A value whose changes clients can follow. Return a clone of it from a method with `#[rpc(watch)]`. Clones are the same value.
 ///
@@ -49,7 +52,7 @@ struct Published {
 pub(crate) struct Version {
     /// The user's number of the version, or 0.
     pub(crate) index: u64,
-    /// A hash of the value. It is 0 only before a client's first value.
+    /// A hash of all that the value serializes, in its order. It is 0 only before a client's first value.
     pub(crate) digest: u64,
 }
 
@@ -111,8 +114,10 @@ impl Version {
 impl Published {
     fn new<T: Message>(codec: Codec, version: Version, value: &T) -> Self {
         let Version { index, digest } = version;
-        let reply = codec.check(value).and_then(|()| codec.encode(&Current { value, digest, index }));
-        Self { version, reply: reply.map(Bytes::from).map_err(|error| Fault::unencodable(&error)) }
+        let mut reply = Vec::with_capacity(MESSAGE_BYTES);
+        let current = Current { value, digest, index };
+        let encoded = codec.check(value).and_then(|()| codec.encode_as::<Current<T>>(&mut reply, &current));
+        Self { version, reply: encoded.map(|()| reply.into()).map_err(|error| Fault::unencodable(&error)) }
     }
 }
 
@@ -131,9 +136,33 @@ impl<T: Serialize> Watched<T> {
         self.0.value.lock().clone()
     }
 
-    /// Replaces the value. Clients hear of it only if it differs from theirs. The order within a map or a `HashSet` is no difference.
+    /// Replaces the value. Clients hear of it unless it serializes exactly as theirs did. A `HashMap` that was built anew has another
+    /// order, so it wakes them although it is equal; [`set_if_changed`](Self::set_if_changed) avoids that.
     pub fn set(&self, value: T) {
         self.update(|current| *current = value);
+    }
+
+    /// Replaces the value and returns true, unless it is equal to the current one. The type's `PartialEq` decides: an `IndexMap` ignores
+    /// its order there, so publish a new order with [`set`](Self::set).
+    ///
+    /// ```
+    /// use std::collections::HashMap;
+    ///
+    /// let limits = proconsul_rpc::Watched::new(HashMap::from([("ann", 1), ("bob", 2)]));
+    /// assert!(!limits.set_if_changed(HashMap::from([("bob", 2), ("ann", 1)])));
+    /// assert!(limits.set_if_changed(HashMap::from([("ann", 1)])));
+    /// ```
+    pub fn set_if_changed(&self, value: T) -> bool
+    where
+        T: PartialEq,
+    {
+        let mut current = self.0.value.lock();
+        let is_changed = *current != value;
+        if is_changed {
+            *current = value;
+            self.publish(self.index(), &current);
+        }
+        is_changed
     }
 
     /// Changes the value in place, and returns what `change` returns. `change` must not use this value through another clone.

@@ -39,6 +39,7 @@ pub(super) const STEPS: &[Step] = &[
     run("fmt", "cargo fmt --all --check"),
     run("fmt-fuzz", "cargo fmt --manifest-path fuzz/Cargo.toml --check"),
     run("fmt-echo", "cargo fmt --manifest-path tests/echo/Cargo.toml --check"),
+    run("fmt-values", "cargo fmt --manifest-path tests/values/Cargo.toml --check"),
     run("fmt-libs", "cargo fmt --manifest-path tests/libraries/Cargo.toml --check"),
     run("typos", "typos").needs("typos"),
     run("workflow", "actionlint .github/workflows/ci.yml").needs("actionlint"),
@@ -64,6 +65,7 @@ pub(super) const STEPS: &[Step] = &[
     run("lint-libs", "cargo clippy --locked --all-targets --manifest-path tests/libraries/Cargo.toml -- -D warnings").needs("protoc").lint(),
     ours("echo-go", "gofmt and go vet in tests/echo/go", || faults::lint_go("tests/echo/go")).needs("go").lint(),
     run("tests", "cargo test --workspace --locked --no-fail-fast").needs(TEST_TOOLS),
+    run("values", "cargo test --locked --manifest-path tests/values/Cargo.toml"),
     ours("scenarios", "cargo xtask faults kill and partition, on the debug binary", faults::run_short_scenarios)
         .needs("go manual_tools"),
     ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])).needs("go"),

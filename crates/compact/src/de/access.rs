@@ -3,7 +3,7 @@ use std::mem::needs_drop;
 
 use proconsul_msgpack::EXPANSION_FREE;
 use serde::{
-    Deserialize, Deserializer,
+    Deserializer,
     de::{DeserializeSeed, EnumAccess, Error, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor},
 };
 
@@ -34,10 +34,14 @@ impl<'de, const IS_OPEN: bool> SeqAccess<'de> for Elements<'_, 'de, IS_OPEN> {
         if const { !IS_OPEN || !(needs_drop::<T::Value>() || size_of::<T::Value>() > EXPANSION_FREE) } {
             return seed.deserialize(&mut *self.decoder).map(Some);
         }
-        let before = self.decoder.reader.rest.len();
+        let before = self.decoder.reader.rest;
         let value = seed.deserialize(&mut *self.decoder)?;
-        let encoded = before - self.decoder.reader.rest.len();
-        self.decoder.budget.charge_element(size_of::<T::Value>(), encoded, needs_drop::<T::Value>())?;
+        let encoded = &before[..before.len() - self.decoder.reader.rest.len()];
+        if needs_drop::<T::Value>() {
+            self.decoder.budget.charge_owning(size_of::<T::Value>(), encoded)?;
+        } else {
+            self.decoder.budget.charge_element(size_of::<T::Value>(), encoded.len(), false)?;
+        }
         Ok(Some(value))
     }
 
@@ -45,6 +49,33 @@ impl<'de, const IS_OPEN: bool> SeqAccess<'de> for Elements<'_, 'de, IS_OPEN> {
     #[inline]
     fn size_hint(&self) -> Option<usize> {
         Some(self.left.min(self.decoder.reader.rest.len()))
+    }
+}
+
+/// The fields of a record whose names are exactly these. The visitor gets what [`Entries`] would give it, but no name is read and validated.
+pub(super) struct KnownFields<'a, 'de> {
+    pub(super) decoder: &'a mut Decoder<'de>,
+    pub(super) names: &'static [&'static str],
+    /// The number of values that are not read yet.
+    pub(super) left: usize,
+}
+
+impl<'de> MapAccess<'de> for KnownFields<'_, 'de> {
+    type Error = DecodeError;
+
+    #[inline]
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>> {
+        self.names.split_off_first().map(|name| seed.deserialize(Name::readable(name))).transpose()
+    }
+
+    #[inline]
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
+        self.left = self.left.saturating_sub(1);
+        seed.deserialize(&mut *self.decoder)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.left)
     }
 }
 
@@ -74,9 +105,7 @@ pub(super) struct Entries<'a, 'de> {
     /// The remaining names of a record.
     names: Option<&'de [u8]>,
     /// The number of values that are not read yet.
-    left: usize,
-    /// The key of the next value has been read.
-    has_key: bool,
+    pub(super) left: usize,
     /// The visitor keeps every entry, so they count towards the budget.
     is_open: bool,
 }
@@ -86,15 +115,9 @@ impl<'a, 'de> Entries<'a, 'de> {
         let (left, names) = match head {
             Head::Record(number) => decoder.reader.shape(number).map(|shape| (shape.count, Some(shape.names)))?,
             Head::Map(count) => (count, None),
-            Head::Nil | Head::UnitStruct => (0, None),
             other => return Err(other.unexpected(if is_open { "a map" } else { "a structure" })),
         };
-        Ok(Self { decoder, names, left, has_key: false, is_open })
-    }
-
-    pub(super) fn skip_rest(self) -> Result<()> {
-        let keys = if self.names.is_some() { 0 } else { self.left.saturating_sub(self.has_key.into()) };
-        self.decoder.reader.skip(self.left.saturating_add(keys))
+        Ok(Self { decoder, names, left, is_open })
     }
 
     pub(super) fn into_variant(self) -> Result<Self> {
@@ -103,6 +126,7 @@ impl<'a, 'de> Entries<'a, 'de> {
 
     /// Reads the next key if it is a string.
     fn name(&mut self) -> Result<Option<Name<'de>>> {
+        let is_readable = self.names.is_some() || !self.decoder.is_in_binary();
         let Decoder { reader, budget, key_at, .. } = &mut *self.decoder;
         let name = match (&mut self.names, reader.rest.first()) {
             (Some(names), _) => {
@@ -116,15 +140,16 @@ impl<'a, 'de> Entries<'a, 'de> {
                 return Ok(None);
             }
         };
-        text(name).map(|name| Some(Name(name)))
+        text(name).map(|text| Some(Name { text, is_readable }))
     }
 
     #[inline]
     fn key<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<K::Value> {
-        self.has_key = true;
         match self.name()? {
             Some(name) => seed.deserialize(name),
-            None => seed.deserialize(&mut *self.decoder),
+            None if self.is_open => seed.deserialize(&mut *self.decoder),
+            // serde would take a number for the position of a field or a variant.
+            None => seed.deserialize(self.decoder.key_as_text()?.into_deserializer()),
         }
     }
 }
@@ -140,7 +165,6 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
     #[inline]
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
         self.left = self.left.saturating_sub(1);
-        self.has_key = false;
         let before = self.decoder.reader.rest.len();
         let value = seed.deserialize(&mut *self.decoder)?;
         if self.is_open {
@@ -167,7 +191,10 @@ impl<'de> VariantAccess<'de> for &mut Decoder<'de> {
     type Error = DecodeError;
 
     fn unit_variant(self) -> Result<()> {
-        Deserialize::deserialize(self)
+        match self.reader.head()? {
+            Head::Nil | Head::UnitStruct => Ok(()),
+            other => Err(other.unexpected("a variant without content")),
+        }
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value> {

@@ -4,10 +4,13 @@
 //! one byte that become large values, as `None` does in a list of large options.
 use proconsul_msgpack::EXPANSION_FREE;
 
-use crate::{DecodeError, error::Cause};
+use crate::{DecodeError, error::Cause, marker as m};
 
 /// Least that an element of a request counts, unless it owns no allocation: its slot, its container's spare room, and its allocation.
 pub const ELEMENT_BYTES: usize = 128;
+
+/// Least that a number takes in a type that may own an allocation, such as serde's buffer or a `Box`.
+const BOXED_NUMBER_BYTES: usize = 32;
 
 /// The memory that a value may take beyond 16 times its encoded size.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +45,18 @@ impl Budget {
     /// Charges the elements of a list that stands for a struct.
     pub(crate) fn charge_elements(&mut self, count: usize) -> Result<(), DecodeError> {
         self.charge(count.saturating_mul(self.element_bytes))
+    }
+
+    /// Charges an element of a list whose type may own an allocation, and that was read from `encoded`. A number or a bool counts only
+    /// with its size, also in serde's buffer.
+    #[inline]
+    pub(crate) fn charge_owning(&mut self, memory_bytes: usize, encoded: &[u8]) -> Result<(), DecodeError> {
+        match encoded {
+            [..=m::FIXINT_MAX | m::FALSE | m::TRUE | m::F32..=m::I64 | m::NEGATIVE_FIXINT.., ..] => {
+                self.charge_element(memory_bytes.max(BOXED_NUMBER_BYTES), encoded.len(), false)
+            }
+            _ => self.charge_element(memory_bytes, encoded.len(), true),
+        }
     }
 
     /// Charges an element that takes `memory_bytes`, and was read from `encoded_bytes`.

@@ -1,4 +1,9 @@
 //! A key that is a string. As in JSON, a type that wants a number or a bool gets the string parsed.
+use std::{
+    fmt::{Debug, Display},
+    str::FromStr,
+};
+
 use serde::{
     Deserializer,
     de::{Visitor, value::BorrowedStrDeserializer},
@@ -8,14 +13,31 @@ use serde::{
 use super::Result;
 use crate::DecodeError;
 
-pub(super) struct Name<'de>(pub(super) &'de str);
+pub(super) struct Name<'de> {
+    pub(super) text: &'de str,
+    /// False within a binary representation.
+    pub(super) is_readable: bool,
+}
+
+impl<'de> Name<'de> {
+    #[inline]
+    pub(super) fn readable(text: &'de str) -> Self {
+        Self { text, is_readable: true }
+    }
+
+    /// Parses the key if it is spelt as a serializer would. Otherwise `"1"`, `"01"` and `"+1"` would become one key.
+    fn parsed<T: FromStr + Display + Debug>(&self) -> Option<T> {
+        let key = self.text.parse::<T>().ok().filter(|_| !matches!(self.text, "NaN" | "inf" | "-inf"))?;
+        (key.to_string() == self.text || format!("{key:?}") == self.text).then_some(key)
+    }
+}
 
 macro_rules! parsed {
     ($($method:ident $visit:ident,)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-            match self.0.parse() {
-                Ok(key) => visitor.$visit(key),
-                Err(_) => visitor.visit_borrowed_str(self.0),
+            match self.parsed() {
+                Some(key) => visitor.$visit(key),
+                None => visitor.visit_borrowed_str(self.text),
             }
         }
     )*};
@@ -24,9 +46,13 @@ macro_rules! parsed {
 impl<'de> Deserializer<'de> for Name<'de> {
     type Error = DecodeError;
 
+    fn is_human_readable(&self) -> bool {
+        self.is_readable
+    }
+
     #[inline]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        visitor.visit_borrowed_str(self.0)
+        visitor.visit_borrowed_str(self.text)
     }
 
     parsed! {
@@ -46,7 +72,7 @@ impl<'de> Deserializer<'de> for Name<'de> {
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        visitor.visit_borrowed_bytes(self.0.as_bytes())
+        visitor.visit_borrowed_bytes(self.text.as_bytes())
     }
 
     fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -67,7 +93,7 @@ impl<'de> Deserializer<'de> for Name<'de> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        visitor.visit_enum(BorrowedStrDeserializer::new(self.0))
+        visitor.visit_enum(BorrowedStrDeserializer::new(self.text))
     }
 
     forward_to_deserialize_any! { char str string unit unit_struct seq tuple tuple_struct map struct identifier ignored_any }

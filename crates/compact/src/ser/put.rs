@@ -9,7 +9,7 @@ const SPARE_BYTES: usize = 4096;
 
 /// What a head with a number begins.
 #[derive(Clone, Copy)]
-pub(super) enum Counted {
+pub(crate) enum Counted {
     Str,
     Bytes,
     List,
@@ -25,7 +25,7 @@ pub(super) fn marked<const N: usize>(out: &mut Vec<u8>, marker: u8, bytes: [u8; 
 }
 
 #[inline]
-pub(super) fn uint(out: &mut Vec<u8>, number: u64) {
+pub(crate) fn uint(out: &mut Vec<u8>, number: u64) {
     match u8::try_from(number) {
         Ok(small @ ..=m::FIXINT_MAX) => out.push(small),
         _ => large_uint(out, number),
@@ -89,7 +89,7 @@ pub(super) fn text(out: &mut Vec<u8>, text: &str) -> Result {
 }
 
 #[inline]
-pub(super) fn string(out: &mut Vec<u8>, kind: Counted, bytes: &[u8]) -> Result {
+pub(crate) fn string(out: &mut Vec<u8>, kind: Counted, bytes: &[u8]) -> Result {
     head(out, kind, bytes.len())?;
     if bytes.len() > SPARE_BYTES {
         out.reserve(bytes.len() + SPARE_BYTES);

@@ -1,14 +1,17 @@
-//! Equal values have equal digests, and others do not.
+//! Any change of a value gives another digest.
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use proconsul_compact::digest;
+use bytesize::ByteSize;
+use proconsul_compact::{digest, have_same_contents};
 use proconsul_msgpack::GoStr;
 use serde_json::json;
 
 #[test]
-fn the_order_within_maps_and_hash_sets_does_not_matter() {
+fn equal_hash_maps_have_the_same_contents_in_any_order() {
     let value = || (0..50).map(|key| (key, (0..key).collect())).collect::<HashMap<u8, HashSet<u8>>>();
-    assert_eq!(digest(&value()), digest(&value()));
+    assert!(have_same_contents(&value(), &value()));
+    assert!(!have_same_contents(&value(), &HashMap::new()));
+    assert!(!have_same_contents(&ByteSize(5_400_000_000), &ByteSize(5_400_000_001)));
 }
 
 #[test]
@@ -21,6 +24,8 @@ fn values_that_differ_have_different_digests() {
         digest(&json!({ "a": 1, "b": 2 })),
         digest(&json!({ "a": 2, "b": 1 })),
         digest(&json!({ "a": { "b": 2 } })),
+        digest(&ByteSize(5_400_000_000)),
+        digest(&ByteSize(5_400_000_001)),
         digest(&json!({})),
         digest(&json!([])),
         digest(&json!(["ab", ""])),

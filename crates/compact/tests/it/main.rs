@@ -1,10 +1,12 @@
-//! The compact form by itself. The tests of `proconsul-rpc` compare it with `serde_json`.
+//! The compact form by itself, and beside other formats.
 #![allow(clippy::unwrap_used)]
-mod digests; // equal values have equal digests
+mod digests; // any change gives another digest
 mod limits; // depth, memory and malformed messages
+mod other_types; // a receiver whose type differs gets what serde_json gives it
 mod records; // shapes, and other versions of a struct
+mod two_forms; // readable and binary representations
 
-use proconsul_compact::{Budget, DecodeError, Outcome, decode_verified, encode_into};
+use proconsul_compact::{Budget, DecodeError, Outcome, decode_verified, encode_into, encode_verified};
 use serde::{Serialize, de::DeserializeOwned};
 
 const BUDGET: Budget = Budget::of_request(64 << 20);
@@ -12,6 +14,12 @@ const BUDGET: Budget = Budget::of_request(64 << 20);
 fn encoded(value: &impl Serialize) -> Vec<u8> {
     let mut message = Vec::new();
     assert_eq!(encode_into(&mut message, value), Ok(Outcome::Written));
+    message
+}
+
+fn verified<T: Serialize + DeserializeOwned>(value: &T) -> Vec<u8> {
+    let mut message = Vec::new();
+    assert_eq!(encode_verified::<T>(&mut message, value), Ok(Outcome::Written));
     message
 }
 

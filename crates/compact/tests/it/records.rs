@@ -5,7 +5,7 @@ use proconsul_compact::{Outcome, Parts, decode, encode_into};
 use proconsul_msgpack::{GoStr, Scan, Scanner};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
-    de::{MapAccess, Visitor},
+    de::{IgnoredAny, MapAccess, Visitor},
     ser::{SerializeSeq, SerializeStruct},
 };
 use serde_json::json;
@@ -55,8 +55,8 @@ fn a_handwritten_visitor_gets_a_map_although_a_derived_one_reads_the_same_shape(
         }
 
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self, A::Error> {
-            // The rest is left unread.
-            Ok(Self(map.next_key::<String>()?.unwrap().len()))
+            let entries = std::iter::from_fn(|| map.next_entry::<String, IgnoredAny>().transpose());
+            entries.map(|entry| Ok(entry?.0.len())).sum::<Result<_, _>>().map(Self)
         }
     }
 
@@ -66,7 +66,7 @@ fn a_handwritten_visitor_gets_a_map_although_a_derived_one_reads_the_same_shape(
         }
     }
     let (_, fields, last) = decode::<(Line, Fields, Line)>(&encoded(&[line(), line(), line()]), BUDGET).unwrap();
-    assert_eq!((fields.0, last), (4, line()));
+    assert_eq!((fields.0, last), (9, line()));
 }
 
 /// Has a field for each bit that is set.
@@ -91,8 +91,10 @@ fn a_message_may_have_more_shapes_than_two_bytes_can_number() {
     for count in [300, 66_000, 300] {
         let sent: Vec<_> = (0..count).map(Bits).collect();
         let message = encoded(&sent);
-        let maps: Vec<BTreeMap<&str, u32>> = decode(&message, proconsul_compact::Budget::of_reply(64 << 20)).unwrap();
-        assert!(maps.into_iter().eq(sent.iter().map(|bits| bits.names().map(|name| (name, bits.0)).collect())));
+        let maps: Vec<BTreeMap<String, u32>> = decode(&message, proconsul_compact::Budget::of_reply(64 << 20)).unwrap();
+        assert!(
+            maps.into_iter().eq(sent.iter().map(|bits| bits.names().map(|name| (name.to_owned(), bits.0)).collect()))
+        );
     }
 }
 

@@ -12,11 +12,28 @@ use proconsul_netrpc::Arity;
 const NIL: u8 = 0xc0;
 const NO_ARGUMENT: &[u8] = &[0x80];
 
+/// Every byte, for the pieces that are no arguments.
+static BYTES: [u8; 256] = {
+    let mut bytes = [0; 256];
+    let mut byte = 0;
+    while byte < bytes.len() {
+        bytes[byte] = byte as u8;
+        byte += 1;
+    }
+    bytes
+};
+
 /// Most arguments of a method, and most keys of a watch's query that are searched for its argument.
 const PARTS_MAX: usize = 16;
 
 /// Splits bytes after their first value.
 type SplitFirst<'s> = &'s dyn Fn(&[u8]) -> Option<(&[u8], &[u8])>;
+
+/// An encoded value in pieces. Arguments stay slices of their message, which tells the compact form where they have moved.
+type Pieces<'b> = Vec<&'b [u8]>;
+
+/// Says whether a value decodes as the arguments.
+type Fits<'f> = &'f dyn Fn(&[&[u8]]) -> bool;
 
 /// Returns true if one argument with this encoding could be taken for none or for several.
 pub(crate) fn is_ambiguous(body: &[u8]) -> bool {
@@ -51,37 +68,37 @@ pub fn adapt(
     if !is_compact(body) {
         let pieces = if is_query { split_query(body) } else { Some([&[], body, &[]]) };
         let Some([before, arguments, after]) = pieces else { return Ok(None) };
-        let adapted = adapt_value(arguments, sent, declared, fits, &value)?;
-        return Ok(adapted.map(|arguments| [before, &arguments, after].concat()));
+        let adapted = adapt_value(arguments, sent, declared, &|pieces| fits(&pieces.concat()), &value)?;
+        return Ok(adapted.map(|arguments| [before, &arguments.concat(), after].concat()));
     }
     let parts = Parts::of(body, Budget::of_request(REQUEST_MEMORY_BYTES_MAX)).map_err(|error| error.to_string())?;
     let pieces = if is_query { parts.split_field("Argument") } else { Some([&[], parts.value(), &[]]) };
     let Some([before, arguments, after]) = pieces else { return Ok(None) };
-    let fits = |arguments: &[u8]| parts.with_value(&[arguments]).is_ok_and(|message| fits(&message));
+    let fits = |pieces: &[&[u8]]| parts.with_value(pieces).is_ok_and(|message| fits(&message));
     let adapted = adapt_value(arguments, sent, declared, &fits, &|bytes| parts.split_first(bytes))?;
     adapted
-        .map(|arguments| parts.with_value(&[before, &arguments, after]))
+        .map(|arguments| parts.with_value(&[&[before], &arguments[..], &[after]].concat()))
         .transpose()
         .map_err(|error| error.to_string())
 }
 
-fn adapt_value(
-    body: &[u8],
+fn adapt_value<'b>(
+    body: &'b [u8],
     sent: Option<Arity>,
     declared: Arity,
-    fits: &dyn Fn(&[u8]) -> bool,
+    fits: Fits<'_>,
     first: SplitFirst<'_>,
-) -> Result<Option<Vec<u8>>, String> {
+) -> Result<Option<Pieces<'b>>, String> {
     if is_as_declared(body, sent, declared) {
         return Ok(None);
     }
     let Some(sent) = sent else { return Ok(guess(body, declared, fits, first)) };
     if sent.all >= declared.required && sent.required <= declared.all {
-        return Ok(split_by(body, sent.all, first).map(|arguments| join(&arguments, declared.all)));
+        return Ok(split_by(body, sent.all, first).map(|arguments| pieces(&arguments, declared.all)));
     }
     // One side may have a tuple where the other has several arguments, or `()` where the other has none.
     let is_unit = sent.all == 0 && declared.all == 1;
-    if (sent.all.min(declared.all) == 1 || is_unit) && fits(body) {
+    if (sent.all.min(declared.all) == 1 || is_unit) && fits(&[body]) {
         return Ok(None);
     }
     Err(format!(
@@ -91,9 +108,9 @@ fn adapt_value(
 }
 
 /// Finds the arguments of a caller that has not said how many it sends.
-fn guess(body: &[u8], declared: Arity, fits: &dyn Fn(&[u8]) -> bool, first: SplitFirst<'_>) -> Option<Vec<u8>> {
+fn guess<'b>(body: &'b [u8], declared: Arity, fits: Fits<'_>, first: SplitFirst<'_>) -> Option<Pieces<'b>> {
     // The handler ignores such a body, but a layer may read it: Go clients have their token there.
-    if declared.all == 0 && fits(body) {
+    if declared.all == 0 && fits(&[body]) {
         return None;
     }
     let required = usize::from(declared.required);
@@ -110,11 +127,11 @@ fn guess(body: &[u8], declared: Arity, fits: &dyn Fn(&[u8]) -> bool, first: Spli
     };
     let mut readings: Vec<_> = readings.into_iter().flatten().filter(|parts| parts.len() >= required).collect();
     if readings.len() > 1
-        && let Some(position) = readings.iter().position(|parts| fits(&join(parts, declared.all)))
+        && let Some(position) = readings.iter().position(|parts| fits(&pieces(parts, declared.all)))
     {
         readings.swap(0, position);
     }
-    readings.first().map(|parts| join(parts, declared.all))
+    readings.first().map(|parts| pieces(parts, declared.all))
 }
 
 /// Returns the encoded arguments of a body in MessagePack that has `count` of them.
@@ -134,16 +151,19 @@ fn split_by<'b>(body: &'b [u8], count: u8, first: SplitFirst<'_>) -> Option<Vec<
 
 /// Returns the body of the first `count` arguments. Missing ones are nil.
 pub(crate) fn join(arguments: &[&[u8]], count: u8) -> Vec<u8> {
-    let mut body = match count {
-        0 => NO_ARGUMENT.to_vec(),
+    pieces(arguments, count).concat()
+}
+
+fn pieces<'b>(arguments: &[&'b [u8]], count: u8) -> Pieces<'b> {
+    let byte = |byte: u8| std::slice::from_ref(&BYTES[usize::from(byte)]);
+    let mut pieces = match count {
+        0 => vec![NO_ARGUMENT],
         1 => Vec::new(),
-        2..16 => vec![0x90 | count],
-        _ => vec![0xdc, 0, count],
+        2..16 => vec![byte(0x90 | count)],
+        _ => vec![byte(0xdc), byte(0), byte(count)],
     };
-    for position in 0..usize::from(count) {
-        body.extend_from_slice(arguments.get(position).copied().unwrap_or(&[NIL]));
-    }
-    body
+    pieces.extend((0..usize::from(count)).map(|position| arguments.get(position).copied().unwrap_or(byte(NIL))));
+    pieces
 }
 
 /// Splits the query of a watch into what comes before its argument, the argument, and what follows.

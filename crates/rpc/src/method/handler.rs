@@ -127,7 +127,8 @@ pub fn typed_error<E: Message + ErrorText>(error: E) -> BoxError {
     let body = Mutex::new(ErrorBody { value: error });
     let encode = move |codec: Codec| {
         let body = body.lock();
-        codec.check(&*body).and_then(|()| codec.encode(&*body))
+        let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
+        codec.encode_message(&mut encoded, &*body, usize::MAX).map(|()| encoded)
     };
     Box::new(Declared { text, encode: Box::new(encode) })
 }

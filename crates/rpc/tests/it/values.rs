@@ -147,7 +147,7 @@ async fn a_request_of_small_objects_is_accepted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_equal_map_is_no_change() {
+async fn set_if_changed_wakes_nobody_for_an_equal_map() {
     type Flags = HashMap<String, HashSet<u8>>;
     let load = |count| (0..count).map(|number| (format!("flag-{number}"), (0..20).collect())).collect::<Flags>();
     let flags = Watched::new(load(20));
@@ -155,8 +155,8 @@ async fn an_equal_map_is_no_change() {
     let client = Client::mock(Method::watch("Feed.Flags", move |_, ()| std::future::ready(Ok(shared.clone())))).await;
     let mut changes = client.unwrap().watch::<_, Flags>("Feed.Flags", ());
     changes.changed().await.unwrap();
-    flags.set(load(20));
+    assert!(!flags.set_if_changed(load(20)));
     assert!(tokio::time::timeout(MINUTE, changes.changed()).await.is_err(), "an equal value is reported as a change");
-    flags.set(load(21));
+    assert!(flags.set_if_changed(load(21)));
     assert_eq!(changes.changed().await.unwrap(), load(21));
 }

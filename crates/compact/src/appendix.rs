@@ -1,0 +1,135 @@
+//! The binary representations that a message carries beside the readable ones.
+//!
+//! The appendix is the last entry of the table of shapes, and no record refers to it. So a peer of 0.1.5 reads the message without it.
+//!
+//! ```text
+//! 91 db | length of the rest (u32) | alternatives | that length again (u32) | status | ff
+//! ```
+//!
+//! Each alternative is two integers and a byte string: the offset and the length of a part of the value, and the encoded value that
+//! takes its place. No name ends with `ff`, which is not UTF-8, so the last byte of a table shows whether it has an appendix.
+use std::ops::Range;
+
+use proconsul_msgpack::EncodeError;
+
+use crate::{
+    DecodeError, ENVELOPE_BYTES,
+    error::Cause,
+    marker as m,
+    message::{self, be_length, envelope},
+    reader::Head,
+    ser::put::{self, Counted},
+};
+
+const HEAD: [u8; 2] = [m::FIXLIST | 1, m::STR32];
+const HEAD_BYTES: usize = HEAD.len() + size_of::<u32>();
+const LAST_BYTE: u8 = 0xff;
+
+/// A part of a value that has a second representation, for formats that are not human-readable.
+#[derive(Clone, Debug)]
+pub(crate) struct Alternative<'m> {
+    /// The readable representation, within the encoded value.
+    pub(crate) place: Range<usize>,
+    /// The binary representation. It has maps in place of records, so it does not depend on the table.
+    pub(crate) binary: &'m [u8],
+}
+
+/// What the sender knows about the alternatives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Status {
+    /// The sender has not read its message back, and has listed every part with two representations.
+    Unchecked = 0,
+    /// The sender's own type needs all of them.
+    Needed = 1,
+    /// The same, and that type reads them through serde's buffer.
+    NeededInBuffer = 2,
+}
+
+/// A message in its three parts.
+#[derive(Debug)]
+pub(crate) struct Opened<'m> {
+    pub(crate) value: &'m [u8],
+    /// The shapes, without the appendix.
+    pub(crate) table: &'m [u8],
+    /// In the order of their places, which do not overlap.
+    pub(crate) alternatives: Vec<Alternative<'m>>,
+    pub(crate) status: Status,
+}
+
+impl<'m> Opened<'m> {
+    #[inline]
+    pub(crate) fn of(message: &'m [u8]) -> Result<Self, DecodeError> {
+        let (value, table) = message::open(message)?;
+        match table.last() {
+            Some(&LAST_BYTE) => Self::with_appendix(value, table).ok_or_else(|| Cause::Appendix.into()),
+            _ => Ok(Self { value, table, alternatives: Vec::new(), status: Status::Needed }),
+        }
+    }
+
+    fn with_appendix(value: &'m [u8], table: &'m [u8]) -> Option<Self> {
+        let (_, &[length @ .., status, _]) = table.split_last_chunk::<6>()?;
+        let status = *[Status::Unchecked, Status::Needed, Status::NeededInBuffer].get(usize::from(status))?;
+        let start = table.len().checked_sub(u32::from_be_bytes(length) as usize)?.checked_sub(HEAD_BYTES)?;
+        let (table, appendix) = table.split_at(start);
+        let (mut entries, _) = appendix.strip_prefix(&HEAD)?.strip_prefix(&length)?.split_last_chunk::<6>()?;
+        let mut alternatives = Vec::new();
+        let mut end = 0;
+        while !entries.is_empty() {
+            let mut next = || Head::read(&mut entries).ok();
+            let (Head::Uint(offset), Head::Uint(length), Head::Bytes(binary)) = (next()?, next()?, next()?) else {
+                return None;
+            };
+            let start = usize::try_from(offset).ok().filter(|start| *start >= end)?;
+            end = start.checked_add(usize::try_from(length).ok()?).filter(|end| start < *end && *end <= value.len())?;
+            alternatives.push(Alternative { place: start..end, binary });
+        }
+        Some(Self { value, table, alternatives, status })
+    }
+
+    /// Returns the value with these alternatives in their places, and where they are in the result.
+    pub(crate) fn substituted(&self, chosen: &[Alternative<'_>]) -> (Vec<u8>, Vec<Range<usize>>) {
+        let mut value = Vec::with_capacity(self.value.len());
+        let mut places = Vec::with_capacity(chosen.len());
+        let mut copied = 0;
+        for Alternative { place, binary } in chosen {
+            value.extend_from_slice(&self.value[copied..place.start]);
+            places.push(value.len()..value.len() + binary.len());
+            value.extend_from_slice(binary);
+            copied = place.end;
+        }
+        value.extend_from_slice(&self.value[copied..]);
+        (value, places)
+    }
+}
+
+/// Appends an appendix, unless there is no alternative.
+pub(crate) fn write<'a>(
+    out: &mut Vec<u8>,
+    alternatives: impl ExactSizeIterator<Item = Alternative<'a>>,
+    status: Status,
+) -> Result<(), EncodeError> {
+    if alternatives.len() == 0 {
+        return Ok(());
+    }
+    out.extend_from_slice(&HEAD);
+    out.extend_from_slice(&[0; 4]);
+    let start = out.len();
+    for Alternative { place, binary } in alternatives {
+        put::uint(out, place.start as u64);
+        put::uint(out, place.len() as u64);
+        put::string(out, Counted::Bytes, binary)?;
+    }
+    let length = be_length(out.len() - start + 6)?;
+    out[start - 4..start].copy_from_slice(&length);
+    out.extend_from_slice(&length);
+    out.extend_from_slice(&[status as u8, LAST_BYTE]);
+    Ok(())
+}
+
+/// Writes the envelope of the message that `out` has from `start` on.
+#[inline]
+pub(crate) fn seal(out: &mut [u8], start: usize, value_bytes: usize) -> Result<(), EncodeError> {
+    let envelope = envelope(value_bytes, out.len() - start - ENVELOPE_BYTES - value_bytes)?;
+    out[start..][..ENVELOPE_BYTES].copy_from_slice(&envelope);
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! Writes both representations of a value whose `Serialize` asks whether the format is human-readable.
+//!
+//! The answer is yes at first. When that `Serialize` has returned, it runs again and gets no. The second result moves from the output
+//! to the list of alternatives. Values inside such a value get the same answers, and have no alternatives of their own.
+use std::{cell::Cell, ops::Range};
+
+use super::{Encoder, Result};
+use crate::{
+    ENVELOPE_BYTES,
+    appendix::{self, Alternative, Status},
+    reader::Head,
+};
+
+#[derive(Default)]
+pub(super) struct TwoForms {
+    /// A `Serialize` that is still running has asked.
+    pub(super) is_asked: Cell<bool>,
+    /// The length of the output and the depth at that time.
+    pub(super) asked_at: Cell<(usize, u16)>,
+    /// The second run is in progress.
+    pub(super) is_binary: bool,
+    /// The end of the first run's output, or its error.
+    readable: Option<Result<usize>>,
+    /// For each alternative, its place in the output and in `binary`.
+    places: Vec<(Range<usize>, Range<usize>)>,
+    binary: Vec<u8>,
+}
+
+impl TwoForms {
+    /// Follows the output, whose bytes from `position` on have moved by `distance`.
+    pub(super) fn shift(&mut self, position: usize, distance: isize) {
+        for (place, _) in self.places.iter_mut().rev().take_while(|(place, _)| place.start >= position) {
+            *place = place.start.wrapping_add_signed(distance)..place.end.wrapping_add_signed(distance);
+        }
+    }
+
+    /// Appends the appendix of the message that begins at `start`.
+    #[inline]
+    pub(super) fn append_to(&self, out: &mut Vec<u8>, start: usize) -> Result {
+        let value = start + ENVELOPE_BYTES;
+        let alternatives = self.places.iter().map(|(place, binary)| Alternative {
+            place: place.start - value..place.end - value,
+            binary: &self.binary[binary.clone()],
+        });
+        appendix::write(out, alternatives, Status::Unchecked)
+    }
+}
+
+impl Encoder<'_> {
+    /// Takes the result of a `Serialize` that has asked. Returns `None` if it has to run again.
+    #[inline(never)]
+    pub(super) fn after_asking(&mut self, result: Result) -> Option<Result> {
+        let Self { out, two_forms: forms, .. } = self;
+        let (start, depth) = forms.asked_at.get();
+        self.depth = depth;
+        let Some(readable) = forms.readable.take() else {
+            if result.is_err() {
+                out.truncate(start);
+            }
+            forms.readable = Some(result.map(|()| out.len()));
+            forms.is_binary = true;
+            return None;
+        };
+        forms.is_binary = false;
+        forms.is_asked.set(false);
+        let (place, binary) = match (readable, result) {
+            (Err(error), Err(_)) => return Some(Err(error)),
+            // The value has only a binary representation, which then stands in both places.
+            (Err(_), Ok(())) => (start..out.len(), start),
+            (Ok(end), Ok(())) if !spells_in_hex(&out[start..end], &out[end..]) => (start..end, end),
+            (Ok(end), _) => {
+                out.truncate(end);
+                return Some(Ok(()));
+            }
+        };
+        let earlier = forms.binary.len();
+        forms.binary.extend_from_slice(&out[binary..]);
+        out.truncate(place.end);
+        forms.places.push((place, earlier..forms.binary.len()));
+        Some(Ok(()))
+    }
+}
+
+/// Returns true if the readable representation is the binary one in hex digits and hyphens, as for a UUID or a hash. Neither can have
+/// more information then, which saves the trial of the most common messages.
+fn spells_in_hex(mut readable: &[u8], mut binary: &[u8]) -> bool {
+    let (Ok(Head::Str(text)), Ok(Head::Bytes(bytes))) = (Head::read(&mut readable), Head::read(&mut binary)) else {
+        return false;
+    };
+    let digits = text.iter().filter(|letter| **letter != b'-').map(|letter| char::from(*letter).to_digit(16));
+    digits.eq(bytes.iter().flat_map(|byte| [byte >> 4, byte & 0x0f]).map(|digit| Some(digit.into())))
+}
