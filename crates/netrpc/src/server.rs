@@ -140,6 +140,13 @@ impl<S> Server<S> {
         }
     }
 
+    /// Returns the server with other limits, for a connection that has its own.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_limits(self, change: impl FnOnce(&Limits) -> Limits) -> Self {
+        Self { limits: Arc::new(change(&self.limits)), ..self }
+    }
+
     /// Bounds the request bytes that all connections together hold.
     #[doc(hidden)]
     #[must_use]

@@ -56,6 +56,8 @@ struct Shared {
     maintenance: JoinHandle<()>,
     /// The server of [`Client::mock`].
     mock: OnceLock<crate::Server>,
+    /// Its sender is dropped with the connection of [`ClientBuilder::build_on`].
+    closed: OnceLock<tokio::sync::watch::Receiver<()>>,
 }
 
 impl Drop for Shared {
@@ -75,6 +77,8 @@ struct Servers {
     token: RwLock<Option<Arc<Secret>>>,
     message_bytes_max: usize,
     cancels_upload_with_replies: bool,
+    /// The session of [`ClientBuilder::build_on`].
+    given: Option<Arc<proconsul_router::RpcSession>>,
     /// The runtime that has built the client. The tasks and timers of streams and watches are there, whoever polls them.
     runtime: tokio::runtime::Handle,
     #[cfg(feature = "grpc")]

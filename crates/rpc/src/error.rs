@@ -215,7 +215,7 @@ pub enum BuildError {
     Token,
     /// A client has two ways to connect.
     #[error(
-        "`connect_with`, `connect_with_name`, `in_memory` and unix:// each make the connections: use only one of them, and no TLS with `in_memory`"
+        "`connect_with`, `connect_with_name`, `in_memory` and unix:// each make the connections: use only one of them, no TLS with `in_memory`, and neither servers nor TLS with `build_on`"
     )]
     TwoTransports,
 }

@@ -1,6 +1,7 @@
 //! A running server.
 mod builder; // collects services and settings, and checks them
 mod caller; // what all calls of one connection share
+mod given; // a connection that the program already has
 #[cfg(feature = "grpc")]
 mod grpc; // tonic's services, with health and reflection
 #[doc(hidden)]
@@ -23,7 +24,12 @@ pub use self::grpc::GrpcRoutes;
 pub(crate) use self::grpc::{TOKEN_KEY, status_of};
 pub use self::netrpc::Requests;
 pub use self::{builder::ServerBuilder, incoming::Incoming, listener::Listener, own_connection::OwnConnection};
-pub(crate) use self::{caller::Caller, listener::unix_path, port::Port};
+pub(crate) use self::{
+    caller::Caller,
+    given::{NEVER, without_timers},
+    listener::unix_path,
+    port::Port,
+};
 use crate::{BuildError, Client};
 
 /// Time for which a stop waits until cancelled handlers have been dropped. One that blocks cannot be cancelled.

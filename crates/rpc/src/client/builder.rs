@@ -1,4 +1,6 @@
 //! Collects the servers and the settings of a client, checks them, and builds it.
+mod given; // a connection that the program already has, and the keepalive of the others
+
 use std::{
     fmt::{self, Display},
     future::{Future, ready},
@@ -50,6 +52,8 @@ pub struct ClientBuilder {
     service_name: Option<Arc<str>>,
     in_memory: Vec<Weak<Port>>,
     open: Option<Open>,
+    given: Option<Arc<proconsul_router::RpcSession>>,
+    session: proconsul_router::RpcSessionOptions,
     dialler: Dialler,
     layers: Layers<Outgoing>,
     token: Option<Arc<Secret>>,
@@ -77,6 +81,8 @@ impl Default for ClientBuilder {
             service_name: None,
             in_memory: Vec::new(),
             open: None,
+            given: None,
+            session: Default::default(),
             dialler: Dialler::default(),
             layers: Layers::default(),
             token: None,
@@ -412,7 +418,7 @@ impl ClientBuilder {
         self.load_certificates()?;
         let looks_up = self.dialler.tunnel.is_none();
         self.choose_transport()?;
-        let in_memory = self.in_memory.len();
+        let in_memory = self.in_memory.len() + usize::from(self.given.is_some());
         self.join_in_memory();
         if self.starts_empty {
             self.lists = self.lists.map(|lists| stream::iter([Vec::new()]).chain(lists).boxed());
@@ -429,7 +435,12 @@ impl ClientBuilder {
         let http2 = self.grpc.into_http2(self.dialler.has_tls(), self.options.pool.connect_timeout, &health);
         #[cfg(feature = "tls")]
         let tls = self.dialler.tls.as_ref().and_then(crate::certificates::ClientTls::reloadable);
-        let connector = Connector { open: self.open, dialler: Arc::new(self.dialler) };
+        let connector = Connector {
+            open: self.open,
+            dialler: Arc::new(self.dialler),
+            given: self.given.clone(),
+            session: self.session,
+        };
         let router = Router::with_policy(directory, connector, self.options, Policy::SERVICE);
         let discovery = Discovery::new(router.clone(), Arc::clone(&datacenter), self.names, looks_up);
         discovery.add_in_memory(in_memory);
@@ -448,6 +459,7 @@ impl ClientBuilder {
             token: self.token.into(),
             message_bytes_max: self.message_bytes_max,
             cancels_upload_with_replies: self.cancels_upload_with_replies,
+            given: self.given,
             runtime: tokio::runtime::Handle::current(),
         });
         let dispatching = Arc::clone(&servers);
@@ -462,7 +474,10 @@ impl ClientBuilder {
             // Discovery is boxed, so that a client with fixed addresses gets its memory back.
             tokio::join!(router.run(), Box::pin(async move { discovery.follow(self.lists).await }), files);
         });
-        let client = Client(Arc::new(Shared { servers, layers, maintenance, mock: Default::default() }), None);
+        let client = Client(
+            Arc::new(Shared { servers, layers, maintenance, mock: Default::default(), closed: Default::default() }),
+            None,
+        );
         #[cfg(feature = "grpc")]
         health.set(&client);
         Ok(client)

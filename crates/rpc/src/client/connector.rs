@@ -16,19 +16,34 @@ pub(super) struct Connector {
     /// Takes the place of the dialler.
     pub(super) open: Option<Open>,
     pub(super) dialler: Arc<Dialler>,
+    /// The only session of a client that was built on a connection. It stays open if the pool forgets it.
+    pub(super) given: Option<Arc<RpcSession>>,
+    pub(super) session: RpcSessionOptions,
+}
+
+fn given_failed(why: &str) -> Arc<DialError> {
+    let cause = io::Error::new(io::ErrorKind::NotConnected, why).into();
+    Arc::new(DialError { server: "the peer of `build_on`".into(), step: Step::Connect, cause })
 }
 
 impl Connect for Connector {
     fn connect<'a>(&'a self, to: &'a Peer) -> BoxFuture<'a, Result<Arc<dyn Session>, Arc<DialError>>> {
         Box::pin(async move {
-            let session =
-                RpcSession::dial(Connect::open(self, to, Route::RpcMulti), &RpcSessionOptions::default()).await?;
+            match &self.given {
+                Some(given) if given.is_over() => return Err(given_failed("the connection has ended")),
+                Some(given) => return Ok(Arc::clone(given) as Arc<dyn Session>),
+                None => {}
+            }
+            let session = RpcSession::dial(Connect::open(self, to, Route::RpcMulti), &self.session).await?;
             Ok(Arc::new(session) as Arc<dyn Session>)
         })
     }
 
     fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
         Box::pin(async move {
+            if self.given.is_some() {
+                return Err(given_failed("the connection carries only net/rpc"));
+            }
             let Some(open) = &self.open else { return Ok(self.dialler.open(to, route).await?) };
             let failed =
                 |error: io::Error| DialError { server: to.name.to_string(), step: Step::Connect, cause: error.into() };

@@ -139,6 +139,7 @@ impl Servers {
     /// again without the optional ones. Only a text shows that refusal, and a text is no reason to repeat a write.
     pub(super) async fn call(&self, head: Head, mut body: Body, mut options: CallOptions) -> Result<Returned, Failure> {
         let Head { method, is_repeatable: repeatable, query, .. } = head;
+        self.check_given()?;
         let waits = query.is_some();
         let mut extras = RequestExtras::default();
         let timeout = options

@@ -1,5 +1,5 @@
 //! What all calls of one connection share.
-use std::{net::SocketAddr, sync::Arc};
+use std::{any::Any, net::SocketAddr, sync::Arc};
 
 use proconsul_mux::driver::Entry;
 use proconsul_types::Stop;
@@ -17,6 +17,37 @@ pub(crate) struct ConnectionFacts {
     entry: Option<Arc<Entry>>,
     stop: watch::Receiver<Stop>,
     guard: Option<Arc<ConnectionGuard>>,
+    /// Most connections have none, and an idle one should be small.
+    origin: Option<Box<Origin>>,
+}
+
+/// What is known about a peer beside its entry.
+pub(super) struct Origin {
+    pub(super) address: Option<SocketAddr>,
+    pub(super) unix_peer: Option<UnixPeer>,
+}
+
+/// The process that has connected a Unix socket, as the kernel reports it.
+#[derive(Clone, Copy)]
+pub(super) struct UnixPeer {
+    user_id: u32,
+    process_id: Option<u32>,
+}
+
+impl UnixPeer {
+    /// Returns the peer of `io`, if that is tokio's `UnixStream`.
+    #[cfg(unix)]
+    pub(super) fn of(io: &dyn Any) -> Option<Self> {
+        let credentials = io.downcast_ref::<tokio::net::UnixStream>()?.peer_cred().ok()?;
+        // The ID of a process in another PID namespace is 0.
+        let process_id = credentials.pid().and_then(|id| id.try_into().ok()).filter(|id| *id != 0);
+        Some(Self { user_id: credentials.uid(), process_id })
+    }
+
+    #[cfg(not(unix))]
+    pub(super) fn of(_: &dyn Any) -> Option<Self> {
+        None
+    }
 }
 
 impl Caller {
@@ -24,8 +55,9 @@ impl Caller {
         entry: Option<Arc<Entry>>,
         stop: watch::Receiver<Stop>,
         guard: Option<Arc<ConnectionGuard>>,
+        origin: Option<Origin>,
     ) -> Self {
-        Self(Some(Arc::new(ConnectionFacts { entry, stop, guard })))
+        Self(Some(Arc::new(ConnectionFacts { entry, stop, guard, origin: origin.map(Box::new) })))
     }
 
     pub(super) fn guard(&self) -> Option<&Arc<ConnectionGuard>> {
@@ -33,7 +65,8 @@ impl Caller {
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
-        self.entry().map_or(SocketAddr::from(([127, 0, 0, 1], 0)), Entry::peer)
+        let known = self.entry().map(Entry::peer).or_else(|| self.origin()?.address);
+        known.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 0)))
     }
 
     #[cfg(feature = "tls")]
@@ -51,12 +84,33 @@ impl Caller {
         }
     }
 
+    fn origin(&self) -> Option<&Origin> {
+        self.0.as_ref()?.origin.as_deref()
+    }
+
     fn entry(&self) -> Option<&Entry> {
         self.0.as_ref()?.entry.as_deref()
     }
 }
 
 impl Context {
+    /// Returns the effective user ID that the caller had when it connected, if the connection is a Unix socket. The kernel vouches for it.
+    ///
+    /// ```
+    /// fn is_root(context: &proconsul_rpc::Context) -> bool {
+    ///     context.peer_user_id() == Some(0)
+    /// }
+    /// ```
+    pub fn peer_user_id(&self) -> Option<u32> {
+        Some(self.caller.origin()?.unix_peer?.user_id)
+    }
+
+    /// Returns the ID of the process that has connected, if the connection is a Unix socket and the system reports it. That process may
+    /// have ended since, and another one may have its ID, so authorize by [`peer_user_id`](Self::peer_user_id).
+    pub fn peer_process_id(&self) -> Option<u32> {
+        self.caller.origin()?.unix_peer?.process_id
+    }
+
     /// Returns true once the server has begun to [stop](crate::Server::stop).
     pub fn is_stopping(&self) -> bool {
         self.caller.0.as_ref().is_some_and(|facts| *facts.stop.borrow() != Stop::No)

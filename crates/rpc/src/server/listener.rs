@@ -20,6 +20,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
+use super::caller::UnixPeer;
 use crate::{BoxError, BuildError};
 
 /// Stands for the address of a listener or a peer that has no IP address. It is no loopback address, which a layer might trust.
@@ -40,7 +41,7 @@ pub struct Listener {
 
 impl Listener {
     /// Takes a stream of connections. An error of the stream is logged, and pauses accepting for up to a second. After its end, the open
-    /// connections are still served. Only a `TcpStream` has a known peer.
+    /// connections are still served. Only a `TcpStream` and a `UnixStream` have a known peer.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -60,9 +61,9 @@ impl Listener {
             let tcp = <dyn Any>::downcast_ref::<TcpStream>(&io);
             let peer = tcp.and_then(|tcp| tcp.peer_addr().ok()).unwrap_or(NO_ADDRESS);
             #[cfg(feature = "grpc")]
-            let attachment = tcp.map(super::grpc::extensions_of).unwrap_or_default();
+            let attachment = with_unix_peer(tcp.map(super::grpc::extensions_of).unwrap_or_default(), &io);
             #[cfg(not(feature = "grpc"))]
-            let attachment = ();
+            let attachment = UnixPeer::of(&io);
             (Transport::other(io, attachment), peer)
         }))
     }
@@ -83,7 +84,7 @@ impl Listener {
         E: Into<BoxError>,
     {
         Self::new(connections.map_ok(|io| {
-            let extensions = super::grpc::extensions_of(&io);
+            let extensions = with_unix_peer(super::grpc::extensions_of(&io), &io);
             let peer = super::grpc::remote_address(&extensions).unwrap_or(NO_ADDRESS);
             (Transport::other(io, extensions), peer)
         }))
@@ -120,6 +121,22 @@ impl Listener {
         #[cfg(not(feature = "grpc"))]
         Self::incoming(connections)
     }
+}
+
+#[cfg(feature = "grpc")]
+fn with_unix_peer(mut extensions: http::Extensions, io: &dyn Any) -> http::Extensions {
+    if let Some(peer) = UnixPeer::of(io) {
+        extensions.insert(peer);
+    }
+    extensions
+}
+
+/// Returns the peer that a listener has attached to a connection.
+pub(super) fn unix_peer_of(io: &mut driver::Stream) -> Option<UnixPeer> {
+    #[cfg(feature = "grpc")]
+    return io.attachment::<http::Extensions>()?.get().copied();
+    #[cfg(not(feature = "grpc"))]
+    *io.attachment()?
 }
 
 /// The connections of a listener. The server shares them with its accept loop, so that it can close the socket without waiting for that task.

@@ -23,7 +23,9 @@ use tokio::{io::DuplexStream, sync::watch, task::JoinHandle};
 
 use super::{
     OwnConnection,
+    caller::Origin,
     guard::{ConnectionGuard, Guard},
+    listener::unix_peer_of,
     netrpc::NetRpc,
 };
 use crate::{
@@ -78,11 +80,12 @@ impl Port {
         self.grpc.open.stop(how);
     }
 
-    pub(super) fn caller(&self, entry: &Arc<Entry>, io: &Stream) -> Caller {
-        Caller::new(Some(Arc::clone(entry)), self.stop.subscribe(), self.guard_for(Some(io)))
+    pub(super) fn caller(&self, entry: &Arc<Entry>, io: &mut Stream) -> Caller {
+        let origin = unix_peer_of(io).map(|peer| Origin { address: None, unix_peer: Some(peer) });
+        Caller::new(Some(Arc::clone(entry)), self.stop.subscribe(), self.guard_for(Some(io)), origin)
     }
 
-    fn guard_for(&self, io: Option<&Stream>) -> Option<Arc<ConnectionGuard>> {
+    pub(super) fn guard_for(&self, io: Option<&Stream>) -> Option<Arc<ConnectionGuard>> {
         self.guard.as_ref().map(|guard| ConnectionGuard::new(guard, io))
     }
 
@@ -110,7 +113,7 @@ impl Port {
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         // The registry of the listeners numbers its connections from the low end.
         let id = u64::MAX - self.joined.fetch_add(1, Relaxed);
-        let caller = Caller::new(None, self.stop.subscribe(), self.guard_for(None));
+        let caller = Caller::new(None, self.stop.subscribe(), self.guard_for(None), None);
         let port = Arc::clone(self);
         match route {
             Route::RpcMulti => self.spawn(async move {
@@ -136,12 +139,11 @@ impl Port {
     }
 
     /// Serves every route but yamux.
-    async fn serve_rare(&self, accepted: Accepted) -> Reason {
-        let caller = self.caller(&accepted.entry, &accepted.io);
+    async fn serve_rare(&self, mut accepted: Accepted) -> Reason {
+        let caller = self.caller(&accepted.entry, &mut accepted.io);
         #[cfg(feature = "grpc")]
         if accepted.route != Route::RpcSingle {
             let surface = if accepted.route == Route::ExternalGrpc { &self.grpc.external } else { &self.grpc.internal };
-            let mut accepted = accepted;
             let info = super::grpc::ConnectInfo::of(&self.grpc, caller, &mut accepted.io).await;
             return crate::connections::serve_grpc(&self.grpc.open, surface, info, accepted).await;
         }
@@ -165,9 +167,9 @@ impl Serve for Port {
         if accepted.route != Route::RpcMulti {
             return Either::Left(self.serve_rare(accepted).boxed());
         }
-        let Accepted { io, peer, entry, .. } = accepted;
+        let Accepted { mut io, peer, entry, .. } = accepted;
         let connection = self.open.register(entry.id(), Connection::new(peer));
-        let session = self.netrpc.server_for(self.caller(&entry, &io)).session(io, Arc::clone(&connection));
+        let session = self.netrpc.server_for(self.caller(&entry, &mut io)).session(io, Arc::clone(&connection));
         Either::Right(session.map(move |ended| record_end(&connection, ended, &entry)))
     }
 
@@ -179,10 +181,10 @@ impl Serve for Port {
         &self.own_protocols
     }
 
-    fn serve_own(&self, index: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
+    fn serve_own(&self, index: usize, mut io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         Box::pin(async move {
             let Some(handler) = self.own_handlers.get(index) else { return Reason::NotServed };
-            let caller = self.caller(&entry, &io);
+            let caller = self.caller(&entry, &mut io);
             let guard = caller.guard().cloned();
             let result = tokio::select! {
                 biased;

@@ -9,6 +9,7 @@ mod compile_errors; // mistakes in a service's declaration
 mod engine; // balancing, suspicion and retries, over simulated links
 mod failover; // lost, stopped and discovered servers
 mod fixture; // the services under test
+mod given; // connections that the program already has
 mod go; // a Go client and a Go server
 mod grpc; // tonic's services, health and reflection
 #[path = "../../examples/jobs.rs"]

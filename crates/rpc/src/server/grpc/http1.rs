@@ -27,7 +27,7 @@ const NOT_SERVED: &str =
 
 /// Serves a connection until it ends. A stop lets the request in progress finish.
 pub(crate) async fn serve_http1(port: &Port, mut io: Stream, entry: Arc<Entry>) -> Reason {
-    let info = ConnectInfo::of(&port.grpc, port.caller(&entry, &io), &mut io).await;
+    let info = ConnectInfo::of(&port.grpc, port.caller(&entry, &mut io), &mut io).await;
     let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
         respond(port, &info, &entry, request.map(Body::new))
     });

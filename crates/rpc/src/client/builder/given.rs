@@ -1,0 +1,123 @@
+//! A client of one connection that the program already has, and the keepalive of all other net/rpc connections.
+use std::{future::pending, io, sync::Arc, time::Duration};
+
+use proconsul_mux::{Route, driver::Transport, preamble};
+use proconsul_router::RpcSession;
+use proconsul_yamux::Config;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
+    sync::watch,
+};
+
+use super::{Client, ClientBuilder, Servers};
+use crate::{
+    BuildError, CallError,
+    server::{NEVER, without_timers},
+};
+
+/// Shortest interval and timeout of a keepalive.
+const KEEPALIVE_MIN: Duration = Duration::from_millis(100);
+
+impl ClientBuilder {
+    /// Sets the keepalive of net/rpc connections. A server that has been silent for `interval` is pinged. If it then stays silent for
+    /// `timeout`, or reads nothing for that long, the connection is closed and its calls fail. The defaults are 30 s and 10 s, the least
+    /// is 100 ms, and an interval of `None` sends no such pings. gRPC has `grpc_settings`.
+    ///
+    /// Raise the timeout for a server whose only thread may compute for a long time.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// let builder = proconsul_rpc::Client::builder().netrpc_keepalive(Duration::from_secs(30), Duration::from_secs(600));
+    /// ```
+    pub fn netrpc_keepalive(mut self, interval: impl Into<Option<Duration>>, timeout: Duration) -> Self {
+        let keepalive_interval = interval.into().map(|interval| interval.clamp(KEEPALIVE_MIN, NEVER));
+        let write_timeout = timeout.clamp(KEEPALIVE_MIN, NEVER);
+        let defaults = Config::default();
+        // A stream that a busy server has not acknowledged must not close the connection before the keepalive does.
+        let stream_open_timeout =
+            keepalive_interval.and_then(|interval| defaults.stream_open_timeout.max(Some(interval + write_timeout)));
+        self.session.yamux = Arc::new(Config { keepalive_interval, write_timeout, stream_open_timeout, ..defaults });
+        self
+    }
+
+    /// Returns a client whose net/rpc calls use `connection`: the pipes of a child process, a Unix socket, or a socket that a worker has
+    /// dialled. The other end is [served](crate::Server::serve_connection) by a server, or has been accepted by its listener.
+    ///
+    /// No timer of the client closes the connection, however long it is idle or the server is busy. Each call still has its
+    /// [`timeout`](Self::timeout). When the connection ends, all calls fail at once and [`Client::closed`] is ready. Dropping the last
+    /// clone of the client closes it. gRPC calls fail, because they would need a second connection.
+    ///
+    /// ```
+    /// # use proconsul_rpc::{Client, Method, Result, Server};
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let server = Server::builder().service(Method::once("Shop.Price", async |_, _item: String| Ok(3))).in_memory().await?;
+    /// let (near, far) = tokio::io::duplex(4096);
+    /// tokio::spawn(server.serve_connection(far));
+    /// let client = Client::builder().build_on(near).await?;
+    /// assert_eq!(client.call::<u32>("Shop.Price", &"bread").await?, 3);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`BuildError`]: the builder also has servers, TLS or another way to connect, or the token cannot be used. A connection that has
+    /// ended already is no error here.
+    pub async fn build_on(
+        mut self,
+        connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ) -> Result<Client, BuildError> {
+        self.load_certificates()?;
+        let has_servers = !self.names.is_empty() || self.lists.is_some() || !self.in_memory.is_empty();
+        if has_servers || self.open.is_some() || self.dialler.tunnel.is_some() || self.dialler.has_tls() {
+            return Err(BuildError::TwoTransports);
+        }
+        // The sender is dropped with the connection.
+        let (open, closed) = watch::channel(());
+        let mut connection = Transport::other(connection, open);
+        // If this write fails, so does the session.
+        let _: io::Result<()> = connection.write_all(preamble(Route::RpcMulti).as_slice()).await;
+        // The session starts now, so that it answers the pings of a listener, and notices the end without a call.
+        self.session.yamux = without_timers(&Config::default());
+        self.session.ping_timeout = None;
+        self.given = Some(Arc::new(RpcSession::start(connection, &self.session)));
+        self.options.pool.connect_timeout = NEVER;
+        // There is nothing to wait for after a failure.
+        let client = self.hold(Duration::ZERO).build().await?;
+        client.0.closed.get_or_init(|| closed);
+        Ok(client)
+    }
+}
+
+impl Servers {
+    /// Fails if the client's only connection has ended. The router would first wait for the end of its backoff.
+    #[inline]
+    pub(in crate::client) fn check_given(&self) -> Result<(), CallError> {
+        match &self.given {
+            Some(session) if session.is_over() => Err(CallError::NotRun("the connection has ended".into())),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Client {
+    /// Returns a future that is ready when the connection of [`build_on`](ClientBuilder::build_on) has ended. The future does not keep the
+    /// connection open. Any other client connects again, so its future is never ready.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
+    /// let (near, far) = tokio::io::duplex(4096);
+    /// let client = proconsul_rpc::Client::builder().build_on(near).await?;
+    /// drop(far);
+    /// client.closed().await;
+    /// # Ok(()) }
+    /// ```
+    pub fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
+        let closed = self.0.closed.get().cloned();
+        async move {
+            match closed {
+                Some(mut closed) => drop(closed.changed().await),
+                None => pending().await,
+            }
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Serves one connection that the program already has.
+use std::{
+    any::Any,
+    io,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use proconsul_mux::{Route, driver::Transport, preamble};
+use proconsul_netrpc::server::{Connection, End};
+use proconsul_types::Stop;
+use proconsul_yamux::Config;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite},
+    net::TcpStream,
+    sync::oneshot,
+};
+
+use super::{
+    Caller, Port, Server,
+    caller::{Origin, UnixPeer},
+    listener::NO_ADDRESS,
+};
+use crate::Limits;
+
+/// Stands for no limit in a setting that must have one: 30 years, as in tokio.
+pub(crate) const NEVER: Duration = Duration::from_secs(30 * 365 * 86_400);
+
+/// Returns these settings without the timers that close a connection.
+pub(crate) fn without_timers(config: &Config) -> Arc<Config> {
+    Arc::new(Config { keepalive_interval: None, write_timeout: NEVER, stream_open_timeout: None, ..config.clone() })
+}
+
+impl Server {
+    /// Serves net/rpc calls on `connection`: the standard input and output of a plugin, a Unix socket, or a socket that this program has
+    /// dialled. The other end is given to [`ClientBuilder::build_on`](crate::ClientBuilder::build_on). A server may have many such
+    /// connections, and needs [no listener](crate::ServerBuilder::in_memory).
+    ///
+    /// Serving begins at once, in a task of the current runtime. The future only waits for the connection's end, so it may be dropped.
+    /// No timer closes the connection. It ends when the peer closes it, or when the server stops or is dropped.
+    ///
+    /// ```no_run
+    /// # use proconsul_rpc::{Method, Result, Server};
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// let worker = Server::builder().service(Method::once("Shop.Price", async |_, _item: String| Ok(3))).in_memory().await?;
+    /// let dialled = tokio::net::TcpStream::connect("coordinator.internal:7000").await?;
+    /// dialled.set_nodelay(true)?;
+    /// worker.serve_connection(dialled).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// `tokio::io::join` makes a connection of two pipes, as in the example `plugin`.
+    ///
+    /// # Errors
+    /// The connection has failed, the peer speaks another protocol, or the server requires TLS, which only its listeners provide.
+    pub fn serve_connection<IO>(&self, connection: IO) -> impl Future<Output = io::Result<()>> + Send + use<IO>
+    where
+        IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        let tcp = <dyn Any>::downcast_ref::<TcpStream>(&connection);
+        let address = tcp.and_then(|tcp| tcp.peer_addr().ok()).unwrap_or(NO_ADDRESS);
+        let origin = Origin { address: Some(address), unix_peer: UnixPeer::of(&connection) };
+        let serving = Arc::clone(&self.port).serve_given(Transport::other(connection, ()), origin);
+        let (ended, end) = oneshot::channel();
+        self.port.spawn(async move {
+            let result = serving.await;
+            tracing::debug!(?result, "a given connection has ended");
+            let _nobody_waits = ended.send(result);
+        });
+        async move { end.await.unwrap_or_else(|_| Err(io::Error::other("the server's runtime has shut down"))) }
+    }
+}
+
+impl Port {
+    async fn serve_given(self: Arc<Self>, mut io: Transport, origin: Origin) -> io::Result<()> {
+        if self.tls.is_some() {
+            let text =
+                "the server requires TLS: pass the connection to `Listener::incoming`, or use a server without TLS";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, text));
+        }
+        let first = tokio::select! {
+            biased;
+            () = self.asked_to_stop(Stop::Drain) => return Ok(()),
+            first = io.read_u8() => first,
+        };
+        match first {
+            Ok(byte) if preamble(Route::RpcMulti).as_slice() == [byte] => {}
+            Ok(byte) => {
+                let text = format!(
+                    "the peer has begun with the byte {byte:#04x}: make its client with `ClientBuilder::build_on`"
+                );
+                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            }
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
+            Err(error) => return Err(error),
+        }
+        let caller = Caller::new(None, self.stop.subscribe(), self.guard_for(None), Some(origin));
+        let id = u64::MAX - self.joined.fetch_add(1, Relaxed);
+        let connection = self.open.register(id, Connection::new(caller.address()));
+        let server = self.netrpc.server_for(caller).with_limits(|limits| Limits {
+            request_read_timeout: NEVER,
+            write_timeout: NEVER,
+            yamux: without_timers(&limits.yamux),
+        });
+        match server.session(io, Arc::clone(&connection)).await {
+            Ok(()) | Err(End::Stopped) => Ok(()),
+            // A peer that has closed a pipe does not read the server's last frame.
+            Err(End::Io(error))
+                if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
+            {
+                Ok(())
+            }
+            Err(end) => Err(io::Error::other(end)),
+        }
+    }
+}
