@@ -1,5 +1,6 @@
 //! Streams of requests and of replies, as users see them.
 pub(crate) mod frames; // the items of a stream on the wire
+pub(crate) mod turns; // lets a connection write before the producer computes
 
 use std::{
     any::Any,

@@ -280,7 +280,8 @@ async fn send_requests(
     max: usize,
 ) -> WriteHalf<RpcStream> {
     let sending = async {
-        while let Some(request) = requests.message().await? {
+        let mut turns = crate::stream::turns::Turns::new();
+        while let Some(request) = turns.next(|cx| requests.poll_next_unpin(cx)).await.transpose()? {
             Frame::item(request, max)?.write(&mut writer).await?;
             tokio::task::consume_budget().await;
         }

@@ -7,6 +7,7 @@ mod cancelling; // dropped calls, and calls that cross the end of their connecti
 mod coding; // large and slow messages
 mod compile_errors; // mistakes in a service's declaration
 mod engine; // balancing, suspicion and retries, over simulated links
+mod exact_values; // values that one of their representations would change
 mod failover; // lost, stopped and discovered servers
 mod fixture; // the services under test
 mod given; // connections that the program already has

@@ -312,7 +312,6 @@ impl Writer {
                 let mut batches = batches.into_inner().take_until(failed);
                 while let Some(frames) = batches.try_next().await? {
                     self.write_batch(&frames).await;
-                    tokio::task::consume_budget().await;
                 }
             }
             _ => return Err(error_texts::aborted(FOREIGN_RESPONSE).into()),
