@@ -1,5 +1,6 @@
 //! The methods of a service with their types, for tools and for a test of compatibility.
 mod compare; // the changes between two schemas that break a peer
+mod hidden; // the parts of types whose changes cannot be found
 mod probe; // asks a type's `Deserialize` what it expects
 mod sample; // a value without a type
 mod sampler; // finds values that a type accepts
@@ -10,7 +11,10 @@ mod written; // asks a type's `Serialize`
 
 use std::{env, fmt, fs, path::Path, str::FromStr};
 
-use self::text::{Definition, FORMAT_2};
+use self::{
+    hidden::Notes,
+    text::{Definition, FORMAT_2},
+};
 pub use self::{probe::Traced, text::SchemaError};
 use crate::method::Signature;
 
@@ -25,7 +29,7 @@ const UPDATE: &str = "UPDATE_SCHEMA";
 ///
 /// The types come from their `Deserialize` and `Serialize`, which are run with samples, and need no other derive. A type that hides its
 /// content fails the comparison until it is [allowed](Self::allow_unchecked): enums with `tag` or `untagged`, structs with `flatten`,
-/// `serde_json::Value`, and enums that travel as numbers or strings.
+/// `serde_json::Value`, and enums or flags that travel as numbers or strings.
 ///
 /// ```
 /// use proconsul_rpc::{Result, Schema};
@@ -49,6 +53,8 @@ pub struct Schema {
     /// False for a text of 0.1.4, which does not say what `Serialize` writes, nor which values are refused.
     is_format_2: bool,
     unchecked: Vec<String>,
+    /// Empty for a schema that was read from a text.
+    notes: Notes,
 }
 
 /// A client that [`service`](crate::service) has written.
@@ -66,10 +72,13 @@ impl Schema {
     }
 
     pub(crate) fn of_methods(signatures: &[Signature]) -> Self {
-        Self { definitions: tracer::describe(signatures), is_format_2: true, unchecked: Vec::new() }
+        let mut definitions = tracer::describe(signatures);
+        let notes = Notes::take_from(&mut definitions);
+        Self { definitions, is_format_2: true, unchecked: Vec::new(), notes }
     }
 
-    /// Accepts that changes at one place are not found, because its type hides its content. The failed comparison names the place.
+    /// Accepts that changes are not found at one place, such as `"Order.price"`, or in one Rust type wherever it occurs, such as
+    /// `"Decimal"`. The failed comparison names both.
     ///
     /// ```
     /// let schema: proconsul_rpc::Schema = "method Shop.Note\n  argument event any\n  reply unit".parse()?;
@@ -147,6 +156,11 @@ impl FromStr for Schema {
 
     fn from_str(text: &str) -> Result<Self, SchemaError> {
         let is_format_2 = text.lines().any(|line| line.trim() == FORMAT_2);
-        text::parse(text).map(|definitions| Self { definitions, is_format_2, unchecked: Vec::new() })
+        text::parse(text).map(|definitions| Self {
+            definitions,
+            is_format_2,
+            unchecked: Vec::new(),
+            notes: Notes::default(),
+        })
     }
 }

@@ -12,6 +12,9 @@ use super::{
     },
 };
 
+/// Deepest nesting of the structs whose defaults are compared for a skipped field.
+const DEFAULTS_DEPTH_MAX: usize = 4;
+
 pub(super) fn breaking_changes(old: &Schema, new: &Schema) -> Vec<String> {
     let mut comparison = Comparison { old, new, seen: BTreeSet::new(), due: Vec::new(), changes: Vec::new() };
     for method in old.definitions.iter().filter(|definition| definition.role == Role::Method) {
@@ -49,29 +52,55 @@ impl<'s> Comparison<'s> {
     fn opaque_types(&mut self) {
         for definition in &self.new.definitions {
             for member in &definition.members {
-                let name = if member.role.has_name() { member.name.clone() } else { member.role.to_string() };
-                let place = format!("{}.{name}", definition.name);
+                let place = member.place_in(&definition.name);
+                let types = self.new.notes.types_at(&place);
                 if member.ty.has_any() || member.json_type().has_any() {
-                    self.unchecked(
-                        &place,
-                        "serde does not describe this type (as with `tag`, `untagged` and `flatten`)",
-                    );
-                } else if member.has(OPAQUE) {
-                    self.unchecked(&place, "this type gives its own meaning to a few numbers or strings");
+                    let why = "serde does not describe this type (as with `tag`, `untagged` and `flatten`)";
+                    self.unchecked(&place, &types, why);
+                } else if member.has(OPAQUE) || !types.is_empty() {
+                    self.unchecked(&place, &types, "this type gives its own meaning to a few numbers or strings");
+                }
+                let has_unknown_default = member.has(SKIPPED) && values(&member.flags, PRESET).any(|it| it == "?");
+                if has_unknown_default || self.new.notes.has_unknown_default(&place) {
+                    self.unchecked(&place, &[], "the field is skipped for a default that no sample shows");
                 }
             }
             if definition.has(UNASKED) && definition.members.iter().any(|it| it.is_optional() && !it.ty.has_any()) {
-                self.unchecked(&definition.name, "no value could be made that shows which fields `Serialize` skips");
+                self.unchecked(
+                    &definition.name,
+                    &[],
+                    "no value could be made that shows which fields `Serialize` skips",
+                );
             }
         }
     }
 
-    fn unchecked(&mut self, place: &str, why: &str) {
-        if !self.new.unchecked.iter().any(|allowed| allowed == place) {
-            let advice =
-                format!("use a plain enum or struct, or test the type yourself and add `.allow_unchecked({place:?})`");
-            self.report(place, &format!("changes cannot be found, because {why}; {advice}"));
+    fn is_allowed(&self, place: &str) -> bool {
+        self.new.unchecked.iter().any(|allowed| allowed == place)
+    }
+
+    /// Reports a place, unless it is allowed or each of its hidden parts is. `types` has the Rust names that stand for each part.
+    fn unchecked(&mut self, place: &str, types: &[Vec<&str>], why: &str) {
+        // A type may be allowed with its path, which often is not the path of its definition.
+        let is_allowed = |name: &&str| self.new.unchecked.iter().any(|it| it.rsplit("::").next() == Some(name));
+        let missing = types.iter().find(|names| !names.iter().any(is_allowed));
+        if self.is_allowed(place) || missing.is_none() && !types.is_empty() {
+            return;
         }
+        let of_type = missing.and_then(|names| names.first());
+        let of_type = of_type.map(|name| format!("`.allow_unchecked({name:?})` for the type, or ")).unwrap_or_default();
+        let advice = format!("test it yourself, and add {of_type}`.allow_unchecked({place:?})`");
+        self.report(place, &format!("changes cannot be found, because {why}; {advice}"));
+    }
+
+    /// Returns true if two versions of a struct differ in a default, also of a struct within them. A skipped struct gets all of these.
+    fn have_other_defaults(&self, old: &Type, new: &Type, depth: usize) -> bool {
+        let (Some(old), Some(new)) = (self.old.find(&old.name), self.new.find(&new.name)) else { return false };
+        let mut shared = old.all(Role::Field).filter_map(|before| Some((before, new.member(&before.name)?)));
+        shared.any(|(before, now)| {
+            before.is_optional() && now.is_optional() && values(&before.flags, PRESET).ne(values(&now.flags, PRESET))
+                || depth < DEFAULTS_DEPTH_MAX && self.have_other_defaults(&before.ty, &now.ty, depth + 1)
+        })
     }
 
     fn methods(&mut self, old: &'s Definition, new: &'s Definition) {
@@ -142,7 +171,9 @@ impl<'s> Comparison<'s> {
         }
         if [CONTENT, UNWRITTEN, WRITES, WRITTEN].into_iter().any(differs) {
             self.report(place, &format!("`Serialize` writes the {what} differently"));
-        } else if differs(PRESET) && (old.has(SKIPPED) || new.has(SKIPPED)) {
+        } else if (old.has(SKIPPED) || new.has(SKIPPED))
+            && (differs(PRESET) || self.have_other_defaults(&old.ty, &new.ty, 0))
+        {
             self.report(place, &format!("the {what} is skipped for a value that a peer does not have as its default"));
         }
     }
@@ -189,7 +220,7 @@ impl<'s> Comparison<'s> {
                 old.name == new.name || shared.next().is_some() || types(old).eq(types(new))
             }
             _ => {
-                old.name == new.name
+                (old.name == new.name || is_number(old) && is_number(new))
                     && old.parts.len() == new.parts.len()
                     && old.parts.iter().zip(&new.parts).all(|(old, new)| self.resemble(old, new))
             }
@@ -212,7 +243,9 @@ impl<'s> Comparison<'s> {
                 }
             } else if let Some(now) = only_in(new, old).find(|now| self.resemble(&before.ty, &now.ty)) {
                 // Also where both are optional, the value would be lost without an error.
-                self.report(place, &format!("the {what} seems renamed to `{}`", now.name));
+                if !self.is_allowed(&format!("{} to {}", before.place_in(place), now.name)) {
+                    self.report(place, &format!("the {what} seems renamed to `{}`", now.name));
+                }
             }
         }
         for (one, other, word) in [(old, new, "removed"), (new, old, "new")] {
@@ -229,6 +262,10 @@ impl<'s> Comparison<'s> {
             }
         }
     }
+}
+
+fn is_number(ty: &Type) -> bool {
+    ty.name.strip_prefix(['u', 'i', 'f']).is_some_and(|bits| bits.parse::<u8>().is_ok())
 }
 
 fn without_option(ty: &Type) -> &Type {

@@ -12,12 +12,18 @@ use crate::{Message, codec::Codec};
 
 /// A type that can be probed.
 #[derive(Clone, Copy, Debug)]
-pub struct Traced(fn(Probe<'_>) -> Result<Option<Vec<u8>>>);
+pub struct Traced {
+    rewrite: fn(Probe<'_>) -> Result<Option<Vec<u8>>>,
+    name: fn() -> &'static str,
+}
 
 impl Traced {
     /// Returns the handle of `T`.
     pub const fn of<T: Message>() -> Self {
-        Self(|probe| T::deserialize(probe).map(|value| Codec::Compact.encode(&value).ok()))
+        Self {
+            rewrite: |probe| T::deserialize(probe).map(|value| Codec::Compact.encode(&value).ok()),
+            name: type_name::<T>,
+        }
     }
 }
 
@@ -33,6 +39,10 @@ pub(super) struct Place {
 impl Place {
     pub(super) fn root(root: Traced, is_readable: bool) -> Self {
         Self { root, is_readable, path: Vec::new() }
+    }
+
+    pub(super) fn root_name(&self) -> &'static str {
+        (self.root.name)()
     }
 
     pub(super) fn then(&self, step: Step) -> Self {
@@ -63,7 +73,8 @@ impl Place {
     }
 
     fn run(&self, at: At<'_>) -> Result<Option<Vec<u8>>> {
-        catch_unwind(|| self.root.0(Probe { at, is_readable: self.is_readable })).unwrap_or(Err(Finding::Nothing))
+        catch_unwind(|| (self.root.rewrite)(Probe { at, is_readable: self.is_readable }))
+            .unwrap_or(Err(Finding::Nothing))
     }
 }
 
@@ -86,6 +97,8 @@ pub(super) enum Step {
     GiveFields(Sample),
     /// A last step, after a field: finds the name of its Rust type.
     TypeName,
+    /// A last step, at a scalar: finds the name of the Rust type that its visitor makes.
+    VisitedTypeName,
 }
 
 /// The result of a probe. `rust` is the name of the Rust type.
@@ -194,6 +207,9 @@ impl<'p> Probe<'p> {
 
     /// Passes the sample as it is, or reports that the type wants a scalar.
     fn scalar<'de, V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
+        if let At::Along([Step::VisitedTypeName]) = self.at {
+            return Err(Finding::TypeName(type_name::<V::Value>()));
+        }
         match self.sample().ok_or(Finding::Scalar(name))? {
             Sample::Nil => visitor.visit_unit(),
             Sample::Bool(value) => visitor.visit_bool(*value),

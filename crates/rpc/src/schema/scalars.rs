@@ -71,6 +71,11 @@ pub(super) struct Restriction {
     pub(super) hides_meaning: bool,
 }
 
+/// Returns true for the [`Restriction::accepted`] of a string that takes no sample with a syntax. It is a list of names, as of flags.
+pub(super) fn takes_only_names(accepted: &str) -> bool {
+    accepted.split('+').all(|sample| matches!(sample, "empty" | "letter"))
+}
+
 pub(super) fn restriction(place: &Place, name: &str) -> Option<Restriction> {
     let Some((min, max)) = integer_range(name) else {
         let values = values(name);

@@ -155,6 +155,11 @@ impl Definition {
 }
 
 impl Member {
+    /// Returns the name by which reports refer to this member of a definition.
+    pub(super) fn place_in(&self, definition: &str) -> String {
+        if self.role.has_name() { format!("{definition}.{}", self.name) } else { format!("{definition}.{}", self.role) }
+    }
+
     /// Returns true for an argument or a field that a peer may leave out.
     pub fn is_optional(&self) -> bool {
         self.has(DEFAULT)

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::{
+    hidden,
     probe::{Finding, Place, Step},
     sample::Sample,
     sampler::{Sampler, empty_container, is_flattened},
@@ -113,12 +114,19 @@ impl Tracer {
     fn trace(&mut self, place: &Place, variant: &str, outer: &[&'static str], found: &mut Vec<String>) -> Type {
         match place.probe() {
             Finding::Scalar(name) => {
+                let mut is_hidden = name == "any";
                 if let Some(restriction) = self.is_readable.then(|| scalars::restriction(place, name)).flatten() {
                     found.push(format!("{ACCEPTS}={}", restriction.accepted));
                     found.extend(flags([(restriction.hides_meaning, OPAQUE)]));
+                    is_hidden |= restriction.hides_meaning
+                        || name == "string" && scalars::takes_only_names(&restriction.accepted);
                 } else if self.is_readable && scalars::integer_range(name).is_some() {
-                    found.extend(flags([(written::changes_number(&mut self.sampler, place), OPAQUE)]));
+                    is_hidden = written::changes_number(&mut self.sampler, place);
+                    found.extend(flags([(is_hidden, OPAQUE)]));
+                } else if self.is_readable && name == "string" {
+                    is_hidden = written::merges_texts(&mut self.sampler, place);
                 }
+                found.extend(is_hidden.then(|| hidden::note(place, outer)));
                 Type::named(name)
             }
             Finding::Container { name, parts, rust }
@@ -133,8 +141,12 @@ impl Tracer {
                 }
                 let outer = [outer, &[rust]].concat();
                 let places = self.sampler.parts(place, name, parts);
-                let mut part = |position| {
-                    places.get(position).map_or(Type::named("any"), |part| self.trace(part, "", &outer, found))
+                let mut part = |position| match places.get(position) {
+                    Some(part) => self.trace(part, "", &outer, found),
+                    None => {
+                        found.push(hidden::note(place, &outer));
+                        Type::named("any")
+                    }
                 };
                 if name.is_empty() {
                     part(0)
@@ -150,7 +162,10 @@ impl Tracer {
             Finding::Enum { name, variants, rust } => {
                 self.define(rust, name, |tracer, name| tracer.enumeration(place, name, variants))
             }
-            _ => Type::named("any"),
+            _ => {
+                found.push(hidden::note(place, outer));
+                Type::named("any")
+            }
         }
     }
 

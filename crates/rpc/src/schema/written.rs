@@ -1,5 +1,6 @@
 //! Asks a type's `Serialize`: a sample is read as the whole type, written again, and compared with what was given.
 use super::{
+    hidden::UNKNOWN_DEFAULT,
     probe::{Finding, Place, Step},
     sample::Sample,
     sampler::Sampler,
@@ -47,6 +48,13 @@ pub(super) fn of_root(sampler: &mut Sampler, place: &Place) -> Option<String> {
 pub(super) fn changes_number(sampler: &mut Sampler, place: &Place) -> bool {
     const UNUSUAL: i128 = 101;
     matches!(rewritten(sampler, place, Sample::Int(UNUSUAL)), Some(Some(Sample::Int(written))) if written != UNUSUAL)
+}
+
+/// Returns true if different strings are accepted and then written as one, as by an enum with a variant for all unknown names.
+pub(super) fn merges_texts(sampler: &mut Sampler, place: &Place) -> bool {
+    let given = ["unusual", "Two words"];
+    let [one, other] = given.map(|text| rewritten(sampler, place, Sample::text(text)).flatten());
+    one.as_ref().is_some_and(|written| written.as_text().is_some()) && one == other
 }
 
 /// Adds the flags that say how a struct's fields are written. `names` has them in the order of the members.
@@ -103,10 +111,20 @@ impl Field<'_> {
         }
         if least != filled && of_filled == Some(None) && results.iter().all(|result| !matches!(result, Some(Some(_)))) {
             flags.push(UNWRITTEN.to_owned());
+            if self.writes_greatest(&place) {
+                flags.push(UNKNOWN_DEFAULT.to_owned());
+            }
             return flags;
         }
         let default = match of_default {
-            None => return flags,
+            None => {
+                // If the struct is skipped for the least value too, then that value is the default.
+                let is_accepted = |base: &Sample| self.place.accepts(&base.with_field(self.name, None));
+                if is_optional && of_least.is_some() && self.bases.iter().any(is_accepted) {
+                    flags.push(UNKNOWN_DEFAULT.to_owned());
+                }
+                return flags;
+            }
             // A default such as the current time has no value to compare.
             Some(Some(written)) => Some(written).filter(|first| self.written(None).flatten().as_ref() == Some(first)),
             Some(None) => self.skipped_value(&place, least),
@@ -118,6 +136,12 @@ impl Field<'_> {
             None => flags.push(format!("{PRESET}=?")),
         }
         flags
+    }
+
+    /// Returns true if the field is written for the last of its samples, such as the greatest number.
+    fn writes_greatest(&mut self, place: &Place) -> bool {
+        let Finding::Scalar(name) = place.probe() else { return false };
+        scalars::values(name).pop().is_some_and(|(_, value)| matches!(self.written(Some(&value)), Some(Some(_))))
     }
 
     /// Searches the value that the field is skipped for.

@@ -22,6 +22,7 @@ mod options; // options of one call, and inherited deadlines
 mod plain_replies; // methods that return no `Result`
 mod schema; // schemas, and breaking changes
 mod schema_changes; // pairs of versions of one field
+mod schema_limits; // what a comparison cannot prove
 mod standard; // standard MessagePack, and Python
 mod stream_ends; // when a stream is complete, and how long its halves live
 mod streams; // streams and typed errors
