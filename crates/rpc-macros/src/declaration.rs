@@ -266,6 +266,11 @@ fn parameters(signature: &Signature, is_repeatable: bool) -> Result<Vec<Paramete
                     Parameter::Requests(name.ident.clone(), Box::new(item.clone()))
                 }
             },
+            (_, ty) if is_named(ty, "Context") => {
+                let text =
+                    "a method takes its `Context` by reference: write `&Context`; an argument of your own needs a name";
+                return Err(Error::new_spanned(ty, text));
+            }
             (pattern, _) => {
                 return Err(Error::new_spanned(pattern, "an argument needs a name, which the client uses too"));
             }
@@ -292,7 +297,7 @@ fn upper_camel_case(name: &Ident) -> String {
     name.unraw().to_string().split('_').map(capitalized).collect()
 }
 
-fn is_named(ty: &Type, name: &str) -> bool {
+pub(crate) fn is_named(ty: &Type, name: &str) -> bool {
     matches!(ungrouped(ty), Type::Path(path) if path.path.segments.last().is_some_and(|last| last.ident == name))
 }
 

@@ -3,7 +3,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, format_ident, quote, quote_spanned};
 use syn::{Attribute, Ident, Type, ext::IdentExt, parse_quote, spanned::Spanned};
 
-use crate::declaration::{Method, Parameter, Returns, Service};
+use crate::declaration::{Method, Parameter, Returns, Service, is_named};
 
 pub(crate) fn expand(service: &Service) -> TokenStream {
     let mut item = service.item.clone();
@@ -135,7 +135,11 @@ fn signature(service: &Service, method: &Method) -> TokenStream {
     let (names, types) = arguments(method);
     let parameters = names.iter().zip(types).map(|(name, ty)| {
         let name = name.unraw().to_string();
-        let traced = traced(ty);
+        let sent = sent_type(ty);
+        let mut traced = quote_spanned!(ty.span()=> ::proconsul_rpc::__private::Traced::of::<#sent>());
+        if is_named(ty, "Context") {
+            traced = quote_spanned!(ty.span()=> { ::proconsul_rpc::__private::check_context::<#sent>(); #traced });
+        }
         quote!(#private::Parameter { name: #name, is_option: #private::Is::<#ty>::OPTION, traced: #traced })
     });
     let codec = service
@@ -287,16 +291,33 @@ fn requests(method: &Method) -> Option<(&Ident, &Type)> {
 
 /// Returns the one type that carries all arguments. An error about a tuple points at the method.
 fn argument_type(method: &Method) -> TokenStream {
-    match &arguments(method).1[..] {
+    match &Vec::from_iter(arguments(method).1.into_iter().map(sent_type))[..] {
         [] => quote!(::proconsul_rpc::__private::NoArgument),
         [ty] => quote!(#ty),
         types => quote_spanned!(method.item.sig.ident.span()=> (#(#types),*)),
     }
 }
 
+/// Returns the type in which an argument is sent. Only the compiler can tell a `Context` of the user's from the one of `proconsul-rpc`.
+fn sent_type(ty: &Type) -> TokenStream {
+    if !is_named(ty, "Context") {
+        return quote!(#ty);
+    }
+    quote_spanned!(ty.span()=> ::proconsul_rpc::__private::NamedContext<#ty, {
+        #[allow(unused_imports)]
+        use ::proconsul_rpc::__private::NotContext as _;
+        ::proconsul_rpc::__private::Is::<#ty>::CONTEXT
+    }>)
+}
+
 /// Returns the value of [`argument_type`], which is also its pattern.
 fn argument_value(method: &Method) -> TokenStream {
-    match &arguments(method).0[..] {
+    let (names, types) = arguments(method);
+    let value = |(name, ty): (&Ident, &Type)| match is_named(ty, "Context") {
+        true => quote!(::proconsul_rpc::__private::NamedContext(#name)),
+        false => quote!(#name),
+    };
+    match &Vec::from_iter(names.into_iter().zip(types).map(value))[..] {
         [] => quote!(::proconsul_rpc::__private::NoArgument),
         [name] => quote!(#name),
         names => quote!((#(#names),*)),

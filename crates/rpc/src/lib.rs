@@ -130,8 +130,8 @@ pub mod __private {
         codec::Codec,
         error::{Outcome, boxed_error},
         method::{
-            Is, NoArgument, NotOption, NotResult, Parameter, Returns, Signature, replying, streaming, typed_error,
-            watching,
+            Is, NamedContext, NoArgument, NotContext, NotOption, NotResult, Parameter, Returns, Signature,
+            check_context, replying, streaming, typed_error, watching,
         },
         schema::Traced,
         server::Requests,

@@ -1,5 +1,6 @@
 //! A net/rpc service as a list of methods, each with its handler.
 pub(crate) mod arguments; // callers with fewer or more optional arguments
+mod by_value; // one compile error for a `Context` that is taken by value
 mod handler; // typed handlers as functions of bytes
 mod replies; // encodes a stream of replies
 mod signature; // what a server and a client both know about a method
@@ -15,6 +16,7 @@ use serde::{
 };
 
 pub use self::{
+    by_value::{NamedContext, NotContext, check as check_context},
     handler::{ErrorBody, replying, streaming, typed_error, watching},
     signature::{Is, NotOption, NotResult, Parameter, Returns, Signature},
 };

@@ -68,6 +68,7 @@ const CASES: &[(&str, &str)] = &[
         "#[service]\ntrait A {\n#[rpc(typed_error)]\nasync fn b(&self) -> Result<Streaming<u8>, u8>; //\n}",
         "has the method's error too",
     ),
+    ("#[service]\ntrait A {\nasync fn b(&self,\n_: Context, //\n);\n}", "write `&Context`"),
     ("fn a() {\nlet _ = Server::builder().service(1_u8); //\n}", "`u8` is not a net/rpc service"),
 ];
 
@@ -141,4 +142,13 @@ fn a_users_type_is_not_hidden_and_allowed_lints_reach_the_generated_code() {
         #[allow(non_snake_case)]\nasync fn getOne(&self, theKey: Implementation) -> Implementation;\n}\n\
         #[service]\n#[allow(non_snake_case)]\npub trait B {\nasync fn getTwo(&self, theKey: u8);\n}\n}";
     assert_eq!(errors(program), [""; 0]);
+}
+
+#[test]
+fn a_context_by_value_gets_one_error_that_names_the_fix_and_a_users_own_context_gets_none() {
+    let service = "#[service]\npub trait A {\nasync fn b(&self, c: Context, d: u8) -> u8;\n}\n\
+        impl A for () {\nasync fn b(&self, _: Context, d: u8) -> u8 { d }\n}";
+    let errors_of_ours = errors(service);
+    assert!(matches!(&errors_of_ours[..], [only] if only.contains("write `&Context`")), "{errors_of_ours:#?}");
+    assert_eq!(errors(&format!("type Context = String;\n{service}")), [""; 0]);
 }
