@@ -4,18 +4,20 @@ mod dial_pause; // the pause between dials, which all calls to a server share
 mod driver; // starts and polls the attempts of a call
 mod error; // errors of calls
 mod record; // what the end of an attempt says about its server
+mod retry_policy; // retries that a user has configured
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-pub(crate) use self::{attempt::Attempt, dial_pause::DialPause};
+pub(crate) use self::{attempt::Attempt, dial_pause::DialPause, retry_policy::Pushback};
 pub use self::{
     driver::{Driver, Picker},
     error::{RouteError, SendError},
+    retry_policy::RetryPolicy,
 };
-use crate::{Backoff, Cause, Peer, Persistence, Policy, ServerId, policy::Remedy, transport::Fact};
+use crate::{Backoff, Cause, Code, Peer, Persistence, Policy, ServerId, policy::Remedy, transport::Fact};
 
 /// Most times that a request which its connection has not read is sent again at once, as after a GOAWAY. Later ones count as failures.
 const RESENDS_MAX: u32 = 2;
@@ -47,6 +49,9 @@ pub struct FailedAttempt {
     pub(crate) server: Option<(ServerId, Arc<Peer>)>,
     /// The request was handed to a connection. The cause says what became of it there.
     pub(crate) was_sent: bool,
+    pub(crate) code: Code,
+    /// The server has responded with a status that is no [fault](crate::is_server_fault).
+    pub(crate) is_answer: bool,
 }
 
 /// The attempts of one call so far. Pure: the caller passes the time and the random numbers.
@@ -72,8 +77,12 @@ pub(crate) struct Attempts {
     resends: u32,
     refusals: u32,
     pauses: u32,
-    /// Failures beside a suspected attempt, which set the pause before the next second attempt.
-    failed_seconds: u32,
+    /// Backoffs of the user's retry policy since the call's beginning, or since a server's pushback.
+    backoffs: u32,
+    /// The latest pushback against a hedged request.
+    hedge_pushback: Option<Pushback>,
+    /// Failures beside a suspected attempt, which set the pause before the next hedged request.
+    failed_hedges: u32,
     /// Start of the call, or end of its latest pause.
     round_began: Instant,
     attempted_at: Instant,
@@ -84,7 +93,7 @@ pub(crate) struct Attempts {
     /// Time from which the hold time counts. `None`: no attempt has failed.
     held_since: Option<Instant>,
     /// The latest failure that the next attempt has to pay the retry budget for.
-    unpaid: Option<Fact>,
+    budget_owed_for: Option<Fact>,
     /// The latest failure, which explains a call that then times out before it is sent.
     last_cause: Option<Cause>,
 }
@@ -130,7 +139,15 @@ impl CallRules<'_> {
 
 impl From<Cause> for FailedAttempt {
     fn from(cause: Cause) -> Self {
-        Self { was_sent: !cause.is_unsent(), cause, server: None }
+        Self { was_sent: !cause.is_unsent(), code: cause.code(false), is_answer: false, cause, server: None }
+    }
+}
+
+impl FailedAttempt {
+    /// Returns true if the server has refused the caller rather than the call. Every server would do so, and each would count a failed login.
+    fn is_denial(&self) -> bool {
+        let is_about_caller = matches!(self.code, Code::PermissionDenied | Code::Unauthenticated);
+        self.is_answer && is_about_caller && self.cause.fact() == Fact::Refused
     }
 }
 
@@ -150,30 +167,33 @@ impl Attempts {
             resends: 0,
             refusals: 0,
             pauses: 0,
-            failed_seconds: 0,
+            backoffs: 0,
+            hedge_pushback: None,
+            failed_hedges: 0,
             began,
             round_began: began,
             attempted_at: began,
             attempt_time: Duration::ZERO,
             held_since: None,
-            unpaid: None,
+            budget_owed_for: None,
             last_cause: None,
         }
     }
 
     /// Returns true if an attempt that begins now adds to the load that this call has put on the servers.
     pub(crate) fn is_retry(&self) -> bool {
-        self.sent + self.refusals > 0 || self.in_flight > 1
+        self.received() > 0 || self.in_flight > 1
     }
 
     /// Notes that this server's reply is older than what the caller has seen.
     pub(crate) fn lags(&mut self, server: ServerId) {
         self.excluded.push(server);
-        self.failed_seconds += u32::from(self.in_flight > 1);
+        self.failed_hedges += u32::from(self.in_flight > 1);
     }
 
     /// Counts the end of an attempt. Returns false if it was no failure: the attempt was steered away, or has to be sent again.
-    fn ended(&mut self, policy: &Policy, FailedAttempt { cause, server, was_sent }: &FailedAttempt) -> bool {
+    fn ended(&mut self, policy: &Policy, failure: &FailedAttempt) -> bool {
+        let FailedAttempt { cause, server, was_sent, code, .. } = failure;
         self.in_flight -= 1;
         let is_unread = *was_sent && cause.is_unsent();
         if matches!(cause, Cause::Avoided) || is_unread && self.resends < RESENDS_MAX {
@@ -181,15 +201,16 @@ impl Attempts {
             self.made -= 1;
             return false;
         }
-        self.made -= u32::from(matches!(cause, Cause::NoRoute(_)));
+        self.made -= u32::from(matches!(cause, Cause::NoRoute(_) | Cause::EmptySplit(_)));
         self.sent += u32::from(*was_sent && policy.fact(cause).may_have_run());
         self.refusals += u32::from(policy.is_paced(cause));
         let server = server.as_ref().map(|(id, _)| *id);
-        self.refusing
-            .extend(server.filter(|id| (is_unread || policy.is_refusal(cause)) && !self.refusing.contains(id)));
+        // An unknown method counts against that method alone.
+        let is_refused = is_unread || policy.is_refusal(cause) && *code != Code::Unimplemented && !failure.is_denial();
+        self.refusing.extend(server.filter(|id| is_refused && !self.refusing.contains(id)));
         if self.in_flight > 0 {
             // The server stays untried, so that it is asked at once if the other attempts fail. An error or a refusal is likely to recur.
-            self.failed_seconds += if policy.is_result(cause) || policy.is_paced(cause) { 4 } else { 1 };
+            self.failed_hedges += if policy.is_result(cause) || policy.is_paced(cause) { 4 } else { 1 };
             self.excluded.extend(server);
         } else {
             self.tried.extend(server.filter(|id| !self.tried.contains(id)));
@@ -232,7 +253,7 @@ impl Attempts {
         }
         // A blocking query that the engine itself moves has not failed.
         if fact != Fact::Unsent && !(waits && matches!(cause, Cause::CutOff | Cause::Unlisted)) {
-            self.unpaid = Some(fact);
+            self.budget_owed_for = Some(fact);
         }
         self.held_since.get_or_insert(if policy.was_held(cause) && !waits { attempted_at } else { now });
 
@@ -248,6 +269,17 @@ impl Attempts {
             Remedy::OtherServer | Remedy::OtherServerOrReport if has_other => Some(Duration::ZERO),
             _ => self.pause(rules, cause, left, now, random),
         }
+    }
+
+    /// Returns the number of failed attempts that a server has received.
+    fn received(&self) -> u32 {
+        self.sent + self.refusals
+    }
+
+    /// Returns the backoff before a retry that the user's policy asks for. `None`: the call has had all its attempts.
+    fn next_by_policy(&mut self, retry: &RetryPolicy, random: u64) -> Option<Duration> {
+        self.backoffs += 1;
+        retry.allows_another(self.received()).then(|| retry.backoff_after(self.backoffs - 1, random))
     }
 
     /// Ends a round of attempts, and returns the pause before the next round. `None`: the call fails.

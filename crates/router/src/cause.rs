@@ -1,4 +1,6 @@
 //! Causes of failed attempts to call a server, with advice on a retry.
+mod code; // the status codes of causes
+
 use std::{fmt, io, sync::Arc, time::Duration};
 
 use proconsul_msgpack::{DecodeError, EncodeError};
@@ -77,6 +79,9 @@ pub enum Cause {
     /// The list of this service is empty. Nothing was sent.
     #[error("no server of {0:?} is known")]
     NoInstance(Arc<str>),
+    /// The call's split [keeps its share](crate::Split::keeping_share), and lists no server. Nothing was sent.
+    #[error("{0}")]
+    EmptySplit(Arc<str>),
     /// The server has left its list. Only blocking queries end with this.
     #[error("the server is no longer listed")]
     Unlisted,
@@ -150,6 +155,7 @@ impl Cause {
             | Self::Encode(_)
             | Self::NoRoute(_)
             | Self::NoInstance(_)
+            | Self::EmptySplit(_)
             | Self::Avoided => Fact::Unsent,
             Self::Answered(_) => Fact::Answered,
             Self::Refused(_) => Fact::Refused,

@@ -1,9 +1,10 @@
 //! Servers of all datacenters, and the choice of one for a call.
 mod area; // network areas
 mod budget; // the retry budget of a list
+mod choose; // runs the picker over the lists
 mod distance; // datacenters by distance, and their coordinates
-mod errors; // errors of one server's handlers
-mod health; // latency, load and failures of one server
+mod faults; // outlier detection
+mod health; // the circuit breaker of one server
 mod leader_status; // leader checks of one server
 mod leaders; // leader checks of a list, and servers that are cut off
 mod members; // servers out of gossip members
@@ -11,10 +12,19 @@ mod no_route; // reasons why no server can be chosen
 mod peer; // servers as targets of calls
 mod rebalance; // new random orders of the lists, and pings
 mod server_list; // servers of one datacenter in one area
-mod steering; // suspicion, alternatives, and whole lists
+mod splits; // new lists, with their splits and priorities
+mod steering; // suspicion, health reports, and alternatives
 mod view; // facts for people
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Instant};
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Instant,
+};
 
 use fastrand::Rng;
 use proconsul_members::{ServerMeta, wan_name};
@@ -22,10 +32,7 @@ use proconsul_members::{ServerMeta, wan_name};
 #[cfg(feature = "driver")]
 pub use self::budget::QUERY_ACCEPTED_AFTER;
 #[cfg(feature = "driver")]
-pub(crate) use self::errors::ReplyKind;
-#[cfg(feature = "driver")]
 pub(crate) use self::members::removes_server;
-pub(crate) use self::server_list::{Listed, ServerList};
 pub use self::{
     area::Area,
     budget::RetryBudget,
@@ -39,15 +46,24 @@ pub use self::{
     server_list::ServerId,
     view::ServerView,
 };
+pub(crate) use self::{
+    choose::Choice,
+    faults::Finished,
+    server_list::{Listed, ServerList},
+};
+use self::{choose::UserCode, faults::FaultChange, splits::Splits};
 use crate::{
-    Balance, Order,
-    picker::{Choice, Fitness},
+    picker::{Balance, Balancer, Fitness, Order},
+    status::{FinalStatus, is_server_fault},
 };
 
 /// Most datacenters.
 pub const DATACENTERS_MAX: usize = 1024;
 /// Most servers of one datacenter in one area. A directory [with a balance](Directory::with_balance) takes more, for calls with a key.
 pub const SERVERS_MAX: usize = 256;
+
+/// The user's replacement of [`is_server_fault`].
+type FaultTest = dyn Fn(&FinalStatus<'_>) -> bool + Send + Sync;
 
 /// Servers of all datacenters as gossip tells them, with their health. It does no I/O: the caller gives the time, makes the calls, and
 /// tells how they ended.
@@ -60,6 +76,10 @@ pub struct Directory {
     pub(crate) service_name: Option<Arc<str>>,
     order: Order,
     balance: Option<Balance>,
+    /// Takes the place of `balance` for the calls that are spread.
+    balancer: Option<UserCode<dyn Balancer>>,
+    fault_test: Option<UserCode<FaultTest>>,
+    splits: Splits,
     has_breaker: bool,
     /// Reads go to the first server of the list too.
     is_sticky: bool,
@@ -90,7 +110,8 @@ pub struct Pick {
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC watches health on its connections"))]
     pub(crate) has_peers: bool,
     is_trial: bool,
-    waits: bool,
+    /// The call does not count as load. An upload becomes such a call while it is in flight.
+    waits: AtomicBool,
 }
 
 impl Directory {
@@ -102,6 +123,9 @@ impl Directory {
             service_name: None,
             order,
             balance: None,
+            balancer: None,
+            fault_test: None,
+            splits: Splits::default(),
             has_breaker: order == Order::Balanced,
             is_sticky: false,
             checks_leaders: false,
@@ -143,6 +167,33 @@ impl Directory {
         self
     }
 
+    /// Spreads calls by a balancer of your own, in place of the [`Order`] and of a [`Balance`].
+    ///
+    /// ```
+    /// # fn example(balancer: std::sync::Arc<dyn proconsul_router::Balancer>) {
+    /// use proconsul_router::{Directory, Order};
+    ///
+    /// let directory = Directory::new("billing", "", Order::Balanced, 7).with_balancer(balancer);
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_balancer(self, balancer: Arc<dyn Balancer>) -> Self {
+        Self { balancer: Some(UserCode(balancer)), ..self.with_balance(Balance::RoundRobin) }
+    }
+
+    /// Lets `is_fault` decide which finished calls of a router count against their server, in place of [`is_server_fault`]. It must not
+    /// call the router.
+    ///
+    /// ```
+    /// use proconsul_router::{Code, Directory, Order};
+    ///
+    /// let directory = Directory::new("billing", "", Order::Balanced, 7).with_server_faults(|it| it.code == Code::Unavailable);
+    /// ```
+    #[must_use]
+    pub fn with_server_faults(self, is_fault: impl Fn(&FinalStatus<'_>) -> bool + Send + Sync + 'static) -> Self {
+        Self { fault_test: Some(UserCode(Arc::new(is_fault))), ..self }
+    }
+
     /// Names the service in the error of a call that finds no server.
     #[doc(hidden)]
     #[must_use]
@@ -158,8 +209,7 @@ impl Directory {
             return Some(misfit);
         }
         self.misfits.remove(&(area, server.name.as_str().into()));
-        let id = ServerId(self.next_id);
-        self.next_id += 1;
+        let id = self.new_id();
         self.list(area, &server.datacenter).upsert(server, id, now);
         None
     }
@@ -168,7 +218,9 @@ impl Directory {
     pub fn remove(&mut self, area: Area, datacenter: &str, name: &str) -> Option<Arc<Peer>> {
         self.misfits.remove(&(area, name.into()));
         let lists = self.datacenters.get_mut(datacenter)?;
-        let removed = lists.iter_mut().find(|list| list.area == area).and_then(|list| list.remove(name));
+        // A server may be in several priorities.
+        let of_area = lists.iter_mut().filter(|list| list.area == area);
+        let removed = of_area.fold(None, |removed, list| list.remove(name).or(removed));
         lists.retain(|list| list.area != area || !list.servers.is_empty());
         if lists.is_empty() {
             self.datacenters.remove(datacenter);
@@ -197,30 +249,9 @@ impl Directory {
         self.choose(datacenter, Choice { any_server, avoid, ..Choice::default() }, now)
     }
 
-    pub(crate) fn choose(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Result<Pick, NoRoute> {
-        let choice = self.with_settings(datacenter, choice);
-        let lists = self.datacenters.get_mut(datacenter).ok_or(NoRoute::NoPath)?;
-        if let Some(list) = lists.first_mut().filter(|_| choice.is_new) {
-            list.budget.deposit();
-        }
-        let (fitness, list) = best_list(lists, choice, now).ok_or(NoRoute::NoServer)?;
-        if choice.fails_fast && fitness >= Fitness::Suspected {
-            list.servers.iter_mut().for_each(|listed| listed.health.hasten_trial(now));
-        }
-        if fitness == Fitness::Down {
-            return Err(NoRoute::NoServer);
-        }
-        let area = list.area;
-        let has_peers = list.servers.len() > 1;
-        let listed = list.choose(fitness, choice, now, &mut self.random).ok_or(NoRoute::NoServer)?;
-        listed.usage.is_recent = true;
-        Ok(Pick { has_peers, ..Pick::new(area, listed, now) })
-    }
-
     /// Returns whether there is a server that this call has not tried and that may work.
     pub fn has_other(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> bool {
-        let best = self.best_fitness(datacenter, Choice { avoid, ..Choice::default() }, now);
-        matches!(best, Some(Fitness::Fresh | Fitness::Behind | Fitness::Suspected | Fitness::LeftOut))
+        self.best_fitness(datacenter, Choice { avoid, ..Choice::default() }, now).is_some_and(Fitness::is_untried)
     }
 
     /// Returns true if a call that has tried the servers in `avoid` should fail now: each server of the datacenter refuses connections,
@@ -242,29 +273,57 @@ impl Directory {
             )
     }
 
-    pub(crate) fn best_fitness(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Option<Fitness> {
-        let choice = self.with_settings(datacenter, choice);
-        Some(best_list(self.datacenters.get_mut(datacenter)?, choice, now)?.0)
-    }
-
-    fn with_settings<'a>(&self, datacenter: &str, choice: Choice<'a>) -> Choice<'a> {
-        let Self { order, has_breaker, is_sticky, .. } = *self;
-        let fails_fast = has_breaker && *datacenter != *self.datacenter;
-        Choice { order, has_breaker, fails_fast, is_sticky: is_sticky || choice.is_sticky, ..choice }
-    }
-
     /// Takes a blocking query out of the server's load. Its time tells nothing about the server.
     pub fn waits(&mut self, pick: &mut Pick) {
-        if !std::mem::replace(&mut pick.waits, true)
+        self.take_out_of_load(pick);
+    }
+
+    pub(crate) fn take_out_of_load(&mut self, pick: &Pick) {
+        if !pick.waits.swap(true, Relaxed)
             && let Some(listed) = self.listed(pick)
         {
-            listed.health.in_flight -= 1;
+            listed.load.in_flight -= 1;
             listed.usage.waiting += 1;
         }
     }
 
     /// Learns how a call ended. Returns whether its server is left out from now on, or no longer.
     pub fn ended(&mut self, pick: &Pick, outcome: Outcome, now: Instant) -> Option<BreakerChange> {
+        if let Outcome::Answered(latency) = outcome
+            && !pick.waits.load(Relaxed)
+            && let Some(listed) = self.listed(pick)
+        {
+            listed.load.succeeded(Some(latency), now);
+        }
+        self.attempt_ended(pick, outcome, now)
+    }
+
+    /// Learns that the caller has dropped an attempt. That is no fault, but it is no success either: callers who give up before their
+    /// deadline must not make a server that hangs look idle.
+    pub(crate) fn cancelled(&mut self, pick: &Pick, now: Instant) {
+        if let Some(listed) = self.listed(pick).filter(|_| !pick.waits.load(Relaxed)) {
+            listed.load.failed();
+        }
+        self.attempt_ended(pick, Outcome::Abandoned, now);
+    }
+
+    /// Learns the final status of an attempt that its server has received. Returns whether it is the server's fault, and what has changed.
+    pub(crate) fn finished(&mut self, pick: &Pick, it: Finished<'_>, now: Instant) -> (bool, Option<FaultChange>) {
+        let is_fault = self.is_server_fault(&it.status);
+        // Only this crate's servers can mark a refusal for overload. So a handler's `RESOURCE_EXHAUSTED` moves sticky calls although it is
+        // an answer, unless the user's function says which statuses count.
+        let is_unavailable = it.says_unavailable && (is_fault || self.fault_test.is_none());
+        let change =
+            self.list_of(pick).and_then(|list| list.count_finished(pick.id, it, is_fault, is_unavailable, now));
+        (is_fault, change.filter(|_| pick.has_peers))
+    }
+
+    pub(crate) fn is_server_fault(&self, status: &FinalStatus<'_>) -> bool {
+        self.fault_test.as_ref().map_or_else(|| is_server_fault(status), |is_fault| is_fault.0(status))
+    }
+
+    /// Learns whether the server has responded to an attempt, which is all that its breaker asks. The final status may come later.
+    pub(crate) fn attempt_ended(&mut self, pick: &Pick, outcome: Outcome, now: Instant) -> Option<BreakerChange> {
         let has_breaker = self.has_breaker;
         let list = self.list_of(pick)?;
         let listed = list.by_id(pick.id)?;
@@ -340,8 +399,17 @@ impl Directory {
         self.datacenters.get_mut(datacenter)?.iter_mut().find(|list| list.area == area)
     }
 
+    /// Returns the list that has the server of an attempt. A new list of splits may have moved that server's record.
     pub(crate) fn list_of(&mut self, pick: &Pick) -> Option<&mut ServerList> {
-        self.list_if_known(pick.area, &pick.server.datacenter)
+        match &mut self.datacenters.get_mut(&pick.server.datacenter)?[..] {
+            [only] => Some(only),
+            lists => lists.iter_mut().find(|list| list.servers.iter().any(|listed| listed.id == pick.id)),
+        }
+    }
+
+    fn new_id(&mut self) -> ServerId {
+        self.next_id += 1;
+        ServerId(self.next_id - 1)
     }
 }
 
@@ -349,6 +417,7 @@ impl Pick {
     /// Counts a call to this server.
     fn new(area: Area, listed: &mut Listed, now: Instant) -> Self {
         let is_trial = listed.health.begin(now);
+        listed.load.begin(now);
         Self {
             server: Arc::clone(&listed.peer),
             area,
@@ -357,44 +426,28 @@ impl Pick {
             is_suspected: listed.health.is_suspected,
             has_peers: false,
             is_trial,
-            waits: false,
+            waits: AtomicBool::new(false),
         }
     }
 
     /// Counts the end of the call in its server's record.
-    fn end(&self, Listed { health, usage, .. }: &mut Listed, outcome: Outcome, now: Instant) {
-        if self.waits {
+    fn end(&self, Listed { health, load, usage, .. }: &mut Listed, outcome: Outcome, now: Instant) {
+        health.end(outcome, self.began, self.is_trial, now);
+        if self.waits.load(Relaxed) {
             usage.waiting -= 1;
-            match outcome {
-                Outcome::Answered(_) => health.answers(now),
-                other => health.end(other, self.began, self.is_trial, now),
-            }
         } else {
-            health.in_flight -= 1;
-            health.end(outcome, self.began, self.is_trial, now);
+            load.in_flight -= 1;
+            if matches!(outcome, Outcome::Answered(_) | Outcome::Busy) {
+                load.responded(now);
+            }
         }
-        if health.in_flight == 0 {
+        if load.in_flight == 0 {
             usage.busy_since = None;
         }
     }
 
     /// Returns a second handle of the same attempt. Only one of the two may be reported as ended.
     pub(crate) fn copy(&self) -> Self {
-        Self { server: Arc::clone(&self.server), ..*self }
-    }
-}
-
-/// The list with the fittest server; in a tie, the first list.
-fn best_list<'l>(
-    lists: &'l mut [ServerList],
-    choice: Choice<'_>,
-    now: Instant,
-) -> Option<(Fitness, &'l mut ServerList)> {
-    let may_serve = |list: &&mut ServerList| choice.order == Order::Balanced || !list.is_offline;
-    let rated = lists.iter_mut().filter(may_serve).filter_map(|list| Some((list.best_fitness(choice, now)?, list)));
-    match choice.order {
-        // Consul asks the areas in turn.
-        Order::Consul => { rated }.next(),
-        Order::Balanced => rated.min_by_key(|(fitness, _)| *fitness),
+        Self { server: Arc::clone(&self.server), waits: self.waits.load(Relaxed).into(), ..*self }
     }
 }

@@ -3,5 +3,6 @@ pub use crate::{
     attempts::{CallRules, Driver, FailedAttempt, Picker, Remaining},
     directory::{QUERY_ACCEPTED_AFTER, RetryBudget},
     policy::{NOT_SERVING, NOT_SERVING_KEY, Policy},
+    router::OpenCall,
     transport::Fact,
 };

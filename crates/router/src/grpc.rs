@@ -5,6 +5,7 @@ mod connection; // one HTTP/2 connection
 mod connections; // the connections to one server
 mod deadline; // the header `grpc-timeout`
 mod direct; // calls without a router
+mod final_status; // follows a response to its trailers
 mod health; // watches of a server's health
 mod overload; // signal that a server sheds load
 mod replay; // request bodies that can be sent again

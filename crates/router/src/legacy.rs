@@ -18,8 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::{
     Cause, Destination, Io, Opened, Outgoing, Peer, Persistence, RouteError, Router, SendOptions,
     attempts::Attempt,
-    picker::RoutedCall,
-    router::Inner,
+    router::{Inner, RoutedCall},
     transport::{Exchange, NetRpcCall},
 };
 

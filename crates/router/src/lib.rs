@@ -22,6 +22,7 @@ pub mod grpc;
 mod legacy; // superseded items
 #[cfg(feature = "driver")]
 mod liveness; // signs of life on a connection
+#[cfg_attr(not(feature = "driver"), allow(dead_code, reason = "only the router has splits"))]
 mod picker; // the choice of a server for an attempt
 #[cfg(feature = "driver")]
 mod policy; // what differs between callers, and Consul's rules
@@ -30,10 +31,13 @@ pub mod pool;
 #[cfg(feature = "driver")]
 mod router; // the public face of all this
 #[cfg(feature = "driver")]
+mod server_picker; // the picker alone, for a client with its own connections
+mod status; // final statuses, and which of them are a server's fault
+#[cfg(feature = "driver")]
 mod transport; // what the driver expects of `pool` and `grpc`
 
 #[cfg(feature = "driver")]
-pub use attempts::{RouteError, SendError};
+pub use attempts::{RetryPolicy, RouteError, SendError};
 pub use backoff::Backoff;
 #[cfg(feature = "driver")]
 pub use cause::{Cause, ConnectError};
@@ -47,7 +51,7 @@ pub use directory::{
     SILENT_AFTER, ServerId, ServerView, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN, TRIAL_TIME, rebalance_delay,
 };
 pub use error_chain::ErrorChain;
-pub use picker::{Balance, Order, key_of};
+pub use picker::{Balance, Balancer, Candidate, Order, Priority, Split, key_of};
 #[cfg(feature = "driver")]
 pub use policy::{
     Policy,
@@ -68,3 +72,7 @@ pub use proconsul_members::{BuildVersion, ServerMeta};
 pub use router::{
     CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, Outgoing, Persistence, Router, RouterOptions, SendOptions,
 };
+#[cfg(feature = "driver")]
+#[doc(hidden)]
+pub use server_picker::{PickedAttempt, PickedRequest, ServerPicker};
+pub use status::{Code, FinalStatus, is_server_fault};

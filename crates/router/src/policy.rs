@@ -6,7 +6,7 @@ use std::time::Duration;
 use proconsul_types::{Advice, Operation};
 use proconsul_yamux::OpenError;
 
-use crate::{Backoff, Cause, Outcome, transport::Fact};
+use crate::{Backoff, Cause, Code, Outcome, transport::Fact};
 
 /// Error with which a service's `Status.Ping` reports that its server wants no calls.
 pub const NOT_SERVING: &str = "rpc: not serving";
@@ -122,6 +122,31 @@ impl Policy {
     pub(crate) fn is_result(&self, cause: &Cause) -> bool {
         let is_of_dispatch = matches!(cause, Cause::Answered(text) if text.as_str().starts_with("rpc: "));
         cause.fact() == Fact::Answered && !is_of_dispatch && self.remedy(cause, 1, 0) == Remedy::Report
+    }
+
+    /// Returns the status code of a failed attempt. `is_declared`: a net/rpc error has a value of the method's own type.
+    pub(crate) fn code_of(&self, cause: &Cause, is_declared: bool) -> Code {
+        let is_denial = |text: &str| text.starts_with("Permission denied") || text.starts_with("ACL not found");
+        match cause.original_text().filter(|_| self.reads_error_texts) {
+            Some(text) if is_denial(text) => Code::PermissionDenied,
+            Some(_) if cause.is_rejection() => Code::ResourceExhausted,
+            _ => cause.code(is_declared),
+        }
+    }
+
+    /// Returns true if the status at the end of a stream counts for or against its server. Consul ends its subscriptions with errors that
+    /// only ask for a new one.
+    pub(crate) fn judges_streams(&self) -> bool {
+        !self.knows_methods
+    }
+
+    /// Returns true if the call follows gRFC A6: a hedged request's error ends it, and a server's pushback is honoured.
+    pub(crate) fn follows_grpc_retries(&self) -> bool {
+        #[cfg(feature = "grpc")]
+        if self.service_config.is_some() {
+            return false;
+        }
+        !self.reads_error_texts
     }
 
     /// Returns the remedy after so many attempts. `random` is any number.

@@ -1,6 +1,9 @@
 //! Calls servers of any datacenter.
+mod call; // one call, which takes the server of each attempt from the directory
+mod finished; // the report of each finished attempt and call
 mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
+mod open_call; // a call whose final status is still to come
 mod options; // settings
 
 use std::{
@@ -11,7 +14,7 @@ use std::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -25,18 +28,19 @@ use tokio::{
 };
 
 use self::metrics::Metrics;
-pub(crate) use self::metrics::Series;
+pub(crate) use self::{call::RoutedCall, metrics::Series, open_call::MethodName};
 pub use self::{
     metrics::LABELLED_SERVERS_MAX,
+    open_call::OpenCall,
     options::{CALL_BACKOFF, Destination, HOLD, Outgoing, Persistence, RouterOptions, SendOptions},
 };
 use crate::{
     Area, Cause, Connect, DatacenterMap, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, RpcStream,
     SendError, ServerId, ServerView,
     attempts::{Attempt, DialPause},
-    directory::removes_server,
+    directory::{Choice, Finished, removes_server},
     liveness::now,
-    picker::{Choice, Fitness, RoutedCall},
+    picker::{Fitness, Priority, Split},
     policy::consul::{cut_off::CutOffs, stale_reads::SeenIndexes},
     transport::{Exchange, NetRpcCall, OpenRoute, OpenStream},
 };
@@ -82,6 +86,26 @@ impl Inner {
             self.metrics.suspected.increment(1);
             self.unreachable.notify_one();
             tracing::info!(server = %pick.server, "a server is slow to respond, and new calls prefer other servers");
+        }
+    }
+
+    /// Gives outlier detection the final status of an attempt, and returns true if it is the server's fault.
+    pub(crate) fn judge(&self, pick: &Pick, finished: Finished<'_>, now: Instant) -> bool {
+        let (is_fault, change) = self.directory.lock().finished(pick, finished, now);
+        change.into_iter().for_each(|change| change.log(&pick.server, &finished.status));
+        is_fault
+    }
+
+    /// Notes a server's health report, for a name as [`Listed::not_serving`](crate::directory::Listed::not_serving) has it.
+    pub(crate) fn set_serving(&self, server: &Peer, name: &str, is_serving: bool) {
+        let has_changed = self.directory.lock().set_serving(server, name, is_serving, now());
+        let service = name.trim_start_matches('/');
+        match (has_changed, is_serving) {
+            (false, _) => {}
+            (true, false) => {
+                tracing::info!(%server, service, "a server is not serving, and new calls prefer other servers")
+            }
+            (true, true) => tracing::info!(%server, service, "a server is serving again"),
         }
     }
 
@@ -165,6 +189,7 @@ impl Router {
     }
 
     /// Begins a call that keeps its own stream. Each run of `begin` is an attempt that counts as sent, and gets the time that is left.
+    /// The caller reports the stream's end to the [`OpenCall`].
     ///
     /// # Errors
     /// [`SendError`].
@@ -175,8 +200,8 @@ impl Router {
         call: Outgoing<'_>,
         options: SendOptions<'_>,
         begin: impl Fn(RpcStream, Option<Duration>) -> F + Sync,
-    ) -> Result<T, SendError> {
-        let exchange = OpenStream { method: call.method, begin };
+    ) -> Result<(T, Option<OpenCall>), SendError> {
+        let exchange = OpenStream { router: &self.0, method: call.method, begin };
         RoutedCall::new(&self.0, &self.0.policy, to, &call, &options).run(&exchange).await
     }
 
@@ -276,13 +301,20 @@ impl Router {
         servers: Vec<ServerMeta>,
         weight_of: impl Fn(&ServerMeta) -> u32,
     ) {
-        let mut directory = self.0.directory.lock();
-        let (gone, has_new) =
-            directory.replace(datacenter, &servers, now(), |name, misfit| log_misfit(Area::Lan, name, misfit));
-        directory.weigh(datacenter, weight_of);
-        drop(directory);
-        gone.iter().for_each(|(server, id)| self.drain(server, *id));
-        if has_new {
+        let weighted = servers.into_iter().map(|server| {
+            let weight = weight_of(&server);
+            (server, weight)
+        });
+        self.set_splits(datacenter, &[Split::new(1, [Priority::new(weighted)])]);
+    }
+
+    /// As [`set_servers`](Self::set_servers), with the servers divided into weighted splits and their failover priorities.
+    pub fn set_splits(&self, datacenter: &str, splits: &[Split<ServerMeta>]) {
+        let replaced = self.0.directory.lock().replace(datacenter, splits, now());
+        replaced.misfits.into_iter().for_each(|(name, misfit)| log_misfit(Area::Lan, &name, Some(misfit)));
+        replaced.gone.iter().for_each(|server| self.drain(server));
+        replaced.removed.into_iter().for_each(|id| _ = self.0.cut_offs.signal(id));
+        if replaced.has_new_server {
             self.0.listed.notify_waiters();
         }
     }
@@ -291,19 +323,18 @@ impl Router {
     /// server, if there is one.
     pub fn remove(&self, area: Area, datacenter: &str, name: &str) {
         let mut directory = self.0.directory.lock();
-        let id = directory.servers(area, datacenter).find(|(listed, _)| *listed == name).map(|(_, id)| id);
+        let records = directory.servers(area, datacenter).filter(|(listed, _)| *listed == name);
+        let ids: Vec<_> = records.map(|(_, id)| id).collect();
         let removed = directory.remove(area, datacenter, name);
         drop(directory);
-        if let Some((server, id)) = removed.zip(id) {
-            self.drain(&server, id);
-        }
+        removed.into_iter().for_each(|server| self.drain(&server));
+        ids.into_iter().for_each(|id| _ = self.0.cut_offs.signal(id));
     }
 
-    fn drain(&self, server: &Peer, id: ServerId) {
+    fn drain(&self, server: &Peer) {
         self.0.pool.remove(server);
         #[cfg(feature = "grpc")]
         self.0.grpc.remove(server);
-        self.0.cut_offs.signal(id);
     }
 
     /// Moves a server that gossip has lost to the end of its list. It is still called if no other server works.

@@ -1,5 +1,5 @@
 //! What the driver expects of a transport, and the exchanges of net/rpc. A transport makes one attempt and reports a fact.
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use proconsul_mux::Route;
@@ -9,6 +9,7 @@ use crate::{
     Call, Cause, Opened, Outgoing, Peer, RequestExtras, RpcStream,
     attempts::Attempt,
     pool::{INSECURE_METHODS, PING, spans},
+    router::{Inner, MethodName, OpenCall},
 };
 
 /// What became of a failed attempt.
@@ -53,6 +54,11 @@ pub(crate) trait Exchange: Sync {
     /// Returns the handler's error, if the transport delivers it as a response.
     fn error_in(_output: &Self::Output) -> Option<Cause> {
         None
+    }
+
+    /// Gives a response whose final status is still to come an [`OpenCall`], and returns true if it has done so.
+    fn follow(&self, _output: &mut Self::Output, _attempt: &Attempt<'_>) -> bool {
+        false
     }
 
     fn run(&self, attempt: &Attempt<'_>) -> impl Future<Output = Result<Self::Output, Cause>> + Send;
@@ -102,7 +108,8 @@ impl Exchange for NetRpcCall<'_> {
 
 /// Opens a stream on a session, and lets the caller begin a call on it.
 pub(crate) struct OpenStream<'a, B> {
-    pub(crate) method: &'a str,
+    pub(crate) router: &'a Arc<Inner>,
+    pub(crate) method: &'static str,
     pub(crate) begin: B,
 }
 
@@ -111,15 +118,20 @@ where
     B: Fn(RpcStream, Option<Duration>) -> F + Sync,
     F: Future<Output = Result<T, Cause>> + Send,
 {
-    type Output = T;
+    type Output = (T, Option<OpenCall>);
 
     fn span(&self, to: &Peer) -> Span {
         spans::attempt(to, self.method)
     }
 
-    async fn run(&self, attempt: &Attempt<'_>) -> Result<T, Cause> {
+    fn follow(&self, (_, open): &mut Self::Output, attempt: &Attempt<'_>) -> bool {
+        *open = Some(OpenCall::new(self.router, attempt, MethodName::NetRpc(self.method)));
+        true
+    }
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
         let begin = |pooled| async move { (self.begin)(RpcStream::open(pooled).await?, attempt.time_left()).await };
-        attempt.pool().on_session(attempt.server(), attempt, begin).await
+        Ok((attempt.pool().on_session(attempt.server(), attempt, begin).await?, None))
     }
 }
 

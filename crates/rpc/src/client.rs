@@ -9,6 +9,7 @@ mod dial; // connections over TCP or a Unix socket, in clear or with TLS
 mod discovery; // keeps the router's list of servers current
 #[cfg(feature = "grpc")]
 mod grpc_settings; // settings of gRPC connections
+mod method_config; // retries and timeouts of single methods
 mod netrpc; // a net/rpc call, from its argument to the router
 mod options; // deadline, metadata, token and key of a call
 mod outgoing; // a call as layers see it
@@ -32,6 +33,7 @@ pub use self::{
     builder::{CALL_TIMEOUT, ClientBuilder, TOKEN_BYTES_MAX},
     changes::{Changes, watch},
     discovery::LOOKUP_INTERVAL,
+    method_config::MethodConfig,
     netrpc::call,
     options::{CallOptions, DeadlineInheritance, METADATA_BYTES_MAX},
     outgoing::Outgoing,
@@ -39,7 +41,7 @@ pub use self::{
 };
 #[cfg(feature = "grpc")]
 pub use self::{channel::Channel, grpc_settings::GrpcClientSettings};
-use self::{netrpc::Head, options::ClientTimeout};
+use self::{method_config::MethodConfigs, netrpc::Head, options::ClientTimeout};
 use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, error_texts};
 
 /// A client of a group of equivalent servers. Clones share their connections, which close with the last clone.
@@ -74,6 +76,7 @@ struct Servers {
     /// See [`ClientBuilder::timeouts_as_defaults`].
     replaces_timeouts: bool,
     inheritance: DeadlineInheritance,
+    methods: MethodConfigs,
     token: RwLock<Option<Arc<Secret>>>,
     message_bytes_max: usize,
     cancels_upload_with_replies: bool,
@@ -132,7 +135,7 @@ impl Client {
         Changes::new(self.clone(), Head::plain(method, true), Default::default(), argument)
     }
 
-    /// Returns the known servers with their health.
+    /// Returns the known servers with their health. [`ServerView::remark`] says why a server gets no calls or few, and since when.
     pub fn servers(&self) -> Vec<ServerView> {
         self.0.servers.router.view()
     }
@@ -178,6 +181,8 @@ impl Servers {
 fn call_error(method: &str, error: SendError) -> CallError {
     let may_have_run = error.may_have_run();
     let cause: BoxError = match error.cause {
+        // The deadline has passed during the backoff after that error.
+        cause @ Cause::Answered(_) if error.is_timeout => Expired(cause).into(),
         Cause::Answered(text) => return error_texts::read(method, text.as_str()),
         cause @ Cause::TimedOut(_) => cause.into(),
         cause if error.is_timeout => Expired(cause).into(),

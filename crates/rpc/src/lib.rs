@@ -7,7 +7,9 @@
 //! |---|---|
 //! | declare a service | [`service`], [`Message`], [`Streaming`], [`ItemSender`], [`Watched`], [`Result`] |
 //! | serve it | [`Server`], [`ServerBuilder`], [`Context`], [`Listener`], [`Limits`], [`YamuxConfig`], [`Registry`] |
-//! | call it | [`Client`], [`ClientBuilder`], [`CallOptions`], [`Changes`], [`Balance`], [`ServerView`], [`DeadlineInheritance`], [`within_call`] |
+//! | call it | [`Client`], [`ClientBuilder`], [`CallOptions`], [`Changes`], [`DeadlineInheritance`], [`within_call`] |
+//! | balance calls | [`Balance`], [`Balancer`], [`Candidate`], [`Split`], [`Priority`], [`is_server_fault`], [`FinalStatus`], [`ServerView`] |
+//! | retry calls | [`MethodConfig`], [`RetryPolicy`], [`Code`] |
 //! | handle errors | [`CallError`], [`TypedError`], [`BuildError`], [`BoxError`], [`EncodeError`] |
 //! | write a layer | [`Incoming`], [`Outgoing`], [`Response`], [`Next`], [`Denied`], [`guard`] |
 //! | limit callers | [`LimitCallers`], [`LimitedCallers`], [`CallerRates`], [`LimitMode`], [`RateLimited`] |
@@ -46,7 +48,7 @@ mod watched; // values that blocking queries wait for
 pub use certificates::{Certificates, TestCa};
 pub use client::{
     CALL_TIMEOUT, CallOptions, Changes, Client, ClientBuilder, DeadlineInheritance, LOOKUP_INTERVAL,
-    METADATA_BYTES_MAX, Outgoing, TOKEN_BYTES_MAX,
+    METADATA_BYTES_MAX, MethodConfig, Outgoing, TOKEN_BYTES_MAX,
 };
 #[cfg(feature = "grpc")]
 pub use client::{Channel, GrpcClientSettings};
@@ -64,8 +66,11 @@ pub use proconsul_msgpack::EncodeError;
 pub use proconsul_mux::driver::Registry;
 pub use proconsul_mux::{Route, driver::OwnProtocol};
 pub use proconsul_netrpc::{Encode, server::Limits};
-pub use proconsul_router::Balance;
-pub use proconsul_router::ServerView;
+pub use proconsul_router::{
+    Balance, Balancer, Candidate, Code, FinalStatus, Priority, RetryPolicy, ServerView, Split, is_server_fault,
+};
+#[doc(hidden)]
+pub use proconsul_router::{PickedAttempt, PickedRequest, ServerPicker};
 /// Declares a net/rpc service as a trait. For `trait Greeter` it also writes `GreeterServer`, for [`ServerBuilder::service`], and
 /// `GreeterClient`, which has the same methods.
 ///

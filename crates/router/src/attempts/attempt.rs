@@ -14,14 +14,15 @@ use futures_util::{FutureExt, future::OptionFuture};
 use parking_lot::Mutex;
 use proconsul_budget::SharedAlarm;
 
-use super::{DialPause, FailedAttempt};
+use super::{DialPause, Driver, FailedAttempt};
 use crate::{
-    Cause, Destination, Outcome, Peer, Pick, Pool,
+    Cause, Code, Destination, FinalStatus, Outcome, Peer, Pick, Pool,
     directory::QUERY_ACCEPTED_AFTER,
     liveness::{Liveness, PING_TIMEOUT, SILENCE, Standing, now, sleep_until},
-    picker::{Fitness, RoutedCall},
+    picker::Fitness,
     policy::consul::{SILENCE_DIAL_PAUSE, SILENCE_WAIT},
     pool::Progress,
+    router::RoutedCall,
     transport::Exchange,
 };
 
@@ -40,10 +41,10 @@ const DIAL_PAUSE_WAIT_MAX: Duration = Duration::from_secs(1);
 ///              │     │          └─┬──┬───────┘
 ///              │     └────────────┼──┴──► unsent: the dial fails, or the attempt is steered to a better server
 ///              │   ┌──────┐       │
-///              └──►│ Sent │◄──────┘       suspected while its connection is silent: the driver may add a second attempt
+///              └──►│ Sent │◄──────┘       suspected while its connection is silent: the driver may add a hedged request
 ///                  └──┬───┘
 ///                     ├──► a reply, or the fact that the transport reports: unsent, refused, answered, lost
-///                     ├──► its deadline, or the success of another attempt
+///                     ├──► its deadline, or the result of another attempt
 ///                     └──► only a read that waits: its server has left the list, or is cut off from its leader
 /// ```
 ///
@@ -85,6 +86,9 @@ impl Stage {
 impl<'c> Attempt<'c> {
     pub(crate) fn new(call: &'c RoutedCall<'c>, pick: Pick) -> Self {
         let deadline = call.driver.deadline(pick.began);
+        if call.is_reported() {
+            call.router.attempt_started(call.method);
+        }
         let [has_dialled, has_waited, has_ended] = Default::default();
         Self { call, pick, deadline, stage: Mutex::new(Stage::Starting), has_dialled, has_waited, has_ended }
     }
@@ -108,7 +112,7 @@ impl<'c> Attempt<'c> {
     }
 
     pub(crate) async fn run<E: Exchange>(&self, exchange: &E) -> Result<E::Output, FailedAttempt> {
-        let mut result = {
+        let result = {
             // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
             let mut transport = pin!(async {
                 loop {
@@ -137,22 +141,34 @@ impl<'c> Attempt<'c> {
             exchange.span(&self.pick.server).instrument_fallible(supervised).await
         };
         self.has_ended.store(true, Relaxed);
-        match result.as_ref().ok().and_then(E::error_in) {
-            None => self.record(result.as_ref().err()),
-            // The caller gets such a response as it is, unless another attempt may do better.
-            Some(cause) => {
-                self.record(Some(&cause));
-                let rules = &self.call.driver.rules;
-                if self.has_rival() || rules.is_repeatable && !rules.policy.is_result(&cause) {
-                    result = Err(cause);
+        let (cause, response) = match result {
+            Ok(mut output) => match E::error_in(&output) {
+                Some(cause) => (cause, Some(output)),
+                None => {
+                    let is_open = exchange.follow(&mut output, self);
+                    self.record_success(is_open);
+                    return Ok(output);
                 }
-            }
+            },
+            Err(cause) => (cause, None),
+        };
+        let status = self.call.status_of(&cause);
+        let (code, is_answer) = (status.code, self.record_failure(&cause, status));
+        // The caller gets a response with an error as it is, unless another attempt may do better.
+        let Driver { rules, .. } = &self.call.driver;
+        let may_go_on = self.has_rival()
+            || rules.is_repeatable && !rules.policy.is_result(&cause)
+            || self.call.driver.is_retryable(&cause, code);
+        if let Some(response) = response.filter(|_| !may_go_on) {
+            self.call.finish(Some(status));
+            return Ok(response);
         }
-        result.map_err(|cause| FailedAttempt {
-            cause,
-            server: Some((self.pick.id, Arc::clone(&self.pick.server))),
-            was_sent: matches!(*self.stage.lock(), Stage::Sent(_)),
-        })
+        let server = Some((self.pick.id, Arc::clone(&self.pick.server)));
+        Err(FailedAttempt { cause, server, was_sent: self.is_sent(), code, is_answer })
+    }
+
+    pub(super) fn is_sent(&self) -> bool {
+        matches!(*self.stage.lock(), Stage::Sent(_))
     }
 
     /// Returns the pause after the server's failed dial, as it applies to this attempt. Probes have their own pauses.
@@ -170,8 +186,9 @@ impl<'c> Attempt<'c> {
     /// Waits out the pause after the server's failed dial. A dial that has failed during this round of the call stands for its own dial.
     async fn wait_for_dial(&self) -> Result<(), Cause> {
         if let Some(pause) = self.dial_pause() {
-            let is_news = self.call.driver.attempts().round_began < pause.since;
-            if matches!(pause.cause, Cause::Dial(_)) && (is_news || now() + DIAL_PAUSE_WAIT_MAX < pause.until) {
+            let is_of_this_round = self.call.driver.attempts().round_began < pause.since;
+            if matches!(pause.cause, Cause::Dial(_)) && (is_of_this_round || now() + DIAL_PAUSE_WAIT_MAX < pause.until)
+            {
                 return Err(pause.cause);
             }
             self.prefer_untried()?;
@@ -218,7 +235,7 @@ impl<'c> Attempt<'c> {
         }
     }
 
-    /// Returns whether a second attempt should start beside this one, and the time of the next check if one is needed without an event.
+    /// Returns whether a hedged request should start beside this one, and the time of the next check if one is needed without an event.
     fn check(&self, stage: &Stage) -> Result<(bool, Option<Instant>), Cause> {
         let rules = &self.call.driver.rules;
         let now = now();
@@ -261,7 +278,9 @@ impl<'c> Attempt<'c> {
 
     /// Ends an unsent attempt if the call has a healthy server left to try.
     fn prefer_untried(&self) -> Result<(), Cause> {
-        if self.call.alternative_to(&[self.pick.id]) > Fitness::Fresh {
+        // A call that has come back to this server has nowhere better to go, whatever another split has.
+        let has_come_back = self.call.driver.attempts().tried.contains(&self.pick.id);
+        if has_come_back || self.call.alternative_to(&[self.pick.id]) > Fitness::Fresh {
             return Ok(());
         }
         *self.stage.lock() = Stage::Starting;
@@ -330,8 +349,16 @@ impl Progress for Attempt<'_> {
     }
 
     #[cfg(feature = "grpc")]
-    fn not_serving(&self) -> Result<(), Cause> {
-        self.prefer_untried()
+    fn not_serving(&self, service: &str) -> Result<(), Cause> {
+        // With this in the directory, the next pick cannot return here while another server serves.
+        self.call.router.set_serving(self.server(), &format!("/{service}"), false);
+        let has_serving_server = self.call.alternative_to(&[self.pick.id]) < Fitness::NotServing;
+        if has_serving_server { Err(Cause::Avoided) } else { Ok(()) }
+    }
+
+    #[cfg(feature = "grpc")]
+    fn uploading(&self) {
+        self.call.router.directory.lock().take_out_of_load(&self.pick);
     }
 }
 
@@ -341,7 +368,13 @@ impl Drop for Attempt<'_> {
             attempts.lock().busy.retain(|server| *server != self.pick.id);
         }
         if !*self.has_ended.get_mut() {
-            self.call.router.directory.lock().ended(&self.pick, Outcome::Abandoned, now());
+            let (router, now) = (self.call.router, now());
+            if self.is_sent() {
+                router.directory.lock().cancelled(&self.pick, now);
+            } else {
+                router.directory.lock().attempt_ended(&self.pick, Outcome::Abandoned, now);
+            }
+            self.report(&FinalStatus::new(self.call.method, Code::Cancelled), now);
         }
     }
 }

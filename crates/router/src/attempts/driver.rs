@@ -16,16 +16,16 @@ use proconsul_trace::Span;
 use proconsul_types::metric;
 use tokio::time::sleep;
 
-use super::{Attempts, CallRules, FailedAttempt, Remaining, SendError};
+use super::{Attempts, CallRules, FailedAttempt, Pushback, Remaining, RetryPolicy, SendError};
 use crate::{
-    Backoff, Cause, TRIAL_PAUSE_MIN,
+    Backoff, Cause, Code, TRIAL_PAUSE_MIN,
     directory::RetryBudget,
     liveness::{SILENCE, now},
     transport::Fact,
 };
 
-/// Pauses between the second attempts of a call that have failed beside a suspected attempt.
-const SECOND_ATTEMPT_PAUSES: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(8) };
+/// Backoff between the hedged requests of a call that have failed beside a suspected attempt.
+const HEDGING_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(8) };
 
 /// Chooses the server of each attempt of one call, and hands the attempt to a transport.
 pub trait Picker: Sync {
@@ -46,8 +46,13 @@ pub trait Picker: Sync {
         Remaining::Tried
     }
 
-    /// Returns true if a second attempt could start now beside the [suspected](Driver::suspect) ones.
-    fn has_second(&self) -> bool {
+    /// Returns true if a hedged request could start now beside the [suspected](Driver::suspect) ones.
+    fn can_hedge(&self) -> bool {
+        false
+    }
+
+    /// Returns true if the call belongs to one server for as long as that server is healthy, so that its retries go there too.
+    fn has_fixed_server(&self) -> bool {
         false
     }
 
@@ -64,10 +69,12 @@ pub trait Picker: Sync {
 
 /// Drives one call. All its attempts run in the caller's task, so dropping the call cancels them.
 ///
-/// A remedy only adds: the driver ends no attempt. Beside suspected attempts it starts another, which wins only by a success.
+/// Suspicion is a guess, so the driver never cancels an attempt for it. It only starts a hedged request beside the suspected attempts.
 #[derive(Debug)]
 pub struct Driver<'p> {
     pub(crate) rules: CallRules<'p>,
+    /// The statuses after which the user wants another attempt.
+    pub(crate) retry: Option<&'p RetryPolicy>,
     pub(crate) began: Instant,
     /// Attempts in flight that are suspected. Only attempts that are being polled change this, so it needs no waker.
     suspected: AtomicUsize,
@@ -83,7 +90,7 @@ type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 impl<'p> Driver<'p> {
     /// Begins a call.
     pub fn new(rules: CallRules<'p>) -> Self {
-        Self { rules, began: now(), suspected: AtomicUsize::new(0), attempts: OnceLock::new() }
+        Self { rules, retry: None, began: now(), suspected: AtomicUsize::new(0), attempts: OnceLock::new() }
     }
 
     /// Makes the call, with as many attempts as it may have.
@@ -102,7 +109,7 @@ impl<'p> Driver<'p> {
             Some(Err(failure)) => async { Err(failure) }.boxed(),
             None => first.boxed(),
         };
-        self.go_on(picker, vec![first]).boxed().await
+        self.retry_and_hedge(picker, vec![first]).boxed().await
     }
 
     /// Returns true until the first attempt has failed or is suspected.
@@ -125,7 +132,7 @@ impl<'p> Driver<'p> {
         if self.rules.waits { now } else { self.began }.checked_add(self.rules.timeout?)
     }
 
-    async fn go_on<'a, P: Picker>(
+    async fn retry_and_hedge<'a, P: Picker>(
         &'a self,
         picker: &'a P,
         mut running: Running<'a, P::Reply>,
@@ -136,12 +143,11 @@ impl<'p> Driver<'p> {
                 Some((_, Ok(reply))) => return Ok(reply),
                 Some((position, Err(failure))) => {
                     let has_failed = self.attempts().ended(policy, &failure);
-                    // The handler's error at the oldest attempt is what waiting alone would have brought.
-                    let is_result = position == 0 && policy.is_result(&failure.cause);
-                    if is_result || running.is_empty() && !picker.can_send_again() {
+                    if self.ends_call(&failure, position == 0) || running.is_empty() && !picker.can_send_again() {
                         return Err(self.error(failure, false));
                     }
                     if !running.is_empty() {
+                        self.limit_hedging(&failure);
                         continue;
                     }
                     if has_failed {
@@ -154,6 +160,40 @@ impl<'p> Driver<'p> {
         }
     }
 
+    /// Returns true if the user's retry policy lists the status of this attempt. The wait for a server has its own time, and no policy.
+    pub(crate) fn is_retryable(&self, cause: &Cause, code: Code) -> bool {
+        self.retry.is_some_and(|retry| retry.covers(code)) && !cause.is_unsent() && !matches!(cause, Cause::TimedOut(_))
+    }
+
+    /// Returns true if this failure is the call's result, whatever other attempts are in flight.
+    fn ends_call(&self, failure: &FailedAttempt, is_oldest: bool) -> bool {
+        let CallRules { policy, waits, .. } = self.rules;
+        if !policy.is_result(&failure.cause) && !failure.is_denial() {
+            return false;
+        }
+        if policy.follows_grpc_retries() && !waits {
+            // These are gRFC A6's non-fatal codes: another server may do better.
+            return failure.code != Code::Unavailable && !self.is_retryable(&failure.cause, failure.code);
+        }
+        // Another server of Consul or of a watch may lag, and an error has no index that would show it. So only the error of the oldest
+        // attempt counts, which waiting alone would have brought too.
+        is_oldest
+    }
+
+    fn pushback(&self, failure: &FailedAttempt) -> Option<Pushback> {
+        Pushback::of(&failure.cause).filter(|_| self.rules.policy.follows_grpc_retries())
+    }
+
+    /// Applies a server's pushback and the user's number of attempts to the further hedged requests of a call.
+    fn limit_hedging(&self, failure: &FailedAttempt) {
+        let mut attempts = self.attempts();
+        let is_exhausted = self.retry.is_some_and(|it| !it.allows_another(attempts.received() + attempts.in_flight));
+        let is_over = is_exhausted && self.is_retryable(&failure.cause, failure.code);
+        if attempts.hedge_pushback != Some(Pushback::DoNotRetry) {
+            attempts.hedge_pushback = if is_over { Some(Pushback::DoNotRetry) } else { self.pushback(failure) };
+        }
+    }
+
     fn begin_another<'a, P: Picker>(&'a self, picker: &'a P) -> BoxFuture<'a, Result<P::Reply, FailedAttempt>> {
         let mut attempts = self.attempts();
         attempts.made += 1;
@@ -162,7 +202,9 @@ impl<'p> Driver<'p> {
         Box::pin(async move {
             let result = picker.attempt(self).await;
             if is_retry && result.as_ref().err().is_none_or(|failure| failure.was_sent) {
-                picker.with_budget(|budget| budget.retried(result.is_ok(), now()));
+                // `NOT_FOUND` shows as well as a reply does that the server can take retries.
+                let is_served = |it: &FailedAttempt| it.is_answer && self.ends_call(it, true);
+                picker.with_budget(|budget| budget.retried(result.as_ref().err().is_none_or(is_served), now()));
             }
             result
         })
@@ -174,8 +216,16 @@ impl<'p> Driver<'p> {
         picker: &P,
         running: &mut Running<'_, P::Reply>,
     ) -> Option<(usize, Result<P::Reply, FailedAttempt>)> {
-        let failed = self.attempts().failed_seconds;
-        let pause = if failed > 0 { SECOND_ATTEMPT_PAUSES.pause(failed, picker.random()) } else { Duration::ZERO };
+        let (failed, pushback) = {
+            let attempts = self.attempts();
+            (attempts.failed_hedges, attempts.hedge_pushback)
+        };
+        let may_hedge = self.rules.is_repeatable && self.rules.may_move() && pushback != Some(Pushback::DoNotRetry);
+        let pause = match pushback {
+            _ if failed == 0 => Duration::ZERO,
+            Some(Pushback::RetryAfter(pause)) => pause,
+            _ => HEDGING_BACKOFF.pause(failed, picker.random()),
+        };
         let mut timer = (failed > 0).then(|| Box::pin(sleep(pause)));
         poll_fn(move |cx| {
             for at in 0..running.len() {
@@ -184,11 +234,11 @@ impl<'p> Driver<'p> {
                     return Poll::Ready(Some((at, result)));
                 }
             }
-            while self.suspected.load(Relaxed) == running.len() && self.rules.is_repeatable && self.rules.may_move() {
+            while self.suspected.load(Relaxed) == running.len() && may_hedge {
                 if let Some(timer) = &mut timer {
                     ready!(timer.poll_unpin(cx));
                 }
-                if picker.has_second() && self.withdraw(picker, Fact::Lost) {
+                if picker.can_hedge() && self.withdraw(picker, Fact::Lost) {
                     return Poll::Ready(None);
                 }
                 // Another server may become usable at any time. Blocking queries check more rarely, because they are many.
@@ -206,7 +256,17 @@ impl<'p> Driver<'p> {
     /// There is no next attempt.
     async fn wait_for_retry(&self, picker: &impl Picker, mut failure: FailedAttempt) -> Result<(), SendError> {
         let remaining = picker.remaining(&mut failure);
+        let pushback = self.pushback(&failure);
+        if pushback == Some(Pushback::DoNotRetry) {
+            return Err(self.error(failure, false));
+        }
         let mut next = self.attempts().next(&self.rules, &failure.cause, remaining, now(), picker.random());
+        if next.is_none() || failure.is_denial() {
+            return self.wait_by_policy(picker, failure, pushback).await;
+        }
+        if let Some(Pushback::RetryAfter(pause)) = pushback {
+            next = Some(pause);
+        }
         loop {
             let fits = |pause: &Duration| !self.rules.policy.reports_last_error || *pause < self.time_left();
             let Some(pause) = next.filter(fits) else { return Err(self.error(failure, false)) };
@@ -220,14 +280,50 @@ impl<'p> Driver<'p> {
                 return Err(self.error(failure, true));
             }
             let mut attempts = self.attempts();
-            if is_new_server || attempts.unpaid.is_none_or(|fact| self.withdraw(picker, fact)) {
+            if is_new_server || attempts.budget_owed_for.is_none_or(|fact| self.withdraw(picker, fact)) {
                 tracing::debug!(cause = %failure.cause, attempts = attempts.made, "retrying a call");
-                attempts.unpaid = None;
+                attempts.budget_owed_for = None;
                 attempts.last_cause = Some(failure.cause);
                 return Ok(());
             }
             next = attempts.pause(&self.rules, &failure.cause, remaining, now(), picker.random());
         }
+    }
+
+    /// Waits out the backoff of the user's retry policy, after a failure that the engine itself would report.
+    ///
+    /// # Errors
+    /// The policy does not list the status, or the call's attempts, its time or the retry budget are used up.
+    async fn wait_by_policy(
+        &self,
+        picker: &impl Picker,
+        failure: FailedAttempt,
+        pushback: Option<Pushback>,
+    ) -> Result<(), SendError> {
+        let retry = self.retry.filter(|_| self.is_retryable(&failure.cause, failure.code));
+        let backoff = retry.and_then(|retry| self.attempts().next_by_policy(retry, picker.random()));
+        // gRPC does not hold a call whose retries are throttled.
+        let Some(mut backoff) = backoff.filter(|_| self.withdraw(picker, Fact::Answered)) else {
+            return Err(self.error(failure, false));
+        };
+        if let Some(Pushback::RetryAfter(pause)) = pushback {
+            backoff = pause;
+            self.attempts().backoffs = 0;
+        }
+        Span::child("pause before retry").instrument(sleep(backoff.min(self.time_left()))).await;
+        if self.time_left().is_zero() {
+            return Err(self.error(failure, true));
+        }
+        let has_fixed_server = picker.has_fixed_server();
+        let mut attempts = self.attempts();
+        if let Some((server, _)) = failure.server.as_ref().filter(|_| has_fixed_server) {
+            attempts.tried.retain(|tried| tried != server);
+        }
+        tracing::debug!(code = failure.code.name(), attempts = attempts.made, "retrying a call by its retry policy");
+        attempts.round_began = now();
+        attempts.budget_owed_for = None;
+        attempts.last_cause = Some(failure.cause);
+        Ok(())
     }
 
     /// Takes a retry from the budget, for the repetition of an attempt with this fact.

@@ -1,4 +1,4 @@
-//! What the end of an attempt says about its server: its health, its errors, its pause between dials, and its metrics.
+//! What the end of an attempt says about its server: its breaker, its faults, its pause between dials, and its metrics.
 use std::{
     sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
@@ -6,48 +6,119 @@ use std::{
 
 use super::{Attempt, attempt::Stage, dial_pause::DialPause};
 use crate::{
-    BreakerChange, Cause, Outcome,
-    directory::{ReplyKind, ServerList},
+    BreakerChange, Cause, Code, FinalStatus, Outcome,
+    directory::{Directory, Finished, ServerList},
     liveness::{Standing, now},
+    transport::Fact,
 };
 
 impl Attempt<'_> {
-    /// Records the end of the attempt. `None`: it has succeeded.
-    pub(super) fn record(&self, cause: Option<&Cause>) {
-        let router = self.call.router;
-        let now = now();
+    /// Records a response that is no error so far. `is_open`: an [`OpenCall`](crate::engine::OpenCall) reports its final status later.
+    pub(super) fn record_success(&self, is_open: bool) {
+        let (router, rules, now) = (self.call.router, &self.call.driver.rules, now());
         let latency = now.saturating_duration_since(self.pick.began);
-        let outcome = cause.map_or(Outcome::Answered(latency), |cause| self.outcome_of(cause, latency));
-        let refusing = self.call.driver.attempts.get().map(|attempts| attempts.lock().refusing.clone());
+        let status = FinalStatus::new(self.call.method, Code::Ok);
+        let is_judged_now = !self.call.is_probe && (!is_open || !rules.policy.judges_streams());
 
         let mut directory = router.directory.lock();
-        let mut for_health = outcome;
-        if let Some(listed) = directory.listed(&self.pick) {
-            let series = listed.series.get_or_insert_with(|| router.metrics.series(&self.pick.server));
-            let is_refused = cause.is_some_and(|cause| self.call.driver.rules.policy.is_refusal(cause));
-            series.attempted(if is_refused { Outcome::Busy } else { outcome });
-            // An error is not a fast answer: it can only raise the server's latency.
-            if let (Some(_), Outcome::Answered(latency)) = (cause, &mut for_health) {
-                *latency = listed.health.latency(now).max(*latency);
-            }
+        self.count_in_metrics(&mut directory, Outcome::Answered(latency));
+        let breaker_change = if self.call.is_probe {
+            directory.ended(&self.pick, Outcome::Answered(latency), now)
+        } else {
+            directory.attempt_ended(&self.pick, Outcome::Answered(latency), now)
+        };
+        drop(directory);
+        self.blame_refusing_servers(now);
+        if is_judged_now {
+            let latency = Some(latency).filter(|_| !rules.waits);
+            router.judge(&self.pick, Finished { status, latency, says_unavailable: false }, now);
         }
-        let change = directory.ended(&self.pick, for_health, now);
+        self.record_connection(breaker_change, None, now);
+        if !is_open {
+            self.report(&status, now);
+        }
+        self.call.finish(Some(status).filter(|_| !is_open));
+    }
+
+    /// Records a failure, and returns true if it is an answer: the server has responded, and the status is no fault.
+    pub(super) fn record_failure(&self, cause: &Cause, status: FinalStatus<'_>) -> bool {
+        let (router, rules, now) = (self.call.router, &self.call.driver.rules, now());
+        let outcome = self.outcome_of(cause, now.saturating_duration_since(self.pick.began));
+        let has_response = matches!(cause.fact(), Fact::Answered | Fact::Refused);
+
+        let mut directory = router.directory.lock();
+        let breaker_change = directory.attempt_ended(&self.pick, outcome, now);
         if let Some(list) = directory.list_of(&self.pick) {
-            match cause {
-                Some(cause) => self.record_failure(list, cause, outcome, now),
-                None if self.call.is_probe => {}
-                None => list.accepted(self.pick.id, refusing.as_deref().unwrap_or_default()),
-            }
+            self.record_cause(list, cause, outcome, now);
         }
         drop(directory);
+        let mut is_answer = false;
+        if self.is_judged(cause, outcome) {
+            let is_denial = matches!(status.code, Code::PermissionDenied | Code::Unauthenticated);
+            let says_unavailable = match status.is_refusal {
+                // A refusal moves sticky calls once another server has accepted the call, unless no other server may be asked.
+                true => !rules.retries() && !is_denial,
+                false => has_response && matches!(status.code, Code::Unavailable | Code::ResourceExhausted),
+            };
+            let is_fault = router.judge(&self.pick, Finished { status, latency: None, says_unavailable }, now);
+            is_answer = has_response && !is_fault;
+        }
+        if is_answer && !status.is_refusal {
+            self.blame_refusing_servers(now);
+        }
+        let counted = if status.is_refusal && !is_answer { Outcome::Busy } else { outcome };
+        self.count_in_metrics(&mut router.directory.lock(), counted);
+        self.record_connection(breaker_change, Some(cause).filter(|_| outcome == Outcome::Failed), now);
+        self.report(&status, now);
+        is_answer
+    }
 
+    /// Reports the attempt's final status to the metrics.
+    pub(super) fn report(&self, status: &FinalStatus<'_>, now: Instant) {
+        if self.call.is_reported() {
+            self.call.router.attempt_finished(status, now.saturating_duration_since(self.pick.began));
+        }
+    }
+
+    /// Returns true if the status of a failed attempt is evidence for outlier detection.
+    fn is_judged(&self, cause: &Cause, outcome: Outcome) -> bool {
+        match cause {
+            // The breaker judges servers that cannot be reached.
+            _ if self.call.is_probe || !self.is_sent() || cause.is_unsent() => false,
+            // The engine itself has moved the call.
+            Cause::CutOff | Cause::Unlisted => false,
+            Cause::TimedOut(_) => !self.call.driver.rules.waits,
+            // A Consul server without a leader or a route has lost its place in the list, and leader checks follow its recovery.
+            Cause::Answered(_) => outcome != Outcome::Busy,
+            _ => true,
+        }
+    }
+
+    /// This server has accepted the call, so the refusals of other servers were about those servers, and not about the call.
+    fn blame_refusing_servers(&self, now: Instant) {
+        let Some(attempts) = self.call.driver.attempts.get() else { return };
+        let refusing = attempts.lock().refusing.clone();
+        if let Some(list) = self.call.router.directory.lock().list_of(&self.pick) {
+            refusing.into_iter().filter(|id| *id != self.pick.id).for_each(|id| list.refused_alone(id, now));
+        }
+    }
+
+    fn count_in_metrics(&self, directory: &mut Directory, outcome: Outcome) {
+        if let Some(listed) = directory.listed(&self.pick) {
+            listed.series.get_or_insert_with(|| self.call.router.metrics.series(&self.pick.server)).attempted(outcome);
+        }
+    }
+
+    /// Starts or ends the pause between dials, and logs a change of the breaker. `failure`: the attempt has got no response.
+    fn record_connection(&self, change: Option<BreakerChange>, failure: Option<&Cause>, now: Instant) {
         if self.has_dialled.load(Relaxed) {
-            self.record_dial(cause.filter(|_| outcome == Outcome::Failed), now);
+            self.record_dial(failure, now);
         }
         let server = &self.pick.server;
         match change {
             Some(BreakerChange::LeftOut) => {
-                tracing::info!(%server, "a server does not answer and gets no calls until it does")
+                let cause = failure.map(|cause| tracing::field::display(crate::ErrorChain(cause)));
+                tracing::info!(%server, cause, "a server does not answer and gets no calls until it does")
             }
             Some(BreakerChange::Back) => tracing::info!(%server, "a server answers again"),
             None => {}
@@ -73,7 +144,8 @@ impl Attempt<'_> {
         }
     }
 
-    fn record_failure(&self, list: &mut ServerList, cause: &Cause, outcome: Outcome, now: Instant) {
+    /// Records what only the cause of a failure shows, and not its status.
+    fn record_cause(&self, list: &mut ServerList, cause: &Cause, outcome: Outcome, now: Instant) {
         let rules = &self.call.driver.rules;
         if rules.policy.changes_server_after(cause) {
             list.cycle(self.pick.id);
@@ -84,26 +156,9 @@ impl Attempt<'_> {
             (_, Outcome::Failed) if cause.is_refused() || cause.is_closed() && self.has_dialled.load(Relaxed) => {
                 listed.health.refused();
             }
-            (Cause::TimedOut(_), _) if !rules.waits => listed.health.took_at_least(now - self.pick.began, now),
             _ if rules.policy.reads_error_texts && cause.is_own_lack_of_leader() => {
                 list.reported_no_leader(self.pick.id, now)
             }
-            _ if self.call.is_probe => {}
-            // A refusal counts once another server has accepted the call, unless no other server may be asked.
-            _ if rules.policy.is_refusal(cause) && rules.retries() => {}
-            _ if rules.policy.is_refusal(cause) => list.count_reply(self.pick.id, ReplyKind::Unavailable),
-            #[cfg(feature = "grpc")]
-            (Cause::Grpc(_, status), Outcome::Answered(_))
-                if matches!(status.code(), tonic::Code::Unavailable | tonic::Code::ResourceExhausted) =>
-            {
-                list.count_reply(self.pick.id, ReplyKind::Unavailable);
-            }
-            // A reset of the stream, or a proxy's error page.
-            #[cfg(feature = "grpc")]
-            (Cause::Grpc(..), Outcome::Abandoned) if !cause.is_unsent() => {
-                list.count_reply(self.pick.id, ReplyKind::Error)
-            }
-            (_, Outcome::Answered(_)) => list.count_reply(self.pick.id, ReplyKind::Error),
             _ => {}
         }
     }
@@ -111,7 +166,7 @@ impl Attempt<'_> {
     /// A new connection that loses its first call counts as a failed dial, because a proxy without a server accepts every connection.
     fn record_dial(&self, failure: Option<&Cause>, now: Instant) {
         let router = self.call.router;
-        let is_connected = matches!(*self.stage.lock(), Stage::Sent(_));
+        let is_connected = self.is_sent();
         let mut pauses = router.dial_pauses.lock();
         if let Some(cause) = failure {
             let redial = self.call.driver.rules.policy.redial;

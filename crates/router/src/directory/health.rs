@@ -1,4 +1,4 @@
-//! Health of one server, learnt from the calls to it.
+//! The circuit breaker of one server: whether it responds at all. What it responds is the matter of `faults.rs`.
 use std::time::{Duration, Instant};
 
 /// Failures in a row after which a server is left out.
@@ -11,25 +11,6 @@ pub const TRIAL_PAUSE_MAX: Duration = Duration::from_secs(10);
 pub const TRIAL_TIME: Duration = Duration::from_secs(5);
 /// Time for which every attempt must have failed before a server counts as silent. A shorter pause or loss of packets is waited out.
 pub const SILENT_AFTER: Duration = Duration::from_millis(2500);
-
-/// Time after which an answer's latency has lost most of its weight.
-const LATENCY_MEMORY: Duration = Duration::from_secs(5);
-/// Least weight of a new latency beside the earlier ones.
-const LATENCY_WEIGHT_MIN: f64 = 0.1;
-/// Time in which less than that weight fades, so that frequent calls need not compute it.
-const LATENCY_WEIGHT_MIN_FOR: Duration = Duration::from_millis(500);
-/// Longest wait for a response that counts as latency. By then a frozen server is suspected, and one long call must not starve a server.
-const STALL_MAX: Duration = Duration::from_secs(1);
-/// Two latencies are alike if neither is more than this many times the other.
-const ALIKE_FACTOR: f64 = 2.0;
-/// Difference of two latencies that never counts, in seconds.
-const ALIKE_SECONDS: f64 = 0.001;
-/// A server is busier than another one if it has more than this many times its calls in flight, and [`BUSIER_CALLS`] more.
-const BUSIER_FACTOR: u32 = 2;
-/// Calls in flight that never make a server busier.
-const BUSIER_CALLS: u32 = 4;
-/// Most calls that a server gets in a row because it had fewer than another so far.
-const CATCH_UP_MAX: u64 = 4;
 
 /// End of a call, as far as it tells something about the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,16 +36,9 @@ pub enum BreakerChange {
     Back,
 }
 
-/// Latency, load and failures of a server, and whether it is left out because of these failures.
+/// The attempts at a server that have got no response, and whether it is left out because of them.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
-    /// Smoothed latency in seconds.
-    latency: f64,
-    measured: Option<Instant>,
-    /// Calls without an answer yet, except blocking queries.
-    pub(crate) in_flight: u32,
-    /// Time at which that number last rose from zero.
-    busy_since: Option<Instant>,
     /// Failures since the last answer.
     pub(crate) failures: u32,
     /// Time of the last answer.
@@ -72,8 +46,6 @@ pub(crate) struct Health {
     /// The failures since the last answer.
     failing: Option<Failing>,
     breaker: Option<Breaker>,
-    /// Calls so far, raised to the counts of other servers.
-    pub(crate) calls: u64,
     /// A pong or a dial is overdue.
     pub(crate) is_suspected: bool,
 }
@@ -96,6 +68,7 @@ impl Failing {
 /// State of a server that is left out.
 #[derive(Clone, Copy, Debug)]
 struct Breaker {
+    since: Instant,
     /// Pause between trials.
     pause: Duration,
     /// Time of the next ping. An ordinary call is the trial if no ping has told anything for another pause.
@@ -134,11 +107,8 @@ impl Health {
         is_new
     }
 
-    /// Learns from a call that has timed out, so that a server whose handlers hang loses its share.
-    pub(crate) fn took_at_least(&mut self, latency: Duration, now: Instant) {
-        if latency.as_secs_f64() > self.latency_seconds(now) {
-            self.measure(latency.as_secs_f64(), now);
-        }
+    pub(crate) fn left_out_since(&self) -> Option<Instant> {
+        self.breaker.map(|breaker| breaker.since)
     }
 
     /// Records that the failure which was just reported was a refused connection.
@@ -169,11 +139,6 @@ impl Health {
 
     /// Counts a call to the server. Returns whether it is a trial.
     pub(crate) fn begin(&mut self, now: Instant) -> bool {
-        if self.in_flight == 0 {
-            self.busy_since = Some(now);
-        }
-        self.in_flight += 1;
-        self.calls += 1;
         if let Some(breaker) = &mut self.breaker {
             breaker.trial_at = now + TRIAL_TIME;
             breaker.is_on_trial = true;
@@ -184,11 +149,7 @@ impl Health {
     /// Learns from the end of a call that began at `began`.
     pub(crate) fn end(&mut self, outcome: Outcome, began: Instant, is_trial: bool, now: Instant) {
         match outcome {
-            Outcome::Answered(after) => {
-                self.measure(after.as_secs_f64(), now);
-                self.answers(now);
-            }
-            Outcome::Busy => self.answers(now),
+            Outcome::Answered(_) | Outcome::Busy => self.answers(now),
             // The server has answered a later call.
             Outcome::Failed | Outcome::Frozen if self.answered.is_some_and(|answered| answered > began) => {}
             Outcome::Failed | Outcome::Frozen => {
@@ -222,79 +183,16 @@ impl Health {
             // The call began before the server was left out.
             Some(_) => return,
         };
-        self.breaker = Some(Breaker { pause, trial_at: now + pause, is_on_trial: false });
+        let since = self.left_out_since().unwrap_or(now);
+        self.breaker = Some(Breaker { since, pause, trial_at: now + pause, is_on_trial: false });
     }
 
     /// Asks for a trial at once: gossip has reported a change of a server that was left out.
     pub(crate) fn try_soon(&mut self, now: Instant) {
         if let Some(breaker) = &mut self.breaker {
-            *breaker = Breaker { pause: TRIAL_PAUSE_MIN, trial_at: now, is_on_trial: false };
+            *breaker = Breaker { pause: TRIAL_PAUSE_MIN, trial_at: now, is_on_trial: false, ..*breaker };
         }
     }
-
-    fn measure(&mut self, seconds: f64, now: Instant) {
-        let (earlier, weight) = match self.measured.map(|measured| now.saturating_duration_since(measured)) {
-            None => (0.0, 1.0),
-            Some(since) if since < LATENCY_WEIGHT_MIN_FOR => (self.latency, LATENCY_WEIGHT_MIN),
-            Some(since) => (self.latency_seconds(now), (1.0 - fading(since)).max(LATENCY_WEIGHT_MIN)),
-        };
-        self.latency = earlier + (seconds - earlier) * weight;
-        self.measured = Some(now);
-    }
-
-    pub(crate) fn latency(&self, now: Instant) -> Duration {
-        Duration::try_from_secs_f64(self.latency_seconds(now)).unwrap_or_default()
-    }
-
-    /// Smoothed latency in seconds. It shrinks while there are no answers, so that a slow server is tried again.
-    fn latency_seconds(&self, now: Instant) -> f64 {
-        let since = self.measured.map_or(Duration::ZERO, |measured| now.saturating_duration_since(measured));
-        match since.checked_sub(LATENCY_MEMORY) {
-            Some(idle) => self.latency * fading(idle),
-            None => self.latency,
-        }
-    }
-
-    /// Returns the latency that a new call can expect. The calls in flight show that a server has become slow before any of them returns.
-    fn expected_seconds(&self, now: Instant) -> f64 {
-        let owed_since = self.busy_since.max(self.answered).filter(|_| self.in_flight > 0);
-        let stall = owed_since.map(|since| now.saturating_duration_since(since)).filter(|stall| *stall <= STALL_MAX);
-        self.latency_seconds(now).max(stall.unwrap_or_default().as_secs_f64())
-    }
-
-    /// Returns whether a call is better off here than at `other`.
-    pub(crate) fn is_better_than(&self, other: &Self, now: Instant) -> bool {
-        let here = self.expected_seconds(now);
-        let there = other.expected_seconds(now);
-        let (load_here, load_there) = (f64::from(self.in_flight) + 1.0, f64::from(other.in_flight) + 1.0);
-        let alike = |one: f64, another: f64| one <= another * ALIKE_FACTOR + ALIKE_SECONDS;
-        if alike(here, there) && alike(there, here) {
-            // A server that has stopped answering keeps its latency until it is given up, and must not get every caller meanwhile.
-            if self.is_busier_than(other) || other.is_busier_than(self) {
-                return other.is_busier_than(self);
-            }
-            // Calls so far differ by a few at most, see `catch_up`, so they even out the load only where calls in flight do not matter.
-            self.calls + u64::from(self.in_flight) < other.calls + u64::from(other.in_flight)
-        } else {
-            // A server that has not answered yet has no latency, and must not get every call for that.
-            (here + ALIKE_SECONDS) * load_here < (there + ALIKE_SECONDS) * load_there
-        }
-    }
-
-    fn is_busier_than(&self, other: &Self) -> bool {
-        self.in_flight > other.in_flight.saturating_mul(BUSIER_FACTOR).saturating_add(BUSIER_CALLS)
-    }
-
-    /// Raises the number of calls to the count of another server, which was the worse choice. A server that was away thus gets its share
-    /// and not all that it missed.
-    pub(crate) fn catch_up(&mut self, calls: u64) {
-        self.calls = self.calls.max(calls.saturating_sub(CATCH_UP_MAX));
-    }
-}
-
-/// Share of a latency's weight that is left after this time.
-fn fading(after: Duration) -> f64 {
-    (-after.as_secs_f64() / LATENCY_MEMORY.as_secs_f64()).exp()
 }
 
 #[cfg(test)]
@@ -307,7 +205,6 @@ mod tests {
     /// Calls a server once and lets it end so.
     fn call(health: &mut Health, outcome: Outcome, now: Instant) {
         let is_trial = health.begin(now);
-        health.in_flight -= 1;
         health.end(outcome, now, is_trial, now);
     }
 
@@ -356,32 +253,5 @@ mod tests {
         call(&mut health, Outcome::Answered(MS), now + SEC);
         health.end(Outcome::Frozen, now, false, now + SEC * 2);
         assert!(!health.is_left_out() && health.failures == 0);
-    }
-
-    #[test]
-    fn latency_follows_the_answers_and_fades_without_them() {
-        let (mut health, mut now) = (Health::default(), Instant::now());
-        for _ in 0..50 {
-            now += MS * 100;
-            call(&mut health, Outcome::Answered(MS * 100), now);
-        }
-        assert!((health.latency_seconds(now) - 0.1).abs() < 1e-9);
-        call(&mut health, Outcome::Answered(MS * 200), now);
-        assert!((health.latency_seconds(now) - 0.11).abs() < 1e-9, "a tenth of the way");
-        assert!(health.latency_seconds(now + SEC * 30) < 0.001);
-    }
-
-    #[test]
-    fn the_faster_server_is_better_until_it_has_much_more_to_do() {
-        let now = Instant::now();
-        let (mut fast, mut slow) = (Health::default(), Health::default());
-        call(&mut fast, Outcome::Answered(MS * 10), now);
-        call(&mut slow, Outcome::Answered(MS * 100), now);
-        assert!(fast.is_better_than(&slow, now) && !slow.is_better_than(&fast, now));
-        fast.in_flight = 12;
-        assert!(slow.is_better_than(&fast, now));
-        let mut other = Health::default();
-        call(&mut other, Outcome::Answered(MS * 15), now);
-        assert!(other.is_better_than(&fast, now), "of two alike, the one with fewer calls in flight");
     }
 }

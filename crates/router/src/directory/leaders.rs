@@ -79,8 +79,8 @@ impl ServerList {
         let is_searching = stranded().next().is_some();
         let is_search_urgent = stranded().any(|listed| listed.leader.is_urgent(now));
         for listed in self.servers.iter_mut().filter(|listed| matters(listed)) {
-            let Listed { health, leader, usage, .. } = listed;
-            let is_busy = health.in_flight > 0;
+            let Listed { load, leader, usage, .. } = listed;
+            let is_busy = load.in_flight > 0;
             let holds_calls = is_busy && *usage.busy_since.get_or_insert(now) + HELD_AFTER <= now;
             let is_in_use = has_routine_checks && (is_busy || usage.is_recent || usage.waiting > 0);
             let is_urgent = is_search_urgent || leader.is_urgent(now) || holds_calls && !leader.lacks_leader();

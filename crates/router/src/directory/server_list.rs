@@ -3,12 +3,8 @@ use std::{sync::Arc, time::Instant};
 
 use proconsul_members::ServerMeta;
 
-use super::{
-    RetryBudget, SERVERS_MAX,
-    errors::{Errors, ReplyKind, TRIAL_AFTER_ROUNDS},
-    health::Health,
-};
-use crate::{Area, Balance, LeaderStatus, Peer, picker::Turn};
+use super::{Area, LeaderStatus, Peer, RetryBudget, SERVERS_MAX, faults::Faults, health::Health};
+use crate::picker::{Balance, Load, Turn, key_of};
 
 /// Number of a server in a [`Directory`](crate::Directory). A server that comes back at another address has a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -21,7 +17,10 @@ pub(crate) struct Listed {
     pub(crate) server: ServerMeta,
     pub(crate) peer: Arc<Peer>,
     pub(crate) health: Health,
-    pub(crate) errors: Errors,
+    pub(crate) load: Load,
+    pub(crate) faults: Faults,
+    /// The hash of what all clients know the server by, whatever they call it.
+    pub(crate) identity: u64,
     /// Gossip says that it failed.
     pub(crate) has_failed: bool,
     /// It failed, and another server has its address now: a node with a new name.
@@ -29,10 +28,9 @@ pub(crate) struct Listed {
     pub(crate) leader: LeaderStatus,
     /// It has no leader, and another server of the list has one.
     pub(crate) is_behind: bool,
-    /// Its health check reports that it wants no calls.
-    pub(crate) is_not_serving: bool,
-    /// The net/rpc services for which it wants no calls.
-    pub(crate) services_not_serving: Vec<String>,
+    /// What it reports as `NOT_SERVING`, each with the time of the first report. net/rpc has `Jobs` for a service, and the empty name for
+    /// the server. gRPC has `/package.Jobs` and `/`.
+    pub(crate) not_serving: Vec<(Box<str>, Instant)>,
     pub(crate) turn: Turn,
     pub(crate) usage: Usage,
     /// Handles of its metrics, which the router keeps here to save each call a lookup.
@@ -53,10 +51,14 @@ pub(crate) struct Usage {
     pub(crate) next_check: Option<Instant>,
 }
 
-/// Servers of one datacenter in one area.
+/// Servers of one datacenter in one area, or of one priority of a split.
 #[derive(Debug)]
 pub(crate) struct ServerList {
     pub(crate) area: Area,
+    /// Position of its split. The lists of one split stand in the order of their priority.
+    pub(crate) split: usize,
+    /// See [`Priority::with_unhealthy`](crate::Priority::with_unhealthy).
+    pub(crate) unhealthy: usize,
     /// Calls that stay with one server go to the first. Servers beyond [`SERVERS_MAX`] get only the calls of their keys.
     pub(crate) servers: Vec<Listed>,
     /// No server answered the last pings, or there was none yet.
@@ -78,6 +80,8 @@ impl ServerList {
     pub(crate) fn new(area: Area, balance: Option<Balance>) -> Self {
         Self {
             area,
+            split: 0,
+            unhealthy: 0,
             servers: Vec::new(),
             is_offline: true,
             rebalance_at: None,
@@ -112,6 +116,7 @@ impl ServerList {
                     listed.health.try_soon(now);
                 }
                 listed.health.forget_silence();
+                listed.identity = identity_of(&server);
                 (listed.peer, listed.server, listed.has_failed) = (peer_of(&server), server, false);
             }
             Some(at) => self.servers[at] = Listed::new(server, next_id),
@@ -164,44 +169,17 @@ impl ServerList {
         self.servers.iter().filter(|listed| !listed.health.is_left_out()).map(|listed| &listed.leader)
     }
 
-    fn mark_replaced(&mut self) {
+    pub(super) fn mark_replaced(&mut self) {
         for at in 0..self.servers.len() {
             let listed = &self.servers[at];
             let has_its_address = |other: &Listed| !other.has_failed && other.server.address == listed.server.address;
             self.servers[at].is_replaced = listed.has_failed && self.servers.iter().any(has_its_address);
         }
     }
+}
 
-    /// Learns that a server has accepted a call which the servers in `refusing` have refused.
-    pub(crate) fn accepted(&mut self, id: ServerId, refusing: &[ServerId]) {
-        self.count_reply(id, ReplyKind::Success);
-        for other in refusing.iter().filter(|other| **other != id) {
-            self.count_reply(*other, ReplyKind::RefusedAlone);
-        }
-        // Sticky calls leave an unavailable server for good only once a server that has not failed alike has done better.
-        if let Some(first) = self.servers.first().filter(|first| first.errors.is_unavailable()).map(|first| first.id)
-            && self.by_id(id).is_some_and(|listed| listed.errors.is_clean())
-        {
-            self.cycle(first);
-        }
-    }
-
-    /// Counts an attempt at the server in this position.
-    pub(crate) fn count_attempt(&mut self, at: usize) {
-        self.calls += 1;
-        self.servers[at].errors.trial_at = self.calls + TRIAL_AFTER_ROUNDS * self.active().len() as u64;
-    }
-
-    /// Counts a reply of a server, and compares the errors of all servers.
-    pub(crate) fn count_reply(&mut self, id: ServerId, kind: ReplyKind) {
-        let Some(listed) = self.by_id(id) else { return };
-        listed.errors.count(kind);
-        if kind != ReplyKind::Success {
-            let usable = self.active().iter().filter(|listed| !listed.health.is_left_out() && listed.turn.weight > 0);
-            let least = usable.map(|listed| listed.errors.share).fold(1.0, f64::min);
-            self.servers.iter_mut().for_each(|listed| listed.errors.compare(least));
-        }
-    }
+fn identity_of(server: &ServerMeta) -> u64 {
+    key_of(if server.id.is_empty() { &server.short_name } else { &server.id }.as_bytes())
 }
 
 fn peer_of(server: &ServerMeta) -> Arc<Peer> {
@@ -218,30 +196,46 @@ impl Listed {
         let peer = peer_of(&server);
         Self {
             id,
+            identity: identity_of(&server),
             server,
             peer,
             health: Health::default(),
-            errors: Errors::default(),
+            load: Load::default(),
+            faults: Faults::default(),
             has_failed: false,
             is_replaced: false,
             leader: LeaderStatus::default(),
             is_behind: false,
-            is_not_serving: false,
-            services_not_serving: Vec::new(),
-            turn: Turn { weight: 1, due: 0 },
+            not_serving: Vec::new(),
+            turn: Turn::default(),
             usage: Usage::default(),
             #[cfg(feature = "driver")]
             series: None,
         }
     }
 
-    /// Returns true if the server itself, or its list, says that it should get this call only as a last resort.
-    pub(crate) fn is_avoided(&self, method: &str) -> bool {
-        let is_called = |service: &String| method.rsplit_once('.').is_some_and(|(called, _)| called == service);
-        self.is_behind
-            || self.is_not_serving
-            || self.turn.weight == 0
-            || self.services_not_serving.iter().any(is_called)
+    /// Returns false if the server reports `NOT_SERVING` for itself, or for the service of this method.
+    pub(crate) fn is_serving(&self, method: &str) -> bool {
+        let covers = |name: &str| match method.starts_with('/') {
+            true => name == "/" || method.rsplit_once('/').is_some_and(|(service, _)| service == name),
+            false => method.rsplit_once('.').is_some_and(|(service, _)| service == name),
+        };
+        !self.not_serving.iter().any(|(name, _)| name.is_empty() || covers(name))
+    }
+
+    /// Notes a health report for a name of [`not_serving`](Self::not_serving), and returns true if it differs from the last one.
+    pub(crate) fn set_serving(&mut self, name: &str, is_serving: bool, now: Instant) -> bool {
+        match (self.not_serving.iter().position(|(known, _)| **known == *name), is_serving) {
+            (Some(at), true) => drop(self.not_serving.remove(at)),
+            (None, false) => self.not_serving.push((name.into(), now)),
+            _ => return false,
+        }
+        true
+    }
+
+    /// Returns true if the server could take the calls that an outlier loses.
+    pub(crate) fn takes_calls(&self) -> bool {
+        !self.health.is_left_out() && self.turn.weight > 0 && self.is_serving("/")
     }
 
     /// Returns true if nothing but a guess speaks against the server.

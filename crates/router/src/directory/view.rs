@@ -1,11 +1,7 @@
 //! Facts about the servers, for people.
 use std::{net::SocketAddr, sync::Arc, time::Duration, time::Instant};
 
-use super::Directory;
-use crate::{
-    Area,
-    directory::{Listed, ServerList},
-};
+use super::{Area, Directory, Listed, ServerList};
 
 /// The state of a server, as its client knows it. A client with a plain list of servers has one area and one datacenter.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +24,7 @@ pub struct ServerView {
     pub failures: u32,
     /// The server is avoided until a trial call succeeds. Always true for a member that is not called.
     pub is_left_out: bool,
-    /// Something that is wrong with it.
+    /// Why the server gets no calls or few, and since when, such as `it reports that it is not serving (for 12 s)`.
     pub remark: Option<String>,
 }
 
@@ -44,11 +40,11 @@ impl Directory {
                 name: listed.server.name.as_str().into(),
                 address: Some(listed.server.address),
                 position,
-                latency: listed.health.latency(now),
-                in_flight: listed.health.in_flight,
+                latency: listed.load.latency(now).unwrap_or_default(),
+                in_flight: listed.load.in_flight,
                 failures: listed.health.failures,
                 is_left_out: self.has_breaker && (listed.is_replaced || listed.health.is_left_out()),
-                remark: remark(list, listed),
+                remark: self.remark(list, listed, now),
             })
         });
         let misfits = self.misfits.iter().map(|((area, name), misfit)| ServerView {
@@ -65,31 +61,62 @@ impl Directory {
         });
         servers.chain(misfits).collect()
     }
-}
 
-fn remark(list: &ServerList, listed: &Listed) -> Option<String> {
-    let others = || list.servers.iter().filter(|other| other.id != listed.id);
-    let same_address = others().find(|other| other.server.address == listed.server.address);
-    let same_id = others().find(|other| !other.server.id.is_empty() && other.server.id == listed.server.id);
-    let mut remarks = Vec::new();
-    if listed.has_failed {
-        remarks.push("gossip reports that it failed".to_owned());
+    fn remark(&self, list: &ServerList, listed: &Listed, now: Instant) -> Option<String> {
+        let Listed { health, faults, .. } = listed;
+        let mut remarks = Vec::new();
+        let mut remark_since = |text: &str, since: Instant| {
+            remarks.push(format!("{text} (for {} s)", now.saturating_duration_since(since).as_secs()));
+        };
+        match health.left_out_since().filter(|_| !listed.has_failed) {
+            Some(since) if listed.is_merely_suspected() => {
+                remark_since("it is suspected, because a ping or a new connection is overdue", since);
+            }
+            Some(since) if self.has_breaker && health.refuses() => remark_since("it refuses connections", since),
+            Some(since) if self.has_breaker => remark_since("its calls get no response", since),
+            _ => {}
+        }
+        for (name, since) in &listed.not_serving {
+            match name.trim_start_matches('/') {
+                "" => remark_since("it reports that it is not serving", *since),
+                service => remark_since(&format!("it reports that {service:?} is not serving"), *since),
+            }
+        }
+        // Faults steer only among siblings, and never under `FirstListed`.
+        if list.servers.len() > 1 && !self.has_fixed_order() {
+            if let Some(since) = faults.outlier_since {
+                remark_since("it has far more faults than the other servers", since);
+            }
+            if let Some(since) = faults.unavailable_since {
+                remark_since("it is unavailable, refuses or times out, so sticky calls avoid it", since);
+            }
+            for missing in &faults.missing_methods {
+                remark_since(&format!("it does not implement {}", missing.name), missing.since);
+            }
+        }
+
+        if listed.has_failed {
+            remarks.push("gossip reports that it failed".to_owned());
+        }
+        if listed.is_behind && health.failures == 0 {
+            remarks.push("it has no leader, and another server has one".to_owned());
+        }
+        if listed.turn.weight == 0 {
+            remarks.push("its weight is 0".to_owned());
+        }
+        if let Some(split) = self.splits.all.get(list.split) {
+            remarks.extend((split.turn.weight == 0).then(|| "its split has the weight 0".to_owned()));
+            let first = self.datacenters.get(&self.datacenter).into_iter().flatten().find(|it| it.split == list.split);
+            let is_failover = first.is_some_and(|first| !std::ptr::eq(first, list));
+            remarks.extend(is_failover.then(|| "it belongs to a failover target".to_owned()));
+        }
+        let others = || list.servers.iter().filter(|other| other.id != listed.id);
+        if let Some(other) = others().find(|other| other.server.address == listed.server.address) {
+            remarks.push(format!("{} has the same address", other.server.name));
+        }
+        if let Some(other) = others().find(|other| !other.server.id.is_empty() && other.server.id == listed.server.id) {
+            remarks.push(format!("{} has the same node id", other.server.name));
+        }
+        (!remarks.is_empty()).then(|| remarks.join("; "))
     }
-    if listed.is_behind && listed.health.failures == 0 {
-        remarks.push("it has no leader, and another server has one".to_owned());
-    }
-    if listed.errors.repels(list.calls, false) {
-        remarks.push("it gives errors that other servers do not give".to_owned());
-    }
-    if listed.is_not_serving {
-        remarks.push("it reports that it is not serving".to_owned());
-    }
-    remarks.extend(listed.services_not_serving.iter().map(|name| format!("it reports that {name:?} is not serving")));
-    if let Some(other) = same_address {
-        remarks.push(format!("{} has the same address", other.server.name));
-    }
-    if let Some(other) = same_id {
-        remarks.push(format!("{} has the same node id", other.server.name));
-    }
-    (!remarks.is_empty()).then(|| remarks.join("; "))
 }

@@ -45,6 +45,34 @@ const READ_AHEAD_FRAMES_MAX: usize = 4096;
 /// Time by which a peer's timer may be early, because proxies round a deadline down to milliseconds.
 const DEADLINE_SLACK: Duration = Duration::from_millis(1);
 
+/// Learns how a response goes on after its head. It is dropped without [`ended`](Self::ended) if the caller drops the response.
+pub(super) trait BodyObserver: Send + Sync {
+    fn data(&mut self, data: &[u8]);
+
+    /// The response has ended with these trailers, or has failed.
+    fn ended(&mut self, end: Result<Option<&HeaderMap>, &Status>);
+}
+
+/// Tells a body with exactly one message from a stream, by the first message's prefix and the size of all data.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct MessageCount {
+    first_bytes: Option<u64>,
+    all_bytes: u64,
+}
+
+impl MessageCount {
+    pub(super) fn count(&mut self, data: &[u8]) {
+        if let (0, &[_compressed, a, b, c, d, ..]) = (self.all_bytes, data) {
+            self.first_bytes = Some(u64::from(u32::from_be_bytes([a, b, c, d])) + PREFIX_BYTES as u64);
+        }
+        self.all_bytes = self.all_bytes.saturating_add(data.len() as u64);
+    }
+
+    pub(super) fn is_one(self) -> bool {
+        self.first_bytes == Some(self.all_bytes)
+    }
+}
+
 /// Body of a channel's response. The call counts as in progress until it is dropped.
 pub struct AnswerBody {
     /// `None`: the response has ended.
@@ -65,6 +93,7 @@ struct OpenStream {
     timer: Option<Pin<Box<Sleep>>>,
     /// The mutex only makes the body `Sync`.
     failure: Mutex<Option<BoxFuture<'static, Cause>>>,
+    observer: Option<Box<dyn BodyObserver>>,
     _call: Option<(Arc<Connection>, InFlight)>,
 }
 
@@ -83,6 +112,7 @@ impl AnswerBody {
             deadline,
             timer,
             failure: Mutex::new(None),
+            observer: None,
             _call: call,
         };
         Self { open: Some(Box::new(open)), overload: None, permit: None }
@@ -130,6 +160,12 @@ impl AnswerBody {
     pub(super) fn fail_with(&mut self, failure: BoxFuture<'static, Cause>) {
         if let Some(open) = &mut self.open {
             *open.failure.get_mut() = Some(failure);
+        }
+    }
+
+    pub(super) fn observe(&mut self, observer: Box<dyn BodyObserver>) {
+        if let Some(open) = &mut self.open {
+            open.observer = Some(observer);
         }
     }
 
@@ -183,6 +219,12 @@ impl HttpBody for AnswerBody {
         let Some(open) = &mut self.open else { return Poll::Ready(None) };
         let frame = ready!(open.poll_frame(cx));
         open.stream.cancels_request |= matches!(frame, Some(Err(_)));
+        if let Some(observer) = &mut open.observer {
+            match frame.as_ref().map(Result::as_ref).transpose() {
+                Ok(Some(frame)) if frame.is_data() => frame.data_ref().into_iter().for_each(|data| observer.data(data)),
+                end => observer.ended(end.map(|frame| frame.and_then(Frame::trailers_ref))),
+            }
+        }
         if !matches!(&frame, Some(Ok(frame)) if frame.is_data()) {
             self.open = None;
         }

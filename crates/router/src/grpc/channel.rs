@@ -95,7 +95,8 @@ enum Servers {
 
 impl Router {
     /// Returns a channel to the servers of a datacenter. Its calls are balanced, held and retried one by one, by the same rules as net/rpc
-    /// calls. A request may have the extensions [`Repeatable`](super::Repeatable) and [`BalanceKey`](super::BalanceKey).
+    /// calls. A request may have the extensions [`Repeatable`](super::Repeatable), [`BalanceKey`](super::BalanceKey) and
+    /// [`RetryPolicy`](crate::RetryPolicy).
     ///
     /// ```
     /// # fn example(router: proconsul_router::Router) {
@@ -166,6 +167,7 @@ impl GrpcChannel {
                     .boxed()
             }),
             dial_timeout: options.dial_timeout,
+            on_health: None,
             state: Mutex::default(),
         };
         let direct = Servers::Direct {

@@ -31,6 +31,9 @@ const EXTRA_DIAL_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) type Open = Box<dyn Fn() -> BoxFuture<'static, Result<Box<dyn Io>, Cause>> + Send + Sync>;
 
+/// Takes each health report: the name of a service, which is empty for the server itself, and whether it is serving.
+pub(super) type OnHealth = Arc<dyn Fn(&str, bool) + Send + Sync>;
+
 /// The result of a dial, for all calls that wait for it.
 type Dial = Shared<oneshot::Receiver<Result<(), Cause>>>;
 
@@ -41,6 +44,7 @@ pub(super) struct Connections {
     pub(super) settings: Arc<Http2Settings>,
     pub(super) open: Open,
     pub(super) dial_timeout: Duration,
+    pub(super) on_health: Option<OnHealth>,
     pub(super) state: Mutex<State>,
 }
 
@@ -99,6 +103,19 @@ impl Connections {
                 Ok(Ok(Err(_))) | Err(_) => {}
             }
         }
+    }
+
+    /// Returns the name that is reported as `NOT_SERVING` on this connection, if any: this service, or the empty name of the server.
+    pub(super) async fn not_serving<'s>(
+        self: &Arc<Self>,
+        service: &'s str,
+        connection: &Connection,
+    ) -> Option<&'s str> {
+        let Http2Settings { watches_health, watches_health_of_all_servers, .. } = *self.settings;
+        if !watches_health || !connection.marks_refusals && !watches_health_of_all_servers {
+            return None;
+        }
+        connection.shared.health.not_serving(service, connection, self).await
     }
 
     /// Returns the connection for a call, unless the call has to wait for a dial.

@@ -87,7 +87,7 @@ impl<N: Fn() -> F + Sync, F: Future<Output = Option<(GrpcChannel, Overload)>> + 
     type Reply = Response<AnswerBody>;
 
     async fn attempt(&self, driver: &Driver<'_>) -> Result<Self::Reply, FailedAttempt> {
-        let unsent = |cause| FailedAttempt { cause, server: None, was_sent: false };
+        let unsent = |cause: Cause| FailedAttempt { was_sent: false, ..FailedAttempt::from(cause) };
         let chosen = async {
             let (channel, overload) = (self.next_server)().await.ok_or(Cause::NoRoute(NoRoute::NoServer))?;
             Ok((channel.permit().await, channel, overload))
@@ -95,7 +95,8 @@ impl<N: Fn() -> F + Sync, F: Future<Output = Option<(GrpcChannel, Overload)>> + 
         let (permit, channel, overload) = self.in_time(chosen).await.map_err(unsent)?;
         let attempt = channel.direct_attempt().ok_or(Cause::Closed).map_err(unsent)?;
         let result = self.in_time(Box::pin(self.request.attempt(attempt.connections, &attempt))).await;
-        let failed = |cause| FailedAttempt { cause, server: None, was_sent: attempt.was_sent.load(Relaxed) };
+        let failed =
+            |cause: Cause| FailedAttempt { was_sent: attempt.was_sent.load(Relaxed), ..FailedAttempt::from(cause) };
         let mut response = attempt.record(result).map_err(failed)?;
         if let Some(cause) = error_in(&response) {
             if let Cause::Grpc(_, status) = &cause {

@@ -23,7 +23,7 @@ use super::{
     Http2Settings,
     answer::{self, AnswerBody, PREFIX_BYTES},
     connection::{Connection, Shared},
-    connections::Connections,
+    connections::{Connections, OnHealth},
     transport::GrpcRequest,
 };
 use crate::{
@@ -77,24 +77,30 @@ impl HealthWatches {
         self.0.lock().running.len()
     }
 
-    /// Returns false if the server or this service reports `NOT_SERVING`. A server without a health service is serving.
-    pub(super) async fn is_serving(&self, service: &str, connection: &Connection, server: &Arc<Connections>) -> bool {
-        let mut is_serving = true;
+    /// Returns this service or the server's empty name, if one of them reports `NOT_SERVING`. A server without a health service is serving.
+    pub(super) async fn not_serving<'s>(
+        &self,
+        service: &'s str,
+        connection: &Connection,
+        server: &Arc<Connections>,
+    ) -> Option<&'s str> {
         let mut unreported = Vec::new();
         for name in ["", service] {
             let mut watches = self.0.lock();
             let Some(watch) = watches.find_or_start(name, connection, server) else { continue };
             match *watch.is_serving.borrow() {
-                Some(reported) => is_serving &= reported,
-                None if now() < watch.expected => unreported.push((watch.is_serving.clone(), watch.expected)),
-                None => {}
+                Some(false) => return Some(name),
+                None if now() < watch.expected => unreported.push((name, watch.is_serving.clone(), watch.expected)),
+                Some(true) | None => {}
             }
         }
-        for (mut reports, expected) in unreported {
+        for (name, mut reports, expected) in unreported {
             drop(Box::pin(timeout_at(expected.into(), reports.wait_for(Option::is_some))).await);
-            is_serving &= reports.borrow().unwrap_or(true);
+            if *reports.borrow() == Some(false) {
+                return Some(name);
+            }
         }
-        is_serving
+        None
     }
 }
 
@@ -119,7 +125,9 @@ impl Watches {
         let watcher = Watcher {
             call: HealthCall { shared: Arc::clone(&connection.shared), server: Arc::downgrade(server) },
             settings: Arc::clone(&server.settings),
+            service: service.into(),
             message: message.collect(),
+            on_health: server.on_health.clone(),
             reports,
         };
         let task = proconsul_budget::standby::spawn(watcher.run()).abort_handle();
@@ -166,8 +174,10 @@ impl std::fmt::Debug for HealthCall {
 struct Watcher {
     call: HealthCall,
     settings: Arc<Http2Settings>,
+    service: Box<str>,
     /// The request with its prefix.
     message: String,
+    on_health: Option<OnHealth>,
     reports: watch::Sender<Option<bool>>,
 }
 
@@ -180,7 +190,7 @@ impl Watcher {
             let mut decoder = HealthReports::default();
             let status = self.follow(&mut decoder).await.err();
             if status.as_ref().is_some_and(|status| status.code() == Code::Unimplemented) {
-                self.reports.send_replace(Some(true));
+                self.publish(true);
                 return;
             }
             if decoder.is_serving.is_some() {
@@ -189,11 +199,17 @@ impl Watcher {
             } else {
                 tracing::debug!(?status, "a health watch has ended without a report");
                 // A watch that the user has not asked for must not take calls from a server.
-                self.reports.send_replace(Some(!self.settings.watches_health_of_all_servers));
+                self.publish(!self.settings.watches_health_of_all_servers);
                 failures = failures.saturating_add(1);
                 sleep(RESTART.pause(failures, fastrand::u64(..))).await;
             }
         }
+    }
+
+    /// Tells the picker, and then the calls that wait on this connection.
+    fn publish(&self, is_serving: bool) {
+        self.on_health.iter().for_each(|on_health| on_health(&self.service, is_serving));
+        self.reports.send_replace(Some(is_serving));
     }
 
     /// Makes one call, and publishes each report until its stream ends.
@@ -213,9 +229,7 @@ impl Watcher {
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await.transpose()? {
             if let Some(data) = frame.data_ref() {
                 decoder.feed(data).ok_or_else(|| Status::internal("a health report is compressed or too large"))?;
-                if decoder.is_serving.is_some() {
-                    self.reports.send_replace(decoder.is_serving);
-                }
+                decoder.is_serving.into_iter().for_each(|is_serving| self.publish(is_serving));
             }
             status = frame.trailers_ref().and_then(Status::from_header_map).or(status);
         }

@@ -2,7 +2,8 @@
 use std::{
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
+    time::Instant,
 };
 
 use bytes::Bytes;
@@ -10,7 +11,8 @@ use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
 use tonic::{Status, body::Body};
 
-use super::answer::PREFIX_BYTES;
+use super::answer::{MessageCount, PREFIX_BYTES};
+use crate::liveness::now;
 
 /// Bytes of a stream of requests that are kept for another attempt once the server has begun to read it, as in Go's library. Until then,
 /// and for a request that is declared repeatable, up to 16 MiB are kept.
@@ -29,6 +31,11 @@ struct Source {
     kept: Vec<Bytes>,
     bytes: usize,
     bytes_max: usize,
+    messages: MessageCount,
+    /// The caller has not had all of the request ready.
+    has_paused: bool,
+    /// The time at which such a request has ended.
+    ended_late: Option<Instant>,
     is_repeatable: bool,
     error: Option<Status>,
     /// There is no other attempt after this one.
@@ -54,6 +61,9 @@ impl Replay {
             kept: Vec::new(),
             bytes: 0,
             bytes_max: REPEATABLE_BYTES_MAX + PREFIX_BYTES,
+            messages: MessageCount::default(),
+            has_paused: false,
+            ended_late: None,
             is_repeatable,
             error: None,
             settled: false,
@@ -81,6 +91,14 @@ impl Replay {
         source.ended && !source.settled
     }
 
+    /// Returns the time from which the wait for a response is the server's latency, for an attempt that `began`. `None`: the request is an
+    /// upload, because it has several messages or a large one, or has not ended.
+    pub(super) fn latency_starts(&self, began: Instant) -> Option<Instant> {
+        let source = self.0.lock();
+        let is_unary = source.ended && source.messages.is_one() && source.bytes <= REPLAY_BYTES_MAX;
+        is_unary.then(|| source.ended_late.map_or(began, |ended| ended.max(began)))
+    }
+
     /// Returns the error with which the body has failed.
     pub(super) fn error(&self) -> Option<Status> {
         self.0.lock().error.clone()
@@ -106,6 +124,7 @@ impl Source {
     /// Keeps a piece that is being sent. The attempt has sent all that was kept before.
     fn keep(&mut self, piece: &Bytes) {
         self.bytes = self.bytes.saturating_add(piece.len());
+        self.messages.count(piece);
         self.settled |= self.bytes > self.bytes_max;
         if self.settled {
             self.kept = Vec::new();
@@ -138,11 +157,16 @@ impl HttpBody for Attempt {
         if source.ended {
             return Poll::Ready(None);
         }
-        let frame = ready!(Pin::new(&mut source.body).poll_frame(cx)).transpose().inspect_err(|error| {
+        let Poll::Ready(frame) = Pin::new(&mut source.body).poll_frame(cx) else {
+            source.has_paused = true;
+            return Poll::Pending;
+        };
+        let frame = frame.transpose().inspect_err(|error| {
             source.settled = true;
             source.error = Some(error.clone());
         })?;
         source.ended = frame.is_none() || source.body.is_end_stream();
+        source.ended_late = (source.ended && source.has_paused).then(now);
         if let Some(piece) = frame.as_ref().and_then(Frame::data_ref) {
             source.keep(piece);
             *at += 1;

@@ -12,15 +12,16 @@ use tonic::Status;
 use super::{
     AnswerBody, Http2Settings, answer,
     connections::{Connections, origin_of},
+    final_status,
     transport::{GrpcRequest, retryable_status},
 };
 use crate::{
-    Cause, Destination, Io, Outgoing, Peer, Persistence, Policy, Router, SendOptions,
+    Cause, Destination, Io, Outgoing, Peer, Persistence, Policy, RetryPolicy, Router, SendOptions,
     attempts::Attempt,
     liveness::Standing,
-    picker::RoutedCall,
     policy::consul::service_config::{is_subscription, only_reads},
     pool::{CONNECT_TIMEOUT, Progress},
+    router::{MethodName, OpenCall, RoutedCall},
     transport::{Exchange, Fact},
 };
 
@@ -61,12 +62,12 @@ impl GrpcPool {
         self.0.lock().values().any(|connections| connections.has_stalled_streams())
     }
 
-    /// Returns the test of a server that has been called by gRPC.
-    pub(crate) fn probe(&self, server: &Peer) -> Option<impl Exchange + use<>> {
-        self.0.lock().get(server).cloned()
+    /// Returns the test of a server that has been called by gRPC. `not_serving`: what it has reported so, as the directory names it.
+    pub(crate) fn probe(&self, server: &Peer, not_serving: Vec<Box<str>>) -> Option<impl Exchange + use<>> {
+        Some(Probe { connections: self.0.lock().get(server).cloned()?, not_serving })
     }
 
-    fn connections(&self, attempt: &Attempt<'_>, Routed { settings, .. }: &Routed) -> Arc<Connections> {
+    fn connections(&self, attempt: &Attempt<'_>, Routed { router, settings, .. }: &Routed) -> Arc<Connections> {
         let mut servers = self.0.lock();
         if let Some(connections) = servers.get(attempt.server()) {
             return Arc::clone(connections);
@@ -75,6 +76,10 @@ impl GrpcPool {
         let pool = attempt.pool().clone();
         // A server that is known by name has a made-up address.
         let server = if peer.address.ip().is_unspecified() { peer.name.to_string() } else { pool.name_of(&peer) };
+        let (router, watched) = (Arc::downgrade(&router.0), Arc::clone(&peer));
+        let on_health = move |service: &str, is_serving| {
+            router.upgrade().into_iter().for_each(|it| it.set_serving(&watched, &format!("/{service}"), is_serving));
+        };
         let connections = Connections {
             origin: settings
                 .origin
@@ -88,6 +93,7 @@ impl GrpcPool {
                 async move { Ok(Box::new(pool.open(&peer, Route::InternalGrpc).await?) as Box<dyn Io>) }.boxed()
             }),
             dial_timeout: settings.connect_timeout,
+            on_health: Some(Arc::new(on_health)),
             state: Mutex::default(),
         };
         Arc::clone(servers.entry(Arc::clone(attempt.server())).or_insert(Arc::new(connections)))
@@ -127,23 +133,27 @@ impl Routed {
         let waits = is_subscription || knows_methods && timeout.is_none();
         let call = Outgoing { repeatable, timeout, waits, ..Outgoing::default() };
         let key = parts.extensions.get::<BalanceKey>().map(|key| key.0);
-        let options = SendOptions { key, is_sticky: is_subscription, ..self.persistence.into() };
+        let retry = parts.extensions.get::<RetryPolicy>();
+        let options = SendOptions { key, retry, is_sticky: is_subscription, ..self.persistence.into() };
         let exchange = GrpcCall { routed: self, request, repeatable, is_subscription };
-        self.run(datacenter, &call, &options, &exchange).await
+        self.run(datacenter, parts.uri.path(), &call, &options, &exchange).await
     }
 
     pub(super) async fn connect(&self, datacenter: &str) -> Result<(), Status> {
-        self.run(datacenter, &CONNECT, &SendOptions::default(), self).await
+        self.run(datacenter, "", &CONNECT, &SendOptions::default(), self).await
     }
 
     async fn run<E: Exchange>(
         &self,
         datacenter: &str,
+        method: &str,
         call: &Outgoing<'_>,
         options: &SendOptions<'_>,
         exchange: &E,
     ) -> Result<E::Output, Status> {
-        let call = RoutedCall::new(&self.router.0, &self.policy, Destination::Datacenter(datacenter), call, options);
+        let mut call =
+            RoutedCall::new(&self.router.0, &self.policy, Destination::Datacenter(datacenter), call, options);
+        call.method = method;
         call.run(exchange).await.map_err(|error| answer::status_of(error, self.policy))
     }
 }
@@ -168,13 +178,19 @@ impl Exchange for GrpcCall<'_> {
         self.request.body.is_whole()
     }
 
-    /// A second attempt of a subscription would win before its first event could show whether its server lags.
+    /// A hedged request of a subscription would win before its first event could show whether its server lags.
     fn can_hedge(&self) -> bool {
         self.request.body.is_complete() && !self.is_subscription
     }
 
     fn error_in(response: &Self::Output) -> Option<Cause> {
         error_in(response)
+    }
+
+    fn follow(&self, response: &mut Self::Output, attempt: &Attempt<'_>) -> bool {
+        let call = OpenCall::new(&self.routed.router.0, attempt, MethodName::Grpc(self.request.parts.uri.clone()));
+        final_status::follow(call, self.request.body.latency_starts(attempt.pick.began), response);
+        true
     }
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
@@ -202,14 +218,27 @@ impl Exchange for Routed {
     }
 }
 
-/// Waits for a connection on which the server responds.
-impl Exchange for Arc<Connections> {
+/// Waits for a connection on which the server responds, and renews its health reports.
+///
+/// A health watch ends with its connection, and a server that is not serving gets no call that would start a new watch.
+struct Probe {
+    connections: Arc<Connections>,
+    not_serving: Vec<Box<str>>,
+}
+
+impl Exchange for Probe {
     type Output = ();
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<(), Cause> {
-        let connection = self.get(attempt).await?;
+        let connection = self.connections.get(attempt).await?;
         let liveness = &connection.shared.liveness;
         attempt.sending(Some(liveness))?;
-        liveness.until(|standing| (standing == Standing::Responsive).then_some(Ok(()))).await
+        liveness.until(|standing| (standing == Standing::Responsive).then_some(())).await;
+        for name in &self.not_serving {
+            if self.connections.not_serving(name.trim_start_matches('/'), &connection).await.is_none() {
+                attempt.call.router.set_serving(attempt.server(), name, true);
+            }
+        }
+        Ok(())
     }
 }

@@ -68,12 +68,10 @@ impl GrpcRequest {
         let shared = &connection.shared;
         let mut in_flight = shared.liveness.begin();
         let settings = &server.settings;
-        let is_watched =
-            settings.watches_health && (connection.marks_refusals || settings.watches_health_of_all_servers);
-        if is_watched && progress.has_choice() {
+        if settings.watches_health && progress.has_choice() {
             let service = self.parts.uri.path().split('/').nth(1).unwrap_or_default();
-            if !shared.health.is_serving(service, &connection, server).await {
-                progress.not_serving().inspect_err(|_| in_flight.answered())?;
+            if let Some(name) = server.not_serving(service, &connection).await {
+                progress.not_serving(name).inspect_err(|_| in_flight.answered())?;
             }
         }
         progress.sending(Some(&shared.liveness))?;
@@ -83,7 +81,10 @@ impl GrpcRequest {
             Cause::Grpc(Fact::Refused, status)
         })?;
         // An upload that outlasts its response keeps the connection open, and watched.
-        let hold = || (Arc::clone(&connection), shared.liveness.begin_answered());
+        let hold = || {
+            progress.uploading();
+            (Arc::clone(&connection), shared.liveness.begin_answered())
+        };
         let (mut head, mut reader) = self.exchange(shared, block, hold).await?;
         in_flight.answered();
         // The mark becomes a fact of this attempt, and is no longer in the metadata that a handler may forward.

@@ -104,6 +104,12 @@ impl RequestExtras {
         Err(CallError::Answered(self.failed.lock().insert(response).error.clone()).into())
     }
 
+    /// Returns true if `cause` stands for a response with a declared error. The body of any other error is an empty map, in one byte.
+    pub(crate) fn is_declared(&self, cause: &Cause) -> bool {
+        let Cause::Answered(text) = cause else { return false };
+        self.failed.lock().as_ref().is_some_and(|it| it.body.len() > 1 && it.error.to_str_lossy() == text.as_str())
+    }
+
     /// Returns the body of the response that `cause` stands for.
     pub fn body_of(&self, cause: &Cause) -> Option<Bytes> {
         let Responded { error, body, .. } = self.failed.lock().take()?;

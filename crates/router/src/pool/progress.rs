@@ -39,11 +39,15 @@ pub(crate) trait Progress: Sync {
         false
     }
 
-    /// The server reports `NOT_SERVING`.
+    /// The server reports `NOT_SERVING` for this service, or with an empty name for itself.
     #[cfg(feature = "grpc")]
-    fn not_serving(&self) -> Result<(), Cause> {
+    fn not_serving(&self, _service: &str) -> Result<(), Cause> {
         Ok(())
     }
+
+    /// The request could not be sent at once, so the wait for the response is not up to the server alone.
+    #[cfg(feature = "grpc")]
+    fn uploading(&self) {}
 }
 
 /// The progress of an attempt outside a router, with its patience.

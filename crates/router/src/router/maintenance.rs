@@ -69,21 +69,46 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
         inner.directory.lock().ended(&pick, Outcome::Abandoned, now());
         return true;
     }
+    let listed = inner.directory.lock().listed(&pick).map(|listed| listed.not_serving.clone());
+    let (of_grpc, of_netrpc): (Vec<_>, Vec<_>) =
+        listed.into_iter().flatten().map(|(name, _)| name).partition(|name| name.starts_with('/'));
+    let set_not_serving = |names: Vec<String>| {
+        let ended = of_netrpc.iter().filter(|earlier| !names.iter().any(|name| **name == ***earlier));
+        ended.for_each(|name| inner.set_serving(&pick.server, name, true));
+        // Names with a slash are gRPC's.
+        names
+            .iter()
+            .filter(|name| !name.starts_with('/'))
+            .for_each(|name| inner.set_serving(&pick.server, name, false));
+    };
     // The server may speak nothing but gRPC.
     #[cfg(feature = "grpc")]
     if inner.policy.checks_health
-        && !inner.pool.has_session(&pick.server)
-        && let Some(probe) = inner.grpc.probe(&pick.server)
+        && let has_session = inner.pool.has_session(&pick.server)
+        && (!has_session || !of_grpc.is_empty())
+        && let Some(probe) = inner.grpc.probe(&pick.server, of_grpc)
     {
-        let responds = inner.probe(&pick, &crate::grpc::CONNECT, &probe).await.is_ok();
-        set_not_serving(inner, &pick, false, Vec::new());
-        return responds;
+        if !has_session {
+            set_not_serving(Vec::new());
+            return inner.probe(&pick, &crate::grpc::CONNECT, &probe).await.is_ok();
+        }
+        let mut second = inner.directory.lock().pick_server(&pick.server.datacenter, pick.id, now());
+        if let Some(second) = &mut second {
+            inner.directory.lock().waits(second);
+            let _the_ping_decides = inner.probe(second, &crate::grpc::CONNECT, &probe).await;
+        }
     }
+    #[cfg(not(feature = "grpc"))]
+    drop(of_grpc);
     let ping = NetRpcCall::probe(PING);
     let result = inner.probe(&pick, &ping.call, &ping).await;
-    let is_not_serving = matches!(&result, Err(Cause::Answered(text)) if text.as_str() == NOT_SERVING);
-    let services = result.as_deref().ok().and_then(services_not_serving).unwrap_or_default();
-    set_not_serving(inner, &pick, is_not_serving, services);
+    match &result {
+        Ok(reply) => set_not_serving(services_not_serving(reply).unwrap_or_default()),
+        Err(Cause::Answered(text)) if text.as_str() == NOT_SERVING => set_not_serving(vec![String::new()]),
+        Err(Cause::Answered(_) | Cause::Refused(_)) => set_not_serving(Vec::new()),
+        // Without a response, the last report holds.
+        Err(_) => {}
+    }
     result.is_ok()
 }
 
@@ -92,13 +117,6 @@ fn services_not_serving(reply: &[u8]) -> Option<Vec<String>> {
         return None;
     }
     proconsul_msgpack::from_slice::<BTreeMap<String, _>>(reply).ok()?.remove(NOT_SERVING_KEY)
-}
-
-fn set_not_serving(inner: &Inner, pick: &Pick, is_not_serving: bool, services: Vec<String>) {
-    if let Some(listed) = inner.directory.lock().listed(pick) {
-        listed.is_not_serving = is_not_serving;
-        listed.services_not_serving = services;
-    }
 }
 
 /// Pings the servers of a list in their new order until one answers. That one comes first.

@@ -1,7 +1,7 @@
 //! Settings of a router, and of its calls.
 use std::{net::SocketAddr, time::Duration};
 
-use crate::{Backoff, PoolOptions, RequestExtras};
+use crate::{Backoff, PoolOptions, RequestExtras, RetryPolicy};
 
 /// Time after its first failure for which a call is made again; a blocking query has as much on top of its wait. Consul's
 /// `rpc_hold_timeout`.
@@ -71,7 +71,9 @@ pub struct SendOptions<'a> {
     pub key: Option<u64>,
     /// The call stays with one server although it is repeatable, so that successive blocking queries see one server's state.
     pub is_sticky: bool,
-    /// Index that the caller of a sticky blocking query has seen. A second attempt whose reply has a lower `Index` does not win.
+    /// The statuses after which the call is made again, even if it is not repeatable.
+    pub retry: Option<&'a RetryPolicy>,
+    /// Index that the caller of a sticky blocking query has seen. A hedged request whose reply has a lower `Index` does not win.
     #[doc(hidden)]
     pub seen_index: u64,
     /// Additions to the request's header.

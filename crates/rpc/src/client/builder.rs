@@ -1,10 +1,10 @@
 //! Collects the servers and the settings of a client, checks them, and builds it.
+mod balancing; // splits, balancers, faults and retries
 mod given; // a connection that the program already has, and the keepalive of the others
 
 use std::{
     fmt::{self, Display},
     future::{Future, ready},
-    hash::RandomState,
     io,
     net::{IpAddr, SocketAddr},
     sync::{Arc, Weak},
@@ -13,7 +13,9 @@ use std::{
 
 use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
 use proconsul_mux::Route;
-use proconsul_router::{Balance, Directory, Io, Order, Policy, PoolOptions, Router, RouterOptions};
+use proconsul_router::{
+    Balance, Balancer, Directory, FinalStatus, Io, Order, Policy, PoolOptions, Router, RouterOptions,
+};
 use proconsul_types::Secret;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tower_layer::Layer;
@@ -22,7 +24,8 @@ use super::{
     Client, Outgoing, Servers, Shared,
     connector::{Connector, Open},
     dial::Dialler,
-    discovery::{Discovery, Lists, subset, unweighted},
+    discovery::{Discovery, Lists, one_split, unweighted},
+    method_config::MethodConfigs,
     options::{ClientTimeout, DeadlineInheritance, is_sendable},
     target::{Scheme, Target},
 };
@@ -42,6 +45,9 @@ const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
 /// The router's name for the servers.
 const DATACENTER: &str = "dc1";
+
+/// The user's replacement of [`is_server_fault`](crate::is_server_fault).
+type FaultTest = Box<dyn Fn(&FinalStatus<'_>) -> bool + Send + Sync>;
 
 /// The servers and the settings of a client.
 #[must_use = "call `build` to get the client"]
@@ -66,6 +72,9 @@ pub struct ClientBuilder {
     cancels_upload_with_replies: bool,
     options: RouterOptions,
     balance: Option<Balance>,
+    balancer: Option<Arc<dyn Balancer>>,
+    fault_test: Option<FaultTest>,
+    methods: MethodConfigs,
     #[cfg(feature = "grpc")]
     grpc: super::GrpcClientSettings,
     #[cfg(feature = "tls")]
@@ -98,6 +107,9 @@ impl Default for ClientBuilder {
                 ..RouterOptions::default()
             },
             balance: None,
+            balancer: None,
+            fault_test: None,
+            methods: MethodConfigs::default(),
             #[cfg(feature = "grpc")]
             grpc: Default::default(),
             #[cfg(feature = "tls")]
@@ -129,7 +141,7 @@ impl ClientBuilder {
     /// lists.try_send(vec![([10, 0, 0, 7], 7000).into()]).unwrap();
     /// ```
     pub fn discover(self, lists: impl Stream<Item = Vec<SocketAddr>> + Send + 'static) -> Self {
-        Self { lists: Some(lists.map(unweighted).boxed()), ..self }
+        Self { lists: Some(lists.map(|list| one_split(unweighted(list))).boxed()), ..self }
     }
 
     /// As [`discover`](Self::discover), with a weight for each server. The default policy becomes [`Balance::RoundRobin`], which spreads all
@@ -145,9 +157,7 @@ impl ClientBuilder {
     /// let builder = proconsul_rpc::Client::builder().discover_weighted(lists);
     /// ```
     pub fn discover_weighted(self, lists: impl Stream<Item = Vec<(SocketAddr, u32)>> + Send + 'static) -> Self {
-        let of_client = RandomState::new();
-        let lists = lists.map(move |list| subset(list, &of_client)).boxed();
-        Self { lists: Some(lists), balance: self.balance.or(Some(Balance::RoundRobin)), ..self }
+        self.discover_splits(lists.map(one_split))
     }
 
     /// Lets [`build`](Self::build) return without the first list of [`discover`](Self::discover), and although no name has an address yet.
@@ -356,8 +366,8 @@ impl ClientBuilder {
         Self { cancels_upload_with_replies: true, ..self }
     }
 
-    /// Sets how long a call keeps trying after its first failure, such as while all servers restart. The default is 7 s. With zero, no
-    /// call has a second attempt.
+    /// Sets how long a call keeps trying after its first failure, such as while all servers restart. The default is 7 s. With zero, a
+    /// call has further attempts only by its [`RetryPolicy`](crate::RetryPolicy).
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().hold(std::time::Duration::from_secs(30));
@@ -375,7 +385,7 @@ impl ClientBuilder {
     /// let builder = Client::builder().servers(["primary:7000", "standby:7000"]).balance(Balance::FirstListed);
     /// ```
     pub fn balance(self, balance: Balance) -> Self {
-        Self { balance: Some(balance), ..self }
+        Self { balance: Some(balance), balancer: None, ..self }
     }
 
     /// Adds a tower layer to the calls of both RPC systems. The first layer is the outermost one. A layer sees a call once, with all the
@@ -425,9 +435,15 @@ impl ClientBuilder {
         }
 
         let datacenter = Arc::<str>::from(DATACENTER);
-        let directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..))
+        let mut directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..))
             .with_balance(self.balance.unwrap_or_default())
             .with_service_name(self.service_name);
+        if let Some(balancer) = self.balancer {
+            directory = directory.with_balancer(balancer);
+        }
+        if let Some(is_fault) = self.fault_test {
+            directory = directory.with_server_faults(is_fault);
+        }
         self.options.pool.connections_max = CONNECTIONS_MAX;
         #[cfg(feature = "grpc")]
         let health = super::channel::HealthClient::default();
@@ -456,6 +472,7 @@ impl ClientBuilder {
             timeout: ClientTimeout { is_default: self.timeout.is_default || self.replaces_timeouts, ..self.timeout },
             replaces_timeouts: self.replaces_timeouts,
             inheritance: self.inheritance,
+            methods: self.methods,
             token: self.token.into(),
             message_bytes_max: self.message_bytes_max,
             cancels_upload_with_replies: self.cancels_upload_with_replies,

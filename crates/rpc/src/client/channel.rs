@@ -56,7 +56,7 @@ impl Client {
 impl Channel {
     /// Declares that every call on this channel may run twice. A call whose connection is lost before its response begins then goes to
     /// another server, if its request is no larger than 16 MiB. A call to a server that is
-    /// [suspected](crate::guide::calls#slow-is-not-dead) starts a second attempt too.
+    /// [suspected](crate::guide::calls#slow-is-not-dead) is hedged too.
     ///
     /// ```
     /// # fn example(client: proconsul_rpc::Client) {
@@ -82,11 +82,21 @@ impl Channel {
     }
 
     async fn send(self, mut request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
-        let Self { client, is_repeatable, key } = self;
+        let Self { client, mut is_repeatable, key } = self;
         if let Some(key) = key {
             request.extensions_mut().insert(key);
         }
-        let options = client.options();
+        let mut options = client.options();
+        let is_health_watch = request.extensions().get::<HealthCall>().is_some();
+        if let Some(config) = client.0.servers.methods.of(request.uri().path()).filter(|_| !is_health_watch) {
+            is_repeatable |= config.is_repeatable;
+            if !(client.0.servers.replaces_timeouts && request.headers().contains_key("grpc-timeout")) {
+                options = config.limit(options, &client.0.servers);
+            }
+            if let Some(retry) = config.retry {
+                request.extensions_mut().insert(retry);
+            }
+        }
         let Some(layers) = client.0.layers.clone() else {
             return client.0.servers.send_grpc(request, is_repeatable, &options).await;
         };
@@ -184,7 +194,12 @@ impl Servers {
         if is_repeatable {
             request.extensions_mut().insert(Repeatable::default());
         }
-        Ok(self.grpc.send(request, limit).await?.map(Body::new))
+        match self.grpc.send(request, limit).await {
+            Ok(response) => Ok(response.map(Body::new)),
+            // A handler's status that has ended a hedged or retried call is a response, as it is after a single attempt.
+            Err(status) if may_have_run(&status).is_none() => Ok(status.into_http()),
+            Err(status) => Err(status),
+        }
     }
 
     fn grpc_timeout_of(&self, request: &http::Request<Body>, options: &CallOptions) -> Option<Duration> {

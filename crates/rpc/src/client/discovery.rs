@@ -1,7 +1,7 @@
 //! Keeps the router's list of servers current, from names and from the user's stream.
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     hash::{BuildHasher, RandomState},
     io,
     net::SocketAddr,
@@ -15,7 +15,7 @@ use futures_util::{
     stream::BoxStream,
 };
 use parking_lot::Mutex;
-use proconsul_router::{DIAL_TIMEOUT, Router, SERVERS_MAX, ServerMeta};
+use proconsul_router::{DIAL_TIMEOUT, Priority, Router, SERVERS_MAX, ServerMeta, Split};
 use tokio::{
     net::lookup_host,
     time::{sleep, timeout},
@@ -33,8 +33,8 @@ const LOOKUP_PAUSE: Duration = Duration::from_secs(1);
 /// Returns the addresses of `host:port`.
 type Resolve = fn(String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 
-/// Lists of addresses with their weights.
-pub(super) type Lists = BoxStream<'static, Vec<(SocketAddr, u32)>>;
+/// The user's lists. A plain list is one split with one priority.
+pub(super) type Lists = BoxStream<'static, Vec<Split>>;
 
 /// The addresses of all sources. The router has their union.
 pub(super) struct Discovery {
@@ -43,15 +43,21 @@ pub(super) struct Discovery {
     names: Vec<String>,
     /// `None`: the user's function connects by name.
     resolve: Option<Resolve>,
-    /// The addresses and weights by source: each name, the stream, and the servers in memory.
-    found: Mutex<Vec<Vec<(SocketAddr, u32)>>>,
+    found: Mutex<Found>,
+}
+
+struct Found {
+    /// The addresses of each name, and then those of the servers in memory.
+    by_source: Vec<Vec<SocketAddr>>,
+    /// The latest item of the stream.
+    splits: Vec<Split>,
 }
 
 impl Discovery {
     pub(super) fn new(router: Router, datacenter: Arc<str>, names: Vec<String>, looks_up: bool) -> Self {
         Self {
             resolve: looks_up.then_some(ask_system),
-            found: Mutex::new(vec![Vec::new(); names.len() + 2]),
+            found: Mutex::new(Found { by_source: vec![Vec::new(); names.len() + 1], splits: Vec::new() }),
             router,
             datacenter,
             names,
@@ -61,8 +67,8 @@ impl Discovery {
     /// Gives each server in memory an address whose port is its position, from 1.
     pub(super) fn add_in_memory(&self, count: usize) {
         if count > 0 {
-            let servers = (1..=u16::MAX).take(count).map(|port| (([0, 0, 0, 0], port).into(), 1));
-            self.replace(self.names.len() + 1, servers.collect());
+            let servers = (1..=u16::MAX).take(count).map(|port| ([0, 0, 0, 0], port).into());
+            self.update(|found| found.by_source[self.names.len()] = servers.collect());
         }
     }
 
@@ -80,7 +86,7 @@ impl Discovery {
         } else if let Some(lists) = lists
             && let Ok(Some(list)) = timeout(DIAL_TIMEOUT, lists.next()).await
         {
-            self.replace(self.names.len(), list);
+            self.update(|found| found.splits = list);
             return Ok(());
         }
         Err(failures
@@ -105,7 +111,7 @@ impl Discovery {
         let stream = async {
             let Some(mut lists) = lists else { return };
             while let Some(list) = lists.next().await {
-                self.replace(self.names.len(), list);
+                self.update(|found| found.splits = list);
             }
         };
         tokio::join!(names, stream);
@@ -116,7 +122,7 @@ impl Discovery {
         let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
             addresses_of(self.resolve, name, source)
                 .await
-                .map(|addresses| self.replace(source, unweighted(addresses)))
+                .map(|addresses| self.update(|found| found.by_source[source] = addresses))
                 .err()
                 .map(|error| (name.clone(), error))
         });
@@ -124,36 +130,39 @@ impl Discovery {
     }
 
     fn is_empty(&self) -> bool {
-        self.found.lock().iter().all(Vec::is_empty)
+        self.found.lock().by_source.iter().all(Vec::is_empty)
     }
 
-    /// Replaces the addresses of one source. Servers that stay keep their health and their connections.
-    fn replace(&self, source: usize, addresses: Vec<(SocketAddr, u32)>) {
+    /// Changes one source, and gives the router the servers of all sources. Servers that stay keep their health and their connections.
+    ///
+    /// Named servers and servers in memory join the first priority of the first split, with the weight 1.
+    fn update(&self, change: impl FnOnce(&mut Found)) {
         let mut found = self.found.lock();
-        found[source] = addresses;
-        let mut weights = BTreeMap::new();
-        let mut servers = Vec::new();
-        for (source, list) in found.iter().enumerate() {
-            for &(address, weight) in list {
-                weights.entry(address).or_insert_with(|| {
-                    let server = ServerMeta::at(&self.datacenter, &self.name_of(source, address), address);
-                    servers.push(ServerMeta { id: identity(&server), ..server });
-                    weight
-                });
-            }
+        change(&mut found);
+        let server = |name: String, address| {
+            let server = ServerMeta::at(&self.datacenter, &name, address);
+            ServerMeta { id: identity(&server), ..server }
+        };
+        let of_stream = |address: &SocketAddr| server(address.to_string(), *address);
+        let mut splits: Vec<_> = found.splits.iter().map(|split| split.map(of_stream)).collect();
+        if splits.is_empty() {
+            splits.push(Split::new(1, []));
         }
-        self.router.set_weighted_servers(&self.datacenter, servers, |server| {
-            weights.get(&server.address).copied().unwrap_or(1)
-        });
-    }
+        if splits[0].priorities.is_empty() {
+            splits[0].priorities.push(Priority::new([]));
+        }
 
-    /// Returns the name by which errors and the router know a server.
-    fn name_of(&self, source: usize, address: SocketAddr) -> String {
-        match self.names.get(source) {
-            Some(text) => Target::name(text, address),
-            None if source == self.names.len() => address.to_string(),
-            None => format!("in-memory server {}", address.port()),
+        let first = &mut splits[0].priorities[0].servers;
+        let of_stream = std::mem::take(first);
+        for (name, addresses) in self.names.iter().zip(&found.by_source) {
+            first.extend(addresses.iter().map(|address| (server(Target::name(name, *address), *address), 1)));
         }
+        first.extend(of_stream);
+        let in_memory = found.by_source[self.names.len()].iter();
+        first.extend(in_memory.map(|address| (server(format!("in-memory server {}", address.port()), *address), 1)));
+        let mut known = BTreeSet::new();
+        first.retain(|(server, _)| known.insert(server.address));
+        self.router.set_splits(&self.datacenter, &splits);
     }
 }
 
@@ -164,6 +173,10 @@ fn identity(ServerMeta { address, short_name, .. }: &ServerMeta) -> String {
         Ok(target) => target.host_and_port(),
         Err(_) => short_name.clone(),
     }
+}
+
+pub(super) fn one_split(servers: Vec<(SocketAddr, u32)>) -> Vec<Split> {
+    vec![Split::new(1, [Priority::new(servers)])]
 }
 
 pub(super) fn unweighted(addresses: Vec<SocketAddr>) -> Vec<(SocketAddr, u32)> {

@@ -123,8 +123,13 @@ impl Client {
     }
 
     /// Sends a call through the layers, if there are any, to the router.
-    pub(super) fn send(&self, head: Head, body: Body) -> impl Future<Output = Result<Returned, Failure>> {
-        let options = if head.query.is_some() { self.options().without_time_limits() } else { self.options() };
+    pub(super) fn send(&self, mut head: Head, body: Body) -> impl Future<Output = Result<Returned, Failure>> {
+        let mut options = if head.query.is_some() { self.options().without_time_limits() } else { self.options() };
+        // A watch has its own rules for time and for retries.
+        if let Some(config) = self.0.servers.methods.of(head.method).filter(|_| head.query.is_none()) {
+            head.is_repeatable |= config.is_repeatable;
+            options = config.limit(options, &self.0.servers);
+        }
         match &self.0.layers {
             None => self.0.servers.call(head, body, options).left_future(),
             Some(layers) => {
@@ -159,10 +164,12 @@ impl Servers {
             sending.is_sticky = waits;
             sending.seen_index = head.seen_index;
             sending.extras = Some(&extras);
+            sending.retry = self.methods.of(method).and_then(|config| config.retry.as_ref()).filter(|_| !waits);
             let to = Destination::Datacenter(&self.datacenter);
             let result = if head.has_streams {
                 let begin = |stream, _| Opened::begin(stream, method, &extras, options.own_deadline());
-                Box::pin(self.router.open_stream(to, call, sending, begin)).await.map(Returned::Stream)
+                let opened = Box::pin(self.router.open_stream(to, call, sending, begin)).await;
+                opened.map(|(opened, call)| Returned::Stream(opened.reporting_to(call)))
             } else {
                 self.router.send(to, call, sending).await.map(Returned::Reply)
             };

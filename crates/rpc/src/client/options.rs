@@ -137,6 +137,11 @@ impl CallOptions {
         self
     }
 
+    /// Returns true if the call has a time limit of its own.
+    pub(super) fn has_deadline(&self) -> bool {
+        self.deadline.is_some()
+    }
+
     pub(super) fn without_time_limits(self) -> Self {
         Self { timeout: None, deadline: None, inherited: None, response_deadline: None, ..self }
     }

@@ -55,7 +55,7 @@ impl NotRunPasses {
 }
 
 /// What the last pass of a net/rpc call leaves for its caller, beside the result that the layers see.
-pub(super) enum Aside {
+pub(super) enum HeldBack {
     Stream(Box<Opened>),
     /// A query that will wait is not sent yet, so that it uses up neither the time nor the permits of the layers.
     Query(CallOptions),
@@ -64,7 +64,7 @@ pub(super) enum Aside {
 }
 
 pub(super) enum Request {
-    NetRpc(Head, Body, Arc<Mutex<Option<Aside>>>),
+    NetRpc(Head, Body, Arc<Mutex<Option<HeldBack>>>),
     #[cfg(feature = "grpc")]
     Grpc(Box<http::Request<tonic::body::Body>>),
 }
@@ -87,7 +87,7 @@ impl Outgoing {
     /// Copies a net/rpc call, for a layer that retries. A gRPC request is a stream, and has no copy.
     pub fn try_clone(&self) -> Option<Self> {
         let request = match &self.request {
-            Request::NetRpc(head, body, aside) => Request::NetRpc(*head, body.clone(), Arc::clone(aside)),
+            Request::NetRpc(head, body, held_back) => Request::NetRpc(*head, body.clone(), Arc::clone(held_back)),
             #[cfg(feature = "grpc")]
             Request::Grpc(_) => return None,
         };
@@ -148,25 +148,25 @@ impl Outgoing {
         options: CallOptions,
     ) -> Result<Returned, Failure> {
         let not_run = NotRunPasses::default();
-        let aside = Arc::default();
+        let held_back = Arc::default();
         let limit = servers.timeout.of(&options).filter(|_| head.query.is_none());
         let call = Self {
-            request: Request::NetRpc(head, body.clone(), Arc::clone(&aside)),
+            request: Request::NetRpc(head, body.clone(), Arc::clone(&held_back)),
             is_repeatable: head.is_repeatable,
             options,
             passes: Passes::default(),
             not_run: not_run.clone(),
         };
         let result = call.pass(layers, servers, limit).await.map_err(|stopped| Self::judge(stopped, &not_run));
-        let aside = aside.lock().take();
-        match (result, aside) {
-            (Ok(_), Some(Aside::Stream(opened))) => Ok(Returned::Stream(opened)),
-            (Ok(_), Some(Aside::Query(options))) => {
+        let held_back = held_back.lock().take();
+        match (result, held_back) {
+            (Ok(_), Some(HeldBack::Stream(opened))) => Ok(Returned::Stream(opened)),
+            (Ok(_), Some(HeldBack::Query(options))) => {
                 Box::pin(servers.call(head, body, options.without_time_limits())).await
             }
             (Ok(Response(Reply::NetRpc(reply))), _) => Ok(Returned::Reply(reply)),
             (Ok(_), _) => Err(Failure::unknown(FOREIGN_RESPONSE)),
-            (Err(error), Some(Aside::TypedError(text, value))) if text == error.to_string() => {
+            (Err(error), Some(HeldBack::TypedError(text, value))) if text == error.to_string() => {
                 Err(Failure { error, value: Some(value) })
             }
             (Err(error), _) => Err(error.into()),
@@ -188,8 +188,8 @@ impl Outgoing {
         Box::pin(async move {
             self.passes.count()?;
             Ok(Response(match self.request {
-                Request::NetRpc(head, body, aside) => {
-                    let result = send_netrpc(&servers, head, body, self.options, &aside).await;
+                Request::NetRpc(head, body, held_back) => {
+                    let result = send_netrpc(&servers, head, body, self.options, &held_back).await;
                     Reply::NetRpc(result.inspect_err(|error| self.not_run.record(error.may_have_run()))?)
                 }
                 #[cfg(feature = "grpc")]
@@ -211,21 +211,21 @@ async fn send_netrpc(
     head: Head,
     body: Body,
     options: CallOptions,
-    aside: &Mutex<Option<Aside>>,
+    held_back: &Mutex<Option<HeldBack>>,
 ) -> Result<Bytes, CallError> {
     let (result, left) = if head.query == Some(QueryKind::Waiting) {
-        (Ok(Bytes::new()), Some(Aside::Query(options)))
+        (Ok(Bytes::new()), Some(HeldBack::Query(options)))
     } else {
         match servers.call(head, body, options).await {
             Ok(Returned::Reply(reply)) => (Ok(reply), None),
-            Ok(Returned::Stream(opened)) => (Ok(Bytes::new()), Some(Aside::Stream(opened))),
+            Ok(Returned::Stream(opened)) => (Ok(Bytes::new()), Some(HeldBack::Stream(opened))),
             Err(Failure { error, value }) => {
-                let left = value.map(|value| Aside::TypedError(error.to_string(), value));
+                let left = value.map(|value| HeldBack::TypedError(error.to_string(), value));
                 (Err(error), left)
             }
         }
     };
-    *aside.lock() = left;
+    *held_back.lock() = left;
     result
 }
 

@@ -11,7 +11,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt, stream};
 use proconsul_netrpc::client::Client as BareClient;
-use proconsul_router::{Cause, ErrorChain, RequestExtras, RpcStream};
+use proconsul_router::{Cause, Code, ErrorChain, RequestExtras, RpcStream, engine::OpenCall};
 use proconsul_trace::Span;
 use tokio::{
     io::{AsyncWriteExt, ReadHalf, WriteHalf},
@@ -39,6 +39,7 @@ pub(super) struct Opened {
     reply: Bytes,
     read_ahead: BytesMut,
     deadline: Option<Instant>,
+    call: Option<OpenCall>,
 }
 
 impl Opened {
@@ -55,7 +56,13 @@ impl Opened {
         let mut client = BareClient::new(stream);
         let reply = extras.reply_of(client.exchange_body(method, body, timeout, None, Some(&extras.header)).await?)?;
         let (io, read_ahead) = client.into_parts();
-        Ok(Box::new(Self { io, reply, read_ahead, deadline }))
+        Ok(Box::new(Self { io, reply, read_ahead, deadline, call: None }))
+    }
+
+    /// Lets the stream report its final status to the router.
+    pub(super) fn reporting_to(mut self: Box<Self>, call: Option<OpenCall>) -> Box<Self> {
+        self.call = call;
+        self
     }
 }
 
@@ -129,6 +136,8 @@ struct Replies {
     uploading: Option<oneshot::Sender<(Reader, RepliesEnd)>>,
     /// The requests go on if the caller drops the replies.
     keeps_upload: bool,
+    /// Takes the final status, for outlier detection and for metrics.
+    call: Option<OpenCall>,
     _client: Client,
 }
 
@@ -162,7 +171,7 @@ impl Replies {
         let head = Head::of(signature);
         let max = client.0.servers.message_bytes_max;
         let body = body::of_method(signature, argument, max)?;
-        let Opened { mut io, read_ahead, deadline, .. } = match client.send(head, body).await? {
+        let Opened { mut io, read_ahead, deadline, call, .. } = match client.send(head, body).await? {
             Returned::Stream(opened) if opened.reply == OPENED => *opened,
             _ => return Err(Failure::unknown(format!("the server's version of {} has no stream", head.method))),
         };
@@ -192,6 +201,7 @@ impl Replies {
             error_value: None,
             uploading,
             keeps_upload: signature.returns == Returns::Replies && !client.0.servers.cancels_upload_with_replies,
+            call,
             _client: client.clone(),
         })
     }
@@ -208,8 +218,10 @@ impl Replies {
             None => ready!(self.poll_item(cx)).transpose().map(|item| self.head.decode(&item?, self.message_bytes_max)),
         };
         budget.made_progress();
-        if matches!(reply, Some(Err(_))) {
-            self.uploading = None;
+        match &reply {
+            Some(Ok(_)) => self.report(OpenCall::received),
+            Some(Err(_)) => self.uploading = None,
+            None => {}
         }
         Poll::Ready(reply.map(|reply| reply.map_err(|failure| E::from_failure(self.head.codec, failure))))
     }
@@ -221,7 +233,24 @@ impl Replies {
             // At the deadline, the server cuts a stream that has no room for the cause.
             Poll::Ready(item) => item.is_err() && timer.deadline() <= Instant::now(),
         });
-        if is_late { Poll::Ready(Err(Failure::unknown(DeadlinePassed))) } else { item }
+        if is_late {
+            self.report(|call| call.finish(Code::DeadlineExceeded));
+            return Poll::Ready(Err(Failure::unknown(DeadlinePassed)));
+        }
+        match &item {
+            Poll::Ready(Ok(None)) => self.report(|call| call.finish(Code::Ok)),
+            // A server's error has been reported with its text, so this counts only for a stream that was cut.
+            Poll::Ready(Err(_)) => self.report(|call| call.finish(Code::Unavailable)),
+            _ => {}
+        }
+        item
+    }
+
+    #[inline]
+    fn report(&mut self, report: impl FnOnce(&mut OpenCall)) {
+        if let Some(call) = &mut self.call {
+            report(call);
+        }
     }
 
     /// Dropping the future loses nothing.
@@ -232,8 +261,9 @@ impl Replies {
                 Frame::End => self.hand_over(RepliesEnd::Complete),
                 Frame::ErrorValue(body) => self.error_value = Some(body),
                 Frame::Error(text) => {
-                    let error = error_texts::read(self.head.method, &String::from_utf8_lossy(&text));
-                    return Err(Failure { error, value: self.error_value.take() });
+                    let (text, value) = (String::from_utf8_lossy(&text), self.error_value.take());
+                    self.report(|call| call.fail(&text, value.is_some()));
+                    return Err(Failure { error: error_texts::read(self.head.method, &text), value });
                 }
             }
         }

@@ -1,13 +1,18 @@
 //! The engine of a client: real clients and servers of both RPC systems, joined by simulated links on a virtual clock.
 mod balance; // policies, lists and health
+mod balancing_simulation; // seeded traffic, judged by round robin
 mod consul; // the policies of Consul's callers
 mod errors; // errors that count against a server
+mod faults; // server faults, and answers that are none
 mod http2; // the gRPC transport
 pub(crate) mod link; // a network that delays, throttles, freezes and cuts
 mod outcomes; // what errors say about a call
+mod retries; // configured retries, pushback and hedging
 mod runtimes; // calls from other runtimes and threads
 mod simulation; // seeded runs, and their invariants
 mod slow; // slow and frozen servers
+mod splits; // splits and failover priorities
+mod stores; // replicas with defects, for balancing and retries
 mod time_limits; // several time limits, and inherited ones
 mod watches; // blocking queries
 mod world; // the servers, and the record of their handlers

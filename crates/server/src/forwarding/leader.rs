@@ -147,7 +147,7 @@ impl Picker for LeaderCall<'_> {
         (self.random)()
     }
 
-    fn has_second(&self) -> bool {
+    fn can_hedge(&self) -> bool {
         true
     }
 

@@ -10,11 +10,8 @@ use tokio::{
 };
 
 use crate::{
-    Call, Cause, Outcome, Peer, Pick, Policy, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME,
-    liveness::now,
-    picker::{Choice, Fitness},
-    router::Inner,
-    transport::NetRpcCall,
+    Call, Cause, Outcome, Peer, Pick, Policy, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME, directory::Choice, liveness::now,
+    picker::Fitness, router::Inner, transport::NetRpcCall,
 };
 
 /// The call of a leader check. Every server handles it itself, without a token and outside its rate limits. Its request is

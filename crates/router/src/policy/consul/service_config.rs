@@ -3,16 +3,13 @@ use std::time::Duration;
 
 use tonic::Code;
 
-use crate::{Backoff, Cause, Policy, transport::Fact};
+use crate::{Backoff, Cause, Policy, attempts::Pushback, transport::Fact};
 
 /// Number of attempts of a call, the first one included; as in Consul's agents.
 pub const ATTEMPTS_MAX: u32 = 5;
 
 /// Longest pauses between attempts: one second, then two, and so on to five; each pause is random up to that. As in Consul's agents.
 pub const ATTEMPT_PAUSES: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(5) };
-
-/// Header in which a server sets the pause before the next attempt, in milliseconds. Any other value forbids the attempt.
-const PUSHBACK_KEY: &str = "grpc-retry-pushback-ms";
 
 /// Paths of methods that may be called twice without harm. Consul's agents have the same list.
 const REPEATABLE: [&str; 13] = [
@@ -62,18 +59,20 @@ impl ServiceConfig {
 
     /// Returns the pause before the next attempt after `made` ones; `None`: there is none. `random` is any number.
     pub(crate) fn pause(self, cause: &Cause, made: u32, random: u64) -> Option<Duration> {
-        let (code, pushback) = match cause {
+        let code = match cause {
             Cause::NoRoute(_) | Cause::TimedOut(_) => return None,
             _ if made >= ATTEMPTS_MAX => return None,
             _ if cause.fact() == Fact::Lost && self.is_declared => return Some(Duration::ZERO),
-            Cause::Grpc(_, status) => (status.code(), status.metadata().get(PUSHBACK_KEY)),
-            _ => (Code::Unavailable, None),
+            Cause::Grpc(_, status) => status.code(),
+            _ => Code::Unavailable,
         };
         if !self.retries || !may_retry(self.is_listed, code) {
             return None;
         }
-        if let Some(pushback) = pushback {
-            return Some(Duration::from_millis(pushback.to_str().ok()?.parse::<u32>().ok()?.into()));
+        match Pushback::of(cause) {
+            Some(Pushback::RetryAfter(pause)) => return Some(pause),
+            Some(Pushback::DoNotRetry) => return None,
+            None => {}
         }
         let nanos = u64::try_from(ATTEMPT_PAUSES.pause(made, 0).as_nanos()).unwrap_or(u64::MAX);
         Some(Duration::from_nanos(random % nanos.max(1)))
@@ -135,7 +134,7 @@ mod tests {
     fn a_server_says_when_to_come_again_or_not_to() {
         let said = |text: &'static str| {
             let mut status = Status::resource_exhausted("");
-            status.metadata_mut().insert(PUSHBACK_KEY, text.parse().unwrap());
+            status.metadata_mut().insert("grpc-retry-pushback-ms", text.parse().unwrap());
             LISTED.pause(&Cause::Grpc(Fact::Answered, status), 1, 7)
         };
         assert_eq!(["250", "-1", "soon"].map(said), [Some(Duration::from_millis(250)), None, None]);

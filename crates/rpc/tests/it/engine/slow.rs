@@ -126,8 +126,8 @@ async fn the_refusal_of_a_second_attempt_does_not_cancel_the_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_attempt_wins_only_by_a_success_and_its_error_counts_once_the_first_is_lost() {
-    for (system, recovers) in SYSTEMS.into_iter().flat_map(|system| [(system, true), (system, false)]) {
+async fn unavailable_from_a_hedged_request_counts_only_once_the_first_attempt_is_lost() {
+    for (system, recovers) in [(System::Grpc, true), (System::Grpc, false)] {
         let world = World::new(2).await;
         let client = first_listed(&world).await;
         Job::read(0).send(&client, system).await.unwrap();

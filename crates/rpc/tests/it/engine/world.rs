@@ -16,7 +16,7 @@ use proconsul_proto_public::pbdns::{
     dns_service_server::{DnsService, DnsServiceServer},
 };
 use proconsul_rpc::{
-    CallError, Changes, Channel, Client, ClientBuilder, Denied, Incoming, Method, Route, Server, Streaming, Watched,
+    CallError, Changes, Channel, Client, ClientBuilder, Incoming, Method, Route, Server, Streaming, Watched,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -157,8 +157,7 @@ impl Machine {
     /// Starts the server, and kills the one before it.
     pub(crate) async fn start(self: &Arc<Self>) {
         let [runs, watches, reads, admits] = [(); 4].map(|()| Arc::clone(self));
-        let admit =
-            move |call: Incoming| if admits.state.lock().refuses { Err(Denied::new("not now")) } else { Ok(call) };
+        let admit = move |call: Incoming| if admits.state.lock().refuses { Err("not now") } else { Ok(call) };
         let server = Server::builder()
             .service(Method::once("Jobs.Run", move |_, job| {
                 let machine = Arc::clone(&runs);

@@ -1,31 +1,45 @@
-//! The picker of a router: it takes the server of each attempt from the directory.
+//! One call of a router. It joins the driver, which decides when there is an attempt, with the directory, which decides where.
 use std::{
     future::poll_fn,
     pin::pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
 use proconsul_trace::Span;
 use tokio::time::timeout;
 
-use super::{Choice, Fitness};
 use crate::{
-    Cause, Destination, NoRoute, Outgoing, Persistence, Pick, Policy, RouterOptions, SendError, SendOptions, ServerId,
+    Cause, Code, Destination, FinalStatus, NoRoute, Outgoing, Persistence, Pick, Policy, RequestExtras, RouterOptions,
+    SendError, SendOptions, ServerId,
     attempts::{Attempt, CallRules, Driver, FailedAttempt, Picker, Remaining},
-    directory::RetryBudget,
+    directory::{Choice, RetryBudget},
     liveness::now,
+    picker::Fitness,
     policy::consul::stale_reads::stale_query,
     router::Inner,
     transport::{Exchange, Fact},
 };
+
+/// The value of [`RoutedCall::split`] while the call has none.
+const NO_SPLIT: usize = usize::MAX;
 
 /// A call or a connection that a router makes.
 pub(crate) struct RoutedCall<'c> {
     pub(crate) router: &'c Inner,
     pub(crate) to: Destination<'c>,
     pub(crate) request: &'c Outgoing<'c>,
+    /// The method of either RPC system. It is empty for a bare connection.
+    pub(crate) method: &'c str,
+    extras: Option<&'c RequestExtras>,
     pub(crate) driver: Driver<'c>,
+    /// Position of the call's split.
+    split: AtomicUsize,
+    /// The call's final status has been reported, or is left to an [`OpenCall`](super::OpenCall).
+    is_finished: AtomicBool,
     /// What a stale read asks for.
     pub(crate) stale_query: Option<u64>,
     /// See [`SendOptions::seen_index`].
@@ -44,7 +58,7 @@ impl<'c> RoutedCall<'c> {
         policy: &'c Policy,
         to: Destination<'c>,
         request: &'c Outgoing<'c>,
-        options: &SendOptions<'_>,
+        options: &SendOptions<'c>,
     ) -> Self {
         let Outgoing { repeatable: is_repeatable, waits, timeout, .. } = *request;
         let RouterOptions { hold, backoff, .. } = router.options;
@@ -53,11 +67,17 @@ impl<'c> RoutedCall<'c> {
         let persistence = if has_choice { options.persistence } else { Persistence::Once };
         let stale_query = (has_choice && is_repeatable && policy.knows_methods).then(|| stale_query(request)).flatten();
         let is_sticky = options.is_sticky || stale_query.is_some();
+        let mut driver = Driver::new(CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout });
+        driver.retry = options.retry;
         Self {
             router,
             to,
             request,
-            driver: Driver::new(CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout }),
+            method: request.method,
+            extras: options.extras,
+            driver,
+            split: AtomicUsize::new(NO_SPLIT),
+            is_finished: AtomicBool::new(false),
             stale_query,
             seen_index: options.seen_index,
             key: options.key,
@@ -76,8 +96,39 @@ impl<'c> RoutedCall<'c> {
             if let (Cause::NoRoute(_), Some(name)) = (&error.cause, &self.router.directory.lock().service_name) {
                 error.cause = Cause::NoInstance(Arc::clone(name));
             }
+            let status = self.status_of(&error.cause);
+            self.finish(Some(if error.is_timeout {
+                FinalStatus::new(self.method, Code::DeadlineExceeded)
+            } else {
+                status
+            }));
             error
         })
+    }
+
+    /// Returns the final status of an attempt that has failed.
+    pub(crate) fn status_of<'a>(&'a self, cause: &'a Cause) -> FinalStatus<'a> {
+        let policy = self.driver.rules.policy;
+        let code = policy.code_of(cause, self.extras.is_some_and(|extras| extras.is_declared(cause)));
+        FinalStatus { method: self.method, code, message: cause.message(), is_refusal: policy.is_refusal(cause) }
+    }
+
+    /// Returns true for a call of the router's user, and false for a probe or a bare connection.
+    pub(crate) fn is_reported(&self) -> bool {
+        !self.is_probe && !self.method.is_empty()
+    }
+
+    /// Reports the call's final status, once. `None`: an [`OpenCall`](super::OpenCall) reports it.
+    pub(crate) fn finish(&self, status: Option<FinalStatus<'_>>) {
+        if !self.is_finished.swap(true, Relaxed)
+            && let Some(status) = status.filter(|_| self.is_reported())
+        {
+            self.router.call_finished(&status, now().saturating_duration_since(self.driver.began));
+        }
+    }
+
+    fn split(&self) -> Option<usize> {
+        Some(self.split.load(Relaxed)).filter(|split| *split != NO_SPLIT)
     }
 
     /// Lends what the call asks of its next server.
@@ -91,7 +142,8 @@ impl<'c> RoutedCall<'c> {
             is_sticky,
             ignores_suspicion: stays && exclude.is_empty(),
             key,
-            method: request.method,
+            method: self.method,
+            split: self.split(),
             is_new: attempts.is_none(),
             avoid: attempts.as_ref().map_or(&[], |attempts| &attempts.tried),
             exclude: &exclude,
@@ -99,15 +151,24 @@ impl<'c> RoutedCall<'c> {
         })
     }
 
-    fn pick(&self, now: Instant) -> Result<Pick, NoRoute> {
+    fn pick(&self, now: Instant) -> Result<Pick, Cause> {
         let mut span = Span::child("choose server");
         let made = self.driver.attempts.get().map_or(1, |attempts| attempts.lock().made);
         span.set("consul.attempt", i64::from(made));
         let picked = self.with_choice(&[], |choice| {
             let mut directory = self.router.directory.lock();
             let mut pick = match self.to {
-                Destination::Datacenter(name) => directory.choose(name, choice, now),
-                Destination::Server { datacenter, address } => directory.pick_at(datacenter, address, now),
+                Destination::Datacenter(name) => {
+                    let split = directory.assign_split(choice, now);
+                    self.split.store(split.unwrap_or(NO_SPLIT), Relaxed);
+                    let chosen = directory.choose(name, Choice { split, ..choice }, now);
+                    chosen.map_err(|reason| {
+                        directory.error_of_split(split).map_or(Cause::NoRoute(reason), Cause::EmptySplit)
+                    })
+                }
+                Destination::Server { datacenter, address } => {
+                    directory.pick_at(datacenter, address, now).map_err(Cause::NoRoute)
+                }
             }?;
             if self.request.waits {
                 directory.waits(&mut pick);
@@ -147,12 +208,18 @@ impl<'c> RoutedCall<'c> {
     }
 }
 
+impl Drop for RoutedCall<'_> {
+    fn drop(&mut self) {
+        self.finish(Some(FinalStatus::new(self.method, Code::Cancelled)));
+    }
+}
+
 impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     type Reply = E::Output;
 
     async fn attempt(&self, driver: &Driver<'_>) -> Result<E::Output, FailedAttempt> {
         let (call, exchange) = *self;
-        let pick = call.pick(if driver.is_first() { driver.began } else { now() }).map_err(Cause::NoRoute)?;
+        let pick = call.pick(if driver.is_first() { driver.began } else { now() })?;
         Attempt::new(call, pick).run(exchange).await
     }
 
@@ -165,19 +232,18 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     }
 
     fn remaining(&self, failure: &mut FailedAttempt) -> Remaining {
-        let RoutedCall { router, to, driver, key, .. } = self.0;
+        let RoutedCall { router, to, driver, .. } = self.0;
         let Destination::Datacenter(datacenter) = *to else { return Remaining::Tried };
         let best = self.0.with_choice(&[], |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
         driver.attempts().waits_out_silence = self.0.waits_out_silence();
         let tried = driver.attempts().tried.clone();
-        let mut directory = router.directory.lock();
-        let has_other = directory.has_other(datacenter, &tried, now());
+        let has_fixed_server = self.has_fixed_server();
+        let directory = router.directory.lock();
+        let untried = Choice { avoid: &tried, method: self.0.method, split: self.0.split(), ..Choice::default() };
+        let has_other = directory.best_fitness(datacenter, untried, now()).is_some_and(Fitness::is_untried);
         let remaining = match (best, &failure.server) {
             (Some(Fitness::Down), _) => Remaining::Nothing,
-            // Keys and `FirstListed` have a documented order, which only a server's health changes.
-            _ if failure.cause.fact() == Fact::Refused && (key.is_some() || directory.has_fixed_order()) => {
-                Remaining::Tried
-            }
+            _ if failure.cause.fact() == Fact::Refused && has_fixed_server => Remaining::Tried,
             (_, Some((id, _))) if has_other && directory.is_behind(datacenter, *id) => Remaining::WithLeader,
             (Some(Fitness::Fresh), _) => Remaining::Healthy,
             _ if has_other => Remaining::Untried,
@@ -197,8 +263,20 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         remaining
     }
 
-    fn has_second(&self) -> bool {
-        self.1.can_hedge() && self.0.alternative_to(&[]) < Fitness::Down
+    fn can_hedge(&self) -> bool {
+        let (call, exchange) = *self;
+        let alternative = call.alternative_to(&[]);
+        // Suspicion is a guess, and does not override a health report: the suspected server may well be serving.
+        let is_none_serving = || {
+            let choice = Choice { method: call.method, ..Choice::default() };
+            call.router.directory.lock().alternative(call.datacenter(), choice, now()) >= Fitness::NotServing
+        };
+        exchange.can_hedge() && alternative < Fitness::Down && (!alternative.is_not_serving() || is_none_serving())
+    }
+
+    /// Keys and `FirstListed` have a documented order, which only a server's health changes.
+    fn has_fixed_server(&self) -> bool {
+        self.0.key.is_some() || self.0.router.directory.lock().has_fixed_order()
     }
 
     fn can_send_again(&self) -> bool {

@@ -1,0 +1,125 @@
+//! Retries that a user has configured, and a server's pushback.
+//!
+//! Source: gRFC A6.
+use std::time::Duration;
+
+use crate::{cause::Cause, status::Code};
+
+/// Most attempts that a [`RetryPolicy`] allows, as in gRPC's own libraries.
+const ATTEMPTS_MAX: u32 = 5;
+/// Each backoff is multiplied by a random factor that differs from 1 by up to this much.
+const JITTER: f64 = 0.2;
+/// Longest backoff and longest pushback. A longer time could overflow the clock.
+const BACKOFF_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// The statuses after which a call is made again, with the number of attempts and the backoff between them. This is gRPC's `retryPolicy`.
+///
+/// A handler has usually run when it returns a status. So list only statuses after which it may run again, even if the method is not
+/// repeatable. `UNAVAILABLE` includes a connection that was lost during the call.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use proconsul_router::{Code, RetryPolicy};
+///
+/// let policy = RetryPolicy::on([Code::Unavailable, Code::Aborted])
+///     .max_attempts(4)
+///     .backoff(Duration::from_millis(20), Duration::from_secs(1), 2.0);
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[must_use = "give the policy to a method's configuration"]
+pub struct RetryPolicy {
+    /// A bit for each code.
+    codes: u32,
+    max_attempts: u32,
+    initial_backoff: Duration,
+    max_backoff: Duration,
+    multiplier: f64,
+}
+
+impl RetryPolicy {
+    /// Retries these codes, which may also be tonic's. By default a call has 3 attempts, and the backoff doubles from 100 ms up to 1 s.
+    pub fn on(codes: impl IntoIterator<Item: Into<Code>>) -> Self {
+        Self {
+            codes: codes.into_iter().fold(0, |bits, code| bits | 1 << code.into() as u32),
+            max_attempts: 3,
+            initial_backoff: Duration::from_millis(100),
+            max_backoff: Duration::from_secs(1),
+            multiplier: 2.0,
+        }
+    }
+
+    /// Sets the number of attempts, with the first one. As in gRPC, more than 5 count as 5. Attempts that reach no server do not count.
+    pub fn max_attempts(self, attempts: u32) -> Self {
+        Self { max_attempts: attempts.min(ATTEMPTS_MAX), ..self }
+    }
+
+    /// Sets the backoff. Retry number `n` waits for `min(initial * multiplier^(n-1), max)`, times a random factor from 0.8 to 1.2.
+    /// A multiplier that is not a positive number counts as 1.
+    pub fn backoff(self, initial: Duration, max: Duration, multiplier: f64) -> Self {
+        let multiplier = if multiplier > 0.0 && multiplier.is_finite() { multiplier } else { 1.0 };
+        Self { initial_backoff: initial, max_backoff: max.min(BACKOFF_MAX), multiplier, ..self }
+    }
+
+    pub(crate) fn covers(&self, code: Code) -> bool {
+        code != Code::Ok && self.codes & 1 << code as u32 != 0
+    }
+
+    /// Returns true if another attempt may follow so many that servers have received.
+    pub(crate) fn allows_another(&self, received: u32) -> bool {
+        received < self.max_attempts
+    }
+
+    /// Returns the backoff that follows so many earlier ones. `random` is any number.
+    pub(crate) fn backoff_after(&self, earlier: u32, random: u64) -> Duration {
+        let grown = self.initial_backoff.as_secs_f64() * self.multiplier.powf(earlier.into());
+        let factor = 1.0 - JITTER + 2.0 * JITTER * (random as f64 / u64::MAX as f64);
+        Duration::from_secs_f64(grown.min(self.max_backoff.as_secs_f64()) * factor)
+    }
+}
+
+/// What a server has said about the next attempt, in `grpc-retry-pushback-ms`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "net/rpc has no pushback"))]
+pub(crate) enum Pushback {
+    RetryAfter(Duration),
+    /// The value is negative, or is no number.
+    DoNotRetry,
+}
+
+impl Pushback {
+    pub(crate) fn of(cause: &Cause) -> Option<Self> {
+        match cause {
+            #[cfg(feature = "grpc")]
+            Cause::Grpc(_, status) => status.metadata().get("grpc-retry-pushback-ms").map(|value| {
+                let millis = value.to_str().ok().and_then(|text| text.parse().ok());
+                millis.map_or(Self::DoNotRetry, |it| Self::RetryAfter(Duration::from_millis(it).min(BACKOFF_MAX)))
+            }),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn the_backoff_grows_to_its_limit_and_has_a_fifth_of_jitter() {
+        let policy = RetryPolicy::on([Code::Aborted]).backoff(MS * 100, MS * 500, 3.0);
+        let millis = |random| [0, 1, 2].map(|it| (policy.backoff_after(it, random).as_secs_f64() * 1e3).round());
+        assert_eq!(millis(0), [80.0, 240.0, 400.0]);
+        assert_eq!(millis(u64::MAX), [120.0, 360.0, 600.0]);
+    }
+
+    #[test]
+    fn extreme_settings_are_limited() {
+        for (initial, multiplier) in [(Duration::MAX, f64::NAN), (Duration::ZERO, f64::MAX), (MS, -1.0)] {
+            let policy = RetryPolicy::on([Code::Ok]).max_attempts(99).backoff(initial, Duration::MAX, multiplier);
+            assert!(policy.backoff_after(4, u64::MAX) < BACKOFF_MAX * 2);
+            assert!(policy.allows_another(4) && !policy.allows_another(5) && !policy.covers(Code::Ok));
+        }
+    }
+}

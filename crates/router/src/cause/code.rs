@@ -1,0 +1,114 @@
+//! The status code of a failed attempt. net/rpc has only texts, so this gives them gRPC's codes.
+use proconsul_netrpc::Fault;
+
+use super::Cause;
+use crate::status::Code;
+
+/// Beginning of every error of the RPC system itself, in Go's net/rpc too. `proconsul-rpc` lets no handler's error begin so.
+const SYSTEM_PREFIX: &str = "rpc: ";
+
+/// Beginnings of the reasons for a refusal that are not overload, with their codes. The last two are how tonic prints a layer's `Status`.
+const REFUSALS: [(&str, Code); 4] = [
+    ("permission denied", Code::PermissionDenied),
+    ("the argument of ", Code::InvalidArgument),
+    ("code: 'The caller does not have permission", Code::PermissionDenied),
+    ("code: 'The request does not have valid authentication", Code::Unauthenticated),
+];
+
+/// The error with which a tonic server ends a call at its deadline. Its code is `CANCELLED`.
+#[cfg(feature = "grpc")]
+const TONIC_TIMEOUT: &str = "Timeout expired";
+
+impl Cause {
+    /// Returns the status code of the attempt. `is_declared`: a net/rpc error has a value of the method's own type.
+    pub(crate) fn code(&self, is_declared: bool) -> Code {
+        match self {
+            Self::Answered(text) => Self::code_of_text(text.as_str(), is_declared),
+            Self::Refused(text) => match text.as_str().strip_prefix(Fault::REFUSED) {
+                Some(reason) => {
+                    let known = REFUSALS.iter().find(|(start, _)| reason.starts_with(start));
+                    known.map_or(Code::ResourceExhausted, |(_, code)| *code)
+                }
+                // Without either prefix, it is the client that cannot send this argument to an older server.
+                None if !text.as_str().starts_with(SYSTEM_PREFIX) => Code::InvalidArgument,
+                None => Self::code_of_text(text.as_str(), false),
+            },
+            Self::TimedOut(_) => Code::DeadlineExceeded,
+            Self::Encode(_) | Self::Decode(_) | Self::Nonsense(_) => Code::Internal,
+            Self::Busy(_) | Self::TooManyCalls(_) | Self::TooManyConnections(_) => Code::ResourceExhausted,
+            Self::Avoided | Self::Closed => Code::Cancelled,
+            #[cfg(feature = "grpc")]
+            Self::Grpc(_, status) => Self::code_of_status(status),
+            _ => Code::Unavailable,
+        }
+    }
+
+    /// Returns the code of a net/rpc server's error that is not marked as a refusal.
+    pub(crate) fn code_of_text(text: &str, is_declared: bool) -> Code {
+        match text.strip_prefix(SYSTEM_PREFIX) {
+            None if is_declared => Code::FailedPrecondition,
+            None => Code::Unknown,
+            Some(rest) if rest.starts_with("can't find ") => Code::Unimplemented,
+            Some(rest) if rest.ends_with(" was not answered before its deadline") => Code::DeadlineExceeded,
+            Some(rest) if rest.starts_with("aborted: permission denied") => Code::PermissionDenied,
+            Some(rest) if rest.starts_with("request body is larger") => Code::ResourceExhausted,
+            Some(_) => Code::Internal,
+        }
+    }
+
+    #[cfg(feature = "grpc")]
+    pub(crate) fn code_of_status(status: &tonic::Status) -> Code {
+        let is_timeout = status.code() == tonic::Code::Cancelled && status.message() == TONIC_TIMEOUT;
+        if is_timeout { Code::DeadlineExceeded } else { status.code().into() }
+    }
+
+    /// Returns the text of the server's error, or nothing.
+    pub(crate) fn message(&self) -> &str {
+        match self {
+            Self::Answered(text) | Self::Refused(text) => text.as_str(),
+            #[cfg(feature = "grpc")]
+            Self::Grpc(_, status) => status.message(),
+            _ => "",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_types::WireText;
+
+    use super::*;
+
+    #[test]
+    fn errors_of_netrpc_have_the_codes_of_grpc() {
+        let answered = |text: &str| Cause::Answered(WireText::other(text.to_owned()));
+        let refused = |text: &str| Cause::Refused(WireText::other(text.to_owned()));
+        assert_eq!(answered("sold out").code(true), Code::FailedPrecondition);
+        for (cause, code) in [
+            (answered("no database"), Code::Unknown),
+            (answered("permission denied: passed on by a handler"), Code::Unknown),
+            (answered("rpc: panic serving request"), Code::Internal),
+            (answered("rpc: Shop.Buy was not answered before its deadline"), Code::DeadlineExceeded),
+            (answered("rpc: can't find method Shop.Buy"), Code::Unimplemented),
+            (refused("rpc: can't find service Shop.Buy"), Code::Unimplemented),
+            (refused("rpc: refused: permission denied: wrong password"), Code::PermissionDenied),
+            (refused("rpc: refused: the argument of Shop.Buy cannot be decoded"), Code::InvalidArgument),
+            (refused("rpc: refused: service overloaded"), Code::ResourceExhausted),
+            (Cause::ClosedByPeer, Code::Unavailable),
+        ] {
+            assert_eq!(cause.code(false), code, "{cause:?}");
+        }
+    }
+
+    #[cfg(feature = "grpc")]
+    #[test]
+    fn tonics_own_texts_are_understood() {
+        use tonic::Status;
+        for status in [Status::unauthenticated("who?"), Status::permission_denied("no")] {
+            let cause = Cause::Refused(WireText::other(format!("{}{status}", Fault::REFUSED)));
+            assert_eq!(cause.code(false), status.code().into());
+        }
+        let expired = Status::cancelled(tonic::TimeoutExpired(()).to_string());
+        assert_eq!(Cause::code_of_status(&expired), Code::DeadlineExceeded);
+    }
+}

@@ -1,0 +1,162 @@
+//! Replaces the servers of a service, and keeps the state of its splits.
+//!
+//! Each priority of each split is a [`ServerList`] of its own, as each is a cluster of its own in Envoy. So outlier detection, round robin
+//! and sticky calls work within one priority without knowing of splits. A server that is in several priorities has a record in each.
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Instant,
+};
+
+use proconsul_members::ServerMeta;
+use proconsul_types::ColdSort;
+
+use super::{Area, Directory, Listed, Misfit, Peer, ServerId, ServerList};
+use crate::picker::{Priority, Split, Turn};
+
+/// The splits of the directory's own datacenter. There are none if it has one plain list.
+#[derive(Debug, Default)]
+pub(super) struct Splits {
+    pub(super) all: Vec<SplitState>,
+    /// The virtual clock of the splits' turns.
+    pub(super) clock: u128,
+    /// The point at which this client's sticky calls choose their priority.
+    pub(super) sticky_point: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SplitState {
+    pub(super) turn: Turn,
+    /// The point at which the latest call that is spread has chosen its priority.
+    pub(super) point: u64,
+    /// See [`Split::keeping_share`].
+    pub(super) error_when_empty: Option<Arc<str>>,
+}
+
+/// What a new list has changed.
+#[derive(Debug, Default)]
+pub(crate) struct Replaced {
+    /// The records that have gone.
+    pub(crate) removed: Vec<ServerId>,
+    /// The servers that no list has any more.
+    pub(crate) gone: Vec<Arc<Peer>>,
+    pub(crate) has_new_server: bool,
+    pub(crate) misfits: Vec<(String, Misfit)>,
+}
+
+impl Directory {
+    /// Replaces the servers of a datacenter. A server that stays keeps its record, also if it moves to another split or priority.
+    pub(crate) fn replace(&mut self, datacenter: &str, splits: &[Split<ServerMeta>], now: Instant) -> Replaced {
+        let lists = self.datacenters.remove(datacenter).unwrap_or_default();
+        let (mut lists, other_areas): (Vec<_>, Vec<_>) = lists.into_iter().partition(|list| list.area == Area::Lan);
+        let priorities: Vec<_> = (splits.iter().enumerate())
+            .flat_map(|(at, split)| split.priorities.iter().map(move |priority| (at, priority)))
+            .collect();
+
+        // Each list first keeps the records that it still needs, so that a server in several priorities keeps each record in its place.
+        let mut spare: HashMap<String, Vec<Listed>> = HashMap::new();
+        for (at, list) in lists.iter_mut().enumerate() {
+            let servers = priorities.get(at).into_iter().flat_map(|(_, priority)| &priority.servers);
+            let names: HashSet<_> = servers.map(|(server, _)| &server.name).collect();
+            for listed in list.servers.extract_if(.., |listed| !names.contains(&listed.server.name)) {
+                spare.entry(listed.server.name.clone()).or_default().push(listed);
+            }
+        }
+        // The first list has the retry budget, and stays even without servers.
+        lists.resize_with(priorities.len().max(1), || ServerList::new(Area::Lan, self.balance));
+        let mut replaced = Replaced::default();
+        for (list, (split, priority)) in lists.iter_mut().zip(&priorities) {
+            list.split = *split;
+            self.fill(list, priority, &mut spare, &mut replaced, now);
+        }
+
+        let names: HashSet<_> = lists.iter().flat_map(|list| &list.servers).map(|listed| &listed.server.name).collect();
+        for listed in spare.into_values().flatten() {
+            replaced.removed.push(listed.id);
+            replaced.gone.extend((!names.contains(&listed.server.name)).then_some(listed.peer));
+        }
+        // The order of a hash map would make a seeded run unrepeatable.
+        replaced.removed.cold_sort_by_key(|id| *id);
+        replaced.gone.cold_sort_by_key(|peer| peer.address);
+        if *datacenter == *self.datacenter {
+            self.set_splits(splits);
+        } else {
+            lists.clear();
+        }
+        lists.extend(other_areas);
+        if !lists.is_empty() {
+            self.datacenters.insert(datacenter.into(), lists);
+        }
+        replaced
+    }
+
+    /// Gives a list the servers of a priority, with their weights and in their order.
+    fn fill(
+        &mut self,
+        list: &mut ServerList,
+        priority: &Priority<ServerMeta>,
+        spare: &mut HashMap<String, Vec<Listed>>,
+        replaced: &mut Replaced,
+        now: Instant,
+    ) {
+        let known: HashMap<_, _> = list.servers.iter().map(|listed| listed.server.name.clone()).zip(0..).collect();
+        let mut places = HashMap::new();
+        for (place, (server, weight)) in priority.servers.iter().enumerate() {
+            if *places.entry(&*server.name).or_insert((place, *weight)) != (place, *weight) {
+                continue;
+            }
+            let at: Option<usize> = known.get(&server.name).copied().or_else(|| {
+                // A turn belongs to the clock of its list.
+                list.servers.push(Listed { turn: Turn::default(), ..spare.get_mut(&server.name)?.pop()? });
+                Some(list.servers.len() - 1)
+            });
+            if at.is_some_and(|at| list.servers[at].server == *server && !list.servers[at].has_failed) {
+                continue;
+            }
+            let is_full = self.balance.is_none() && at.is_none() && list.servers.len() >= super::SERVERS_MAX;
+            if let Some(misfit) = self.misfit_of(Area::Lan, server).or(is_full.then_some(Misfit::TooManyServers)) {
+                self.note_misfit(Area::Lan, &server.name, misfit.clone());
+                replaced.misfits.push((server.name.clone(), misfit));
+                continue;
+            }
+            self.misfits.remove(&(Area::Lan, server.name.as_str().into()));
+            list.upsert(server.clone(), self.new_id(), now);
+            replaced.has_new_server = true;
+        }
+        list.unhealthy = priority.unhealthy;
+        list.is_offline &= list.servers.is_empty();
+
+        // A random order spreads the sticky calls of many clients. The server that has this client's sticky calls stays first.
+        let is_ordered = self.balance.is_none() || self.has_fixed_order();
+        let kept = list.sticky.filter(|id| !is_ordered && list.servers.first().is_some_and(|first| first.id == *id));
+        let place_of = |listed: &Listed| places.get(&*listed.server.name).copied().unwrap_or_default();
+        list.servers.cold_sort_by_key(|listed| (Some(listed.id) != kept, place_of(listed).0));
+        if !is_ordered {
+            self.random.shuffle(&mut list.active()[usize::from(kept.is_some())..]);
+        }
+        for listed in &mut list.servers {
+            listed.turn.weigh(place_of(listed).1, list.clock, &mut self.random);
+        }
+        list.mark_replaced();
+        list.mark_behind();
+    }
+
+    fn set_splits(&mut self, splits: &[Split<ServerMeta>]) {
+        let is_plain = matches!(splits, [only] if only.priorities.len() <= 1 && only.error_when_empty.is_none());
+        let Splits { all, clock, sticky_point } = &mut self.splits;
+        if all.is_empty() && !is_plain {
+            *sticky_point = self.random.u64(..);
+        }
+        let count = if is_plain { 0 } else { splits.len() };
+        all.resize_with(count, || SplitState { point: self.random.u64(..), ..SplitState::default() });
+        for (state, split) in all.iter_mut().zip(splits) {
+            state.turn.weigh(split.weight, *clock, &mut self.random);
+            state.error_when_empty.clone_from(&split.error_when_empty);
+        }
+    }
+
+    /// Returns the error for the calls of a split that keeps its share, and lists no server.
+    pub(crate) fn error_of_split(&self, split: Option<usize>) -> Option<Arc<str>> {
+        self.splits.all.get(split?)?.error_when_empty.clone()
+    }
+}

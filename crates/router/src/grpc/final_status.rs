@@ -1,0 +1,58 @@
+//! Follows a routed call's response to its final status, which most servers send in the trailers.
+use std::time::{Duration, Instant};
+
+use http::{HeaderMap, Response};
+use proconsul_http2::fields;
+use tonic::Status;
+
+use super::answer::{AnswerBody, BodyObserver, MessageCount};
+use crate::{cause::Cause, liveness::now, router::OpenCall, status::Code};
+
+struct Follower {
+    call: OpenCall,
+    /// The wait for the head of the response, if the request was no upload.
+    latency: Option<Duration>,
+    messages: MessageCount,
+    /// The code of a response that ends without a status. A channel may also carry plain HTTP.
+    code_without_status: Code,
+}
+
+/// Reports the final status of `response` to `call`. `latency_starts` is `None` for an upload.
+pub(super) fn follow(call: OpenCall, latency_starts: Option<Instant>, response: &mut Response<AnswerBody>) {
+    let content_type = fields::find(response.headers(), "content-type");
+    let is_grpc = content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+    let mut follower = Follower {
+        call,
+        latency: latency_starts.map(|start| now().saturating_duration_since(start)),
+        messages: MessageCount::default(),
+        code_without_status: if is_grpc { Code::Internal } else { Code::of_http(response.status().as_u16()) },
+    };
+    if fields::find(response.headers(), "grpc-status").is_some() {
+        follower.ended(Ok(Some(response.headers())));
+    } else {
+        response.body_mut().observe(Box::new(follower));
+    }
+}
+
+impl BodyObserver for Follower {
+    fn data(&mut self, data: &[u8]) {
+        self.call.received();
+        self.messages.count(data);
+    }
+
+    fn ended(&mut self, end: Result<Option<&HeaderMap>, &Status>) {
+        let trailers = match end {
+            Ok(trailers) => trailers,
+            Err(failure) => return self.call.report(Cause::code_of_status(failure), failure.message(), None, false),
+        };
+        if trailers.and_then(|trailers| fields::find(trailers, "grpc-status")).is_some_and(|code| code == "0") {
+            // The wire does not say which methods are unary. A stream's head may come at once or with its first message, however late.
+            return self.call.report(Code::Ok, "", self.latency.filter(|_| self.messages.is_one()), false);
+        }
+        let Some(status) = trailers.and_then(Status::from_header_map) else {
+            return self.call.finish(self.code_without_status);
+        };
+        let code = Cause::code_of_status(&status);
+        self.call.report(code, status.message(), None, matches!(code, Code::Unavailable | Code::ResourceExhausted));
+    }
+}

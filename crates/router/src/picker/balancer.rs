@@ -1,0 +1,148 @@
+//! Stage 4: chooses one of the servers that the earlier stages have left.
+use std::{
+    fmt,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
+
+use fastrand::Rng;
+
+use super::{Load, Turn};
+
+/// The policy that chooses among the healthy servers, for each call of both RPC systems. For a policy of your own, see [`Balancer`].
+///
+/// Under every policy, a call with a key goes to that key's server, and a watch stays with one server. A server with far more
+/// [faults](crate::is_server_fault) than the others gets few of the calls that are spread. Faults move no key, and not `FirstListed`.
+///
+/// A server that leaves a ping unanswered for about half a second is not healthy until it responds. So no policy keeps all writes from a
+/// standby, which must refuse them itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Balance {
+    /// Repeatable calls go by latency and load. The others stay with one server, chosen at random, until it leaves, fails, is unavailable,
+    /// refuses, or lets three calls time out with no success between them.
+    #[default]
+    StickyWrites,
+    /// The servers get calls in turn, but a random other server takes the call if it is clearly faster or less busy.
+    LatencyAndLoad,
+    /// The servers get calls in turn, and in proportion to their weights if their list has weights.
+    RoundRobin,
+    /// Every call goes to the first server of the list that is healthy, and returns there when that server recovers.
+    FirstListed,
+}
+
+/// A balancing policy of your own: the last of the picker's four stages.
+///
+/// Splits, failover, health checks and outlier detection have already been applied, so a balancer only chooses among equally healthy
+/// servers. It is not asked for a call with a key, for a watch, or if there is only one candidate.
+///
+/// ```
+/// use proconsul_router::{Balancer, Candidate};
+///
+/// /// Prefers the server with the fewest calls in flight.
+/// struct LeastRequest;
+///
+/// impl Balancer for LeastRequest {
+///     fn pick(&self, _method: &str, servers: &[Candidate<'_>]) -> usize {
+///         (0..servers.len()).min_by_key(|at| servers[*at].in_flight()).unwrap_or(0)
+///     }
+/// }
+/// ```
+pub trait Balancer: Send + Sync + 'static {
+    /// Returns the position in `servers` of the server for one attempt. A position beyond the end means the last server.
+    ///
+    /// `servers` has at least two entries, in an order that may change. The client's list is locked meanwhile, so this must be quick, and
+    /// must not call the client.
+    fn pick(&self, method: &str, servers: &[Candidate<'_>]) -> usize;
+}
+
+/// A server that a [`Balancer`] may choose.
+#[derive(Clone, Copy)]
+pub struct Candidate<'a> {
+    /// Position in the server's list.
+    pub(crate) position: usize,
+    /// A number that stays the same when the list is reordered, for ties.
+    pub(crate) number: u64,
+    /// The hash of what all clients know the server by.
+    pub(crate) identity: u64,
+    pub(crate) address: &'a SocketAddr,
+    pub(crate) turn: &'a Turn,
+    pub(crate) load: &'a Load,
+    pub(crate) now: Instant,
+}
+
+impl Candidate<'_> {
+    /// Returns the server's address. A Unix socket or a server in memory has a made-up one.
+    pub fn address(&self) -> SocketAddr {
+        *self.address
+    }
+
+    /// Returns the weight that discovery has given the server; 1 without weights.
+    pub fn weight(&self) -> u32 {
+        self.turn.weight
+    }
+
+    /// Returns the number of this client's calls that wait for the server's response, without watches and uploads.
+    pub fn in_flight(&self) -> u32 {
+        self.load.in_flight
+    }
+
+    /// Returns the smoothed latency of successful unary calls, or `None` before the first one. It shrinks after 5 s without a sample.
+    pub fn latency(&self) -> Option<Duration> {
+        self.load.latency(self.now)
+    }
+}
+
+impl fmt::Debug for Candidate<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Candidate").field("address", self.address).finish_non_exhaustive()
+    }
+}
+
+/// Returns the server whose turn it is.
+pub(crate) fn round_robin<'a>(servers: impl Iterator<Item = Candidate<'a>>) -> Option<Candidate<'a>> {
+    servers.min_by_key(|server| (server.turn.due, server.number))
+}
+
+/// Returns the better of the server whose turn it is and a random other server.
+///
+/// This is the power of two choices, as in tower and Envoy, except that round robin makes the first choice. So equal servers get exactly
+/// equal shares, and a server gets more than its share only by [outdoing](Load::outdoes) another one.
+pub(crate) fn latency_and_load<'a>(
+    in_turn: Candidate<'a>,
+    servers: impl Iterator<Item = Candidate<'a>> + Clone,
+    random: &mut Rng,
+) -> Candidate<'a> {
+    let mut others = servers.filter(|server| server.position != in_turn.position);
+    let other = others.nth(random.usize(..others.clone().count().max(1)));
+    other.filter(|other| other.load.outdoes(in_turn.load, in_turn.now)).unwrap_or(in_turn)
+}
+
+/// Rendezvous hashing: a key belongs to the server with the highest score, so a change of the list moves only the keys that have to move.
+pub(crate) fn by_key<'a>(key: u64, servers: impl Iterator<Item = Candidate<'a>>) -> Option<Candidate<'a>> {
+    servers.max_by_key(|server| mix(key.rotate_left(32) ^ server.identity))
+}
+
+/// Returns the choice of the user's balancer.
+pub(crate) fn by_user<'a>(
+    balancer: &dyn Balancer,
+    method: &str,
+    servers: impl Iterator<Item = Candidate<'a>>,
+) -> Option<Candidate<'a>> {
+    let servers: Vec<_> = servers.collect();
+    let position = if servers.len() > 1 { balancer.pick(method, &servers) } else { 0 };
+    servers.get(position).or(servers.last()).copied()
+}
+
+/// Hashes the key by which a call is balanced. The result is the same in every process and release, so all clients agree on a key's server.
+pub fn key_of(key: &[u8]) -> u64 {
+    // FNV-1a.
+    key.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+}
+
+/// Spreads the bits of a hash evenly, by the finalizer of SplitMix64.
+pub(crate) fn mix(hash: u64) -> u64 {
+    let mixed = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
+}

@@ -1,0 +1,81 @@
+//! Stage 2: divides the calls of one split among its failover targets.
+//!
+//! Source: gRFC A56, and the priority levels of Envoy.
+use std::net::SocketAddr;
+
+/// Envoy's overprovisioning factor, in percent. A priority keeps all its calls while 100 of 140 of its servers are usable.
+const OVERPROVISIONING_PERCENT: usize = 140;
+
+/// The servers of one failover target of a [`Split`](crate::Split).
+///
+/// A priority takes 1.4 times the fraction of its servers that are usable, and leaves the rest of the calls to the next priority. With one
+/// of two servers down, it keeps 70 %. A server is usable while the client can reach it, and it does not report `NOT_SERVING`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Priority<S = SocketAddr> {
+    /// Each server with its weight, which counts only among these servers. A server may also be in other priorities.
+    pub servers: Vec<(S, u32)>,
+    /// See [`with_unhealthy`](Self::with_unhealthy).
+    pub unhealthy: usize,
+}
+
+impl<S> Priority<S> {
+    /// Returns a priority of these servers, each with its weight.
+    pub fn new(servers: impl IntoIterator<Item = (S, u32)>) -> Self {
+        Self { servers: servers.into_iter().collect(), unhealthy: 0 }
+    }
+
+    /// Counts further servers that the target has, but that discovery has left out because their health checks fail.
+    #[must_use]
+    pub fn with_unhealthy(self, unhealthy: usize) -> Self {
+        Self { unhealthy, ..self }
+    }
+}
+
+/// The servers of a priority, counted for one attempt.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Capacity {
+    pub(crate) usable: usize,
+    pub(crate) all: usize,
+}
+
+/// Returns the position of the priority that gets a call, or `None` if none has a usable server.
+///
+/// The priorities' shares lie side by side, and `point` is a place among them, as a fraction of 2^64. If all priorities together are
+/// worth less than 100 %, each gets proportionally more.
+pub(crate) fn choose(priorities: impl Iterator<Item = Capacity> + Clone, point: u64) -> Option<usize> {
+    let mut ends = priorities.scan(0, |end, Capacity { usable, all }| {
+        // One usable server among very many still gets calls.
+        let percent = (OVERPROVISIONING_PERCENT * usable / all.max(1)).max(usable.min(1));
+        *end = (*end + percent).min(100);
+        Some(*end)
+    });
+    let place = (u128::from(point) * ends.clone().last()? as u128) >> 64;
+    ends.position(|end| place < end as u128)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each priority is its usable servers and all its servers.
+    fn percents<const N: usize>(priorities: [(usize, usize); N]) -> [u32; N] {
+        let mut percents = [0; N];
+        for point in (0..100).map(|step| u64::MAX / 200 * (2 * step + 1)) {
+            let capacities = priorities.into_iter().map(|(usable, all)| Capacity { usable, all });
+            choose(capacities, point).into_iter().for_each(|chosen| percents[chosen] += 1);
+        }
+        percents
+    }
+
+    #[test]
+    fn a_failover_gets_what_the_earlier_priorities_leave() {
+        assert_eq!(percents([(3, 4), (1, 1)]), [100, 0]);
+        assert_eq!(percents([(1, 2), (1, 1)]), [70, 30]);
+        assert_eq!(percents([(1, 4), (1, 4), (1, 1)]), [35, 35, 30]);
+        assert_eq!(percents([(0, 2), (0, 0), (1, 1)]), [0, 0, 100]);
+        assert_eq!(percents([(1, 4), (1, 4)]), [50, 50]);
+        assert_eq!(percents([(1, 1000), (0, 1)]), [100, 0]);
+        assert_eq!(percents([(0, 1), (0, 1)]), [0, 0]);
+    }
+}

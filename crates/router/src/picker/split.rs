@@ -1,0 +1,94 @@
+//! Stage 1: divides the calls among splits, by weight alone.
+//!
+//! Source: gRFC A28.
+use std::{net::SocketAddr, sync::Arc};
+
+use super::{Fitness, Priority, Turn};
+
+/// A share of a service's calls, such as a canary, with the servers that get it.
+///
+/// Only its weight decides how many calls a split gets. Keys, load, faults, retries and hedged requests choose among the split's own
+/// servers. While none of them is reachable and serving, the other splits take its calls. A split of weight 0 gets only such calls, and only
+/// if no other split can take them.
+///
+/// ```
+/// use proconsul_router::{Priority, Split};
+///
+/// let at = |port| (std::net::SocketAddr::from(([10, 0, 0, 7], port)), 1);
+/// let stable = Split::new(99, [Priority::new([at(7000), at(7001)]), Priority::new([at(7100)])]);
+/// let canary = Split::new(1, [Priority::new([at(7200)])]);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Split<S = SocketAddr> {
+    /// The split's share, relative to the weights of the other splits.
+    pub weight: u32,
+    /// The servers that normally get the calls, and then each failover target.
+    pub priorities: Vec<Priority<S>>,
+    /// See [`keeping_share`](Self::keeping_share).
+    pub error_when_empty: Option<Arc<str>>,
+}
+
+impl<S> Split<S> {
+    /// Returns a split with these priorities, of which the first is preferred.
+    pub fn new(weight: u32, priorities: impl IntoIterator<Item = Priority<S>>) -> Self {
+        Self { weight, priorities: priorities.into_iter().collect(), error_when_empty: None }
+    }
+
+    /// Keeps the split's calls from the other splits even while it has no usable server, as Envoy does. While it lists no server at all, its
+    /// calls fail at once with this error, and have not run.
+    #[must_use]
+    pub fn keeping_share(self, error_when_empty: impl Into<Arc<str>>) -> Self {
+        Self { error_when_empty: Some(error_when_empty.into()), ..self }
+    }
+
+    /// Returns the same split with each server converted.
+    #[doc(hidden)]
+    pub fn map<T>(&self, mut convert: impl FnMut(&S) -> T) -> Split<T> {
+        let priorities = self.priorities.iter().map(|Priority { servers, unhealthy }| Priority {
+            servers: servers.iter().map(|(server, weight)| (convert(server), *weight)).collect(),
+            unhealthy: *unhealthy,
+        });
+        Split { weight: self.weight, priorities: priorities.collect(), error_when_empty: self.error_when_empty.clone() }
+    }
+}
+
+/// Whether a split can take a call. The lower, the better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Readiness {
+    /// A server is reachable and serving. Its faults and its load do not matter here.
+    Usable,
+    /// No server is, and the best one has this fitness.
+    Unusable(Fitness),
+    Empty,
+}
+
+/// Returns the position of the split whose turn it is, among the splits that are most ready.
+pub(crate) fn choose(splits: impl Iterator<Item = (Turn, Readiness)>) -> Option<usize> {
+    let ranks = splits.map(|(turn, readiness)| (readiness, turn.weight == 0, turn.due));
+    ranks.enumerate().min_by_key(|(_, rank)| *rank).map(|(position, _)| position)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Readiness::*, *};
+
+    fn shares<const N: usize>(splits: [(u32, Readiness); N]) -> [u32; N] {
+        let mut turns = splits.map(|(weight, _)| Turn { weight, due: 0 });
+        let (mut clock, mut shares) = (0, [0; N]);
+        for _ in 0..100 {
+            let chosen = choose(turns.into_iter().zip(splits.map(|(_, readiness)| readiness))).unwrap();
+            turns[chosen].take(&mut clock);
+            shares[chosen] += 1;
+        }
+        shares
+    }
+
+    #[test]
+    fn usable_splits_share_the_calls_by_weight() {
+        assert_eq!(shares([(99, Usable), (1, Usable), (0, Usable)]), [99, 1, 0]);
+        assert_eq!(shares([(96, Unusable(Fitness::LeftOut)), (3, Usable), (1, Usable)]), [0, 75, 25]);
+        assert_eq!(shares([(1, Unusable(Fitness::NotServing)), (0, Usable)]), [0, 100]);
+        assert_eq!(shares([(9, Empty), (1, Unusable(Fitness::LeftOut))]), [0, 100]);
+    }
+}

@@ -1,0 +1,100 @@
+//! A call whose response has begun, and whose final status is still to come: in gRPC's trailers, or at the end of a net/rpc stream.
+use std::{
+    fmt,
+    sync::{Arc, Weak},
+    time::{Duration, Instant},
+};
+
+use super::Inner;
+use crate::{
+    attempts::Attempt,
+    cause::Cause,
+    directory::{Finished, Pick},
+    liveness::now,
+    status::{Code, FinalStatus},
+};
+
+/// The name of a method, kept without a copy.
+pub(crate) enum MethodName {
+    NetRpc(&'static str),
+    #[cfg(feature = "grpc")]
+    Grpc(http::Uri),
+}
+
+/// Reports the final status of a call and of its last attempt. Dropping it reports `CANCELLED`.
+#[doc(hidden)]
+pub struct OpenCall {
+    /// `None`: the status has been reported. A stream does not keep its router's other connections open.
+    router: Option<Weak<Inner>>,
+    method: MethodName,
+    pick: Pick,
+    call_began: Instant,
+    /// The final status counts for or against the server. Otherwise the head of the response has counted.
+    judges_server: bool,
+    has_messages: bool,
+}
+
+impl OpenCall {
+    pub(crate) fn new(router: &Arc<Inner>, attempt: &Attempt<'_>, method: MethodName) -> Self {
+        Self {
+            router: Some(Arc::downgrade(router)),
+            method,
+            pick: attempt.pick.copy(),
+            call_began: attempt.call.driver.began,
+            judges_server: attempt.call.driver.rules.policy.judges_streams(),
+            has_messages: false,
+        }
+    }
+
+    /// Notes that the server has sent a message. If the caller then drops the stream, the server has still answered.
+    #[inline]
+    pub fn received(&mut self) {
+        self.has_messages = true;
+    }
+
+    /// Reports an end that is not the server's error: `OK`, the deadline, or a lost connection. Only the first report counts.
+    pub fn finish(&mut self, code: Code) {
+        self.report(code, "", None, false);
+    }
+
+    /// Reports the error with which a net/rpc server has ended the stream. `is_declared`: the error has a value of the method's own type.
+    pub fn fail(&mut self, text: &str, is_declared: bool) {
+        self.report(Cause::code_of_text(text, is_declared), text, None, false);
+    }
+
+    /// Reports the final status, with the fields of [`Finished`].
+    pub(crate) fn report(&mut self, code: Code, message: &str, latency: Option<Duration>, says_unavailable: bool) {
+        let Some(router) = self.router.take().and_then(|router| router.upgrade()) else { return };
+        let now = now();
+        let status = FinalStatus { message, ..FinalStatus::new(self.method.as_str(), code) };
+        if self.judges_server {
+            router.judge(&self.pick, Finished { status, latency, says_unavailable }, now);
+        }
+        router.attempt_finished(&status, now.saturating_duration_since(self.pick.began));
+        router.call_finished(&status, now.saturating_duration_since(self.call_began));
+    }
+}
+
+impl MethodName {
+    fn as_str(&self) -> &str {
+        match self {
+            Self::NetRpc(name) => name,
+            #[cfg(feature = "grpc")]
+            Self::Grpc(uri) => uri.path(),
+        }
+    }
+}
+
+impl Drop for OpenCall {
+    fn drop(&mut self) {
+        // A server that sends headers and then hangs must not pass for one that answers.
+        self.judges_server &= self.has_messages;
+        self.finish(Code::Cancelled);
+    }
+}
+
+impl fmt::Debug for OpenCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OpenCall").field("method", &self.method.as_str()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,89 @@
+//! The settings that decide where a client's calls go, and when they are made again.
+use std::{hash::RandomState, sync::Arc};
+
+use futures_util::{Stream, StreamExt};
+use proconsul_router::{Balance, Balancer, FinalStatus, Split};
+
+use super::ClientBuilder;
+use crate::client::{MethodConfig, discovery::subset};
+
+impl ClientBuilder {
+    /// As [`discover_weighted`](Self::discover_weighted), with the servers divided into [splits](Split) that share the calls by weight
+    /// alone. Each split has its servers in [priorities](crate::Priority), for failover.
+    ///
+    /// Servers from [`servers`](Self::servers) join the first priority of the first split.
+    ///
+    /// ```
+    /// use proconsul_rpc::{Client, Priority, Split};
+    ///
+    /// let at = |host| (std::net::SocketAddr::from(([10, 0, 0, host], 7000)), 1);
+    /// let stable = Split::new(99, [Priority::new([at(1), at(2)]), Priority::new([at(101)])]);
+    /// let canary = Split::new(1, [Priority::new([at(3)])]);
+    /// let builder = Client::builder().discover_splits(futures_util::stream::iter([vec![stable, canary]]));
+    /// ```
+    pub fn discover_splits(self, lists: impl Stream<Item = Vec<Split>> + Send + 'static) -> Self {
+        let of_client = RandomState::new();
+        let lists = lists.map(move |mut splits| {
+            for priority in splits.iter_mut().flat_map(|split| &mut split.priorities) {
+                priority.servers = subset(std::mem::take(&mut priority.servers), &of_client);
+            }
+            splits
+        });
+        Self { lists: Some(lists.boxed()), balance: self.balance.or(Some(Balance::RoundRobin)), ..self }
+    }
+
+    /// Lets a balancer of your own choose among the healthy servers, in place of a [`Balance`].
+    ///
+    /// ```
+    /// use proconsul_rpc::{Balancer, Candidate, Client};
+    ///
+    /// struct LeastRequest;
+    ///
+    /// impl Balancer for LeastRequest {
+    ///     fn pick(&self, _method: &str, servers: &[Candidate<'_>]) -> usize {
+    ///         (0..servers.len()).min_by_key(|at| servers[*at].in_flight()).unwrap_or(0)
+    ///     }
+    /// }
+    ///
+    /// let builder = Client::builder().balancer(LeastRequest);
+    /// ```
+    pub fn balancer(self, balancer: impl Balancer) -> Self {
+        Self { balancer: Some(Arc::new(balancer)), ..self }
+    }
+
+    /// Lets `is_fault` decide which finished calls count against their server, in place of [`is_server_fault`](crate::is_server_fault).
+    /// The client's list is locked meanwhile, so it must be quick, and must not call the client.
+    ///
+    /// ```
+    /// use proconsul_rpc::{Client, Code, is_server_fault};
+    ///
+    /// // These servers shed load with RESOURCE_EXHAUSTED.
+    /// let builder = Client::builder().server_faults(|status| status.code == Code::ResourceExhausted || is_server_fault(status));
+    /// ```
+    pub fn server_faults(self, is_fault: impl Fn(&FinalStatus<'_>) -> bool + Send + Sync + 'static) -> Self {
+        Self { fault_test: Some(Box::new(is_fault)), ..self }
+    }
+
+    /// Sets whether the calls of a method or a service are repeatable, their timeout, and their retries.
+    ///
+    /// | `name` | gRPC | net/rpc |
+    /// |---|---|---|
+    /// | a method | `shop.Shop/Price` | `Shop.Price` |
+    /// | a service | `shop.Shop` | `Shop` |
+    /// | all methods | empty | empty |
+    ///
+    /// A call gets the settings of the most specific name, and nothing of the others.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use proconsul_rpc::{Client, Code, MethodConfig, RetryPolicy};
+    ///
+    /// let reads = MethodConfig::new().repeatable().timeout(Duration::from_secs(2)).retry(RetryPolicy::on([Code::Unavailable]));
+    /// let builder = Client::builder().method_config("shop.Shop", reads).method_config("shop.Shop/Buy", MethodConfig::new());
+    /// ```
+    pub fn method_config(mut self, name: impl AsRef<str>, config: MethodConfig) -> Self {
+        self.methods.insert(name.as_ref(), config);
+        self
+    }
+}

@@ -1,0 +1,83 @@
+//! Settings of single methods and services, as in the `methodConfig` of gRPC's service config.
+use std::{collections::BTreeMap, time::Duration};
+
+use proconsul_router::RetryPolicy;
+
+use super::{CallOptions, Servers};
+
+/// Whether the calls of a method are repeatable, their timeout, and their retries. Give it to
+/// [`ClientBuilder::method_config`](crate::ClientBuilder::method_config). It does not apply to watches.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[must_use = "pass the settings to `ClientBuilder::method_config`"]
+pub struct MethodConfig {
+    pub(super) is_repeatable: bool,
+    timeout: Option<Duration>,
+    pub(super) retry: Option<RetryPolicy>,
+}
+
+impl MethodConfig {
+    /// Returns settings that change nothing.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Declares that the method is idempotent. Its calls are then spread by load, hedged when their server is suspected, and sent again
+    /// after a lost connection. A stream is repeated only until its response has begun.
+    ///
+    /// ```
+    /// let config = proconsul_rpc::MethodConfig::new().repeatable();
+    /// ```
+    pub fn repeatable(self) -> Self {
+        Self { is_repeatable: true, ..self }
+    }
+
+    /// Limits the time of each call, with all its attempts and its streams. The server learns the limit. If the call or the client has a
+    /// limit too, the shortest counts.
+    ///
+    /// ```
+    /// let config = proconsul_rpc::MethodConfig::new().timeout(std::time::Duration::from_secs(2));
+    /// ```
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self }
+    }
+
+    /// Makes a call again after the statuses of this policy, until its response has begun.
+    ///
+    /// ```
+    /// use proconsul_rpc::{Code, MethodConfig, RetryPolicy};
+    ///
+    /// let config = MethodConfig::new().retry(RetryPolicy::on([Code::Unavailable]).max_attempts(4));
+    /// ```
+    pub fn retry(self, policy: RetryPolicy) -> Self {
+        Self { retry: Some(policy), ..self }
+    }
+
+    /// Adds the timeout to the options of a call that begins now.
+    pub(super) fn limit(&self, options: CallOptions, servers: &Servers) -> CallOptions {
+        match self.timeout.filter(|_| !(servers.replaces_timeouts && options.has_deadline())) {
+            Some(timeout) => options.and(CallOptions::new().timeout(timeout).begun()),
+            None => options,
+        }
+    }
+}
+
+/// The settings by name: of a method, of a service, or with the empty name of all methods.
+#[derive(Debug, Default)]
+pub(super) struct MethodConfigs(BTreeMap<Box<str>, MethodConfig>);
+
+impl MethodConfigs {
+    pub(super) fn insert(&mut self, name: &str, config: MethodConfig) {
+        self.0.insert(name.trim_matches('/').into(), config);
+    }
+
+    /// Returns the most specific settings for `Service.Method` or `/package.Service/Method`. As in gRPC, settings are not merged.
+    #[inline]
+    pub(super) fn of(&self, method: &str) -> Option<&MethodConfig> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let (method, separator) = method.strip_prefix('/').map_or((method, '.'), |path| (path, '/'));
+        let service = method.rsplit_once(separator).map_or("", |(service, _)| service);
+        [method, service, ""].into_iter().find_map(|name| self.0.get(name))
+    }
+}

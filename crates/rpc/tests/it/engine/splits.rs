@@ -1,0 +1,140 @@
+//! Splits get their weights whatever their servers respond, and failover follows what the client can reach.
+use futures_util::stream;
+use proconsul_rpc::{Balance, CallOptions, Client, Code, MethodConfig, Priority, RetryPolicy, ServerPicker, Split};
+use tokio::time::sleep;
+
+use super::{stores::*, world::*};
+
+pub(super) fn priority(servers: &[usize]) -> Priority {
+    Priority::new(servers.iter().map(|number| (address(*number), 1)))
+}
+
+fn split(weight: u32, priorities: &[&[usize]]) -> Split {
+    Split::new(weight, priorities.iter().map(|servers| priority(servers)))
+}
+
+async fn client_of(stores: &Stores, splits: Vec<Split>) -> Client {
+    stores.connecting().discover_splits(stream::iter([splits])).build().await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_answers_nor_faults_nor_keys_move_calls_to_a_canary() {
+    for system in SYSTEMS {
+        let stores = Stores::new(&[Defect::None; 2]).await;
+        let client = client_of(&stores, vec![split(49, &[&[0]]), split(1, &[&[1]])]).await;
+        for defect in [Defect::MissesAtOnce, Defect::UNAVAILABLE, Defect::Refuses, Defect::Hangs] {
+            stores.set(0, defect);
+            ask_many(&client, system, 50, 10, |_| Ask::Miss).await;
+            assert_eq!(stores.take_counts(), [49, 1], "{system:?}, {defect:?}");
+        }
+        stores.set(0, Defect::None);
+        for key in 0..50_u8 {
+            Ask::Hit.send(&client.with_options(CallOptions::new().key([key])), system, 0).await;
+        }
+        assert_eq!(stores.take_counts(), [49, 1], "{system:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_stays_in_its_split() {
+    let stores = Stores::new(&[Defect::UNAVAILABLE, Defect::None]).await;
+    let retries = MethodConfig::new().retry(RetryPolicy::on([Code::Unavailable]));
+    let splits = stream::iter([vec![split(1, &[&[0]]), split(1, &[&[1]])]]);
+    let client = stores.connecting().discover_splits(splits).method_config("", retries).build().await.unwrap();
+    ask_many(&client, System::Grpc, 4, 1, |_| Ask::Hit).await;
+    assert_eq!(stores.take_counts(), [6, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failover_target_that_cannot_be_reached_is_passed_over_until_it_returns() {
+    for system in SYSTEMS {
+        let stores = Stores::new(&[Defect::None; 4]).await;
+        let client = client_of(&stores, vec![split(1, &[&[], &[0, 1], &[2], &[3]])]).await;
+        let counts = async || {
+            // The client leaves a server out after three refused connections, and no call fails meanwhile.
+            assert_eq!(ask_many(&client, system, 30, 1, |_| Ask::Hit).await, [Ending::Found; 30]);
+            sleep(SECOND * 12).await;
+            stores.take_counts();
+            ask_many(&client, system, 40, 10, |_| Ask::Hit).await;
+            stores.take_counts()
+        };
+        assert!(matches!(counts().await[..], [19..=21, 19..=21, 0, 0]), "{system:?}");
+        stores.0[0].kill();
+        assert!(matches!(counts().await[..], [0, 27..=29, 11..=13, 0]), "{system:?}");
+        stores.0[1].kill();
+        stores.0[2].kill();
+        assert_eq!(counts().await, [0, 0, 0, 40]);
+        stores.0[0].start().await;
+        stores.0[1].start().await;
+        assert!(matches!(counts().await[..], [19..=21, 19..=21, 0, 0]), "{system:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_split_without_a_usable_server_gives_up_its_calls_unless_it_keeps_its_share() {
+    for system in SYSTEMS {
+        let stores = Stores::new(&[Defect::None; 2]).await;
+        stores.0[0].kill();
+        let client = client_of(&stores, vec![split(9, &[&[0]]), split(9, &[]), split(1, &[&[1]])]).await;
+        assert_eq!(ask_many(&client, system, 20, 1, |_| Ask::Hit).await, [Ending::Found; 20]);
+        stores.take_counts();
+
+        let kept = [split(1, &[&[0]]), split(1, &[])].map(|split| split.keeping_share("the gateway is down"));
+        let client = client_of(&stores, [&kept[..], &[split(1, &[&[1]])]].concat()).await;
+        ask_many(&client, system, 9, 1, |_| Ask::Hit).await;
+        assert_eq!(stores.take_counts(), [0, 3], "{system:?}");
+        let client = client_of(&stores, kept[1..].to_vec()).await;
+        let (result, time) = timed(Job::write(0).send(&client, system)).await;
+        let error = result.unwrap_err();
+        assert!(
+            !error.may_have_run() && error.to_string().contains("the gateway is down") && time.is_zero(),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_keeps_its_connection_and_its_record_when_it_changes_its_split() {
+    let world = World::new(2).await;
+    let (lists, mut received) = tokio::sync::mpsc::channel(1);
+    let builder = world.connecting().discover_splits(stream::poll_fn(move |cx| received.poll_recv(cx)));
+    let client = builder.start_empty().build().await.unwrap();
+    for (splits, calls_to_second) in [
+        (vec![split(3, &[&[0]]), split(1, &[&[1], &[0]])], 2),
+        (vec![split(3, &[&[1]]), split(1, &[&[0]])], 6),
+        (vec![split(1, &[&[0, 1]])], 4),
+        (vec![split(1, &[&[0]]), split(0, &[&[1]])], 0),
+    ] {
+        lists.send(splits).await.unwrap();
+        sleep(MS).await;
+        let mut sum = 0;
+        for _ in 0..8 {
+            sum += Job::write(1).send(&client, System::NetRpc).await.unwrap();
+        }
+        assert_eq!(sum, calls_to_second);
+    }
+    assert!(world.machines.iter().all(|machine| machine.state.lock().dials == 1));
+    assert!(client.servers().iter().all(|view| !view.latency.is_zero()));
+}
+
+#[test]
+fn a_client_with_its_own_connections_has_the_same_stages() {
+    let picker = ServerPicker::new(Balance::RoundRobin);
+    picker.set_splits(&[split(9, &[&[0], &[1, 2]]), split(1, &[&[3]])]);
+    let mut counts = [0; 4];
+    for _ in 0..40 {
+        let mut request = picker.request(None);
+        let mut attempt = request.next_attempt().unwrap();
+        if attempt.address() == address(0) {
+            attempt.unreachable();
+            attempt = request.next_attempt().unwrap();
+        }
+        let number = usize::from(attempt.address().port() - 1);
+        counts[number] += 1;
+        attempt.finish(Code::of_http([0, 404, 503, 200][number]));
+    }
+    assert_eq!(counts, [0, 30, 6, 4]);
+    let mut request = picker.request(Some(b"key"));
+    assert_eq!(std::iter::from_fn(|| request.next_attempt()).count(), 4);
+    assert!(picker.servers().iter().all(|view| view.in_flight == 0));
+}
