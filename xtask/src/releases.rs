@@ -1,5 +1,5 @@
 //! The released versions, whose records are in `tests/released`.
-use std::path::PathBuf;
+use std::{collections::HashSet, fs, path::PathBuf};
 
 use anyhow::{Context, Result};
 
@@ -13,12 +13,13 @@ pub(crate) struct Release {
 }
 
 /// All releases, the oldest first. `docs/compatibility.md` has the same table.
-const RELEASES: &[Release] = &[
+pub(crate) const RELEASES: &[Release] = &[
     Release { version: "0.1.0", commit: "346c00b" },
     Release { version: "0.1.1", commit: "8473260" },
     Release { version: "0.1.2", commit: "226dc594" },
     Release { version: "0.1.3", commit: "4a75ac07" },
     Release { version: "0.1.4", commit: "1651d7a3" },
+    Release { version: "0.1.5", commit: "da2cfb2f" },
 ];
 
 impl Release {
@@ -37,12 +38,28 @@ impl Release {
     pub(crate) fn folder(self) -> PathBuf {
         workspace_root().join("tests/released").join(self.version)
     }
+
+    /// Returns the releases before this one, the oldest first.
+    pub(crate) fn predecessors(self) -> &'static [Self] {
+        &RELEASES[..RELEASES.iter().take_while(|release| release.version != self.version).count()]
+    }
+
+    /// Returns those of `lines` that no earlier release has in its `file`, sorted and each with its line break.
+    ///
+    /// # Errors
+    /// An earlier file cannot be read.
+    pub(crate) fn new_lines(self, file: &str, mut lines: Vec<String>) -> Result<String> {
+        let mut known = HashSet::new();
+        for path in self.predecessors().iter().map(|release| release.folder().join(file)).filter(|path| path.exists()) {
+            known.extend(fs::read_to_string(path)?.lines().map(str::to_owned));
+        }
+        lines.sort();
+        Ok(lines.into_iter().filter(|line| !known.contains(line)).map(|line| line + "\n").collect())
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     #[test]
@@ -53,6 +70,19 @@ mod tests {
         assert_eq!(rows, expected.collect::<Vec<_>>());
         for release in RELEASES {
             assert!(release.folder().join("types.in").is_file(), "{} has no record", release.version);
+        }
+    }
+
+    #[test]
+    fn no_list_repeats_a_line_of_an_earlier_release() {
+        for release in RELEASES {
+            for file in ["commands.txt", "configuration.txt", "routes.txt", "types.in", "names.in"] {
+                let text = fs::read_to_string(release.folder().join(file)).unwrap_or_default();
+                let is_entry = |line: &&str| file.ends_with("txt") || line.ends_with(';');
+                let entries: Vec<_> = text.lines().filter(is_entry).map(str::to_owned).collect();
+                let new = release.new_lines(file, entries.clone()).unwrap();
+                assert_eq!(new.lines().count(), entries.len(), "{}/{file}", release.version);
+            }
         }
     }
 }

@@ -17,8 +17,9 @@ use crate::{
 const USAGE: &str = "\
 cargo xtask shapes VERSION [FOLDER]
 
-Writes tests/released/VERSION/types.in: the fields, variants and auto traits of every public struct and enum of that release.
+Writes tests/released/VERSION/types.in: the fields, variants and auto traits of the public structs and enums of that release.
 Writes names.in beside it: the constants and functions that signatures.txt lacks, because macros define them.
+Both files leave out the lines that an earlier release has.
 It runs rustdoc on the release's sources, unless FOLDER holds rustdoc's JSON files already.";
 
 /// The auto traits that a stable compiler lets a program name.
@@ -60,8 +61,8 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         [version, folder] => (version, folder.into()),
         _ => bail!("name a released version\n\n{USAGE}"),
     };
-    let release = Release::named(version)?.folder();
-    let signatures = Record::read(&release).context("run `cargo xtask signatures --record VERSION` first")?;
+    let release = Release::named(version)?;
+    let signatures = Record::read(release).context("run `cargo xtask signatures --record VERSION` first")?;
     let mut names = Vec::new();
     let mut lines = Vec::new();
     let mut libraries = Vec::<Value>::new();
@@ -90,12 +91,12 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     if lines.is_empty() {
         bail!("{} has no public type in a format of rustdoc that this command knows", folder.display());
     }
-    lines.sort();
-    let header = format!("// Written by `cargo xtask shapes {version}`. Do not edit: change the type back instead.");
-    fs::write(release.join("types.in"), format!("{header}\nreleased! {{\n{}\n}}\n", lines.join("\n")))?;
-    names.sort();
-    fs::write(release.join("names.in"), format!("{header}\nnames! {{\n{};\n}}\n", names.join(";\n")))?;
     println!("{version} has {} public structs and enums", lines.len());
+    let types = release.new_lines("types.in", lines)?;
+    let names = release.new_lines("names.in", names.into_iter().map(|name| name + ";").collect())?;
+    let header = format!("// Written by `cargo xtask shapes {version}`. Do not edit: change the type back instead.");
+    fs::write(release.folder().join("types.in"), format!("{header}\nreleased! {{\n{types}}}\n"))?;
+    fs::write(release.folder().join("names.in"), format!("{header}\nnames! {{\n{names}}}\n"))?;
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 //! A record lists each public path of a release, with [facts](Fact) about its item. The check looks up the same paths in today's
 //! sources, and names types by their released paths. So an item may move or be renamed, as long as its old path still leads to it.
 //! A new record leaves out internal crates and hidden items, but the check finds them, so hiding takes back no promise.
+mod difference; // a record's text, as the difference from the release before
 mod facts; // what an item promises
 mod index; // modules, and the resolution of names
 mod print; // one spelling for each type
@@ -18,7 +19,11 @@ use self::{
     facts::{Api, Fact, Purpose, describe},
     index::Index,
 };
-use crate::{interop::servers::workspace_root, releases::Release, rustdoc::unpack};
+use crate::{
+    interop::servers::workspace_root,
+    releases::{RELEASES, Release},
+    rustdoc::unpack,
+};
 
 /// Help text of `cargo xtask signatures`.
 const USAGE: &str = "\
@@ -27,9 +32,12 @@ cargo xtask signatures [--record VERSION]
 Compares the public functions, methods, traits, constants, aliases, fields, re-exports and trait implementations in each
 tests/released/VERSION/signatures.txt with today's sources.
 
-  --record VERSION   writes that file from the sources of the release";
+  --record VERSION   writes that file from the sources of the release, as the difference from the release before";
 
 const RECORD: &str = "signatures.txt";
+
+/// The number of releases that are older than the first record of signatures.
+const UNRECORDED: usize = 2;
 
 /// Runs the command with the arguments that follow `cargo xtask signatures`.
 ///
@@ -42,7 +50,8 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         ["--record", version] => {
             let release = Release::named(version)?;
             let scratch = tempfile::tempdir()?;
-            let text = record(&source::read_workspace(&unpack(release.commit, scratch.path())?)?);
+            let api = record(&source::read_workspace(&unpack(release.commit, scratch.path())?)?);
+            let text = difference::write(&replay(release.predecessors())?, &api);
             let header = format!(
                 "# Written by `cargo xtask signatures --record {version}`. Do not edit: change the item back instead."
             );
@@ -59,9 +68,12 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
 pub(crate) struct Record(Api);
 
 impl Record {
-    /// Reads the record in a release's folder.
-    pub(crate) fn read(release: &Path) -> Result<Self> {
-        parse(&fs::read_to_string(release.join(RECORD))?).map(Self)
+    /// Reads the whole record of a release.
+    pub(crate) fn read(release: Release) -> Result<Self> {
+        let file = release.folder().join(RECORD);
+        let text = fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))?;
+        let api = difference::apply(replay(release.predecessors())?, &text);
+        api.map(Self).with_context(|| format!("reading {}", file.display()))
     }
 
     /// True if the record has any item of the library. It has none of an internal library.
@@ -122,22 +134,17 @@ fn check(releases: &Path) -> Result<()> {
     let today = source::read_workspace(&workspace_root())?;
     let widenings = fs::read_to_string(releases.join("widened.txt"))?;
     let mut signatures = 0;
-    for release in fs::read_dir(releases)? {
-        let file = release?.path().join(RECORD);
-        if !file.exists() {
-            continue;
-        }
-        let released = widen(parse(&fs::read_to_string(&file)?)?, &widenings);
+    for &release in &RELEASES[UNRECORDED..] {
+        let released = widen(Record::read(release)?.0, &widenings);
         let breaks = breaks(&released, &today);
         ensure!(
             breaks.is_empty(),
-            "{}\n\nThese items differ from {}. Keep each as it was released, and add the new form under a new name.",
+            "{}\n\nThese items differ from release {}. Keep each as it was released, and add the new form under a new name.",
             breaks.join("\n"),
-            file.display()
+            release.version
         );
         signatures += released.values().flatten().count();
     }
-    ensure!(signatures > 0, "no release in {} has a {RECORD}: write one with --record", releases.display());
     println!("{signatures} released signatures hold");
     Ok(())
 }
@@ -157,29 +164,19 @@ fn widen(mut released: Api, widenings: &str) -> Api {
     released
 }
 
-/// Returns a line for each public path, and below it an indented line for each fact.
-fn record(index: &Index) -> String {
-    let mut text = String::new();
-    for (path, facts) in describe(index, index.public_paths(), Purpose::Record) {
-        text += &format!("{path}\n");
-        text.extend(facts.iter().map(|fact| format!("  {fact}\n")));
-    }
-    text
+/// Returns the public paths that promise anything, with their facts.
+fn record(index: &Index) -> Api {
+    let mut api = describe(index, index.public_paths(), Purpose::Record);
+    api.retain(|_, facts| !facts.is_empty());
+    api
 }
 
-fn parse(record: &str) -> Result<Api> {
-    let mut api = Api::new();
-    let mut path = None;
-    for line in record.lines().filter(|line| !line.starts_with('#')) {
-        if let Some(fact) = line.strip_prefix("  ") {
-            api.entry(path.clone().context("the record does not begin with a path")?)
-                .or_default()
-                .insert(Fact::parse(fact));
-        } else {
-            path = Some(line.to_owned());
-        }
+/// Returns the whole record of the last of these releases, which are the oldest ones.
+fn replay(releases: &[Release]) -> Result<Api> {
+    match releases.get(UNRECORDED..).and_then(<[Release]>::last) {
+        Some(&last) => Ok(Record::read(last)?.0),
+        None => Ok(Api::new()),
     }
-    Ok(api)
 }
 
 /// Describes each released path whose facts no longer hold.

@@ -1,6 +1,6 @@
 //! Public structs and enums keep what released versions promised (`docs/compatibility.md`).
 //!
-//! The compiler makes the first check. `tests/released/VERSION/types.in` has a line for each type of a release, and [`released!`] turns
+//! The compiler makes the first check. `tests/released/VERSION/types.in` has a line for each new or changed type, and [`released!`] turns
 //! that line into what a dependent program may contain: a struct literal, a `match` without a wildcard, and a bound for each auto
 //! trait. If this test does not compile, a released type has lost an auto trait, or has lost or gained a field or a variant. Change the
 //! type back, and put what is new into a new type or behind a method.
@@ -91,6 +91,12 @@ mod v0_1_4 {
     include!("../../released/0.1.4/names.in");
 }
 
+mod v0_1_5 {
+    use super::*;
+    include!("../../released/0.1.5/types.in");
+    include!("../../released/0.1.5/names.in");
+}
+
 #[test]
 fn every_folder_of_a_release_is_held() {
     let folders = std::fs::read_dir(sources::workspace().join("tests/released")).unwrap().map(|entry| entry.unwrap());
@@ -103,7 +109,7 @@ fn every_folder_of_a_release_is_held() {
 #[test]
 fn a_new_public_type_is_not_exhaustive() {
     // `proconsul_mux::driver::Quiet<()>` becomes the crate, the module and the name.
-    let paths = [v0_1_0::types(), v0_1_1::types(), v0_1_2::types(), v0_1_3::types(), v0_1_4::types()]
+    let paths = [v0_1_0::types(), v0_1_1::types(), v0_1_2::types(), v0_1_3::types(), v0_1_4::types(), v0_1_5::types()]
         .concat()
         .into_iter()
         .filter_map(|name| name.split('<').next());

@@ -15,7 +15,7 @@ fn workspace(sources: &str) -> Index {
 }
 
 fn compare(released: &str, today: &str) -> Vec<String> {
-    breaks(&parse(&record(&workspace(released))).unwrap(), &workspace(today))
+    breaks(&record(&workspace(released)), &workspace(today))
 }
 
 const RELEASED: &str = "
@@ -126,7 +126,8 @@ fn an_internal_crate_keeps_what_it_released_and_promises_nothing_new() {
     let internal = format!("/* internal */ {RELEASED}");
     assert_eq!(compare(RELEASED, &internal), [""; 0]);
     assert_eq!(compare(RELEASED, &internal.replace("inner::inner,", "")), ["a::inner is gone"]);
-    assert_eq!(record(&workspace("pub use b::f; --- /* internal */ pub fn f() {} pub fn g() {}")), "a::f\n  fn f()\n");
+    let api = record(&workspace("pub use b::f; --- /* internal */ pub fn f() {} pub fn g() {}"));
+    assert_eq!(difference::write(&Api::new(), &api), "a::f\n  fn f()\n");
 }
 
 #[test]
@@ -142,7 +143,7 @@ fn a_member_that_was_hidden_after_its_release_is_still_compared() {
 fn a_widening_replaces_the_listed_facts_of_its_own_item() {
     let released = "pub struct S<T>(pub T); pub struct Other<T>(T);";
     let widenings = "# A comment.\na::S\n- type<T0>\n+ type<T0, T1>\n+ default T1 = u8\na::Newer\n+ type\n";
-    let widened = widen(parse(&record(&workspace(released))).unwrap(), widenings);
+    let widened = widen(record(&workspace(released)), widenings);
     let today = released.replace("S<T>", "S<T, E = u8>");
     assert_eq!(compare(released, &today).len(), 1);
     assert_eq!(breaks(&widened, &workspace(&today)), [""; 0]);

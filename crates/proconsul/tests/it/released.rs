@@ -2,12 +2,7 @@
 //! `tests/released` has a folder for each: lists of what its binary took, and a snapshot that it saved.
 mod agents; // whole data directories of servers and client agents
 
-use std::{
-    collections::{HashMap, HashSet},
-    fs,
-    path::PathBuf,
-    process::Command,
-};
+use std::{collections::HashMap, fs, path::PathBuf, process::Command};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -15,7 +10,7 @@ use tempfile::TempDir;
 use crate::support::{Running, code, err, out, run};
 
 /// Folders of `tests/released`.
-const RELEASES: &[&str] = &["0.1.0", "0.1.1", "0.1.2", "0.1.3", "0.1.4"];
+const RELEASES: &[&str] = &["0.1.0", "0.1.1", "0.1.2", "0.1.3", "0.1.4", "0.1.5"];
 
 /// The releases that have the HTTP API and client agents.
 const AGENT_RELEASES: &[&str] = RELEASES.split_at(2).1;
@@ -37,34 +32,33 @@ fn released(release: &str, file: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/released").join(release).join(file)
 }
 
-fn lines(release: &str, file: &str) -> Vec<String> {
-    let text = fs::read_to_string(released(release, file)).expect("a list");
-    let lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    assert!(lines.len() > 50, "{release}/{file} is cut off");
+/// Returns the lines of a list in all these releases. Each release's file has only the lines that it adds.
+fn lines(releases: &[&str], file: &str) -> Vec<String> {
+    let texts = releases.iter().map(|release| fs::read_to_string(released(release, file)).expect("a list"));
+    let lines: Vec<String> = texts.collect::<String>().lines().map(str::to_owned).collect();
+    assert!(lines.len() > 50, "{file} of {releases:?} is cut off");
     lines
 }
 
 /// Each line is a command with one of its flags. With `--help` behind it, the command line is read and nothing runs.
 #[test]
 fn every_released_command_and_flag_is_taken() {
-    let (mut helps, mut seen) = (HashMap::new(), HashSet::new());
-    for release in RELEASES {
-        for line in lines(release, "commands.txt").into_iter().filter(|line| seen.insert(line.clone())) {
-            // The parser writes the help, so a flag that it lists is taken. Only hidden aliases need a process each.
-            let (command, flag) = line.rsplit_once(' ').unwrap_or(("", &line));
-            let ask: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
-            let help = helps.entry(command.to_owned()).or_insert_with(|| out(&run(&ask)));
-            let mut options = help.lines().filter(|row| row.starts_with("  -") || row.starts_with("      -"));
-            if options.any(|row| row.trim_start().split([' ', ',', '[']).next() == Some(flag)) {
-                continue;
-            }
-            let words: Vec<&str> = line.split(' ').chain(["--help"]).collect();
-            let output = run(&words);
-            let text = err(&output);
-            // A flag that wants a value finds none, which is no refusal of the flag.
-            let is_taken = code(&output) == Some(0) || text.contains("a value is required for");
-            assert!(is_taken, "{release}: {line}: {text}");
+    let mut helps = HashMap::new();
+    for line in lines(RELEASES, "commands.txt") {
+        // The parser writes the help, so a flag that it lists is taken. Only hidden aliases need a process each.
+        let (command, flag) = line.rsplit_once(' ').unwrap_or(("", &line));
+        let ask: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
+        let help = helps.entry(command.to_owned()).or_insert_with(|| out(&run(&ask)));
+        let mut options = help.lines().filter(|row| row.starts_with("  -") || row.starts_with("      -"));
+        if options.any(|row| row.trim_start().split([' ', ',', '[']).next() == Some(flag)) {
+            continue;
         }
+        let words: Vec<&str> = line.split(' ').chain(["--help"]).collect();
+        let output = run(&words);
+        let text = err(&output);
+        // A flag that wants a value finds none, which is no refusal of the flag.
+        let is_taken = code(&output) == Some(0) || text.contains("a value is required for");
+        assert!(is_taken, "{line}: {text}");
     }
 }
 
@@ -73,7 +67,7 @@ fn every_released_command_and_flag_is_taken() {
 fn every_released_http_route_is_served_with_its_parameters() {
     // A client does not see the names between braces.
     let fixed_parts = |path: &str| path.split(['{', '}']).step_by(2).collect::<Vec<_>>().join("*");
-    for line in AGENT_RELEASES.iter().flat_map(|release| lines(release, "routes.txt")) {
+    for line in lines(AGENT_RELEASES, "routes.txt") {
         let words: Vec<_> = line.split(' ').collect();
         let route = proconsul_http::routes()
             .find(|route| route.verb.as_str() == words[0] && fixed_parts(route.path) == fixed_parts(words[1]));
@@ -120,9 +114,9 @@ fn set(file: &mut Value, path: &str, value: Value) {
 fn every_released_configuration_key_is_taken_with_its_type() {
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("all.json");
-    for release in RELEASES {
+    for (place, release) in RELEASES.iter().enumerate() {
         let mut all = json!({});
-        for line in lines(release, "configuration.txt") {
+        for line in lines(&RELEASES[..=place], "configuration.txt") {
             let (key, kind) = line.split_once(' ').expect("a key and its type");
             if !REMOVED_KEYS.iter().any(|(removed, _)| *removed == key) {
                 set(&mut all, key, sample(kind));
