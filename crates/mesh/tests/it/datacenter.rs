@@ -85,8 +85,10 @@ impl ReservedPort {
     pub(crate) fn new() -> Self {
         let socket = TcpSocket::new_v4().unwrap();
         socket.set_reuseaddr(true).unwrap();
-        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        Self { address: socket.local_addr().unwrap(), _socket: cfg!(target_os = "linux").then_some(socket) }
+        // A sidecar's public listener may bind 0.0.0.0, so the port has to be free on every address.
+        socket.bind(([0, 0, 0, 0], 0).into()).unwrap();
+        let address = ([127, 0, 0, 1], socket.local_addr().unwrap().port()).into();
+        Self { address, _socket: cfg!(target_os = "linux").then_some(socket) }
     }
 }
 

@@ -110,8 +110,9 @@ impl ReservedPort {
     pub(crate) fn new() -> Self {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.set_reuseaddr(true).expect("a socket option");
-        socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a port");
-        let address = socket.local_addr().expect("it is bound");
+        // A sidecar's public listener binds 0.0.0.0, so the port has to be free on every address.
+        socket.bind(SocketAddr::from(([0, 0, 0, 0], 0))).expect("a port");
+        let address = SocketAddr::from(([127, 0, 0, 1], socket.local_addr().expect("it is bound").port()));
         // Other systems would refuse the server's bind, so the port is released there.
         Self { _socket: cfg!(target_os = "linux").then_some(socket), address }
     }
