@@ -1,6 +1,7 @@
 //! A running server.
 mod builder; // collects services and settings, and checks them
 mod caller; // what all calls of one connection share
+mod drain; // drains one connection
 mod given; // a connection that the program already has
 #[cfg(feature = "grpc")]
 mod grpc; // tonic's services, with health and reflection

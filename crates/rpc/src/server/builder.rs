@@ -320,6 +320,7 @@ impl ServerBuilder {
             grpc: super::grpc::Grpc::new(self.grpc, layers.clone(), &self.netrpc, stop.subscribe()).await?,
             netrpc: NetRpc::new(self.methods, layers, self.limits, self.netrpc, is_serving, stop.subscribe())?,
             open: Default::default(),
+            drain_signals: Default::default(),
             admission: Admission::new(self.connections_max),
             tls,
             guard: self.guard,

@@ -9,7 +9,7 @@ mod routes; // layers that see HTTP
 mod services; // the choice of a service, behind the layers
 mod unread; // whether a request was dropped unread
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use proconsul_grpc_server::{
@@ -58,6 +58,8 @@ pub(super) struct Services {
     pub(super) descriptors: Vec<&'static [u8]>,
     pub(super) http_layers: Vec<HttpLayer>,
     pub(super) plain_http: Option<Arc<dyn Handler>>,
+    /// `None`: the default.
+    pub(super) http1_idle_timeout: Option<Duration>,
     /// Gets the calls of unknown services.
     pub(super) fallback: Option<Arc<dyn Handler>>,
     /// The fallback is a whole router: it also stands for the built-in services and, unless there is another service, for plain HTTP.
@@ -82,6 +84,7 @@ pub(crate) struct Grpc {
     pub(super) internal: Arc<Surface>,
     pub(super) external: Arc<Surface>,
     pub(super) plain_http: Option<Arc<dyn Handler>>,
+    http1_idle_timeout: Option<Duration>,
     pub(super) open: OpenConnections<Connection>,
     pub(super) health: HealthReporter,
     /// The task of each call holds a receiver.
@@ -115,6 +118,7 @@ impl Grpc {
         let external = shared.application(GrpcListener::External)?;
         Ok(Self {
             plain_http: internal.plain_http.clone(),
+            http1_idle_timeout: services.http1_idle_timeout,
             internal: Arc::new(Surface::for_application(GrpcListener::Internal, internal)),
             external: Arc::new(Surface::for_application(GrpcListener::External, external)),
             open: OpenConnections::default(),

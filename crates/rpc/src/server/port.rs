@@ -24,6 +24,7 @@ use tokio::{io::DuplexStream, sync::watch, task::JoinHandle};
 use super::{
     OwnConnection,
     caller::Origin,
+    drain::{DrainSignal, OWN_PROTOCOL_DRAIN_TIME},
     guard::{ConnectionGuard, Guard},
     listener::unix_peer_of,
     netrpc::NetRpc,
@@ -55,6 +56,8 @@ pub(super) type OwnHandler = Box<dyn Fn(OwnConnection) -> BoxFuture<'static, io:
 pub(crate) struct Port {
     pub(super) netrpc: NetRpc,
     pub(super) open: OpenConnections<Connection>,
+    /// The connections with HTTP/1 or with the user's own protocols.
+    pub(super) drain_signals: OpenConnections<DrainSignal>,
     #[cfg(feature = "grpc")]
     pub(super) grpc: super::grpc::Grpc,
     pub(super) admission: Admission,
@@ -186,10 +189,12 @@ impl Serve for Port {
             let Some(handler) = self.own_handlers.get(index) else { return Reason::NotServed };
             let caller = self.caller(&entry, &mut io);
             let guard = caller.guard().cloned();
+            let drain = self.drain_signals.register(entry.id(), DrainSignal::new());
             let result = tokio::select! {
                 biased;
                 Some(denied) = async { Some(guard?.revoked(None).await) } => Err(io::Error::other(denied)),
                 () = self.asked_to_stop(Stop::Now) => return Reason::Stopped,
+                () = drain.asked().then(|()| tokio::time::sleep(OWN_PROTOCOL_DRAIN_TIME)) => return Reason::Stopped,
                 // The block keeps the handler from being called for a denied connection.
                 result = async { handler(OwnConnection { io, caller }).await } => result,
             };

@@ -1,5 +1,5 @@
 //! The builder's methods for gRPC and plain HTTP.
-use std::{fmt::Display, sync::Arc};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use proconsul_grpc_server::Handler;
@@ -168,6 +168,20 @@ impl ServerBuilder {
     /// ```
     pub fn http(mut self, service: impl Handler + 'static) -> Self {
         self.grpc.plain_http = Some(Arc::new(service));
+        self
+    }
+
+    /// Sets how long an HTTP/1 connection waits for its next request; `None` is no limit. The head of a request always has 30 s from
+    /// its first byte.
+    ///
+    /// A request that crosses the close of its connection fails, so this time should be longer than that of the callers' pools. The
+    /// default is 65 minutes, because an Envoy sidecar keeps an idle connection for an hour.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().http1_idle_timeout(std::time::Duration::from_secs(120));
+    /// ```
+    pub fn http1_idle_timeout(mut self, timeout: impl Into<Option<Duration>>) -> Self {
+        self.grpc.http1_idle_timeout = Some(timeout.into().unwrap_or(Duration::MAX));
         self
     }
 }

@@ -1,11 +1,12 @@
 //! HTTP/1 connections, with gRPC-Web and plain HTTP.
+mod head_timer; // the time limits between two requests
 mod loan; // sockets that outlive an upgrade
 
 use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
 use http::{StatusCode, header};
 use hyper::{server::conn::http1::Builder, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use proconsul_grpc_server::MethodFilter;
 use proconsul_mux::{
     Reason,
@@ -14,12 +15,15 @@ use proconsul_mux::{
 use proconsul_types::Stop;
 use tonic::body::Body;
 
-use self::loan::Loan;
+use self::{
+    head_timer::{HeadTimer, REQUEST_HEAD_TIMEOUT},
+    loan::Loan,
+};
 use super::ConnectInfo;
-use crate::server::Port;
+use crate::server::{Port, drain::DrainSignal};
 
-/// Time within which the head of the next request has to arrive.
-const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// Default time for which a connection waits for its next request. It outlasts the pool of Envoy, which keeps a connection for an hour.
+const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(65 * 60);
 
 /// Response of a server without a service for plain HTTP.
 const NOT_SERVED: &str =
@@ -27,18 +31,21 @@ const NOT_SERVED: &str =
 
 /// Serves a connection until it ends. A stop lets the request in progress finish.
 pub(crate) async fn serve_http1(port: &Port, mut io: Stream, entry: Arc<Entry>) -> Reason {
+    let drain = port.drain_signals.register(entry.id(), DrainSignal::new());
     let info = ConnectInfo::of(&port.grpc, port.caller(&entry, &mut io), &mut io).await;
     let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
         respond(port, &info, &entry, request.map(Body::new))
     });
     let mut builder = Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(REQUEST_HEAD_TIMEOUT);
+    let idle_timeout = port.grpc.http1_idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT);
+    builder.timer(HeadTimer::new(Arc::clone(&entry), idle_timeout)).header_read_timeout(REQUEST_HEAD_TIMEOUT);
     let (mut loan, io) = Loan::of(io);
     let requests = async {
         let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service).with_upgrades());
         tokio::select! {
             result = &mut connection => return result.map_or_else(|error| reason_of(&error, &entry), |()| Reason::PeerClosed),
             () = port.asked_to_stop(Stop::Drain) => connection.as_mut().graceful_shutdown(),
+            () = drain.asked() => connection.as_mut().graceful_shutdown(),
         }
         let _stopped_anyway = connection.await;
         Reason::Stopped
