@@ -1,4 +1,5 @@
 //! The local agent's HTTP API.
+mod http2; // connections that carry many requests
 mod pool; // the connections and watches that all users of an agent share
 mod request; // one request, and the meaning of its errors
 mod retries; // pauses after failures, and first reads

@@ -1,8 +1,13 @@
 //! The leaf certificate of a service and the roots of the mesh, as the agent renews them.
 mod tls; // rustls configurations that use the current leaf and roots
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
+use futures_util::{Stream, stream};
 use proconsul_ca::SpiffeId;
 use proconsul_tls::{Pool, provider};
 use rustls::{
@@ -19,6 +24,9 @@ use crate::{
     Agent, DEFAULT_TENANT, Error,
     agent::{Reply, Request, or_default},
 };
+
+/// Longest time by which a CA dates a leaf back, for clocks that differ. Consul's own CA takes a minute, and Vault 30 s.
+const BACKDATING_MAX: Duration = Duration::from_secs(60);
 
 /// The credentials of one service. Their watches end when this is dropped.
 pub(crate) struct Identity {
@@ -41,6 +49,15 @@ impl Identity {
     /// Returns the datacenter of the agent.
     pub(crate) fn datacenter(&self) -> String {
         self.leaf.borrow().datacenter.clone()
+    }
+
+    /// Returns the time of issue of each later leaf.
+    pub(crate) fn renewals(&self) -> impl Stream<Item = SystemTime> + use<> {
+        stream::unfold(self.leaf.clone(), |mut leaf| async move {
+            leaf.changed().await.ok()?;
+            let issued = leaf.borrow_and_update().issued;
+            Some((issued, leaf))
+        })
     }
 }
 
@@ -73,6 +90,7 @@ async fn follow<T: Send + Sync + 'static>(
 struct Leaf {
     pair: Arc<CertifiedKey>,
     datacenter: String,
+    issued: SystemTime,
 }
 
 impl Leaf {
@@ -93,8 +111,12 @@ impl Leaf {
     fn from_pem(chain: &str, key: &str) -> Option<Self> {
         let chain: Vec<_> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>().ok()?;
         let datacenter = ServiceId::of(chain.first()?)?.datacenter;
+        let (_, certificate) = X509Certificate::from_der(chain.first()?).ok()?;
+        let valid_from = Duration::from_secs(certificate.validity().not_before.timestamp().try_into().unwrap_or(0));
+        // No leaf is issued after it has arrived.
+        let issued = SystemTime::UNIX_EPOCH.checked_add(valid_from + BACKDATING_MAX)?.min(SystemTime::now());
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).ok()?;
-        Some(Self { pair: Arc::new(CertifiedKey::from_der(chain, key, provider()).ok()?), datacenter })
+        Some(Self { pair: Arc::new(CertifiedKey::from_der(chain, key, provider()).ok()?), datacenter, issued })
     }
 }
 

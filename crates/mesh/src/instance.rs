@@ -5,9 +5,10 @@ use std::{
     fmt, io,
     net::SocketAddr,
     sync::{Arc, Weak},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
+use futures_util::{Stream, StreamExt};
 use proconsul_rpc::{Server, guard::Guard};
 use tokio::{
     sync::oneshot,
@@ -17,7 +18,7 @@ use tokio::{
 use tracing::Instrument;
 
 use self::registrar::Registrar;
-use crate::intentions::Intentions;
+use crate::{identity::Identity, intentions::Intentions};
 
 /// Time for which a stop waits for the agent.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,8 +40,8 @@ pub struct Instance {
     stay: oneshot::Sender<()>,
     /// `None`: another program has registered the server.
     registrar: Option<JoinHandle<()>>,
-    /// The task of [`close_while_outdated`], which is the only other user of `server`.
-    closer: JoinSet<()>,
+    /// The tasks of [`close_while_outdated`] and [`drain_expired_callers`], which are the only other users of `server`.
+    closers: JoinSet<()>,
     /// The watches of the intentions, which last until the server has drained.
     watches: JoinSet<()>,
 }
@@ -49,7 +50,7 @@ impl Instance {
     pub(crate) fn new(
         server: Server,
         registrar: Option<Registrar>,
-        intentions: Option<Arc<Intentions>>,
+        mesh: Option<(&Identity, Arc<Intentions>)>,
         watches: JoinSet<()>,
     ) -> Self {
         let server = Arc::new(server);
@@ -57,8 +58,12 @@ impl Instance {
         let (stay, leave) = oneshot::channel();
         let span = tracing::info_span!("registration", id);
         let registrar = registrar.map(|registrar| tokio::spawn(registrar.run(leave).instrument(span)));
-        let closer = intentions.map(|it| close_while_outdated(Arc::downgrade(&server), it)).into_iter().collect();
-        Self { server, id, stay, registrar, closer, watches }
+        let mut closers = JoinSet::new();
+        if let Some((identity, intentions)) = mesh {
+            closers.spawn(close_while_outdated(Arc::downgrade(&server), intentions));
+            closers.spawn(drain_expired_callers(Arc::downgrade(&server), identity.renewals()));
+        }
+        Self { server, id, stay, registrar, closers, watches }
     }
 
     /// Returns the ID under which the agent has this instance. It is empty if
@@ -99,7 +104,7 @@ impl Instance {
             tracing::warn!(id = self.id, "the agent does not respond, so the server stops while it is registered");
         }
         sleep(PROPAGATION_PAUSE.min(grace)).await;
-        self.closer.shutdown().await;
+        self.closers.shutdown().await;
         if let Some(server) = Arc::into_inner(self.server) {
             server.stop(grace).await;
         }
@@ -136,6 +141,24 @@ impl Instance {
 impl fmt::Debug for Instance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Instance").field("id", &self.id).field("address", &self.address()).finish_non_exhaustive()
+    }
+}
+
+/// At each renewal of the server's leaf, drains the connections whose callers' certificates had expired by then.
+///
+/// A certificate is checked only in the handshake. The renewal proves that the CA works, so the caller can have a new certificate too.
+/// While the CA is down, nothing is renewed, and the open connections keep the mesh working.
+async fn drain_expired_callers(server: Weak<Server>, renewals: impl Stream<Item = SystemTime>) {
+    let mut renewals = std::pin::pin!(renewals);
+    while let Some(issued) = renewals.next().await
+        && let Some(server) = server.upgrade()
+    {
+        for connection in server.connections().entries() {
+            if connection.tls().and_then(|tls| tls.certificate.as_ref()).is_some_and(|it| it.not_after < issued) {
+                tracing::info!(caller = %connection.peer(), "draining a connection whose certificate has expired");
+                server.drain_connection(connection.id());
+            }
+        }
     }
 }
 

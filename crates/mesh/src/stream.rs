@@ -1,7 +1,10 @@
 //! mTLS streams to the instances of a service, for any protocol.
+mod framing; // the ends of HTTP's messages and frames
+mod pooled; // takes a connection out of its client's pool
+
 use std::{
     collections::HashMap,
-    io,
+    fmt, io,
     net::SocketAddr,
     pin::Pin,
     sync::Arc,
@@ -27,6 +30,7 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tracing::Instrument;
 
+use self::pooled::PooledConnection;
 use crate::{
     Error, Mesh,
     identity::ClientTls,
@@ -45,7 +49,7 @@ const NEXT_ATTEMPT_DELAY: Duration = Duration::from_secs(1);
 /// Pause after every instance has failed, unless the list changes.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
-/// Time after its last use at which a service is no longer watched.
+/// Time after its last use at which a service without instances is no longer watched.
 const UPSTREAM_IDLE_MAX: Duration = Duration::from_secs(600);
 
 /// Most services that are watched for streams. The names may come from URLs that others choose.
@@ -60,14 +64,23 @@ pub(crate) struct Upstreams(Mutex<HashMap<String, (Instant, Upstream)>>);
 impl Upstreams {
     fn of(&self, service: &str) -> Upstream {
         let mut all = self.0.lock();
-        let upstream = all.remove(service).map(|(_, upstream)| upstream).unwrap_or_default();
-        all.retain(|_, (used, _)| used.elapsed() < UPSTREAM_IDLE_MAX);
-        if all.len() >= UPSTREAMS_MAX {
-            let oldest = all.values().map(|(used, _)| *used).min();
-            all.retain(|_, (used, _)| Some(*used) != oldest);
+        if let Some((used, upstream)) = all.get_mut(service) {
+            *used = Instant::now();
+            return Arc::clone(upstream);
         }
-        all.insert(service.to_owned(), (Instant::now(), Arc::clone(&upstream)));
-        upstream
+        let is_held = |upstream: &Upstream| Arc::strong_count(upstream) > 1;
+        let has_servers = |upstream: &Upstream| upstream.get().is_some_and(|lists| !lists.borrow().is_empty());
+        all.retain(|_, (used, upstream)| {
+            is_held(upstream) || has_servers(upstream) || used.elapsed() < UPSTREAM_IDLE_MAX
+        });
+        if all.len() >= UPSTREAMS_MAX {
+            let unheld = all.iter().filter(|(_, (_, upstream))| !is_held(upstream));
+            let least_needed = unheld.min_by_key(|(_, (used, upstream))| (has_servers(upstream), *used));
+            if let Some(name) = least_needed.map(|(name, _)| name.clone()) {
+                all.remove(&name);
+            }
+        }
+        Arc::clone(&all.entry(service.to_owned()).or_insert((Instant::now(), Upstream::default())).1)
     }
 }
 
@@ -108,8 +121,8 @@ impl Mesh {
         let rounds = async {
             loop {
                 let servers = lists.borrow_and_update().clone();
-                if let Some(stream) = dial_any(servers, &tls, &mut cause).await {
-                    return stream;
+                if let Some((tls, address)) = dial_any(servers, &tls, &mut cause).await {
+                    return MeshStream { io: TokioIo::new(Transport { tls, pooled: None }), address, upstream };
                 }
                 tokio::select! {
                     Ok(()) = lists.changed() => {}
@@ -138,7 +151,11 @@ impl Mesh {
 }
 
 /// Dials the servers in a random order that follows their weights, until one accepts. `cause` gets the state of the latest attempt.
-async fn dial_any(mut servers: Servers, tls: &ClientTls, cause: &mut String) -> Option<MeshStream> {
+async fn dial_any(
+    mut servers: Servers,
+    tls: &ClientTls,
+    cause: &mut String,
+) -> Option<(TlsStream<TcpStream>, SocketAddr)> {
     let mut attempts = FuturesUnordered::new();
     loop {
         if let Some((address, server)) = choose(&servers).and_then(|address| servers.remove_entry(&address)) {
@@ -146,7 +163,7 @@ async fn dial_any(mut servers: Servers, tls: &ClientTls, cause: &mut String) -> 
             attempts.push(dial(address, tls.accepting(server.services)).map(move |result| (address, result)));
         }
         match timeout(NEXT_ATTEMPT_DELAY, attempts.next()).await {
-            Ok(Some((_, Ok(stream)))) => return Some(stream),
+            Ok(Some((address, Ok(stream)))) => return Some((stream, address)),
             Ok(Some((address, Err(error)))) => {
                 *cause = format!("{address}: {}", io_in_words(&error));
                 tracing::debug!(cause, "an instance cannot be reached");
@@ -164,14 +181,15 @@ fn choose(servers: &Servers) -> Option<SocketAddr> {
     servers.iter().find(|(_, server)| is_chosen(server.weight.into())).map(|(address, _)| *address)
 }
 
-async fn dial(address: SocketAddr, config: ClientConfig) -> io::Result<MeshStream> {
+async fn dial(address: SocketAddr, config: ClientConfig) -> io::Result<TlsStream<TcpStream>> {
     let tcp = TcpStream::connect(address).await?;
     tcp.set_nodelay(true)?;
-    let tls = TlsConnector::from(Arc::new(config)).connect(address.ip().into(), tcp).await?;
-    Ok(MeshStream { io: TokioIo::new(tls), address })
+    TlsConnector::from(Arc::new(config)).connect(address.ip().into(), tcp).await
 }
 
 /// Connects to the service that the URL's host names. The scheme and the port play no part.
+///
+/// Once its instance no longer gets calls, a connection finishes its requests and leaves its client's pool.
 impl tower_service::Service<Uri> for Mesh {
     type Response = MeshStream;
     type Error = Error;
@@ -183,15 +201,30 @@ impl tower_service::Service<Uri> for Mesh {
 
     fn call(&mut self, url: Uri) -> Self::Future {
         let mesh = self.clone();
-        Box::pin(async move { mesh.connect(url.host().unwrap_or_default()).await })
+        Box::pin(async move {
+            let mut stream = mesh.connect(url.host().unwrap_or_default()).await?;
+            let (address, lists) = (stream.address, stream.upstream.get().cloned());
+            let departure = |mut lists: watch::Receiver<Servers>| async move {
+                drop(lists.wait_for(|servers| !servers.contains_key(&address)).await);
+            };
+            stream.io.inner_mut().pooled = lists.map(|lists| PooledConnection::new(departure(lists).boxed()));
+            Ok(stream)
+        })
     }
 }
 
 /// An mTLS stream to an instance of a service, from [`Mesh::connect`]. It has the I/O traits of both tokio and hyper.
-#[derive(Debug)]
 pub struct MeshStream {
-    io: TokioIo<TlsStream<TcpStream>>,
+    io: TokioIo<Transport>,
     address: SocketAddr,
+    /// An open stream keeps its service's instances watched.
+    upstream: Upstream,
+}
+
+impl fmt::Debug for MeshStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MeshStream").field("address", &self.address).finish_non_exhaustive()
+    }
 }
 
 impl MeshStream {
@@ -201,7 +234,23 @@ impl MeshStream {
     }
 
     fn tls(self: Pin<&mut Self>) -> Pin<&mut TlsStream<TcpStream>> {
-        Pin::new(self.get_mut().io.inner_mut())
+        Pin::new(&mut self.get_mut().io.inner_mut().tls)
+    }
+}
+
+/// The stream as hyper reads it. tokio's traits always get the bytes of `tls` alone.
+struct Transport {
+    tls: TlsStream<TcpStream>,
+    /// `None`: the stream has not come from the connector.
+    pooled: Option<PooledConnection>,
+}
+
+impl AsyncRead for Transport {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self { tls, pooled: Some(pooled) } => pooled.poll_read(Pin::new(tls), cx, into),
+            Self { tls, pooled: None } => Pin::new(tls).poll_read(cx, into),
+        }
     }
 }
 
@@ -237,7 +286,10 @@ impl hyper::rt::Read for MeshStream {
 
 impl hyper::rt::Write for MeshStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.tls().poll_write(cx, bytes)
+        match self.get_mut().io.inner_mut() {
+            Transport { tls, pooled: Some(pooled) } => pooled.poll_write(Pin::new(tls), cx, bytes),
+            Transport { tls, pooled: None } => Pin::new(tls).poll_write(cx, bytes),
+        }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

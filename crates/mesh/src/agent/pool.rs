@@ -1,7 +1,8 @@
 //! The connections and the watches that all users of one agent share.
 //!
-//! An agent accepts 200 connections from one address, for all programs of its host, and each blocking query holds one. So equal watches
-//! are one, only [`BLOCKING_WATCHES_MAX`] watches of upstreams block, and all other requests take turns on a few connections.
+//! An agent accepts 200 connections from one address, for all programs of its host, and without [HTTP/2](super::http2) each blocking
+//! query holds one. So equal watches are one, only [`BLOCKING_WATCHES_MAX`] watches of upstreams block, and all other requests take turns
+//! on a few connections.
 use std::{
     collections::HashMap,
     sync::{Arc, Weak},
@@ -15,7 +16,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Reply, Request, Session, watch::Shared};
+use super::{Reply, Request, Session, http2::Http2Connections, watch::Shared};
 use crate::{Agent, Error};
 
 /// Most watches of upstreams that have a blocking query of their own. The others are read again when one of their signals changes.
@@ -40,6 +41,7 @@ pub(super) struct Pool {
     pub(super) blocking_watches: Semaphore,
     /// Interrupts the watches that are waiting.
     pub(super) restarts: watch::Sender<()>,
+    pub(super) http2: Arc<Http2Connections>,
     turns: Mutex<HashMap<String, Weak<Semaphore>>>,
     idle: Mutex<Vec<(Instant, Session)>>,
 }
@@ -56,6 +58,7 @@ impl Agent {
                 watches: Mutex::default(),
                 blocking_watches: Semaphore::new(BLOCKING_WATCHES_MAX),
                 restarts: watch::Sender::new(()),
+                http2: Arc::default(),
                 turns: Mutex::default(),
                 idle: Mutex::default(),
             });
@@ -74,6 +77,7 @@ impl Agent {
     pub(crate) fn restart_watches(&self) {
         let pool = self.pool();
         pool.idle.lock().clear();
+        pool.http2.discard_all();
         pool.restarts.send_replace(());
     }
 }
@@ -95,7 +99,7 @@ impl Pool {
     pub(super) fn session(&self) -> Session {
         let mut idle = self.idle.lock();
         idle.retain(|(since, _)| since.elapsed() < IDLE_TIME_MAX);
-        idle.pop().map_or_else(|| Session::new(&self.agent), |(_, session)| session)
+        idle.pop().map_or_else(|| Session::of(self), |(_, session)| session)
     }
 
     fn turns_of(&self, datacenter: &str) -> Arc<Semaphore> {

@@ -1,9 +1,16 @@
 //! One request to the agent, and the meaning of its errors.
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::{TryFutureExt, future::BoxFuture};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::{HeaderMap, Method, client::conn::http1::Builder, http::response::Parts};
+use hyper::{
+    HeaderMap, Method,
+    body::Incoming,
+    client::conn::{http1::Builder, http2::SendRequest},
+    header::HOST,
+    http::response::Parts,
+};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proconsul_http_client::Connection;
 use proconsul_rpc::BoxError;
@@ -11,7 +18,11 @@ use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::settings::without_token;
+use super::{
+    http2::{Http2Connections, Sender},
+    pool::Pool,
+    settings::{CONNECTION_LIMIT, closed_at_once, without_token},
+};
 use crate::{Agent, Error};
 
 /// Time limit of a request, beyond its wait. The agent itself holds a request for 7 s while there is no leader.
@@ -134,6 +145,10 @@ impl Request {
         match status {
             // An outage of the ACL system says nothing about the token.
             403 if !cause.contains(UNRESOLVED_TOKEN) => self.denied(cause),
+            429 if cause.contains("too many concurrent connections") => {
+                let cause = format!("this host has reached its {CONNECTION_LIMIT}: raise that setting of the agent");
+                Error::Agent { action: self.action.clone(), status, cause }
+            }
             _ if cause.contains("Connect must be enabled") => Error::MeshOff,
             _ => Error::Agent { action: self.action.clone(), status, cause },
         }
@@ -165,15 +180,23 @@ impl Reply {
     }
 }
 
-/// Requests, one after the other, on a connection that is kept between them. All requests of this crate may be repeated.
+/// Requests, one after the other, on a shared HTTP/2 connection or on an HTTP/1 connection that is kept between them. All requests
+/// of this crate may be repeated.
 pub(crate) struct Session {
     pub(crate) agent: Agent,
+    http2: Arc<Http2Connections>,
+    /// The HTTP/2 connection of the request in flight.
+    sender: Option<Sender>,
     idle: Option<Connection<Full<Bytes>>>,
 }
 
 impl Session {
     pub(crate) fn new(agent: &Agent) -> Self {
-        Self { agent: agent.clone(), idle: None }
+        Self::of(&agent.pool())
+    }
+
+    pub(super) fn of(pool: &Pool) -> Self {
+        Self { agent: pool.agent.clone(), http2: Arc::clone(&pool.http2), sender: None, idle: None }
     }
 
     pub(crate) async fn send(&mut self, request: &Request) -> Result<Reply, Error> {
@@ -181,6 +204,11 @@ impl Session {
         let headers = self.agent.0.headers();
         let response = timeout(limit, Box::pin(self.exchange(request, &headers))).await;
         let response = response.unwrap_or_else(|_| Err(format!("no response in {limit:?}").into()));
+        // A connection on which a request has failed may be silent.
+        if response.is_err() {
+            self.discard_sender();
+        }
+        self.sender = None;
         let settings = &self.agent.0;
         let (head, body) = response.map_err(|error| Error::NoAgent {
             address: settings.address.clone(),
@@ -202,26 +230,65 @@ impl Session {
     }
 
     async fn exchange(&mut self, request: &Request, headers: &HeaderMap) -> Result<(Parts, Bytes), BoxError> {
-        let settings = &self.agent.0;
+        let agent = self.agent.clone();
+        let settings = &agent.0;
         let mut message = hyper::Request::new(Full::new(request.body.clone()));
         *message.method_mut() = request.verb.clone();
         *message.uri_mut() = format!("{}/v1/{}", settings.endpoint.prefix, request.target()).parse()?;
         *message.headers_mut() = headers.clone();
 
+        if let Some(sender) = self.http2.reuse() {
+            match self.over_http2(sender, message.clone()).await {
+                // The agent may have closed the connection just before, as at its idle timeout.
+                Err(error) if error.is::<hyper::Error>() => self.discard_sender(),
+                result => return result,
+            }
+        }
         if let Some(idle) = &mut self.idle
             && !idle.is_reusable().await
         {
             self.idle = None;
         }
+        let is_new = self.idle.is_none();
+        if is_new && let Some(sender) = self.http2.open(settings).await? {
+            return self.over_http2(sender, message).await;
+        }
         let mut connection = match self.idle.take() {
             Some(idle) => idle,
-            None => Connection::open(settings.connect().await?, &Builder::new()).await?,
+            None => Connection::open(settings.connect(&[]).await?, &Builder::new()).await?,
         };
-        let (head, body) = connection.send(message).await?.into_parts();
-        let reading: futures_util::future::BoxFuture<'_, _> =
-            Box::pin(Limited::new(body, RESPONSE_BYTES_MAX).collect());
-        let body = connection.during(reading).await?.to_bytes();
+        let (head, body) = match connection.send(message).await {
+            Err(error) if is_new && !error.is_parse() => return Err(closed_at_once(&error).into()),
+            response => response?.into_parts(),
+        };
+        let body = connection.during(read_body(body)).await?;
         self.idle = Some(connection);
         Ok((head, body))
     }
+
+    fn discard_sender(&mut self) {
+        if let Some(sender) = self.sender.take() {
+            self.http2.discard(&sender);
+        }
+    }
+
+    async fn over_http2(
+        &mut self,
+        sender: Sender,
+        mut message: hyper::Request<Full<Bytes>>,
+    ) -> Result<(Parts, Bytes), BoxError> {
+        let endpoint = &self.agent.0.endpoint;
+        let scheme = if endpoint.is_tls { "https" } else { "http" };
+        *message.uri_mut() = format!("{scheme}://{}{}", endpoint.authority, message.uri()).parse()?;
+        message.headers_mut().remove(HOST);
+        let response = SendRequest::clone(&sender).send_request(message);
+        self.sender = Some(sender);
+        self.idle = None;
+        let (head, body) = response.await?.into_parts();
+        Ok((head, read_body(body).await?))
+    }
+}
+
+fn read_body(body: Incoming) -> BoxFuture<'static, Result<Bytes, BoxError>> {
+    Box::pin(Limited::new(body, RESPONSE_BYTES_MAX).collect().map_ok(|all| all.to_bytes()))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 use proconsul_types::{backoff::pause_after, metric};
 use tokio::time::{Instant, sleep};
 
-use super::{Reply, Request};
+use super::{Reply, Request, settings::CONNECTION_LIMIT};
 use crate::{Agent, Error};
 
 const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(100);
@@ -15,6 +15,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time for which a first read is repeated while it meets a rate limit. By default, the CA signs 15,000 certificates in this time.
 const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Time for which a first read is repeated while the host has used up its connections. Those of a deployment's old processes close soon.
+const CONNECTION_LIMIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Longest pause after a rate limit.
 const RATE_LIMIT_PAUSE_MAX: Duration = Duration::from_secs(4);
@@ -54,6 +57,12 @@ impl Agent {
         loop {
             failures += 1;
             match self.read_without_leader(request).await {
+                Err(error) if is_connection_limit(&error) => {
+                    if started.elapsed() >= CONNECTION_LIMIT_TIMEOUT {
+                        return Err(error);
+                    }
+                    sleep(pause_after(failures, RETRY_PAUSE_FIRST, RETRY_PAUSE_MAX)).await;
+                }
                 Err(error) if is_rate_limit(&error) && started.elapsed() < RATE_LIMIT_TIMEOUT => {
                     // The jitter spreads the programs of a deployment, which have all started together.
                     let pause = pause_after(failures, RETRY_PAUSE_FIRST, RATE_LIMIT_PAUSE_MAX);
@@ -79,6 +88,10 @@ impl Agent {
             result => result,
         }
     }
+}
+
+fn is_connection_limit(error: &Error) -> bool {
+    matches!(error, Error::Agent { status: 429, cause, .. } if cause.contains(CONNECTION_LIMIT))
 }
 
 /// Consul reports the CA's limit with status 500 if it has passed through a client agent.

@@ -22,6 +22,9 @@ use crate::{DEFAULT_TENANT, Error};
 
 const TOKEN_HEADER: &str = "x-consul-token";
 
+/// The agent's setting that limits the connections of one host.
+pub(super) const CONNECTION_LIMIT: &str = "limits.http_max_conns_per_client";
+
 /// The settings that this process uses. Equal settings are one value, so that their watches can be shared.
 static IN_USE: Mutex<Vec<Weak<Settings>>> = Mutex::new(Vec::new());
 
@@ -102,7 +105,8 @@ impl Settings {
         self.headers().remove(TOKEN_HEADER)
     }
 
-    pub(super) async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+    /// Opens a connection. With TLS, it offers the protocols in `alpn`.
+    pub(super) async fn connect(&self, alpn: &[&str]) -> io::Result<Box<dyn Stream>> {
         let tls = self.current_tls().await;
         let io: Box<dyn Stream> = match &self.endpoint.socket {
             #[cfg(unix)]
@@ -117,8 +121,11 @@ impl Settings {
             }
         };
         let Some(Dial { config, name }) = tls else { return Ok(io) };
-        match TlsConnector::from(config).connect(name, io).await {
+        let mut config = Arc::unwrap_or_clone(config);
+        config.alpn_protocols = alpn.iter().map(|name| name.as_bytes().to_vec()).collect();
+        match TlsConnector::from(Arc::new(config)).connect(name, io).await {
             Ok(io) => Ok(Box::new(io)),
+            Err(error) if proconsul_tls::tls_error(&error).is_none() => Err(closed_at_once(&error)),
             Err(error) => Err(io::Error::other(format!(
                 "TLS: {} (see CONSUL_CACERT, CONSUL_TLS_SERVER_NAME and CONSUL_CLIENT_CERT)",
                 io_in_words(&error)
@@ -139,6 +146,13 @@ impl Settings {
         let latest = latest.lock();
         Some(Dial { config: Arc::clone(&latest.config), name: latest.name.clone() })
     }
+}
+
+/// Describes a new connection that has ended without a response, which is all that a client may see of the agent's limit.
+pub(super) fn closed_at_once(error: &dyn std::fmt::Display) -> io::Error {
+    io::Error::other(format!(
+        "it has closed a new connection, as it does when this host has reached its {CONNECTION_LIMIT} ({error})"
+    ))
 }
 
 /// Removes the token of a request with these headers from the text of its response, which might repeat the request.

@@ -160,7 +160,7 @@ impl Task {
                 _ = self.restarts.changed() => {
                     // Readers are notified of the next value even if it is the same, because the agent may have other settings now.
                     self.is_restarted = true;
-                    (session, index) = (Session::new(&self.pool.agent), 0);
+                    (session, index) = (Session::of(&self.pool), 0);
                     continue;
                 }
             };

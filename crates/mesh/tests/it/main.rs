@@ -5,6 +5,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
 mod bad_input; // errors with their remedies, and secrets
+mod canaries; // rollbacks and failover, for each way to call a service
+mod connections; // expired callers, and idle connections
 mod datacenter; // the agents of a test
 mod discovery; // registration, health, and the choice of instances
 mod envoy_judges; // seeded entries and requests, on a real Envoy and on this crate

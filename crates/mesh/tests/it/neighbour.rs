@@ -1,20 +1,21 @@
 //! A process takes few of its agent's connections, and leaves no error in its log.
 use std::{sync::Arc, time::Duration};
 
-use proconsul_mesh::Agent;
+use futures_util::future::try_join_all;
+use proconsul_mesh::{Agent, Error};
 use proconsul_rpc::ServingStatus;
 use serde_json::json;
 use tokio::{
-    io::copy_bidirectional,
+    io::{AsyncWriteExt, copy_bidirectional},
     net::{TcpListener, TcpStream},
 };
 
 use crate::{
-    datacenter::{Datacenter, ROOT, until},
-    service::{ANY_PORT, labels, serve},
+    datacenter::{Datacenter, IS_CONSUL, ROOT, until},
+    service::{ANY_PORT, labels, serve, server},
 };
 
-/// Returns the address of a relay to the agent, and a function that counts its open connections.
+/// Returns the address of a relay to the agent, and a function that counts its open connections. Like Consul's agent, it refuses HTTP/2.
 async fn counted(datacenter: &Datacenter) -> (String, impl Fn() -> usize + use<>) {
     let [(_, http), ..] = datacenter.local.variables(ROOT);
     let relay = TcpListener::bind(ANY_PORT).await.unwrap();
@@ -24,7 +25,13 @@ async fn counted(datacenter: &Datacenter) -> (String, impl Fn() -> usize + use<>
     tokio::spawn(async move {
         while let Ok((mut near, _)) = relay.accept().await {
             let (mut far, open) = (TcpStream::connect(&http).await.unwrap(), Arc::clone(&open));
-            tokio::spawn(async move { drop((copy_bidirectional(&mut near, &mut far).await, open)) });
+            tokio::spawn(async move {
+                let mut start = [0; 3];
+                if near.peek(&mut start).await.is_ok() && start == *b"PRI" {
+                    return drop(near.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await);
+                }
+                drop((copy_bidirectional(&mut near, &mut far).await, open));
+            });
         }
     });
     (address, move || counter.strong_count() - 1)
@@ -75,6 +82,54 @@ async fn equal_watches_are_shared_and_200_upstreams_take_few_connections() {
 
     drop((clients, shop));
     until("the watches end with their readers", async || connections() == 0).await;
+}
+
+#[tokio::test]
+async fn thirty_services_with_five_upstreams_fit_on_a_host_or_the_error_names_the_limit() {
+    let datacenter = Datacenter::start().await;
+    // Agents with different tokens share nothing, as if each had its own process.
+    let mut agents = Vec::new();
+    for service in (0..30).map(|number| format!("app-{number}")) {
+        agents.push((datacenter.agent(&datacenter.token(&service).await), service));
+    }
+    let mut running = Vec::new();
+    let started: Result<(), Error> = async {
+        for (agent, service) in agents {
+            let mesh = agent.join(service).await?;
+            let instance = mesh.register(server("a")).bind(ANY_PORT).await?;
+            let clients =
+                try_join_all((0..5).map(|number| mesh.client(format!("other-{number}")).into_future())).await?;
+            running.push((instance, clients));
+        }
+        Ok(())
+    }
+    .await;
+    if *IS_CONSUL {
+        let error = started.unwrap_err().to_string();
+        return assert!(error.contains("http_max_conns_per_client"), "{error}");
+    }
+    started.unwrap();
+    datacenter.get("status/leader").await;
+    assert!(!datacenter.local.log().contains("http_max_conns_per_client"));
+}
+
+#[tokio::test]
+async fn an_agent_at_its_limit_of_connections_is_named_with_the_setting() {
+    let datacenter = Datacenter::of(json!({"limits": {"http_max_conns_per_client": 8}}), false).await;
+    let [(_, http), ..] = datacenter.local.variables(ROOT);
+    let mut others = Vec::new();
+    for _ in 0..8 {
+        others.push(TcpStream::connect(&http).await.unwrap());
+    }
+    // On HTTPS, an agent closes such a connection without a response.
+    let closing = TcpListener::bind(ANY_PORT).await.unwrap();
+    let https = format!("https://{}", closing.local_addr().unwrap());
+    tokio::spawn(async move { while closing.accept().await.is_ok() {} });
+    for address in [http, https] {
+        let agent = Agent::from_vars([("CONSUL_HTTP_ADDR", &*address), ("CONSUL_HTTP_SSL_VERIFY", "false")]).unwrap();
+        let error = agent.join("shop").await.unwrap_err().to_string();
+        assert!(error.contains("limits.http_max_conns_per_client"), "{error}");
+    }
 }
 
 #[tokio::test]

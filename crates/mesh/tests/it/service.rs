@@ -14,7 +14,8 @@ use proconsul_mesh::{Instance, Mesh};
 use proconsul_rpc::{Client, Context, OwnProtocol, Result, Server, ServerBuilder, Streaming, Watched};
 use proconsul_tls::{ServerVerifier, provider};
 use rustls::{
-    ClientConfig,
+    ClientConfig, ConfigBuilder,
+    client::WantsClientCert,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 use tokio::net::TcpStream;
@@ -171,14 +172,21 @@ pub(crate) struct RawCaller(pub(crate) ClientConfig);
 
 impl RawCaller {
     pub(crate) async fn new(datacenter: &Datacenter, service: Option<&str>) -> Self {
+        let Some(service) = service else { return Self(Self::accepting_any().with_no_client_auth()) };
+        let leaf = datacenter.get(&format!("agent/connect/ca/leaf/{service}")).await;
+        Self::with_certificate(leaf["CertPEM"].as_str().unwrap(), leaf["PrivateKeyPEM"].as_str().unwrap())
+    }
+
+    pub(crate) fn with_certificate(chain: &str, key: &str) -> Self {
+        let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).map(Result::unwrap).collect();
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+        Self(Self::accepting_any().with_client_auth_cert(chain, key).unwrap())
+    }
+
+    fn accepting_any() -> ConfigBuilder<ClientConfig, WantsClientCert> {
         let config =
             ClientConfig::builder_with_provider(provider().clone()).with_safe_default_protocol_versions().unwrap();
-        let config = config.dangerous().with_custom_certificate_verifier(Arc::new(ServerVerifier::AcceptAny));
-        let Some(service) = service else { return Self(config.with_no_client_auth()) };
-        let leaf = datacenter.get(&format!("agent/connect/ca/leaf/{service}")).await;
-        let [chain, key] = ["CertPEM", "PrivateKeyPEM"].map(|field| leaf[field].as_str().unwrap().as_bytes());
-        let chain = CertificateDer::pem_slice_iter(chain).map(Result::unwrap).collect();
-        Self(config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key).unwrap()).unwrap())
+        config.dangerous().with_custom_certificate_verifier(Arc::new(ServerVerifier::AcceptAny))
     }
 
     pub(crate) async fn connect(&self, address: SocketAddr) -> Option<TlsStream<TcpStream>> {
