@@ -49,6 +49,22 @@ pub(super) fn resolve_secrets(held: &mut Value) {
     held["secrets"].as_object_mut().unwrap().retain(|name, _| !used.contains(name));
 }
 
+/// Adds the limit of an hour to the HTTP connections of recorded filter chains that require a client certificate. Consul needs none,
+/// because each renewal of its inline certificates drains them.
+pub(super) fn limit_connection_age(recorded: &mut Value) {
+    each_object(recorded, &mut |chain| {
+        if chain["transportSocket"]["typedConfig"]["requireClientCertificate"] != true {
+            return;
+        }
+        each_object(chain, &mut |filter| {
+            if filter["@type"].as_str().is_some_and(|url| url.ends_with(".HttpConnectionManager")) {
+                filter["commonHttpProtocolOptions"]["maxConnectionDuration"] = "3600s".into();
+                filter["http1SafeMaxConnectionDuration"] = true.into();
+            }
+        });
+    });
+}
+
 /// Replaces the fields in recorded resources that Envoy 1.39 has deprecated.
 pub(super) fn use_successors(recorded: &mut Value) {
     each_object(recorded, &mut |object| {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{
-    newer::{each_object, resolve_secrets, use_successors},
+    newer::{each_object, limit_connection_age, resolve_secrets, use_successors},
     normal::{Labels, compare},
     proxy::Proxy,
     server::Server,
@@ -69,6 +69,7 @@ fn secrets_and_newer_fields_give_the_recorded_configuration() {
     for scenario in &mut scenarios {
         scenario["proxy"]["envoy"] = "1.39.1".into();
         use_successors(scenario);
+        limit_connection_age(scenario);
     }
     play_all(scenarios, Form::Newer);
 }

@@ -326,9 +326,11 @@ impl Translator<'_> {
             client_certificate: Some(ForwardClientCertDetails::SanitizeSet),
             ..Proxying::default()
         })?;
+        let mut filters = vec![filter];
+        context.limit_connection_age(&mut filters);
         let names =
             export.peers.iter().map(|peer| exported_service_sni(service, &peer.to_str_lossy(), &context.trust_domain));
-        Ok(Some(filter_chain(Some(matching_sni(names.collect())), vec![filter], tls)))
+        Ok(Some(filter_chain(Some(matching_sni(names.collect())), filters, tls)))
     }
 
     /// The SNI of any server of a datacenter. One server has its node name in front.

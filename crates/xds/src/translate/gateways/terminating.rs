@@ -214,6 +214,7 @@ impl Linked<'_> {
             proxying.routing = Routing::Cluster(sni.to_owned());
         }
         filters.push(context.proxy_filter(proxying)?);
+        context.limit_connection_age(&mut filters);
         let tls = context.inbound_mtls(&service.leaf, Protocol::Tcp, peers);
         Ok(filter_chain(Some(matching_sni(server_names)), filters, Some(tls)))
     }

@@ -49,6 +49,7 @@ pub(super) fn add(context: &Context<'_>, needs: &Sidecar, out: &mut Messages) ->
     let mtls = context.inbound_mtls(&needs.leaf, settings.protocol, &needs.inbound_bundles);
     for chain in listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain) {
         chain.transport_socket = Some(mtls.clone());
+        context.limit_connection_age(&mut chain.filters);
     }
     if is_generated {
         admit_plaintext(context, &mut listener);

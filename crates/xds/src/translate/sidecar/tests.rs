@@ -124,6 +124,34 @@ fn the_default_chain_of_a_custom_public_listener_gets_mtls_and_intentions() {
     assert_eq!(chain["filters"][0]["name"], "envoy.filters.network.rbac");
 }
 
+#[test]
+fn a_public_listener_limits_the_age_of_http_connections_unless_the_user_has() {
+    let last_filter = |keys: &[(&str, &str)], name: &str| {
+        let resources = translate(keys, Sidecar::default()).unwrap().for_instance(&"10.0.0.1".into(), 21000);
+        listener(&resources, name)["filterChains"][0]["filters"].as_array().unwrap().last().unwrap()["typedConfig"]
+            .clone()
+    };
+    let public = "public_listener:10.0.0.1:21000";
+    for protocol in ["http", "http2", "grpc"] {
+        let manager = last_filter(&[("protocol", protocol)], public);
+        assert_eq!(manager["commonHttpProtocolOptions"]["maxConnectionDuration"], "3600s");
+        assert_eq!(manager["http1SafeMaxConnectionDuration"], true);
+    }
+    assert!(!last_filter(&[("protocol", "tcp")], public).to_string().contains("Duration"));
+
+    for (options, expected) in [(json!({}), "3600s"), (json!({"maxConnectionDuration": "60s"}), "60s")] {
+        let manager = json!({
+            "@type": "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
+            "statPrefix": "own",
+            "commonHttpProtocolOptions": options,
+        });
+        let filter = json!({"name": crate::translate::proxying::CONNECTION_MANAGER, "typedConfig": manager});
+        let own = json!({"@type": LISTENER, "name": "own", "filterChains": [{"filters": [filter]}]}).to_string();
+        let manager = last_filter(&[("envoy_public_listener_json", &own)], "own");
+        assert_eq!(manager["commonHttpProtocolOptions"]["maxConnectionDuration"], expected);
+    }
+}
+
 /// Returns the secret against which the public listener validates callers.
 fn inbound_roots(resources: &Resources) -> serde_json::Value {
     let public = listener(resources, "public_listener:0.0.0.0:21000");
