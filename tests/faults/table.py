@@ -90,9 +90,14 @@ SCENARIOS: dict[str, list[Scenario]] = {
         Scenario("soak", "soak", "66 min",
                  "under churn, resources level off and certificates are renewed", (ROOT, IP, NFT)),
     ],
-    "Servers that pause, stall or lag, with Consul as the judge": [
+    "Servers that pause, stall, lag or fail, as client agents see them": [
         Scenario("bad-minutes", "minutes", "20 min",
-                 "100 seeds: no anomaly, failed call or load beyond Consul's", (ROOT, IP), ConsulRole.BESIDE),
+                 "100 seeds: no violation of safety, and no failure, delay or load beyond Consul's", (ROOT, IP, NFT),
+                 ConsulRole.BESIDE),
+        Scenario("planted-faults", "minutes.planted", "3 min",
+                 "the judge of bad-minutes reports each fault that is planted", (ROOT, IP), ConsulRole.NONE),
+        Scenario("failed-servers", "failed_servers", "3 min",
+                 "eight histories in which an agent has to leave a server, or outlast an election", (ROOT, IP, NFT)),
         Scenario("stalls", "stalls", "3 min",
                  "ten histories in which an agent or a server once did worse than wait", (ROOT, IP), _PEER),
     ],

@@ -64,6 +64,8 @@ class Agent:
     """A server or client agent of either program. `conf` may be changed before a start."""
 
     process: subprocess.Popen[bytes]
+    group: int | None = None
+    """The group ID of the process, if it is not the harness's."""
 
     def __init__(self, binary: Path, name: str, host: Host, conf: dict[str, Json]) -> None:
         self.binary = binary
@@ -94,7 +96,7 @@ class Agent:
     def start(self) -> None:
         with self.log.open("ab") as log:
             command = [*self.host.enter, self.binary, "agent", "-config-file", self._write_conf()]
-            self.process = spawn(command, stdout=log, stderr=log)
+            self.process = spawn(command, stdout=log, stderr=log, group=self.group)
 
     def reload(self) -> None:
         """Signals the process to read `conf` again, and does not wait for that."""

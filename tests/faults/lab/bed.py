@@ -1,17 +1,20 @@
 """Servers and client agents on the loopback of a new network namespace, with a relay before each server's RPC port.
 
-Gossip and HTTP do not pass the relays. There is no TLS, so that the relays can count requests.
+Gossip and HTTP do not pass the relays; a firewall makes the faults of gossip. There is no TLS, so that the relays
+can count requests.
 """
 
 import base64
 import contextlib
+import itertools
 import signal
 import threading
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from faults.lab.agents import PORTS, SETUP_SECONDS, Agent, healthy_leader
-from faults.lab.checks import wait_for
+from faults.lab.checks import until, wait_for
 from faults.lab.msgpack import Json
 from faults.lab.namespaces import isolate_mounts, isolate_network
 from faults.lab.network import Host
@@ -21,6 +24,9 @@ from faults.lab.servers import is_consul
 
 _LAG_BYTES, _LAG_BYTES_PER_SECOND = 500_000, 8000
 _SOCKET_BUFFERS = "4096 65536 262144"
+_SERF_WAN_PORT = 8302
+_FIRST_GROUP = 40_000
+_tables = itertools.count()
 
 
 def gossip_key(number: int) -> str:
@@ -57,6 +63,9 @@ class Node(Agent):
         }
         conf = {**defaults, **conf, "ports": ports | conf.get("ports", {})}
         super().__init__(binary, name, _LoopbackHost(self.ip), conf)
+        self.number = number
+        # The firewall knows a node's packets by their group, because gossip dials TCP from 127.0.0.1.
+        self.group = _FIRST_GROUP + number
         self._lock = threading.Lock()
         self._pauses = 0
         self._limits: list[str] = []
@@ -96,6 +105,38 @@ class Node(Agent):
         rates = {f"{kind}_rate": 0.001 if kind in self._limits else 10_000 for kind in ("read", "write")}
         self.conf["limits"] = {"request_limits": {"mode": "enforcing" if self._limits else "disabled", **rates}}
         self.reload()
+
+    def unplugged(self) -> contextlib.AbstractContextManager[None]:
+        """Drops all packets between this node and the others. Its HTTP API stays reachable. Needs `nft`."""
+        http = [f"tcp {end} {PORTS['http']} accept" for end in ("sport", "dport")]
+        ends = (f"meta mark {self.group}", f"ip saddr {self.ip}", f"ip daddr {self.ip}")
+        return self._firewall([*http, *(f"{end} drop" for end in ends)])
+
+    def without_wan_gossip(self) -> contextlib.AbstractContextManager[None]:
+        """Drops the packets of the WAN pool from and to this server. Needs `nft`."""
+        port = f"meta l4proto {{ tcp, udp }} th dport {_SERF_WAN_PORT}"
+        return self._firewall([f"{end} {port} drop" for end in (f"meta mark {self.group}", f"ip daddr {self.ip}")])
+
+    @contextlib.contextmanager
+    def _firewall(self, rules: Sequence[str]) -> Iterator[None]:
+        """Applies rules to arriving packets, so that a sender learns nothing. This node's packets bear its group."""
+        table = f"ip fault{next(_tables)}"
+        commands = [
+            f"add table {table}",
+            f"add chain {table} leaving {{ type filter hook output priority 0; }}",
+            f"add chain {table} arriving {{ type filter hook input priority 0; }}",
+            f"add rule {table} leaving meta skgid {self.group} meta mark set {self.group}",
+            *(f"add rule {table} arriving {rule}" for rule in rules),
+        ]
+        run("nft", "-f", "-", stdin="\n".join(commands) + "\n")
+        try:
+            yield
+        finally:
+            run("nft", f"delete table {table}")
+
+    def failed_members(self) -> set[str]:
+        """The names of the members that this node's LAN gossip does not list as alive."""
+        return {member["Name"] for member in self.call("GET", "agent/members", timeout=2) if member["Status"] != 1}
 
     def registered(self) -> "Node":
         """Waits until the catalog has this node."""
@@ -149,9 +190,44 @@ class Bed:
         first = self.server(binary, bootstrap_expect=3, **conf)
         return [first, *(self.server(binary, bootstrap_expect=3, retry_join=[first.ip], **conf) for _ in range(2))]
 
-    def client(self, servers: Sequence[Node], binary: Path | None = None) -> Node:
+    def client(self, servers: Sequence[Node], binary: Path | None = None, **conf: Json) -> Node:
         """Returns a client agent that has not been started."""
-        return self._node("agent", binary, {"retry_join": [server.ip for server in servers]})
+        return self._node("agent", binary, {"retry_join": [server.ip for server in servers], **conf})
+
+    @contextlib.contextmanager
+    def taken_over(self, dead: Node) -> Iterator[Node]:
+        """Yields the only server of another cluster, at the address of a server that has been stopped.
+
+        The clusters have different gossip keys. The other servers cannot call the address, because they would send
+        their Raft log there, which is the subject of the scenario `stranger`.
+        """
+        conf = {
+            "server": True,
+            "bootstrap": True,
+            "encrypt": gossip_key(1 << 32),
+            "performance": {"raft_multiplier": 1},
+        }
+        stranger = Node(self.binary, "stranger", dead.number, conf)
+        servers = [node for node in self.nodes if node.conf.get("server") and node is not dead]
+        with self.relays.refusing(dialled_by(servers, [dead])):
+            stranger.start()
+            try:
+                yield stranger.registered()
+            finally:
+                stranger.stop()
+
+    def steer(self, agent: Node, server: Node, servers: Sequence[Node], seconds: float) -> bool:
+        """Refuses an agent's net/rpc at all servers but one, until that one has served a read or the time is up."""
+        elsewhere = dialled_by([agent], [other for other in servers if other is not server])
+        with self.relays.refusing(lambda link: link.protocol == YAMUX and elsewhere(link)):
+            return bool(until(lambda: agent.http("GET", "catalog/nodes?stale", timeout=seconds), seconds, pause=0.1))
+
+    def losing_forwards(self, follower: Node, servers: Sequence[Node]) -> contextlib.AbstractContextManager[None]:
+        """Each call that a server forwards closes its connection. Dials, pings and Raft still work."""
+        forwards, began = dialled_by([follower], servers), time.monotonic()
+        return self.relays.refusing(
+            lambda link: link.protocol == YAMUX and forwards(link) and max(link.requests[-1:], default=0) > began
+        )
 
     def _node(self, role: str, binary: Path | None, conf: dict[str, Json]) -> Node:
         number = len(self.nodes) + 1

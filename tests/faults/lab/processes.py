@@ -16,6 +16,7 @@ from typing import IO, TypeAlias
 Stream: TypeAlias = int | IO[bytes] | None
 
 _PR_SET_PDEATHSIG = 1
+_NICE = -5
 _children: list[subprocess.Popen[bytes]] = []
 _reservations: list[socket.socket] = []
 _directory: Path | None = None
@@ -49,6 +50,7 @@ def spawn(
     stderr: Stream = None,
     cwd: Path | None = None,
     env: Mapping[str, str] | None = None,
+    group: int | None = None,
 ) -> subprocess.Popen[bytes]:
     """Starts a child. `clean_up` kills it, and so does the kernel when the calling thread ends.
 
@@ -62,6 +64,7 @@ def spawn(
         stderr=stderr,
         cwd=cwd,
         env=environment(env or {}),
+        group=group,
         preexec_fn=lambda: prctl(_PR_SET_PDEATHSIG, signal.SIGKILL),
     )
     _children.append(child)
@@ -69,9 +72,14 @@ def spawn(
 
 
 def raise_priority() -> None:
-    """Lets this thread and its later threads and children run ahead of a build, if that is permitted."""
-    with contextlib.suppress(PermissionError):
-        os.setpriority(os.PRIO_PROCESS, 0, -5)
+    """Lets this thread and its later threads and children run ahead of a build, if that is permitted.
+
+    Linux may share the cores among sessions first. So a process that has begun its own session raises that too.
+    """
+    with contextlib.suppress(OSError):
+        os.setpriority(os.PRIO_PROCESS, 0, _NICE)
+        if os.getsid(0) == os.getpid():
+            Path("/proc/self/autogroup").write_text(str(_NICE))
 
 
 def core_waits(pid: int) -> dict[Path, float]:

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 from typing import NoReturn, TypeVar
 
-from faults.lab.checks import Failure
+from faults.lab.checks import Checks, Failure
 from faults.lab.msgpack import Json
 from faults.lab.processes import clean_up, spawn, work_dir
 
@@ -36,6 +36,7 @@ def run_trial(label: str, module: str, *arguments: object) -> Json:
 
 def be_trial(work: Callable[[], object]) -> NoReturn:
     """Prints the result of `work` for `run_trial`, and exits without waiting for threads."""
+    os.setsid()  # for `raise_priority`
     code = 1
     try:
         print(json.dumps(work()), flush=True)
@@ -65,3 +66,19 @@ def side_by_side(
             yield tasks[task], task.result()
     finally:
         pool.shutdown(wait=False, cancel_futures=True)
+
+
+def check_cases(module: str, names: Iterable[str], jobs: int, *arguments: object) -> int:
+    """Runs a trial for each case, whose result is whether its rule holds and what it saw. Returns the exit code."""
+
+    def run(name: str) -> tuple[bool, str]:
+        try:
+            holds, seen = run_trial(name, module, name, *arguments)
+        except Failure as failure:
+            return False, f"not measured: {failure}"
+        return holds, seen
+
+    checks = Checks()
+    for name, (holds, seen) in side_by_side(run, names, jobs, stagger=2):
+        checks.check(holds, f"{name}: {seen}")
+    return checks.exit_code()

@@ -1,8 +1,10 @@
-"""Seeded bad minutes, each on proconsul and on Consul, while applications call through client agents.
+"""Seeded bad minutes, while applications call through client agents.
 
 A seed picks one or two datacenters, and two to four faults: pauses, stalled, lossy or refused links, lag, a frozen
-subscriber, overload. proconsul must show no anomaly that Consul does not show, fail no call that Consul serves, and
-send at most twice Consul's dials and attempts. tests/faults/README.md has the rules.
+subscriber, overload, an isolated agent, a server outside the WAN pool, a follower that cannot forward, or an address
+that another cluster takes over. One violation of a safety property fails the seed. With --consul, proconsul must also
+serve the calls that Consul serves, about as fast, with at most twice its dials and attempts. tests/faults/README.md has
+the rules.
 """
 
 import argparse
@@ -13,8 +15,8 @@ from pathlib import Path
 from faults.lab import Checks, Failure
 from faults.lab.trials import run_trial, side_by_side
 from faults.minutes import judge
-from faults.minutes.history import History, generate
-from faults.options import Options, UsageError, positive
+from faults.minutes.history import QUICK_SEEDS, History, generate
+from faults.options import Options, positive
 
 _SETUPS_MAX = 2
 _STAGGER_SECONDS = 6
@@ -22,7 +24,12 @@ _STAGGER_SECONDS = 6
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--seeds", type=numbers, default=range(1, 101), help="as in 7,20-29 (default: 1-100)")
+    parser.add_argument(
+        "--seeds",
+        type=lambda text: QUICK_SEEDS if text == "quick" else numbers(text),
+        default=range(1, 101),
+        help="as in 7,20-29, or `quick` for a few that have every kind of fault (default: 1-100)",
+    )
     parser.add_argument("--faults", type=numbers, help="shorten each history to the faults with these numbers")
     parser.add_argument("--jobs", type=positive, default=8, help="seeds at a time (default: 8)")
 
@@ -35,8 +42,16 @@ def numbers(text: str) -> list[int]:
     return [number for ends in ranges for number in range(ends[0], ends[-1] + 1)]
 
 
+@dataclass(frozen=True)
+class Program:
+    name: str
+    binary: Path
+    plants: tuple[str, ...] = ()
+    """Deliberate faults, from the module `plants`."""
+
+
 @dataclass
-class _Comparison:
+class Comparison:
     ours: list[judge.Run] = field(default_factory=list)
     consuls: list[judge.Run] = field(default_factory=list)
     faults: list[str] = field(default_factory=list)
@@ -47,20 +62,24 @@ class _Comparison:
 
 
 def main(options: Options) -> int:
-    if not (consul := options.consul):
-        raise UsageError("bad-minutes needs --consul PATH, because Consul is its judge")
+    ours = Program("proconsul", options.binary)
+    consul = Program("consul", options.consul) if options.consul else None
     histories = [generate(seed) for seed in options.seeds]
     if options.faults:
         histories = [history.only(options.faults) for history in histories]
     checks, comparisons = Checks(), []
     for history, comparison in side_by_side(
-        lambda history: _compare(history, options.binary, consul), histories, options.jobs, _STAGGER_SECONDS
+        lambda history: compare(history, ours, consul), histories, options.jobs, _STAGGER_SECONDS
     ):
         comparisons.append(comparison)
         lines = [f"seed {history.seed}{' (starved)' * comparison.is_starved}: {history}", *comparison.faults]
         if not comparison.faults:
             dismissed = judge.sightings(comparison.ours[:1], comparison.consuls[:1])
             lines += [f"not repeated: {line}" for line in judge.summary({k: v[0] for k, v in dismissed.items()})]
+        for run in comparison.ours[:1]:
+            lines += [f"exempt: {line}" for line in judge.summary(run["exempt"])]
+        for run in comparison.consuls[:1]:
+            lines += [f"with Consul: {line}" for line in judge.summary(run["anomalies"] | run["exempt"])]
         checks.check(not comparison.faults, "\n       ".join(lines))
     starved = sum(comparison.is_starved for comparison in comparisons)
     checks.check(
@@ -70,34 +89,37 @@ def main(options: Options) -> int:
     measured = [comparison for comparison in comparisons if comparison.ours]
     print(f"In the first round of {len(measured)} seeds:")
     print(_totals("proconsul", [comparison.ours[0] for comparison in measured]))
-    print(_totals("Consul", [comparison.consuls[0] for comparison in measured]))
+    if consul:
+        print(_totals("Consul", [run for comparison in measured for run in comparison.consuls[:1]]))
+    else:
+        print("  Without --consul, only the safety properties were checked.")
     return checks.exit_code()
 
 
-def _compare(history: History, binary: Path, consul: Path) -> _Comparison:
-    comparison, found = _Comparison(), None
+def compare(history: History, program: Program, reference: Program | None) -> Comparison:
+    """Runs a history for as many rounds as its verdict needs."""
+    comparison, found = Comparison(), None
     try:
         while found is None:
             with ThreadPoolExecutor(1) as beside:
-                reference = beside.submit(_run, history, "consul", consul)
-                ours, consuls = _run(history, "proconsul", binary), reference.result()
-            comparison.ours.append(ours)
-            comparison.consuls.append(consuls)
+                theirs = [beside.submit(_run, history, reference)] if reference else []
+                comparison.ours.append(_run(history, program))
+                comparison.consuls += [run.result() for run in theirs]
             found = judge.verdict(comparison.ours, comparison.consuls)
         comparison.faults = judge.summary(found)
     except Failure as failure:
-        comparison.faults = [f"not measured: {failure}"]
+        comparison.faults = [*judge.summary(judge.verdict(comparison.ours, []) or {}), f"not measured: {failure}"]
     return comparison
 
 
-def _run(history: History, program: str, binary: Path, setups: int = _SETUPS_MAX) -> judge.Run:
-    faults = [fault.number for fault in history.faults]
+def _run(history: History, program: Program, setups: int = _SETUPS_MAX) -> judge.Run:
+    label, arguments = f"{history.seed}-{program.name}", (program.binary, history.to_json(), *program.plants)
     try:
-        run: judge.Run = run_trial(f"{history.seed}-{program}", "faults.minutes.trial", binary, history.seed, *faults)
+        run: judge.Run = run_trial(label, "faults.minutes.trial", *arguments)
     except Failure as failure:
-        if setups == 1 or "not within" not in str(failure):
+        if setups == 1 or judge.SETUP_FAILED not in str(failure):
             raise
-        return _run(history, program, binary, setups - 1)
+        return _run(history, program, setups - 1)
     return run
 
 

@@ -1,7 +1,7 @@
-"""The applications of a bad minute. They use the client agents, and note each call's outcome and each anomaly.
+"""The applications of a bad minute. They use the client agents, and note each call with its outcome.
 
 A call is named after its caller and the second at which it is due, so that it can be found in the other program's run.
-A caller makes one call after another, and leaves out those that fall due while it waits.
+It is made at that second, whether or not the caller's earlier calls have ended.
 """
 
 import contextlib
@@ -9,14 +9,18 @@ import json
 import math
 import time
 from collections import Counter
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import replace
+from typing import TypeAlias
 
 from faults.lab import CALL_ERRORS, Json
 from faults.lab.agents import Response
 from faults.lab.bed import Node, gossip_key, instance
-from faults.minutes.deployment import SERVICE, Datacenter
+from faults.minutes import safety
+from faults.minutes.deployment import SERVICE, Datacenter, responds
 from faults.minutes.history import BEAT
+from faults.minutes.safety import Call, Exemptions, Finding, Replica, Tenure
 
 PATIENCE_SECONDS = 90
 """Longer than any history, so that no caller gives up a call by itself."""
@@ -24,27 +28,31 @@ CURRENT_SECONDS, OUTDATED_SECONDS = 4, 12
 """The ages of the oldest acknowledged change that a view lacks. Between these two, a check has no outcome."""
 
 _PERIOD = BEAT // 2
+_THREADS_MAX = 1000
+
+Send: TypeAlias = Callable[[Node, str, str, Json], Response]
+"""Makes a request to an agent, with a method, a path and a body."""
 
 
-@dataclass
-class Call:
-    name: str
-    began: float
-    ended: float = math.inf
-    error: str = "no reply by the end of the history"
+def send(agent: Node, method: str, path: str, body: Json) -> Response:
+    return agent.http(method, path, body, token="", timeout=PATIENCE_SECONDS)
 
 
 class Journal:
     """The clock of a history, and what its callers have seen."""
 
-    def __init__(self, seconds: float) -> None:
+    def __init__(self, seconds: float, sender: Send = send) -> None:
         self.origin = time.monotonic()
         self.seconds = seconds
         self.calls: list[Call] = []
         self.checks: dict[str, str] = {}
         """Outcomes that belong to no single request, in the form of `Call.error`."""
         self.views: dict[str, int] = {}
-        self.anomalies: dict[str, str] = {}
+        self.queued: dict[str, Call] = {}
+        """For each call that fell due behind an earlier call, that earlier call."""
+        self.tasks: list[Future[None]] = []
+        self._pool = ThreadPoolExecutor(_THREADS_MAX)
+        self._send = sender
 
     def now(self) -> float:
         return time.monotonic() - self.origin
@@ -52,34 +60,38 @@ class Journal:
     def sleep_until(self, second: float) -> None:
         time.sleep(max(0, second - self.now()))
 
+    def start(self, task: Callable[..., None], *arguments: object) -> Future[None]:
+        self.tasks.append(future := self._pool.submit(task, *arguments))
+        return future
+
     def every(self, period: int, first: int = 0) -> Iterator[int]:
         for second in range(first, int(self.seconds), period):
-            if self.now() < second + period / 2:
-                self.sleep_until(second)
-                yield second
+            self.sleep_until(second)
+            yield second
 
-    def call(self, name: str, agent: Node, method: str, path: str, body: Json = None) -> Response | None:
+    def repeat(self, period: int, task: Callable[[int], None], first: int = 0) -> None:
+        """Starts a task at each due second, and does not wait for it."""
+        for second in self.every(period, first):
+            self.start(task, second)
+
+    def call(self, name: str, agent: Node, method: str, path: str, body: Json = None) -> tuple[Call, Response | None]:
         self.calls.append(call := Call(name, self.now()))
         try:
-            response = agent.http(method, path, body, token="", timeout=PATIENCE_SECONDS)
+            response = self._send(agent, method, path, body)
         except CALL_ERRORS as error:
             call.ended, call.error = self.now(), f"{error} after {self.now() - call.began:.1f} s"
-            return None
+            return call, None
         call.ended, call.error = self.now(), ""
-        return response
+        return call, response
 
-    def outcomes(self) -> dict[str, str]:
+    def outcomes(self, exemptions: Exemptions) -> dict[str, str]:
         """The error of each call and check by its name, or "" for a success.
 
         The calls of a watch have no schedule, and all have one name. Each counts for the beats in which it was open.
         """
         outcomes = dict(self.checks)
-        for call in list(self.calls):
-            # A keyring's query travels by gossip, which in both programs misses a node now and then. And only Consul
-            # repeats a change of the keyring that may have run, which is how a removed key returns.
-            if " a key at " in call.name and ("nodes reported success" in call.error or ": EOF" in call.error):
-                continue
-            if call.name.rpartition(" at ")[2].isdecimal():
+        for call in self._comparable(exemptions):
+            if _due(call.name) is not None:
                 outcomes[call.name] = call.error
             elif call.ended < math.inf:
                 for second in range(int(call.began) // BEAT * BEAT, int(call.ended) + 1, BEAT):
@@ -87,8 +99,31 @@ class Journal:
                     outcomes[name] = outcomes.get(name) or call.error
         return outcomes
 
-    def anomaly(self, kind: str, evidence: str) -> None:
-        self.anomalies.setdefault(kind, evidence)
+    def waits(self, exemptions: Exemptions) -> dict[str, tuple[float, bool]]:
+        """For each scheduled call, the seconds from its due time to its end, and whether it was served."""
+        calls = self.queued | {call.name: call for call in self._comparable(exemptions)}
+        return {
+            name: (round(min(call.ended, self.now()) - due, 1), not call.error)
+            for name, call in calls.items()
+            if (due := _due(name)) is not None
+        }
+
+    def _comparable(self, exemptions: Exemptions) -> Iterator[Call]:
+        """All calls, but for the changes of the keyring that the history has made fail.
+
+        Such a change waits for each member that gossip has not yet given up, which takes a random time in both
+        programs. And only Consul repeats a change that was cut off, at the risk of bringing a removed key back.
+        """
+        for call in list(self.calls):
+            lacks_member = "nodes reported success" in call.error and exemptions.outside_gossip(call.began, call.ended)
+            was_cut_off = ": EOF" in call.error and exemptions.cut_off(call, is_far=True)
+            if not (" a key at " in call.name and (lacks_member or was_cut_off)):
+                yield call
+
+
+def _due(name: str) -> int | None:
+    second = name.rpartition(" at ")[2]
+    return int(second) if second.isdecimal() else None
 
 
 class Writer:
@@ -96,33 +131,24 @@ class Writer:
 
     def __init__(self, journal: Journal, agent: Node, datacenter: Datacenter) -> None:
         self._journal, self._agent, self._datacenter = journal, agent, datacenter
-        self._acknowledged: list[int] = []
+        self._ended: dict[int, Call] = {}
 
     def run(self) -> None:
-        name = self._datacenter.name
-        for second in self._journal.every(_PERIOD):
-            if self._journal.call(
-                f"write to {name} at {second}", self._agent, "PUT", f"kv/log/{second}?dc={name}", "x"
-            ):
-                self._acknowledged.append(second)
+        self._journal.repeat(_PERIOD, self._write)
 
-    def audit(self) -> None:
-        acknowledged = list(self._acknowledged)
+    def _write(self, second: int) -> None:
+        name = self._datacenter.name
+        path = f"kv/log/{second}?dc={name}"
+        self._ended[second], _ = self._journal.call(f"write to {name} at {second}", self._agent, "PUT", path, "x")
+
+    def audit(self, exemptions: Exemptions) -> Iterator[Finding]:
+        writes, name = dict(self._ended), self._datacenter.name
+        # A list without any key is an error.
+        self._datacenter.leader().insist("PUT", "kv/audit", "x")
         entries = self._datacenter.leader().insist("GET", "kv/?recurse&consistent")
         applied = {int(e["Key"][4:]): e["CreateIndex"] for e in entries if e["Key"].startswith("log/")}
-        for kind, evidence in write_anomalies(acknowledged, applied).items():
-            self._journal.anomaly(f"{kind} in {self._datacenter.name}", evidence)
-
-
-def write_anomalies(acknowledged: list[int], applied: dict[int, int]) -> dict[str, str]:
-    """Judges one caller's writes, which are named by their seconds. `applied` has the Raft index of each."""
-    found = {}
-    for second in acknowledged:
-        if second not in applied:
-            found["an acknowledged write is lost"] = f"the write at {second}"
-        elif late := [early for early, index in applied.items() if early < second and index > applied[second]]:
-            found["a write is applied after a newer, acknowledged one"] = f"that at {late[0]} after that at {second}"
-    return found
+        for finding in safety.write_findings(writes, applied, exemptions, is_far=name != "dc1"):
+            yield replace(finding, kind=f"{finding.kind} in {name}")
 
 
 class Locks:
@@ -131,31 +157,44 @@ class Locks:
     def __init__(self, journal: Journal, agents: list[Node], datacenter: Datacenter) -> None:
         self._journal, self._datacenter = journal, datacenter
         self._sessions = {agent: agent.insist("PUT", "session/create", _session(agent.name))["ID"] for agent in agents}
-        self._holders: set[Node] = set()
+        self._tenures: list[Tenure] = []
+        self._releases: list[tuple[str, Call]] = []
+        self._created: list[str] = []
 
     def contend(self, agent: Node, first: int) -> None:
+        """Each call depends on the one before. A call that falls due meanwhile counts as waiting for that one."""
+        tenure: Tenure | None = None
+        call = Call("", 0, 0)
         for second in self._journal.every(_PERIOD, first):
-            held = agent in self._holders
-            self._holders.discard(agent)
-            verb = "release" if held else "acquire"
-            path = f"kv/lock?{verb}={self._sessions[agent]}"
-            response = self._journal.call(f"lock by {agent.name} at {second}", agent, "PUT", path)
+            name = f"lock by {agent.name} at {second}"
+            if call.ended > second + _PERIOD / 2:
+                self._journal.queued[name] = call
+                continue
+            if tenure:
+                tenure.ended = self._journal.now()
+            path = f"kv/lock?{'release' if tenure else 'acquire'}={self._sessions[agent]}"
+            call, response = self._journal.call(name, agent, "PUT", path)
             granted = response and json.loads(response.body)
-            if held and granted is False:
-                self._journal.anomaly("a lock is taken from its holder", f"{agent.name} at {second}")
-            if verb == "acquire" and granted:
-                if self._holders:
-                    self._journal.anomaly("two sessions hold one lock", f"at {self._journal.now():.0f}")
-                self._holders.add(agent)
+            if tenure:
+                tenure.is_lost, tenure = granted is False, None
+                self._releases.append((agent.name, call))
+            elif granted:
+                self._tenures.append(tenure := Tenure(agent.name, call.ended))
 
     def create_sessions(self, agent: Node) -> None:
-        for second in self._journal.every(BEAT):
-            self._journal.call(f"session at {second}", agent, "PUT", "session/create", _session(f"at {second}"))
+        def create(second: int) -> None:
+            name = f"session at {second}"
+            if self._journal.call(name, agent, "PUT", "session/create", _session(name))[1]:
+                self._created.append(name)
 
-    def audit(self) -> None:
-        names = Counter(session["Name"] for session in self._datacenter.leader().insist("GET", "session/list"))
-        if twice := [name for name, count in names.items() if count > 1]:
-            self._journal.anomaly("a write is applied twice", f"the session {twice[0]}")
+        self._journal.repeat(BEAT, create)
+
+    def audit(self, exemptions: Exemptions) -> Iterator[Finding]:
+        yield from safety.lock_findings(list(self._tenures), list(self._releases), exemptions)
+        created = list(self._created)
+        names = Counter(each["Name"] for each in self._datacenter.leader().insist("GET", "session/list?consistent"))
+        yield from (Finding("a write is applied twice", f"the {name}") for name, count in names.items() if count > 1)
+        yield from (Finding("an acknowledged session is lost", f"the {name}") for name in created if name not in names)
 
 
 def _session(name: str) -> Json:
@@ -167,22 +206,30 @@ class Keyring:
 
     def __init__(self, journal: Journal, agent: Node) -> None:
         self._journal, self._agent = journal, agent
-        self._removed: dict[str, int] = {}
+        self._removed: dict[int, list[Call]] = {}
 
     def run(self) -> None:
-        for second in self._journal.every(BEAT):
-            key = gossip_key(second + 1)
-            if all(
-                self._journal.call(f"{verb} a key at {second}", self._agent, method, "operator/keyring", {"Key": key})
-                for verb, method in (("install", "POST"), ("remove", "DELETE"))
-            ):
-                self._removed[key] = second
+        self._journal.repeat(BEAT, self._rotate)
 
-    def audit(self, server: Node) -> None:
+    def _rotate(self, second: int) -> None:
+        calls, body = [], {"Key": gossip_key(second + 1)}
+        for verb, method in (("install", "POST"), ("remove", "DELETE")):
+            call, _ = self._journal.call(f"{verb} a key at {second}", self._agent, method, "operator/keyring", body)
+            if call.error:
+                return
+            calls.append(call)
+        self._removed[second] = calls
+
+    def audit(self, nodes: list[Node], exemptions: Exemptions) -> Iterator[Finding]:
+        """Reads the members' files, because a listing of the keys only counts their holders."""
         removed = dict(self._removed)
-        for pool in server.insist("GET", "operator/keyring"):
-            for key in removed.keys() & pool["Keys"]:
-                self._journal.anomaly("a removed gossip key returns", f"the key of second {removed[key]}")
+        rings = {node.name: "".join(file.read_text() for file in node.data.glob("serf/*.keyring")) for node in nodes}
+        for name, text in rings.items():
+            if gossip_key(0) not in text:
+                yield Finding("the primary gossip key is lost", f"on {name}")
+        for second, calls in removed.items():
+            holders = [name for name, text in rings.items() if gossip_key(second + 1) in text]
+            yield from safety.key_findings(second, calls, holders, exemptions)
 
 
 class Beacon:
@@ -191,12 +238,22 @@ class Beacon:
     def __init__(self, journal: Journal, datacenter: Datacenter) -> None:
         self._journal, self.datacenter = journal, datacenter
         self._acknowledged: dict[int, float] = {}
+        self.replicas: list[Replica] = []
 
     def run(self) -> None:
         for second in self._journal.every(BEAT, first=3):
             with contextlib.suppress(*CALL_ERRORS):
                 self.datacenter.leader().call("PUT", "catalog/register", instance(SERVICE, Port=second), timeout=2)
                 self._acknowledged[second] = self._journal.now()
+
+    def follow(self, server: Node) -> None:
+        """Notes which change a server has, shortly before each call of the readers."""
+        for second in self._journal.every(_PERIOD, first=1):
+            self._journal.sleep_until(second + 0.5)
+            with contextlib.suppress(*CALL_ERRORS):
+                if responds(server):
+                    for entry in server.call("GET", f"catalog/service/{SERVICE}?stale", timeout=1):
+                        self.replicas.append(Replica(server.name, self._journal.now(), entry["ModifyIndex"]))
 
     def age(self, port: int) -> float:
         """For how long a view with this port has lacked an acknowledged change."""
@@ -211,21 +268,22 @@ class View:
         self._journal, self._agent, self._beacon = journal, agent, beacon
         self._name = f"{name} of {beacon.datacenter.name}"
         self._path = f"{query}dc={beacon.datacenter.name}"
-        self._index = self._port = 0
+        self._port = 0
+        self._reads: list[tuple[Call, int]] = []
+        self._empty: list[Call] = []
 
     def read(self) -> None:
-        for second in self._journal.every(_PERIOD):
-            if response := self._journal.call(f"{self._name} at {second}", self._agent, "GET", self._path):
-                self._see(response)
+        self._journal.repeat(_PERIOD, self._read)
+
+    def _read(self, second: int) -> None:
+        self._get(f"{self._name} at {second}", self._path)
 
     def watch(self) -> None:
         """Follows a blocking query as consul-template does."""
         index = 1
         while True:
-            path = f"{self._path}&index={index}&wait=60s"
-            if response := self._journal.call(self._name, self._agent, "GET", path):
+            if response := self._get(self._name, f"{self._path}&index={index}&wait=60s"):
                 index = response.index
-                self._see(response)
             time.sleep(0.1 if response else 1)
 
     def check(self, second: int) -> None:
@@ -235,14 +293,17 @@ class View:
             name = f"freshness of the {self._name} at {second}"
             self._journal.views[name], self._journal.checks[name] = self._port, outdated
 
-    def _see(self, response: Response) -> None:
-        at = f"at {self._journal.now():.0f}"
-        entries = json.loads(response.body)
-        if not entries:
-            self._journal.anomaly(f"the {self._name} has no instance, with status 200", at)
-            return
-        service = entries[0].get("Service", entries[0])
-        index = service["ModifyIndex"]
-        if index < self._index:
-            self._journal.anomaly(f"the {self._name} goes back", f"from index {self._index} to {index} {at}")
-        self._index, self._port = index, max(self._port, service.get("Port") or service["ServicePort"])
+    def audit(self, exemptions: Exemptions) -> Iterator[Finding]:
+        for call in list(self._empty):
+            yield Finding(f"the {self._name} has no instance, with status 200", f"at {call.ended:.0f}")
+        yield from safety.view_findings(self._name, list(self._reads), list(self._beacon.replicas), exemptions)
+
+    def _get(self, name: str, path: str) -> Response | None:
+        call, response = self._journal.call(name, self._agent, "GET", path)
+        if response and (entries := json.loads(response.body)):
+            service = entries[0].get("Service", entries[0])
+            self._reads.append((call, service["ModifyIndex"]))
+            self._port = max(self._port, service.get("Port") or service["ServicePort"])
+        elif response:
+            self._empty.append(call)
+        return response

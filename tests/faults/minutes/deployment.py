@@ -1,16 +1,20 @@
 """What a history runs on: one or two datacenters of three servers at default timing, and two client agents."""
 
 import contextlib
+import functools
+import itertools
 import random
-from collections.abc import Iterator, Sequence
+import threading
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from urllib.parse import quote
 
-from faults.lab import CALL_ERRORS
+from faults.lab import CALL_ERRORS, Json
 from faults.lab.agents import SETUP_SECONDS
-from faults.lab.bed import Bed, Node, between, bulky, federate, instance, leader_first
-from faults.lab.checks import wait_for
-from faults.minutes.history import Fault, History
+from faults.lab.bed import Bed, Node, between, bulky, dialled_by, federate, instance, leader_first
+from faults.lab.checks import Failure, until, wait_for
+from faults.lab.relay import background
+from faults.minutes.history import BEAT, Fault, History
 
 SERVICE = "web"
 """The service whose changes the callers follow."""
@@ -20,6 +24,15 @@ _FROZEN_SUBSCRIPTIONS, _FROZEN_CHANGES = 4, 9
 """Together 10 MB, and more for each subscription than the window of a stream."""
 _LOSS = 0.25
 _RETRANSMISSION_SECONDS = 0.2
+_PUSH_SECONDS = 2
+"""For how long a server refuses the agent in order to move it: long enough for one call of each caller."""
+_QUICK_GOSSIP = {"probe_interval": "500ms", "probe_timeout": "250ms", "suspicion_mult": 2}
+"""At default timing, an isolated agent needs most of the minute to lose all servers."""
+
+
+def responds(server: Node) -> bool:
+    """Whether to ask a server. While it is down, a server of another cluster may respond at its address."""
+    return server.running and not server.is_paused
 
 
 class Datacenter:
@@ -32,7 +45,7 @@ class Datacenter:
         """The server that says that it leads or, during an election, the last one that did."""
         for server in sorted(self.servers, key=lambda server: server is not self._leader):
             with contextlib.suppress(*CALL_ERRORS):
-                if not server.is_paused and server.call("GET", "status/leader", timeout=1) == server.rpc_address:
+                if responds(server) and server.call("GET", "status/leader", timeout=1) == server.rpc_address:
                     self._leader = server
                     break
         return self._leader
@@ -41,19 +54,28 @@ class Datacenter:
 class Deployment:
     """Both programs begin alike: the agents call one server, which forwards to one follower of dc2."""
 
-    def __init__(self, binary: Path, history: History) -> None:
+    def __init__(self, binary: Path, history: History, now: Callable[[], float]) -> None:
         self.bed = Bed(binary)
-        self._dice = random.Random(history.seed)
-        started = {name: self.bed.servers(datacenter=name) for name in ("dc1", "dc2")[: history.datacenters]}
+        self.refusals: list[Fault] = []
+        """The short refusals by which other faults have moved the agents."""
+        self._dice, self._now = random.Random(history.seed), now
+        # Autopilot would remove a dead server, and with it the address that another cluster takes over.
+        conf: dict[str, Json] = {"autopilot": {"min_quorum": 3}} if history.has("takeover") else {}
+        started = {name: self.bed.servers(datacenter=name, **conf) for name in ("dc1", "dc2")[: history.datacenters]}
         self.datacenters = [Datacenter(name, servers) for name, servers in started.items()]
         self.near, self.far = self.datacenters[0], self.datacenters[-1]
-        self.agents = [self.bed.client(self.near.servers) for _ in range(2)]
+        # All callers have one address, and go on calling while their earlier calls wait.
+        self.agents = [self.bed.client(self.near.servers, limits={"http_max_conns_per_client": 900}) for _ in range(2)]
         self.agent, self.subscriber = self.agents
+        if history.has("isolate"):
+            self.agent.conf["gossip_lan"] = _QUICK_GOSSIP
         self.agent.start()
         if self.far is not self.near:
             federate(self.near.servers, self.far.servers)
         self.agent.registered()
-        self._roles = {"subscriber": [self.subscriber], "all": self.near.servers}
+        self._roles = {node.name: [node] for node in self.bed.nodes}
+        self._roles |= {"agent": [self.agent], "subscriber": [self.subscriber], "all": self.near.servers}
+        self._roles["far-all"] = [] if self.far is self.near else self.far.servers
         with contextlib.ExitStack() as pins:
             for datacenter in self.datacenters:
                 datacenter.leader().insist("PUT", "catalog/register", instance(SERVICE))
@@ -70,6 +92,10 @@ class Deployment:
             self.subscriber.registered()
             self._subscribe()
         wait_for("all members know each other", self._is_joined, SETUP_SECONDS, pause=0.2)
+
+    def roles(self) -> dict[str, list[str]]:
+        """The names of the nodes that each target stands for."""
+        return {role: [node.name for node in nodes] for role, nodes in self._roles.items()}
 
     def _is_joined(self) -> bool:
         """A change of the keyring counts the members that its server knows, and may miss one that has just joined."""
@@ -112,10 +138,63 @@ class Deployment:
                     stack.enter_context(nodes[0].paused())
                     for version in range(_FROZEN_CHANGES):
                         self.far.leader().call("PUT", "catalog/register", bulky("busy", 100 * fault.number + version))
+                case "isolate":
+                    stack.callback(_rejoin, nodes[0], self.near.servers, "")
+                    stack.enter_context(nodes[0].unplugged())
+                case "outside-wan":
+                    stack.callback(_rejoin, nodes[0], self.far.servers, "?wan=1")
+                    stack.enter_context(nodes[0].without_wan_gossip())
+                    self._restart_outside_the_wan(nodes[0])
+                case "no-forward":
+                    stack.enter_context(self.bed.losing_forwards(nodes[0], self.near.servers))
+                case "takeover":
+                    stack.enter_context(self._takeover(nodes[0], fault))
                 case _:
                     for node in nodes:
                         stack.enter_context(node.over_limit("read" if fault.kind == "overload-reads" else "write"))
             yield ", ".join(node.name for node in nodes)
+
+    def _restart_outside_the_wan(self, server: Node) -> None:
+        """The server returns without its list of WAN members, and the agent comes to it, as after a rebalance."""
+        server.stop()
+        (server.data / "serf/remote.snapshot").unlink(missing_ok=True)
+        server.start()
+        wait_for(f"{server.name} is back", lambda: server.call("GET", "agent/members"), pause=0.2)
+        began = self._now()
+        self.bed.steer(self.agent, server, self.near.servers, BEAT)
+        self._note_refusal([other for other in self.near.servers if other is not server], began)
+
+    @contextlib.contextmanager
+    def _takeover(self, server: Node, fault: Fault) -> Iterator[None]:
+        """Kills a server, and gives its address to another cluster once the agents' gossip has lost it."""
+        over = threading.Event()
+
+        def is_lost() -> bool:
+            return all(server.name in agent.failed_members() for agent in self.agents)
+
+        def rotate() -> None:
+            """Refuses the agent at both live servers, and then at each of them, so that it goes through its list."""
+            live = [other for other in self.near.servers if other is not server]
+            for refusing in itertools.cycle([live, live[:1], live[1:]]):
+                if over.wait(BEAT):
+                    return
+                began = self._now()
+                with self.bed.relays.refusing(dialled_by([self.agent], refusing)):
+                    over.wait(_PUSH_SECONDS)
+                self._note_refusal(refusing, began)
+
+        with contextlib.ExitStack() as stack:
+            server.stop()
+            stack.callback(server.start)
+            if not until(is_lost, fault.end - self._now(), pause=0.5):
+                raise Failure(f"{fault} never began: an agent still lists {server.name} as alive")
+            stack.enter_context(self.bed.taken_over(server))
+            stack.callback(background(rotate).join)
+            stack.callback(over.set)
+            yield
+
+    def _note_refusal(self, servers: Sequence[Node], began: float) -> None:
+        self.refusals += [Fault(0, "refuse", f"agent-{each.name}", began, self._now() - began) for each in servers]
 
     def _retransmissions(self, _size: int) -> float:
         """What packet loss looks like above TCP: a piece waits for a timeout that doubles with each further loss."""
@@ -131,3 +210,14 @@ class Deployment:
             own, leader = self._roles["own"], self._roles["leader"]
             return own, self._roles["spare"] if own == leader else leader
         return [self.agent], self._roles[link.removeprefix("agent-")]
+
+
+def _rejoin(node: Node, members: Sequence[Node], query: str) -> None:
+    """Joins a pool again at once. Gossip would do so at a random time within 30 s, which differs between the runs."""
+
+    def join(member: Node) -> None:
+        with contextlib.suppress(*CALL_ERRORS):
+            node.call("PUT", f"agent/join/{member.ip}{query}")
+
+    for member in members:
+        background(functools.partial(join, member))

@@ -1,9 +1,10 @@
 """What a seed stands for: a deployment, and the faults of one bad minute."""
 
+import json
 import math
 import random
-from collections.abc import Collection
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Sequence
+from dataclasses import asdict, dataclass, replace
 
 MINUTE = 60
 CALM_SECONDS = 14
@@ -26,8 +27,19 @@ KINDS: dict[str, tuple[int, float, tuple[str, ...], tuple[str, ...]]] = {
     "freeze": (2, 20, ("subscriber",), ()),
     "overload-reads": (2, 4, ("own", "all"), ("far-own",)),
     "overload-writes": (1, 4, ("own", "leader"), ()),
+    "isolate": (2, 25, ("agent",), ()),
+    "outside-wan": (4, 20, (), ("spare",)),
+    "no-forward": (2, 8, ("own",), ()),
+    "takeover": (2, 38, ("spare",), ()),
 }
 _SECONDS_MAX = 45
+_ELECTION_SECONDS = 15
+
+QUICK_SEEDS = (3, 7, 12, 13, 27, 29)
+"""Seeds that together have every kind of fault."""
+
+RESTARTS = ("outside-wan", "takeover")
+"""The kinds that kill their server, and start it again."""
 
 
 @dataclass(frozen=True)
@@ -62,6 +74,17 @@ class History:
         """A shorter history, with some of the faults."""
         return replace(self, faults=tuple(fault for fault in self.faults if fault.number in numbers))
 
+    def has(self, kind: str) -> bool:
+        return any(fault.kind == kind for fault in self.faults)
+
+    def to_json(self) -> str:
+        return json.dumps(asdict(self))
+
+    @staticmethod
+    def from_json(text: str) -> "History":
+        fields = json.loads(text)
+        return History(**fields | {"faults": tuple(Fault(**fault) for fault in fields["faults"])})
+
     def __str__(self) -> str:
         place = f"{self.datacenters} dc, agents at {'the leader' if self.own_leads else 'a follower'}"
         return "; ".join([place, *map(str, self.faults)])
@@ -70,16 +93,50 @@ class History:
 def generate(seed: int) -> History:
     dice = random.Random(seed)
     datacenters, own_leads = 1 + (dice.random() < 0.35), dice.random() < 0.3
+    while True:
+        history = History(seed, datacenters, own_leads, _draw(dice, datacenters))
+        if all(_can_begin(fault, history) for fault in history.faults):
+            return history
+
+
+def _draw(dice: random.Random, datacenters: int) -> tuple[Fault, ...]:
+    targets = {kind: near + far * (datacenters - 1) for kind, (_, _, near, far) in KINDS.items()}
+    weights = [weight * bool(targets[kind]) for kind, (weight, *_) in KINDS.items()]
     drawn = []
-    for kind in dice.choices(list(KINDS), [row[0] for row in KINDS.values()], k=dice.randint(2, 4)):
-        _, shortest, near, far = KINDS[kind]
+    for kind in dice.choices(list(KINDS), weights, k=dice.randint(2, 4)):
+        shortest = KINDS[kind][1]
         # Half of the durations are spread evenly over their orders of magnitude, so that short ones are common too.
         short = math.exp(dice.uniform(math.log(shortest), math.log(_SECONDS_MAX)))
         seconds = round(dice.choice([short, dice.uniform(shortest, _SECONDS_MAX)]), 1)
         start = BEAT * dice.randint(1, int(MINUTE - seconds) // BEAT) - _LEAD_SECONDS
-        drawn.append((start, kind, dice.choice(near + far * (datacenters - 1)), seconds))
-    faults = [
+        drawn.append((start, kind, dice.choice(targets[kind]), seconds))
+    return tuple(
         Fault(number, kind, target, start, seconds)
         for number, (start, kind, target, seconds) in enumerate(sorted(drawn), 1)
-    ]
-    return History(seed, datacenters, own_leads, tuple(faults))
+    )
+
+
+def _can_begin(fault: Fault, history: History) -> bool:
+    """Whether the rest of a history leaves room for a fault. A run fails if one of its faults does not begin."""
+    others = [other for other in history.faults if other is not fault]
+    if fault.kind in ("lag", "no-forward") and fault.target == "own" and history.own_leads:
+        return False
+    if fault.kind in ("lag", "freeze"):
+        is_far = fault.target.startswith("far-") or (fault.kind == "freeze" and history.datacenters > 1)
+        return _can_write(fault, [other for other in others if other.target.startswith("far-") == is_far])
+    if fault.kind in RESTARTS and any(other.target in (fault.target, "all") for other in others):
+        return False  # a process that is down takes no signal
+    # The other cluster appears when both agents have seen the server fail. Before that, no agent could avoid it.
+    return not (fault.kind == "takeover" and (history.has("isolate") or history.has("freeze")))
+
+
+def _can_write(fault: Fault, others: Sequence[Fault]) -> bool:
+    """Whether a fault that begins with a write has a moment at which its datacenter is sure to accept one."""
+    kinds = ("pause", "lag", "overload-writes", *RESTARTS)
+    obstacles = [other for other in others if other.kind in kinds or other.target == "own-leader"]
+    moments = [fault.start, *(other.end + _ELECTION_SECONDS for other in obstacles)]
+    return any(
+        fault.start <= moment < fault.end - BEAT
+        and not any(other.start - 1 < moment < other.end + _ELECTION_SECONDS for other in obstacles)
+        for moment in moments
+    )

@@ -1,7 +1,10 @@
-"""Where proconsul's runs of a history are worse than Consul's.
+"""Whether a seed fails. Pure.
 
-Neither program is deterministic, and the machine may be busy. So a history with a difference is run again on both, and
-the difference counts if proconsul shows it `SIGHTINGS` times within `ROUNDS_MAX` rounds, and Consul never does.
+An anomaly, which is a violation of a property in `safety`, fails the seed at its first sighting.
+
+Counts and times are compared with Consul's. Neither program is deterministic, and the machine may be busy. So a history
+with such a difference is run again on both, and the difference counts if proconsul shows it `SIGHTINGS` times within
+`ROUNDS_MAX` rounds, against the worst of Consul's runs.
 """
 
 import re
@@ -11,7 +14,11 @@ from typing import TypedDict
 SIGHTINGS, ROUNDS_MAX = 3, 4
 STARVED_SHARE = 0.25
 """Beyond it, both programs fail calls for want of a core, and the failures of Consul would excuse any of ours."""
+SETUP_FAILED = "(in the setup)"
+"""The end of the error of a run whose history has not begun. Only such a run may be started again."""
 FACTOR = 2
+LATENCY_SECONDS = 3
+"""A call may take this much longer than `FACTOR` times Consul's."""
 DIALS_MIN = 6
 """Consul counts as having made this many dials: one for each agent and server. It often makes none at all."""
 ATTEMPTS_MIN = 30
@@ -29,10 +36,14 @@ class Load(TypedDict):
 class Run(TypedDict):
     calls: dict[str, str]
     """The error of each call that was made, or "" if it was served."""
+    waits: dict[str, tuple[float, bool]]
+    """For each scheduled call, the seconds from its due time to its end, and whether it was served."""
     views: dict[str, int]
     """For each check of a view in `calls`, the second of the latest change that the view has."""
     anomalies: dict[str, str]
     """The evidence for each kind of anomaly."""
+    exempt: dict[str, str]
+    """The same for what the history allows."""
     load: dict[str, Load]
     """During the whole history, and during each fault."""
     starved: float
@@ -40,10 +51,16 @@ class Run(TypedDict):
 
 
 def differences(run: Run, references: Sequence[Run]) -> Iterator[tuple[str, str]]:
-    """Yields the name and the evidence of all that is worse in a run than in each of Consul's runs."""
-    for kind, evidence in run["anomalies"].items():
-        if not any(kind in reference["anomalies"] for reference in references):
-            yield kind, evidence
+    """Yields the name and the evidence of each count and time that is worse than in each of Consul's runs."""
+    if not references:
+        return
+    for name, (seconds, is_served) in run["waits"].items():
+        waits = [reference["waits"][name] for reference in references if name in reference["waits"]]
+        # A response that comes late is no worse than an error.
+        if waits and not (is_served and not all(served for _, served in waits)):
+            longest = max(other for other, _ in waits)
+            if seconds > FACTOR * longest + LATENCY_SECONDS:
+                yield name.replace(" at ", " is slow at "), f"{seconds:g} s, and with Consul {longest:g} s"
     for name, error in run["calls"].items():
         made = [reference for reference in references if name in reference["calls"]]
         # A view is also current if its program has acknowledged no change meanwhile. That makes it no better than ours.
@@ -75,10 +92,11 @@ def sightings(runs: Sequence[Run], references: Sequence[Run]) -> dict[str, list[
 
 
 def verdict(runs: Sequence[Run], references: Sequence[Run]) -> dict[str, str] | None:
-    """The differences that count, with their evidence, or None if another round has to decide."""
+    """The anomalies or the differences that count, with their evidence, or None if another round has to decide."""
+    if anomalies := {kind: evidence for run in runs for kind, evidence in run["anomalies"].items()}:
+        return anomalies
     found = sightings(runs, references)
-    # An exit is never noise.
-    counted = {name: seen[0] for name, seen in found.items() if len(seen) >= SIGHTINGS or name == "a process exits"}
+    counted = {name: seen[0] for name, seen in found.items() if len(seen) >= SIGHTINGS}
     is_open = any(len(seen) + ROUNDS_MAX - len(runs) >= SIGHTINGS for seen in found.values())
     return None if is_open and not counted else counted
 
@@ -90,7 +108,8 @@ def summary(found: dict[str, str]) -> list[str]:
         call = re.fullmatch(r"(.*) at (\d+)", name)
         seconds, _ = kinds.setdefault(call[1] if call else name, ([], evidence))
         seconds += [call[2]] if call else []
-    return [
-        f"{kind}{' fails at ' if seconds else ''}{', '.join(seconds)}: {evidence}"
-        for kind, (seconds, evidence) in kinds.items()
-    ]
+    lines = []
+    for kind, (seconds, evidence) in kinds.items():
+        verb = "" if kind.endswith(" is slow") else " fails"
+        lines.append(f"{kind}{verb} at {', '.join(seconds)}: {evidence}" if seconds else f"{kind}: {evidence}")
+    return lines

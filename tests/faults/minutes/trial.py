@@ -1,31 +1,35 @@
-"""Runs one history on one program: `python3 -m faults.minutes.trial BINARY SEED [FAULT...]`."""
+"""Runs one history on one program: `python3 -m faults.minutes.trial BINARY HISTORY_AS_JSON [PLANT...]`."""
 
-import functools
 import sys
 import time
-from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from faults.lab import CALL_ERRORS
 from faults.lab.bed import dialled_by
-from faults.lab.checks import Failure
+from faults.lab.checks import Failure, until
 from faults.lab.processes import core_waits
 from faults.lab.trials import be_trial
-from faults.minutes.callers import Beacon, Journal, Keyring, Locks, View, Writer
+from faults.minutes.callers import Beacon, Journal, Keyring, Locks, View, Writer, send
 from faults.minutes.deployment import SERVICE, Deployment
-from faults.minutes.history import BEAT, Fault, History, generate
-from faults.minutes.judge import Load, Run
+from faults.minutes.history import BEAT, Fault, History
+from faults.minutes.judge import SETUP_FAILED, Load, Run
+from faults.minutes.plants import FaultyAgent
+from faults.minutes.safety import Exemptions, Finding
 
 _GRACE_SECONDS = 10
 """How long the last calls may take beyond the history's end."""
 
 
-def run(binary: Path, history: History) -> Run:
-    deployment = Deployment(binary, history)
-    agent, near = deployment.agent, deployment.near
-    journal = Journal(history.seconds)
-    locks, keyring = Locks(journal, deployment.agents, near), Keyring(journal, agent)
+def run(binary: Path, history: History, plants: Sequence[str]) -> Run:
+    journal = Journal(history.seconds, FaultyAgent(plants) if plants else send)
+    try:
+        deployment = Deployment(binary, history, journal.now)
+        agent, near = deployment.agent, deployment.near
+        locks, keyring = Locks(journal, deployment.agents, near), Keyring(journal, agent)
+    except Failure as failure:
+        raise Failure(f"{failure} {SETUP_FAILED}") from None
     writers = [Writer(journal, agent, datacenter) for datacenter in deployment.datacenters]
     beacons = [Beacon(journal, datacenter) for datacenter in deployment.datacenters]
 
@@ -41,26 +45,29 @@ def run(binary: Path, history: History) -> Run:
             for view in readers + watches:
                 view.check(second)
 
-    scheduled: list[Callable[[], None]] = [
-        *(caller.run for caller in writers),
-        *(beacon.run for beacon in beacons),
-        *(view.read for view in readers),
-        *(functools.partial(locks.contend, one, first) for first, one in enumerate(deployment.agents)),
-        *(functools.partial(_apply, deployment, journal, fault) for fault in history.faults),
-        functools.partial(locks.create_sessions, agent),
-        keyring.run,
-        check_views,
-    ]
-    pool = ThreadPoolExecutor(len(scheduled) + len(watches))
     journal.origin, waits = time.monotonic(), _core_waits(deployment)
-    endless = [pool.submit(view.watch) for view in watches]
-    tasks: list[Future[None]] = [pool.submit(task) for task in scheduled]
-    wait(tasks, history.seconds + _GRACE_SECONDS)
-    for task in tasks + endless:
-        if task.done():
-            task.result()
+    endless = [journal.start(view.watch) for view in watches]
+    applied: list[Fault] = []
+    for fault in history.faults:
+        journal.start(_apply, deployment, journal, fault, applied)
+    for beacon in beacons:
+        journal.start(beacon.run)
+        for server in beacon.datacenter.servers:
+            journal.start(beacon.follow, server)
+    for first, contender in enumerate(deployment.agents):
+        journal.start(locks.contend, contender, first)
+    for task in (*(writer.run for writer in writers), *(view.read for view in readers), keyring.run, check_views):
+        journal.start(task)
+    journal.start(locks.create_sessions, agent)
+    journal.sleep_until(history.seconds)
+    until(lambda: all(task.done() or task in endless for task in journal.tasks), _GRACE_SECONDS, pause=0.2)
+    for done in [task for task in journal.tasks if task.done()]:
+        done.result()
+    if missed := {fault.number for fault in history.faults} - {fault.number for fault in applied}:
+        raise Failure(f"fault #{min(missed)} never began")
 
-    outcomes = journal.outcomes()
+    exemptions = Exemptions(applied + deployment.refusals, deployment.roles())
+    outcomes, latencies = journal.outcomes(exemptions), journal.waits(exemptions)
     starved = max(seconds - waits.get(thread, 0) for thread, seconds in _core_waits(deployment).items()) / journal.now()
     load = {"the history": _load(deployment, journal, 0, history.seconds)}
     load |= {f"fault #{fault.number}": _load(deployment, journal, fault.start, fault.end) for fault in history.faults}
@@ -69,15 +76,23 @@ def run(binary: Path, history: History) -> Run:
         print(f"second {second:.1f}: {link.source} dials {link.target}, type byte {link.protocol}", file=sys.stderr)
     if not load["the history"]["attempts"]:
         raise Failure("the relays have recognized no request")
+    if all(call.error for call in journal.calls if call.name.startswith("write")):
+        raise Failure("no write was acknowledged, so the history proves nothing")
+    findings = [finding for view in readers + watches for finding in view.audit(exemptions)]
     if exited := [node.name for node in deployment.bed.nodes if not node.running]:
-        journal.anomaly("a process exits", ", ".join(exited))
+        findings.append(Finding("a process exits", ", ".join(exited)))
     else:
-        for writer in writers:
-            writer.audit()
-        locks.audit()
-        keyring.audit(near.leader())
-    views_seen, anomalies = dict(journal.views), dict(journal.anomalies)
-    return {"calls": outcomes, "views": views_seen, "anomalies": anomalies, "load": load, "starved": starved}
+        findings += [finding for writer in writers for finding in writer.audit(exemptions)]
+        findings += [*locks.audit(exemptions), *keyring.audit(deployment.bed.nodes, exemptions)]
+    return {
+        "calls": outcomes,
+        "waits": latencies,
+        "views": dict(journal.views),
+        "anomalies": {each.kind: each.evidence for each in reversed(findings) if not each.exemption},
+        "exempt": {each.kind: f"{each.evidence}; {each.exemption}" for each in reversed(findings) if each.exemption},
+        "load": load,
+        "starved": starved,
+    }
 
 
 def _core_waits(deployment: Deployment) -> dict[Path, float]:
@@ -86,17 +101,23 @@ def _core_waits(deployment: Deployment) -> dict[Path, float]:
     }
 
 
-def _apply(deployment: Deployment, journal: Journal, fault: Fault) -> None:
-    """A fault that needs a write, such as a lag, waits until an earlier fault lets that write through."""
+def _apply(deployment: Deployment, journal: Journal, fault: Fault, applied: list[Fault]) -> None:
+    """Applies a fault, and adds it to `applied` with the time at which it has really ended.
+
+    A fault that needs a write, such as a lag, waits until an earlier fault lets that write through.
+    """
     journal.sleep_until(fault.start)
     while journal.now() < fault.end:
         try:
             with deployment.fault(fault) as victims:
                 print(f"{time.strftime('%T')}, second {journal.now():.1f}: {fault}: {victims}", file=sys.stderr)
+                has_begun = journal.now() < fault.end
                 journal.sleep_until(fault.end)
         except CALL_ERRORS as error:
             print(f"{fault} cannot begin yet: {error}", file=sys.stderr)
             time.sleep(1)
+        else:
+            applied += [replace(fault, seconds=journal.now() - fault.start)] * has_begun
 
 
 def _load(deployment: Deployment, journal: Journal, start: float, end: float) -> Load:
@@ -109,5 +130,5 @@ def _load(deployment: Deployment, journal: Journal, start: float, end: float) ->
 
 
 if __name__ == "__main__":
-    _binary, _seed, *_faults = sys.argv[1:]
-    be_trial(lambda: run(Path(_binary), generate(int(_seed)).only([int(number) for number in _faults])))
+    _binary, _history, *_plants = sys.argv[1:]
+    be_trial(lambda: run(Path(_binary), History.from_json(_history), _plants))

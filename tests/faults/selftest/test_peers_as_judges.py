@@ -7,16 +7,21 @@ from collections import Counter
 from faults.lab import request
 from faults.lab.relay import GRPC, RAFT, YAMUX, RequestCounter
 from faults.minutes import judge, numbers
-from faults.minutes.callers import Call, Journal, write_anomalies
-from faults.minutes.history import KINDS, MINUTE, generate
+from faults.minutes.callers import Journal
+from faults.minutes.history import KINDS, MINUTE, QUICK_SEEDS, RESTARTS, Fault, History, generate
+from faults.minutes.safety import Call, Exemptions
 from faults.proxies.plan import PATHS, RELOAD, Path, is_worse
+
+CALM = Exemptions([], {})
 
 
 def run(calls: dict[str, str] | None = None, anomaly: str = "", load: tuple[int, int, int] = (50, 0, 50)) -> judge.Run:
     return {
         "calls": calls or {},
+        "waits": {},
         "views": {},
         "anomalies": {anomaly: "seen"} if anomaly else {},
+        "exempt": {},
         "load": {"the history": {"calls": load[0], "dials": load[1], "attempts": load[2]}},
         "starved": 0,
     }
@@ -27,13 +32,24 @@ def differences(ours: judge.Run, *consuls: judge.Run) -> list[str]:
 
 
 class Histories(unittest.TestCase):
-    def test_the_default_seeds_have_every_fault_at_every_target_within_the_minute(self) -> None:
-        faults = [fault for seed in range(1, 101) for fault in generate(seed).faults]
+    def test_the_seeds_have_every_fault_at_every_target_within_the_minute(self) -> None:
+        faults = [fault for seed in range(1, 401) for fault in generate(seed).faults]
         possible = {(kind, target) for kind, (_, _, near, far) in KINDS.items() for target in near + far}
         self.assertEqual({(fault.kind, fault.target) for fault in faults}, possible)
         self.assertTrue(all(0 < fault.start < fault.end <= MINUTE for fault in faults))
         pauses = [fault.seconds for fault in faults if fault.kind == "pause"]
         self.assertTrue(0.5 <= min(pauses) < 1 and 40 < max(pauses) <= 45)
+
+    def test_the_seeds_of_the_full_tier_have_every_kind(self) -> None:
+        self.assertEqual({fault.kind for seed in QUICK_SEEDS for fault in generate(seed).faults}, set(KINDS))
+
+    def test_no_other_fault_signals_a_server_that_is_restarted(self) -> None:
+        for history in map(generate, range(1, 401)):
+            if any(map(history.has, RESTARTS)):
+                self.assertEqual(sum(fault.target in ("spare", "all") for fault in history.faults), 1, history)
+
+    def test_a_trial_gets_the_same_history(self) -> None:
+        self.assertEqual(History.from_json(generate(7).to_json()), generate(7))
 
     def test_a_seed_has_one_history_whose_faults_can_be_left_out(self) -> None:
         self.assertEqual(generate(7).only([2]).faults, generate(7).faults[1:2])
@@ -45,11 +61,6 @@ class Histories(unittest.TestCase):
 
 
 class BadMinutes(unittest.TestCase):
-    def test_a_failed_write_may_be_applied_but_not_after_a_later_acknowledged_one(self) -> None:
-        self.assertFalse(write_anomalies([0, 4], {0: 10, 2: 11, 4: 12}))
-        self.assertIn("after a newer", str(write_anomalies([0, 4], {0: 10, 2: 13, 4: 12})))
-        self.assertIn("lost", str(write_anomalies([0, 4], {0: 10})))
-
     def test_the_error_of_a_watch_counts_for_each_beat_in_which_it_was_open(self) -> None:
         journal = Journal(20)
         journal.calls = [
@@ -58,7 +69,31 @@ class BadMinutes(unittest.TestCase):
             Call("watch", 10, 11, ""),
             Call("watch", 11),
         ]
-        self.assertEqual(journal.outcomes(), {"watch at 0": "", "watch at 4": "EOF", "watch at 8": "EOF"})
+        self.assertEqual(journal.outcomes(CALM), {"watch at 0": "", "watch at 4": "EOF", "watch at 8": "EOF"})
+
+    def test_a_call_that_falls_due_behind_another_waits_from_its_due_second(self) -> None:
+        journal = Journal(20)
+        journal.origin -= 30
+        journal.calls = [Call("lock at 2", 2, 9, ""), Call("watch", 0, 5, "")]
+        journal.queued = {"lock at 4": journal.calls[0]}
+        self.assertEqual(journal.waits(CALM), {"lock at 2": (7, True), "lock at 4": (5, True)})
+
+    def test_a_failed_change_of_the_keyring_is_compared_unless_the_history_explains_it(self) -> None:
+        journal = Journal(20)
+        journal.calls = [Call("install a key at 4", 4, 7, "4/5 nodes reported success")]
+        self.assertTrue(journal.outcomes(CALM))
+        self.assertFalse(journal.outcomes(Exemptions([Fault(1, "pause", "own", 3, 5)], {"own": ["a"]})))
+
+    def test_a_call_is_slow_beyond_twice_consuls_time_unless_only_proconsul_serves_it(self) -> None:
+        for own, other, is_slow in (
+            ((7, True), (2, True), False),
+            ((7.1, True), (2, True), True),
+            ((19, False), (0, False), True),
+            ((19, True), (0, False), False),
+        ):
+            ours, consuls = run(), run()
+            ours["waits"], consuls["waits"] = {"write at 4": own}, {"write at 4": other}
+            self.assertEqual(differences(ours, consuls), ["write is slow at 4"] * is_slow, (own, other))
 
     def test_a_failed_call_counts_only_if_consul_made_it_and_always_served_it(self) -> None:
         failed, served = run({"write at 4": "EOF"}), run({"write at 4": ""})
@@ -72,9 +107,14 @@ class BadMinutes(unittest.TestCase):
             ours["views"], consuls["views"] = {"view at 29": 7}, {"view at 29": second}
             self.assertEqual(differences(ours, consuls), expected)
 
-    def test_consul_excuses_only_the_same_kind_of_anomaly(self) -> None:
-        self.assertEqual(differences(run(anomaly="lost"), run(anomaly="goes back")), ["lost"])
-        self.assertFalse(differences(run(anomaly="lost"), run(), run(anomaly="lost")))
+    def test_an_anomaly_fails_at_its_first_sighting_whatever_consul_does(self) -> None:
+        for references in ([], [run()], [run(anomaly="lost")]):
+            self.assertEqual(judge.verdict([run(anomaly="lost")], references), {"lost": "seen"})
+        noisy = run({"write at 4": "EOF"})
+        self.assertTrue(judge.verdict([noisy, run(anomaly="lost")], [run({"write at 4": ""})]))
+
+    def test_without_consul_no_count_is_judged(self) -> None:
+        self.assertEqual(judge.verdict([run({"write at 4": "EOF"}, load=(50, 900, 900))], []), {})
 
     def test_load_may_be_twice_that_of_consul_for_as_many_calls(self) -> None:
         for load, count in (((50, 40, 100), 0), ((50, 41, 100), 1), ((50, 41, 101), 2), ((100, 0, 200), 0)):
@@ -88,14 +128,11 @@ class BadMinutes(unittest.TestCase):
             ("x..", {}),
             ("xx.", None),
             ("xx..", {}),
-            ("xxx", {"lost": "seen"}),
-            ("x.xx", {"lost": "seen"}),
+            ("xxx", {"write at 4": "EOF"}),
+            ("x.xx", {"write at 4": "EOF"}),
         ):
-            runs = [run(anomaly="lost" * (mark == "x")) for mark in rounds]
-            self.assertEqual(judge.verdict(runs, [run()]), verdict, rounds)
-
-    def test_an_exit_counts_at_once(self) -> None:
-        self.assertTrue(judge.verdict([run(anomaly="a process exits")], [run()]))
+            runs = [run({"write at 4": "EOF" * (mark == "x")}) for mark in rounds]
+            self.assertEqual(judge.verdict(runs, [run({"write at 4": ""})]), verdict, rounds)
 
 
 class Requests(unittest.TestCase):

@@ -1,0 +1,210 @@
+"""The cases. Each gets an empty bed, and returns whether its rule holds, and what it saw."""
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from faults.lab import CALL_ERRORS, Failure, Json, until, wait_for
+from faults.lab.agents import SETUP_SECONDS
+from faults.lab.bed import Bed, Node, between, dialled_by, leader_first
+from faults.lab.relay import YAMUX
+
+Finding: TypeAlias = tuple[bool, str]
+
+_QUICK_RAFT = {"raft_multiplier": 1}
+_STEADY_RAFT = {"raft_multiplier": 3}
+
+
+@dataclass(frozen=True)
+class _Outcome:
+    error: str
+    seconds: float
+
+    def __str__(self) -> str:
+        return f"{self.error or 'a success'} after {self.seconds:.1f} s"
+
+
+def reused_address(bed: Bed) -> Finding:
+    """An agent calls no server that gossip has lost, so none of its writes lands in a cluster that has the address."""
+    *live, dead = leader_first(bed.servers(performance=_STEADY_RAFT, autopilot={"min_quorum": 3}))
+    agent = _agent_of(bed, live)
+    dead.stop()
+    wait_for("the agent sees the server fail", lambda: dead.name in agent.failed_members(), SETUP_SECONDS, pause=0.5)
+    with bed.taken_over(dead):
+        time.sleep(8)  # for an agent that tries failed servers in the background
+        acknowledged = []
+        for number, server in enumerate(live * 2):
+            with bed.relays.refusing(dialled_by([agent], [server])):
+                _outcome(agent, "GET", "catalog/nodes")
+            time.sleep(1)
+            acknowledged += [] if _outcome(agent, "PUT", f"kv/order/{number}", "paid").error else [f"order/{number}"]
+        lost = set(acknowledged) - set(live[0].insist("GET", "kv/?keys&consistent"))
+    return bool(acknowledged) and not lost, f"{len(lost)} of {len(acknowledged)} acknowledged writes are missing"
+
+
+def isolated_agent(bed: Bed) -> Finding:
+    """Once gossip has lost all servers, a read fails at once. So a lock's holder learns that it has to stop."""
+    servers = leader_first(bed.servers(performance=_STEADY_RAFT))
+    agent = _agent_of(
+        bed, servers, gossip_lan={"probe_interval": "300ms", "probe_timeout": "150ms", "suspicion_mult": 2}
+    )
+    with agent.unplugged():
+        wait_for("the agent loses all servers", lambda: len(agent.failed_members()) == len(servers), 60, pause=0.5)
+        time.sleep(1)
+        read = _outcome(agent, "GET", "kv/first?consistent")
+    return "No known Consul servers" in read.error and read.seconds < 2, f"the read gets {read}"
+
+
+def server_outside_the_wan(bed: Bed) -> Finding:
+    """After `No path to datacenter` an agent takes another server, so only its first call for dc2 fails."""
+    far, inside = bed.server(datacenter="dc2"), bed.server(bootstrap_expect=2, performance=_STEADY_RAFT)
+    outside = bed.server(bootstrap_expect=2, performance=_STEADY_RAFT, retry_join=[inside.ip])
+    with outside.without_wan_gossip():
+        agent = _agent_of(bed, leader_first([inside, outside]))
+        inside.insist("PUT", f"agent/join/{far.registered().ip}?wan=1")
+        inside.insist("PUT", "kv/far?dc=dc2", "x")
+        if not _outcome(outside, "GET", "kv/far?dc=dc2").error:
+            raise Failure(f"{outside.name} has a path to dc2")
+        _steer(bed, agent, outside, [inside, outside])
+        return _few_fail(20, lambda: _outcome(agent, "GET", "kv/far?dc=dc2"))
+
+
+def follower_that_cannot_forward(bed: Bed) -> Finding:
+    """A follower loses each call to the leader, and Raft goes on. After one failed write, an agent leaves it."""
+    agent, follower, servers = _agent_at_a_follower(bed)
+    with bed.losing_forwards(follower, servers):
+        return _few_fail(10, lambda: _outcome(agent, "PUT", "kv/config", "x"))
+
+
+def renewal_at_a_dying_server(bed: Bed) -> Finding:
+    """A session's renewal may run twice, so it is repeated at another server when its follower dies."""
+    agent, follower, servers = _agent_at_a_follower(bed)
+    session = agent.insist("PUT", "session/create", {"TTL": "60s"})["ID"]
+    _steer(bed, agent, follower, servers)
+    with ThreadPoolExecutor(1) as pool, follower.paused():
+        renewal = pool.submit(_outcome, agent, "PUT", f"session/renew/{session}")
+        time.sleep(0.3)
+        follower.stop()
+    return not renewal.result().error, f"the renewal gets {renewal.result()}"
+
+
+def abandoned_destroy(bed: Bed) -> Finding:
+    """A script gives up the destruction of its session after 1 s without a leader. The lock is freed all the same."""
+    servers = _two_servers(bed)
+    agent = _agent_of(bed, servers)
+    session = agent.insist("PUT", "session/create", {"Name": "job"})["ID"]
+    agent.insist("PUT", f"kv/lock?acquire={session}", "x")
+    with _no_leader(bed, servers):
+        if "timed out" not in (destroy := _outcome(agent, "PUT", f"session/destroy/{session}", timeout=1)).error:
+            raise Failure(f"the request did not wait for a leader, but got {destroy}")
+    agent.insist("PUT", "kv/after", "x")
+    is_free = until(lambda: not agent.call("GET", "kv/lock")[0].get("Session"), 15, pause=0.2)
+    return bool(is_free), f"after the election, the lock is {'free' if is_free else 'still held'}"
+
+
+def watch_at_a_server(bed: Bed) -> Finding:
+    """A blocking query at a server's own HTTP API outlasts 12 s without a leader."""
+    servers = _two_servers(bed)
+    servers[0].insist("PUT", "kv/config", "old")
+    index = servers[0].http("GET", "kv/config").index
+    with ThreadPoolExecutor(1) as pool:
+        with _no_leader(bed, servers):
+            watch = pool.submit(_outcome, servers[0], "GET", f"kv/config?index={index}&wait=60s", timeout=50)
+            time.sleep(12)
+        servers[0].insist("PUT", "kv/config", "new")
+    return not watch.result().error, f"the blocking query gets {watch.result()}"
+
+
+def long_election(bed: Bed) -> Finding:
+    """Consul's last attempt comes at a random time after its hold time of 7 s. So most writes outlast 8 s."""
+    servers = _two_servers(bed)
+    agent = _agent_of(bed, servers)
+    with ThreadPoolExecutor(100) as pool:
+        with _no_leader(bed, servers):
+            writes, end = [], time.monotonic() + 8.6
+            while (now := time.monotonic()) < end:
+                writes.append((now, pool.submit(_outcome, agent, "PUT", "kv/config", "x")))
+                time.sleep(0.1)
+        wait_for("a leader", lambda: any(each.call("GET", "status/leader") for each in servers), 6)
+        elected = time.monotonic()
+    errors = [write.result().error for began, write in writes if 7.3 <= elected - began <= 8.5]
+    if len(errors) < 5:
+        raise Failure(f"only {len(errors)} writes have waited for 7.3 to 8.5 s")
+    failed = sum(map(bool, errors))
+    return failed <= len(errors) * 2 // 3, f"{failed} of {len(errors)} writes fail that wait for 7.3 to 8.5 s"
+
+
+CASES: dict[str, Callable[[Bed], Finding]] = {
+    case.__name__.replace("_", "-"): case
+    for case in (
+        reused_address,
+        isolated_agent,
+        server_outside_the_wan,
+        follower_that_cannot_forward,
+        renewal_at_a_dying_server,
+        abandoned_destroy,
+        watch_at_a_server,
+        long_election,
+    )
+}
+
+
+def _agent_of(bed: Bed, servers: Sequence[Node], **conf: Json) -> Node:
+    agent = bed.client(servers, None, **conf)
+    agent.start()
+    agent.registered().insist("PUT", "kv/first", "x")
+    return agent
+
+
+def _two_servers(bed: Bed) -> list[Node]:
+    first = bed.server(bootstrap_expect=2, performance=_QUICK_RAFT)
+    return leader_first([first, bed.server(bootstrap_expect=2, performance=_QUICK_RAFT, retry_join=[first.ip])])
+
+
+def _agent_at_a_follower(bed: Bed) -> tuple[Node, Node, list[Node]]:
+    """Returns a client agent, the follower that it calls, and all servers."""
+    servers = leader_first(bed.servers(performance=_STEADY_RAFT))
+    agent = _agent_of(bed, servers)
+    _steer(bed, agent, servers[1], servers)
+    return agent, servers[1], servers
+
+
+def _steer(bed: Bed, agent: Node, server: Node, servers: Sequence[Node]) -> None:
+    """Moves the agent to a server, as a rebalance does by chance."""
+
+    def has_moved() -> bool:
+        bed.steer(agent, server, servers, seconds=10)
+        time.sleep(0.3)
+        for _ in range(5):
+            agent.http("GET", "catalog/nodes?stale")
+        return bed.called([agent], servers, YAMUX) is server
+
+    wait_for(f"the agent calls {server.name}", has_moved, SETUP_SECONDS)
+
+
+@contextlib.contextmanager
+def _no_leader(bed: Bed, servers: Sequence[Node]) -> Iterator[None]:
+    with bed.relays.refusing(between(servers, servers)):
+        wait_for("the leader is gone", lambda: not any(server.call("GET", "status/leader") for server in servers))
+        yield
+
+
+def _few_fail(times: int, call: Callable[[], _Outcome]) -> Finding:
+    """Makes two calls a second, of which two may fail."""
+    errors: list[str] = []
+    for _ in range(times):
+        errors += filter(None, [call().error])
+        time.sleep(0.5)
+    return len(errors) <= 2, f"{len(errors)} of {times} calls fail{f', the last with {errors[-1]}' if errors else ''}"
+
+
+def _outcome(node: Node, method: str, path: str, body: Json = None, timeout: float = 30) -> _Outcome:
+    began, failure = time.monotonic(), ""
+    try:
+        node.http(method, path, body, timeout=timeout)
+    except CALL_ERRORS as error:
+        failure = str(error)
+    return _Outcome(failure, time.monotonic() - began)
