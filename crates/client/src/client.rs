@@ -12,7 +12,7 @@ use crate::{
     CallError, CallOptions, Cause, ConnectError, Dialler, Options, Transport, Watch, WatchOptions,
     cluster::{Found, HERE},
     gate::Gates,
-    is_repeatable, lifetime,
+    is_repeatable, lifetime, persistence_of,
     servers::Servers,
 };
 
@@ -148,7 +148,7 @@ impl Client {
             Way::Given(servers) => (servers.router(), Persistence::Once),
             Way::Found(cluster) => (&cluster.router, Persistence::EachServerOnce),
         };
-        let persistence = if options.once { once } else { Persistence::Hold };
+        let persistence = if options.once { once } else { persistence_of(row) };
         // The router gives each attempt of a blocking query its full time, but a limit that the caller has set is for all of them.
         let overall = if call.waits && options.timeout.is_some() { call.timeout } else { None };
         let send = || router.send(Destination::Datacenter(HERE), call, persistence.into());

@@ -38,7 +38,7 @@ pub use error::CallError;
 pub use legacy::{Heard, Next, QUICK_TURN, Retries};
 pub use lifetime::lifetime;
 pub use lock::{LOCK_FLAGS, LOCK_RETRY, LOCK_UNCONFIRMED, Lock, LockError};
-pub use operations::{changes_nothing, is_repeatable, retried_as};
+pub use operations::{changes_nothing, is_repeatable, persistence_of, retried_as};
 pub use options::{
     CALL_TIMEOUT, CALLS_MAX, CallOptions, DEFAULT_QUERY_TIME, DIAL_TIMEOUT, HOLD, IDLE_STREAMS_MAX, MAX_QUERY_TIME,
     Options, WAITING_MAX,

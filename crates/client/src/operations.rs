@@ -1,8 +1,9 @@
 //! Which methods may be called twice.
+use proconsul_router::Persistence;
 use proconsul_structs::{
     Method,
     internal::{KeyringOp, KeyringRequest},
-    methods::internal::KeyringOperation,
+    methods::{internal::KeyringOperation, session::Renew},
 };
 use proconsul_types::{MethodRow, Operation};
 
@@ -21,13 +22,26 @@ pub fn changes_nothing(row: &MethodRow) -> bool {
     row.changes_nothing()
 }
 
-/// Returns true if this request changes nothing, so that it may be sent twice. The keyring's method is listed as a read, although
-/// only its listing is one.
+/// Returns true if this request may run twice, even at the same time, so that it is retried and hedged like a read. A second renewal of
+/// a session does no harm. The keyring's method is listed as a read, although only its listing is one.
 #[doc(hidden)]
 pub fn is_repeatable(row: &MethodRow, body: &[u8]) -> bool {
     let lists = |request: KeyringRequest| request.operation == KeyringOp::List;
-    row.changes_nothing()
-        && (row.name != KeyringOperation::ROW.name || proconsul_msgpack::from_slice(body).is_ok_and(lists))
+    if row.changes_nothing() {
+        row.name != KeyringOperation::ROW.name || proconsul_msgpack::from_slice(body).is_ok_and(lists)
+    } else {
+        row.name == Renew::ROW.name
+    }
+}
+
+/// Returns the attempts that a call of this method has by default.
+///
+/// Two methods write to the log although their requests count as reads, so Consul sends them again after a lost connection. They are
+/// not hedged: a second ACL bootstrap would be refused while the first one still has the token to deliver.
+#[doc(hidden)]
+pub fn persistence_of(row: &MethodRow) -> Persistence {
+    let is_resent = row.forwarded_as == Some(Operation::Read) && !row.raft.is_empty();
+    if is_resent { Persistence::HoldAndResend } else { Persistence::Hold }
 }
 
 #[cfg(test)]

@@ -3,9 +3,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
-use proconsul_client::{changes_nothing, views::Source};
+use proconsul_client::{changes_nothing, persistence_of, views::Source};
 use proconsul_msgpack::from_slice;
-use proconsul_router::Persistence;
 use proconsul_structs::{GoDuration, query::QueryOptions};
 use proconsul_trace::Span;
 use proconsul_types::MethodRow;
@@ -99,7 +98,7 @@ pub(crate) fn special_path(call: &EncodedCall) -> Option<(Path, QueryKey, QueryO
 
 fn plain_request(call: &EncodedCall) -> Request<'_> {
     let deadline = call.origin.deadline.map(Instant::from_std);
-    Request { method: call.method, body: &call.body, waits: false, persistence: Persistence::Hold, deadline }
+    Request { method: call.method, body: &call.body, waits: false, persistence: persistence_of(call.method), deadline }
 }
 
 /// The cache and the shared blocking queries in front of one source of replies.

@@ -2,6 +2,7 @@
 mod cache; // cached reads and last replies
 mod calls; // plain calls and blocking queries
 mod cluster; // the simulated servers
+mod retries; // every method beside Consul's agent
 mod simulation; // agents under random faults
 mod stalls; // subscriptions at a server that does not respond
 mod tokens; // ACLs

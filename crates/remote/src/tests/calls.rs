@@ -36,6 +36,18 @@ async fn a_frozen_server_costs_one_read_under_a_second_and_later_reads_nothing()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_renewal_does_not_wait_for_a_frozen_server() {
+    use proconsul_structs::{methods::session::Renew, session::SessionSpecificRequest};
+    let cluster = Cluster::new();
+    let remote = cluster.agent();
+    list(&remote, QueryOptions::default()).await.unwrap();
+    cluster.set(cluster.in_use(), Condition::Frozen);
+    let request =
+        SessionSpecificRequest { session_id: "6a1253d2-1785-24fd-91c2-f8e78c745511".into(), ..Default::default() };
+    tokio::time::timeout(SECOND, call::<Renew>(&remote, request)).await.expect("another server is called").unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_read_outlasts_an_election_and_a_pause_of_all_servers() {
     for condition in [Condition::Refuses("No cluster leader"), Condition::Frozen] {
         let cluster = Cluster::new();
