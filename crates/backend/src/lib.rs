@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 mod cache_status; // how a cache served a call
 mod kind; // what an error means to its caller
+mod late_writes; // which writes do harm after their client has gone
 mod shared; // a backend as a trait object
 #[doc(hidden)]
 pub mod token_usage; // the method that reports the use of tokens
@@ -13,6 +14,8 @@ use std::{
 
 pub use cache_status::{CacheReport, CacheStatus};
 pub use kind::ErrorKind;
+#[doc(hidden)]
+pub use late_writes::could_overwrite;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method, RpcInfo};
 use proconsul_types::WireText;
@@ -25,8 +28,8 @@ pub trait Backend: Send + Sync {
     /// Runs a method on the server that its row and its request name, with the permissions of the request's token. A request with a
     /// `MinQueryIndex` is a blocking query.
     ///
-    /// Dropping the future cancels the call, but does not withdraw a write that has reached the log. A write that may have been applied
-    /// is never sent twice.
+    /// Dropping the future cancels the call, but does not withdraw a write that has reached the log. A server also completes a write
+    /// that cannot overwrite a later one. A write that may have been applied is sent twice only where Consul does that too.
     ///
     /// # Errors
     /// See [`CallError`].

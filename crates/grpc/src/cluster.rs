@@ -29,7 +29,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates the dependencies. A call waits for a leader, or for this server's data, for `hold` (`rpc_hold_timeout`).
+    /// Creates the dependencies. A call waits for this server's data for `hold` (`rpc_hold_timeout`), and for a leader half as long again.
     pub fn new(consensus: Arc<dyn Consensus>, channel: Arc<dyn LeaderChannel>, hold: Duration) -> Self {
         Self { consensus, channel, hold }
     }
@@ -43,7 +43,8 @@ impl Cluster {
         let began = Instant::now();
         while !context.leadership.leads() {
             match self.channel.connect(surface).await {
-                Err(_) if began.elapsed() < self.hold => sleep(HOLD_PAUSE).await,
+                // As on net/rpc: Consul's last attempt comes up to half the hold time after its end.
+                Err(_) if began.elapsed() < self.hold.saturating_add(self.hold / 2) => sleep(HOLD_PAUSE).await,
                 connected => return connected.map(Some),
             }
         }

@@ -4,6 +4,7 @@
 //! applied, so a call that is handled here pays nothing for forwarding.
 //!
 //! Source: Consul 1.21.4, `agent/consul/rpc.go`.
+mod abandoned; // writes whose clients have gone
 mod addressed; // a request as it is addressed to another datacenter
 mod audited; // writes in the audit log
 mod costly; // moves costly calls to the pool
@@ -21,7 +22,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{TryFutureExt, future::BoxFuture};
+use futures_util::{
+    TryFutureExt,
+    future::{BoxFuture, Either},
+};
 use proconsul_audit::Auditor;
 use proconsul_client::{Options, is_repeatable, lifetime};
 use proconsul_msgpack::GoStr;
@@ -36,7 +40,10 @@ use proconsul_services::{
 use proconsul_types::CallInfo;
 use tower_service::Service;
 
-use self::addressed::without_token;
+use self::{
+    abandoned::{AbandonedWrites, ForwardedWrite},
+    addressed::without_token,
+};
 pub(crate) use self::{
     audited::audit_status,
     datacenters::KnownDatacenters,
@@ -82,7 +89,7 @@ pub(crate) struct ForwardedCall {
 }
 
 impl ForwardedCall {
-    /// True if the call changes nothing, so that it may be made again when a connection is lost.
+    /// True if the call may run twice, so that it is made again when a connection is lost, and hedged. A session's renewal counts too.
     pub(crate) fn is_read(&self) -> bool {
         is_repeatable(self.info.method, &self.body)
     }
@@ -101,6 +108,7 @@ pub(crate) struct Forwarder {
     /// Time limits of calls, and the time for which one waits for a leader. A reload changes them.
     pub(crate) options: parking_lot::RwLock<Options>,
     pub(crate) retry_budget: parking_lot::Mutex<RetryBudget>,
+    pub(crate) abandoned_writes: AbandonedWrites,
 }
 
 /// The innermost net/rpc service: it tries a call on this server, and forwards it if it must be.
@@ -136,7 +144,9 @@ impl Forwarder {
             ForwardTarget::Leader => Ok((None, self.forwarded(call), None)),
             _ => self.for_datacenter(&methods, call).map(|(datacenter, call, open)| (Some(datacenter), call, open)),
         };
-        async move {
+        let write = prepared.as_ref().ok().filter(|(_, call, _)| !call.is_read());
+        let write = write.map(|(_, call, _)| (call.info.method, call.body.clone(), self.abandoned_writes.clone()));
+        let sending = async move {
             let (datacenter, call, _open) = prepared?;
             let result = match datacenter {
                 None => self.send_to_leader(&methods, &call).await,
@@ -152,6 +162,12 @@ impl Forwarder {
                 acl.note_forwarding_failure(call.info.method, failure);
             }
             result
+        };
+        match write {
+            None => Either::Left(sending),
+            Some((method, body, abandoned)) => {
+                Either::Right(ForwardedWrite { running: Some(Box::pin(sending)), method, body, abandoned })
+            }
         }
     }
 

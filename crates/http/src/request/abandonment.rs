@@ -1,4 +1,4 @@
-//! Cancels the call of a write whose client has given up.
+//! Cancels the call of a write whose client has given up, if it could overwrite a later one.
 //!
 //! Servers hold a write for seconds while they have no leader or are over a rate limit. A client that gives up meanwhile goes on to its
 //! next write, which the held one would then overwrite. But a client may also close its side right after its request, and still read
@@ -59,6 +59,8 @@ enum State {
     #[default]
     Unwatched,
     Watched(oneshot::Receiver<()>),
+    /// The client has given up, and no call was cancelled so far.
+    GivenUp,
     Cancelled,
 }
 
@@ -75,18 +77,23 @@ impl ClientWatch {
         )
     }
 
-    /// Returns the result of a call. If the client gives up first, the call is dropped and fails.
+    /// Returns the result of a call. If the client gives up first and `could_overwrite` agrees, the call is dropped and fails.
     pub(crate) async fn unless_given_up<T>(
         &self,
         call: impl Future<Output = Result<T, CallError>>,
+        could_overwrite: impl FnOnce() -> bool,
     ) -> Result<T, CallError> {
         let mut call = pin!(call);
+        let mut could_overwrite = Some(could_overwrite);
         poll_fn(|cx| {
             let mut state = self.0.lock();
             if let State::Watched(gave_up) = &mut *state
                 && let Poll::Ready(result) = gave_up.poll_unpin(cx)
             {
-                *state = if result.is_ok() { State::Cancelled } else { State::Unwatched };
+                *state = if result.is_ok() { State::GivenUp } else { State::Unwatched };
+            }
+            if matches!(*state, State::GivenUp) && could_overwrite.take().is_some_and(|decide| decide()) {
+                *state = State::Cancelled;
             }
             if matches!(*state, State::Cancelled) {
                 return Poll::Ready(Err(CallError::Failed(CANCELLED_TEXT.into())));

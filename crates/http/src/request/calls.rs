@@ -4,7 +4,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use proconsul_audit::may_change;
-use proconsul_backend::{CacheReport, CacheStatus, CallError, Callable, EncodedBackend, EncodedCall, EncodedReply};
+use proconsul_backend::{
+    CacheReport, CacheStatus, CallError, Callable, EncodedBackend, EncodedCall, EncodedReply, could_overwrite,
+};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     GoDuration, HasQueryMeta, HasQueryOptions, RpcInfo,
@@ -59,7 +61,9 @@ impl Request {
         if call.method.operation != Operation::Write {
             return self.backend().call_encoded(call);
         }
-        Box::pin(self.client.unless_given_up(async { self.backend().call_encoded(call).await }))
+        let (method, body) = (call.method, call.body.clone());
+        let reply = async { self.backend().call_encoded(call).await };
+        Box::pin(self.client.unless_given_up(reply, move || could_overwrite(method, &body)))
     }
 
     /// Sets `X-Cache` and `Age` as the backend's cache has reported them, if there is such a cache.

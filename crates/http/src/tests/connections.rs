@@ -165,15 +165,22 @@ async fn a_write_that_its_client_gives_up_is_cancelled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_of_the_keyring_goes_on_although_its_client_gives_up() {
-    let api = Api::start().await;
-    let mut client = api.connect();
-    client.send("POST /v1/operator/keyring HTTP/1.1\r\nHost: a\r\nContent-Length: 11\r\n\r\n{\"Key\":\"a\"}").await;
-    api.server.until_waiting(1).await;
-    sleep(Duration::from_secs(1)).await;
-    drop(client);
-    sleep(Duration::from_secs(1)).await;
-    api.server.until_waiting(1).await;
+async fn a_write_that_cannot_overwrite_a_later_one_goes_on_although_its_client_gives_up() {
+    for request in [
+        "POST /v1/operator/keyring",
+        "PUT /v1/session/destroy/6a1253d2-1785-24fd-91c2-f8e78c745511",
+        "DELETE /v1/acl/token/6a1253d2-1785-24fd-91c2-f8e78c745511",
+        "PUT /v1/kv/slow?cas=7",
+    ] {
+        let api = Api::start().await;
+        let mut client = api.connect();
+        client.send(&format!("{request} HTTP/1.1\r\nHost: a\r\nContent-Length: 11\r\n\r\n{{\"Key\":\"a\"}}")).await;
+        api.server.until_waiting(1).await;
+        sleep(Duration::from_secs(1)).await;
+        drop(client);
+        sleep(Duration::from_secs(1)).await;
+        api.server.until_waiting(1).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

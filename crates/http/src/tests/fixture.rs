@@ -90,7 +90,7 @@ impl FakeServer {
                 self.written.lock().push((entry.key.to_string(), entry.value.unwrap_or_default().len()));
                 to_vec(&true)
             }
-            "Internal.KeyringOperation" => {
+            "Internal.KeyringOperation" | "Session.Apply" | "ACL.TokenDelete" => {
                 wait().await;
                 return Err(CallError::NoLeader);
             }

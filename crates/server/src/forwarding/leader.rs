@@ -2,11 +2,11 @@
 use std::{future::pending, net::SocketAddr, time::Duration};
 
 use parking_lot::Mutex;
-use proconsul_client::{Cause, Options};
+use proconsul_client::{Cause, Options, persistence_of};
 use proconsul_netrpc::{Answer, Call};
 use proconsul_raft::Raft;
 use proconsul_router::{
-    Destination, NoRoute, Persistence, Policy,
+    Destination, NoRoute, Policy,
     engine::{CallRules, Driver, FailedAttempt, Picker, QUERY_ACCEPTED_AFTER, RetryBudget},
 };
 use proconsul_services::{Failure, ForwardTarget, call::Methods};
@@ -40,10 +40,11 @@ impl Forwarder {
             policy: &Policy::CONSUL_LEADER,
             is_repeatable: call.is_read(),
             waits: call.waits,
-            persistence: Persistence::Hold,
+            persistence: persistence_of(call.info.method),
             hold,
             backoff,
-            timeout: None,
+            // Each attempt has its own time limit. Here the limit says for how long a blocking query is held.
+            timeout: call.timeout.filter(|_| call.waits),
         });
         self.retry_budget.lock().deposit();
         let picker = LeaderCall { forwarder: self, methods, call, random, failed: Mutex::default() };

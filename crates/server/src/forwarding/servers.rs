@@ -52,9 +52,11 @@ impl Servers for OtherServers {
             timeout: call.timeout,
             caller: Some(call.info.peer),
         };
+        // A session's renewal is repeatable, but must not wait behind reads either.
+        let is_write = !outgoing.repeatable || !call.info.method.changes_nothing();
         Box::pin(async move {
             let answer = match to {
-                Destination::Server { datacenter, address } if !outgoing.repeatable => {
+                Destination::Server { datacenter, address } if is_write => {
                     self.write(datacenter, address, outgoing).await
                 }
                 _ => self.router.call(to, outgoing).await,

@@ -19,6 +19,7 @@ use proconsul_structs::{
     kvs::{DirEntry, KeyRequest, KvOp, KvsRequest},
     methods,
     query::QueryOptions,
+    session::{SessionOp, SessionRequest, SessionSpecificRequest},
 };
 use proconsul_types::WireText;
 use tokio::time::{Instant, sleep, timeout};
@@ -97,6 +98,7 @@ fn server_with(
     let others = Arc::new(Script::default());
     let forwarder = Forwarder {
         retry_budget: Mutex::default(),
+        abandoned_writes: AbandonedWrites::default(),
         raft: None,
         acl: None,
         servers: Arc::clone(&others) as _,
@@ -185,11 +187,11 @@ async fn a_call_waits_for_a_leader_until_the_hold_time_is_over() {
     let began = Instant::now();
     assert_eq!(server.call::<methods::kvs::Apply>(&write("")).await, Err("No cluster leader".to_owned()));
     let waited = began.elapsed();
-    assert_eq!(waited, Options::default().hold);
+    assert_eq!(waited, Options::default().hold * 3 / 2, "as long as Consul's last attempts");
 
     let role = Arc::clone(&server.role);
     tokio::spawn(async move {
-        sleep(Duration::from_millis(6900)).await;
+        sleep(Duration::from_millis(10_400)).await;
         *role.leader.lock() = LEADER.into();
     });
     assert!(server.call::<methods::kvs::Apply>(&write("")).await.is_ok());
@@ -296,4 +298,78 @@ async fn a_call_is_not_held_if_the_leader_reports_a_datacenter_down() {
     let down = WireText::error_making_call(&WireText::DATACENTER_NOT_AVAILABLE);
     server.others.answers.lock().push_back(Err(down.clone().into()));
     assert_eq!(server.call::<methods::kvs::Get>(&read(false)).await, Err(down.to_string()));
+}
+
+/// Gives the server a leader after this time.
+fn elect_after(server: &Server, time: Duration) {
+    let role = Arc::clone(&server.role);
+    tokio::spawn(async move {
+        sleep(time).await;
+        *role.leader.lock() = LEADER.into();
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocking_query_waits_for_a_leader_as_long_as_it_would_wait_for_a_change() {
+    let mut query = read(false);
+    query.query_options.min_query_index = 1;
+    query.query_options.max_query_time = Duration::from_secs(60).into();
+    for (election_seconds, is_served) in [(65, true), (75, false)] {
+        let mut server = server(false, "");
+        elect_after(&server, Duration::from_secs(election_seconds));
+        assert_eq!(server.call::<methods::kvs::Get>(&query).await.is_ok(), is_served);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renewal_and_a_bootstrap_are_made_again_after_a_lost_connection() {
+    let mut server = server(false, LEADER);
+    let lost = || Err(Fault::answer("rpc error making call: EOF"));
+    server.others.answers.lock().push_back(lost());
+    server.call::<methods::session::Renew>(&SessionSpecificRequest::default()).await.unwrap();
+    assert_eq!(server.called(), [to(LEADER, "Session.Renew"), to(LEADER, "Session.Renew")]);
+
+    type Bootstrap = methods::acl::BootstrapTokens;
+    server.others.answers.lock().push_back(lost());
+    let peer = SocketAddr::from(([127, 0, 0, 1], 1));
+    let received = std::time::Instant::now();
+    let info = CallInfo { method: Bootstrap::ROW, method_index: Bootstrap::INDEX, peer, received, deadline: None };
+    let forwarder = server.forward.forwarder.as_ref().unwrap();
+    let call = forwarder.forwarded(Call { info, body: b"\x80" });
+    assert!(forwarder.send_to_leader(&server.forward.methods, &call).await.is_ok());
+    assert_eq!(server.called().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_held_write_outlasts_its_client_only_if_it_cannot_overwrite_a_later_one() {
+    let mut server = server(false, "");
+    elect_after(&server, Duration::from_secs(5));
+    let second = Duration::from_secs(1);
+    let destroy = SessionRequest { op: SessionOp::Destroy, ..SessionRequest::default() };
+    assert!(timeout(second, server.call::<methods::session::Apply>(&destroy)).await.is_err());
+    assert!(timeout(second, server.call::<methods::kvs::Apply>(&write(""))).await.is_err());
+    sleep(second * 20).await;
+    assert_eq!(server.called(), [to(LEADER, "Session.Apply")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_without_a_client_are_bounded() {
+    let mut server = server(false, "");
+    elect_after(&server, Duration::from_secs(1));
+    let mut large = write("");
+    large.op = KvOp::Cas;
+    large.dir_ent.raft_index.modify_index = 7;
+    large.dir_ent.value = Some(vec![0; (1 << 20) - 2 * abandoned::TASK_BYTES].into());
+    let (body, room) = (to_vec(&large).unwrap(), abandoned::ABANDONED_BYTES_MAX >> 20);
+    let peer = SocketAddr::from(([127, 0, 0, 1], 1));
+    let received = std::time::Instant::now();
+    type Apply = methods::kvs::Apply;
+    let info = CallInfo { method: Apply::ROW, method_index: Apply::INDEX, peer, received, deadline: None };
+    let forwarder = server.forward.forwarder.take().unwrap();
+    for _ in 0..room + 3 {
+        let methods = Arc::clone(&server.forward.methods);
+        drop(Arc::clone(&forwarder).send(ForwardTarget::Leader, methods, Call { info, body: &body }));
+    }
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(server.called().len(), room);
 }

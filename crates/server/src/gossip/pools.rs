@@ -153,14 +153,23 @@ impl Pools {
             return Ok(None);
         };
         let router = routing::router(own, tls, locator.as_ref(), hold);
-        let (mut pools, for_leader) = Self::around_lan(config, lan, events, router, supervisor);
+        let (mut pools, for_leader) =
+            Self::around_lan(config, lan, events, router, routing::ChosenBy::Raft, supervisor);
         let Self { lan, router, tasks, gave_up, .. } = &mut pools;
         let maintained = router.clone();
         tasks.push(supervisor.spawn("router", async move { maintained.run().await }));
         let wan = wan.map(|(pool, events)| {
             tasks.push(supervisor.spawn_endless(
                 "WAN gossip",
-                routing::follow(pool.clone(), Area::Wan, router.clone(), events, None, Arc::default()),
+                routing::follow(
+                    pool.clone(),
+                    Area::Wan,
+                    routing::ChosenBy::Gossip,
+                    router.clone(),
+                    events,
+                    None,
+                    Arc::default(),
+                ),
             ));
             tasks.push(supervisor.spawn("WAN metrics", metrics::run(pool.clone(), WAN.label)));
             tasks.push(
@@ -181,7 +190,7 @@ impl Pools {
         supervisor: &Supervisor,
     ) -> Result<(Self, Receiver<Event>), StartError> {
         let (lan, events) = start(config, &config.lan, LAN, own, None).await?.ok_or(StartError::NoGossip)?;
-        Ok(Self::around_lan(config, lan, events, router, supervisor))
+        Ok(Self::around_lan(config, lan, events, router, routing::ChosenBy::Gossip, supervisor))
     }
 
     /// Starts the tasks that follow the datacenter's pool, and that join it. The receiver has the pool's events.
@@ -190,6 +199,7 @@ impl Pools {
         lan: Pool,
         events: Receiver<Event>,
         router: Router,
+        chosen_by: routing::ChosenBy,
         supervisor: &Supervisor,
     ) -> (Self, Receiver<Event>) {
         let gave_up = Arc::new(tokio::sync::Notify::new());
@@ -199,7 +209,15 @@ impl Pools {
             // A pool closes its events when its own tasks die.
             supervisor.spawn_endless(
                 "LAN gossip",
-                routing::follow(lan.clone(), Area::Lan, router.clone(), events, Some(next), Arc::clone(&user_events)),
+                routing::follow(
+                    lan.clone(),
+                    Area::Lan,
+                    chosen_by,
+                    router.clone(),
+                    events,
+                    Some(next),
+                    Arc::clone(&user_events),
+                ),
             ),
             join::spawn(supervisor, lan.clone(), LAN.label, config.lan.retry_join.clone(), &gave_up),
             supervisor.spawn("LAN metrics", metrics::run(lan.clone(), LAN.label)),

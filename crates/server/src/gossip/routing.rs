@@ -25,22 +25,41 @@ pub(super) fn router(own: &Own<'_>, tls: &Tls, locator: Option<&Arc<Locator>>, h
     Router::new(directory, connect, RouterOptions { hold, ..RouterOptions::default() })
 }
 
+/// What chooses the server that a node calls in its own datacenter.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ChosenBy {
+    /// A client agent calls any server that gossip reports as alive.
+    Gossip,
+    /// A server calls only its leader and the other voters. Raft knows better than gossip whether they work and belong to this cluster,
+    /// so a server that gossip has lost stays in the router.
+    Raft,
+}
+
 /// Tells the router of the members of a pool and of their changes, until the pool ends. Every event goes on to `next`, and user
 /// events also to `listener`.
 pub(super) async fn follow(
     pool: Pool,
     area: Area,
+    chosen_by: ChosenBy,
     router: Router,
     mut events: Receiver<Event>,
     next: Option<Sender<Event>>,
     listener: UserEventListener,
 ) {
-    for member in pool.members() {
-        add(&router, area, &member);
+    let report = |change, member: &Member| match (change, chosen_by) {
+        (MemberChange::Failed, ChosenBy::Raft) => router.failed(area, member.tag("dc"), &member.name),
+        _ => router.member_changed(area, change, member),
+    };
+    // These members were there before the first event.
+    for member in pool.members().iter().filter(|member| !matches!(member.status, Status::Leaving | Status::Left)) {
+        report(MemberChange::Joined, member);
+        if member.status == Status::Failed {
+            report(MemberChange::Failed, member);
+        }
     }
     while let Some(event) = events.recv().await {
         if let Event::Member(change, member) = &event {
-            router.member_changed(area, *change, member);
+            report(*change, member);
             router.set_members(area, pool.member_count());
         }
         if let Event::User { time, name, payload } = &event
@@ -53,16 +72,5 @@ pub(super) async fn follow(
             // A receiver that is gone has no use for events.
             let _gone = next.send(event).await;
         }
-    }
-}
-
-/// Adds a member that was there before its first event.
-fn add(router: &Router, area: Area, member: &Member) {
-    if matches!(member.status, Status::Leaving | Status::Left) {
-        return;
-    }
-    router.member_changed(area, MemberChange::Joined, member);
-    if member.status == Status::Failed {
-        router.member_changed(area, MemberChange::Failed, member);
     }
 }

@@ -60,6 +60,7 @@ impl Backend {
                 datacenter: GoStr::from(config.datacenter.as_str()),
                 options: call_options(config).into(),
                 retry_budget: Default::default(),
+                abandoned_writes: Default::default(),
             })
         });
         let entry = ServerBackend::connect(&methods, forwarder.clone().map(|it| it as Arc<dyn Forwarding>).as_ref());
