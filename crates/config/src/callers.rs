@@ -33,7 +33,7 @@ fn token_block(to: &mut Settings) -> Result<Option<&mut Override>, String> {
     let accessor = match label(to, 3) {
         None => return Ok(None),
         Some(name) if name == "anonymous" => ANONYMOUS_ACCESSOR.to_owned(),
-        Some(id) if is_uuid(id.as_bytes()) => id,
+        Some(id) if is_uuid(id.as_bytes()) => id.to_ascii_lowercase(),
         Some(_) => {
             return Err(
                 "is in a block whose label is no accessor ID: use one from `acl token usage`, or anonymous".into()

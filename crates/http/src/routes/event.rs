@@ -36,12 +36,13 @@ async fn fire(request: &Request) -> Result<Response> {
     event.payload = Some(request.body().await?).filter(|payload| !payload.is_empty());
     let fired = request.agent().fire_event(request.origin(), request.datacenter(), request.token(), event).await;
     proconsul_audit::CallRecord::note_target("fire-event", request.argument());
-    // On this route, Consul reports a denial without its details, and every other error as 500, even an unknown token.
+    // On this route, Consul reports a denial without its details, and an unknown token as 500.
     let denied = WireText::PERMISSION_DENIED;
     match fired.map_err(|error| Error::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())) {
         Ok(event) => Ok(Response::typed(&event)),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(Error::forbidden(denied.as_str())),
-        Err(error) => Err(error),
+        Err(error) if error.kind() == ErrorKind::UnknownToken => Err(error),
+        Err(error) => Err(error.classified()),
     }
 }
 

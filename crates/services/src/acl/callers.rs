@@ -5,6 +5,7 @@
 mod refusals; // holds refusals back
 
 use std::{
+    borrow::Cow,
     net::SocketAddr,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
@@ -145,7 +146,9 @@ impl Callers {
     pub fn set_rates(&self, rates: &CallerRates) {
         let mut by_address = rates.clone();
         by_address.overrides.clear();
-        self.limits.set(rates.clone());
+        let mut by_token = by_address.clone();
+        by_token.overrides.extend(rates.overrides.iter().map(|(id, own)| (limit_key(id).into_owned(), *own)));
+        self.limits.set(by_token);
         self.unknown_limits.set(by_address);
 
         let mut of_agents = CallerRates::default();
@@ -215,7 +218,7 @@ impl Callers {
         let is_replication = || REPLICATION.contains(&method.name) && rights.allows(Access::AclWrite);
         if accessor == SERVER_TOKEN
             || RESOLUTION.contains(&method.name)
-            || (is_replication() && !self.limits.has_override(accessor))
+            || (is_replication() && !self.limits.has_override(&limit_key(accessor)))
         {
             return Ok(ticket);
         }
@@ -230,7 +233,7 @@ impl Callers {
                 ticket.limits = &self.unknown_limits;
                 ticket.limits.take(&format!("unresolved tokens from {}", peer.ip()), method.operation)
             }
-            _ => self.limits.take(accessor, method.operation),
+            _ => self.limits.take(&limit_key(accessor), method.operation),
         };
         match taken {
             Ok(charge) => ticket.charge = charge,
@@ -290,6 +293,15 @@ impl Callers {
         }
         self.give_back(method);
         Err(if is_write && self.leadership.leads() { Rejected::RateLimitedAtLeader } else { Rejected::RateLimited })
+    }
+}
+
+/// Returns the name of a token in the limits. An accessor ID is a UUID, in which letter case has no meaning.
+fn limit_key(accessor: &str) -> Cow<'_, str> {
+    if accessor.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        accessor.to_ascii_lowercase().into()
+    } else {
+        accessor.into()
     }
 }
 
@@ -407,6 +419,14 @@ mod tests {
             (SERVER_TOKEN, "KVS.Apply", None),
         ] {
             assert_eq!(admit(&callers, token, method).err(), expected, "{token} {method}");
+        }
+    }
+
+    #[test]
+    fn a_limit_applies_to_its_token_in_any_letter_case() {
+        for (in_config, in_token) in [("AB12", "ab12"), ("ab12", "AB12"), ("AB12", "AB12")] {
+            let callers = callers(CallerRates::enforcing(-1.0, -1.0).with_override(in_config, 0.0, 0.0));
+            assert!(admit(&callers, in_token, "KVS.Get").is_err(), "{in_config}, {in_token}");
         }
     }
 

@@ -66,6 +66,17 @@ fn an_event_has_the_token_that_the_handler_has_used() {
 }
 
 #[test]
+fn the_update_of_a_ttl_check_names_that_check() {
+    let server = server("");
+    server.put_as(MANAGEMENT, "agent/check/register", &json!({"Name": "job", "TTL": "1h"}));
+    let mut events = server.events();
+    for path in ["agent/check/pass/job", "agent/check/update/job"] {
+        server.put_as(MANAGEMENT, path, &json!({"Status": "warning"}));
+        assert_eq!(events.only(&format!("/v1/{path}"))["request"]["targets"], json!(["update-check job"]));
+    }
+}
+
+#[test]
 fn a_caller_cannot_blank_or_shorten_its_path_or_its_parameters() {
     let server = server("");
     let mut events = server.events();

@@ -65,6 +65,13 @@ fn snapshots_count_against_the_limit_of_their_token() {
 }
 
 #[test]
+fn an_event_beyond_the_rate_of_its_token_gets_the_status_of_a_rate_limit() {
+    let server = Host::first_server("", &[]);
+    limit(&server, json!({}));
+    assert_eq!(server.send("PUT", "event/fire/deploy", &[], "").status, 503);
+}
+
+#[test]
 fn limit_delays_no_other_check() {
     let site = Site::start("", &[]);
     let leader = site.leader();
