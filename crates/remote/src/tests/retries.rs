@@ -73,7 +73,8 @@ async fn every_method_is_retried_where_consuls_agent_retries_it() {
     let rejections = [WireText::NO_LEADER, WireText::PLEASE_RECHUNK, WireText::RATE_LIMITED];
     let rejections = [rejections.clone().map(Cause::Answered), rejections.map(forwarded)].concat();
     let losses = ["EOF", "stream closed", "session shutdown"].map(|text| forwarded(WireText::other(text)));
-    for method in methods {
+    // The two methods of the insecure route enroll an agent. Consul calls them without its router and its retries.
+    for method in methods.iter().filter(|method| method["listener"] == "rpc") {
         let name = method["name"].as_str().unwrap();
         for cause in &rejections {
             assert!(is_retried(name, cause).await, "{name} after {cause}");
