@@ -43,6 +43,8 @@ pub(crate) enum Status {
     Needed = 1,
     /// The same, and that type reads them through serde's buffer.
     NeededInBuffer = 2,
+    /// Every reader uses all of them, whatever its type. See [`settle`](crate::settle).
+    Settled = 3,
 }
 
 /// A message in its three parts.
@@ -68,9 +70,11 @@ impl<'m> Opened<'m> {
 
     fn with_appendix(value: &'m [u8], table: &'m [u8]) -> Option<Self> {
         let (_, &[length @ .., status, _]) = table.split_last_chunk::<6>()?;
-        let status = *[Status::Unchecked, Status::Needed, Status::NeededInBuffer].get(usize::from(status))?;
+        let status =
+            *[Status::Unchecked, Status::Needed, Status::NeededInBuffer, Status::Settled].get(usize::from(status))?;
         let start = table.len().checked_sub(u32::from_be_bytes(length) as usize)?.checked_sub(HEAD_BYTES)?;
-        let (table, appendix) = table.split_at(start);
+        // Without its appendix, the message must not seem to have another.
+        let (table, appendix) = Some(table.split_at(start)).filter(|(table, _)| table.last() != Some(&LAST_BYTE))?;
         let (mut entries, _) = appendix.strip_prefix(&HEAD)?.strip_prefix(&length)?.split_last_chunk::<6>()?;
         let mut alternatives = Vec::new();
         let mut end = 0;

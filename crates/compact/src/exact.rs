@@ -65,8 +65,8 @@ fn keep_needed<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: usize)
 #[inline]
 pub fn decode_verified<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Result<T, DecodeError> {
     let message = Opened::of(message)?;
-    if message.alternatives.is_empty() {
-        return read(&message, &[], budget, Some(contents::<T>)).result;
+    if message.alternatives.is_empty() || message.status == Status::Settled {
+        return read(&message, &message.alternatives, budget, Some(contents::<T>)).result;
     }
     best(&message, budget).decoded.result
 }
@@ -80,12 +80,35 @@ pub fn decode_verified<T: DeserializeOwned + Serialize>(message: &[u8], budget: 
 /// As [`decode_verified`].
 pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, DecodeError> {
     let message = Opened::of(message)?;
+    if message.status == Status::Settled {
+        return read(&message, &message.alternatives, budget, None).result;
+    }
     let Decoded { result, has_asked } = read(&message, &[], budget, None);
     let wants_binary = result.is_err() || has_asked || message.status == Status::NeededInBuffer;
     if message.alternatives.is_empty() || !wants_binary {
         return result;
     }
     read(&message, &message.alternatives, budget, None).result.or(result)
+}
+
+/// Returns the message with the alternatives that a `T` takes from it, and marks them so that every type takes the same. Returns `None`
+/// if the message leaves no choice.
+///
+/// A sender can put anything into an alternative. Without this step, it could show one value to a reader that authorizes a request, and
+/// another to the handler.
+///
+/// # Errors
+/// [`EncodeError::TooLong`].
+#[inline]
+pub fn settle<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Result<Option<Vec<u8>>, EncodeError> {
+    let has_choice = |it: &Opened<'_>| !it.alternatives.is_empty() && it.status != Status::Settled;
+    let Some(opened) = crate::is_compact(message).then(|| Opened::of(message).ok()).flatten().filter(has_choice) else {
+        return Ok(None);
+    };
+    let mut settled = message[..ENVELOPE_BYTES + opened.value.len() + opened.table.len()].to_vec();
+    appendix::write(&mut settled, best::<T>(&opened, budget).chosen.into_iter(), Status::Settled)?;
+    appendix::seal(&mut settled, 0, opened.value.len())?;
+    Ok(Some(settled))
 }
 
 /// Returns true if two values have the same contents in both representations, in any order. Two equal `HashMap`s do.

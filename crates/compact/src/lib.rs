@@ -24,7 +24,7 @@ mod survey; // the digest and the byte strings of a value
 
 pub use de::{Budget, ELEMENT_BYTES};
 pub use error::DecodeError;
-pub use exact::{decode, decode_verified, encode_verified, have_same_contents};
+pub use exact::{decode, decode_verified, encode_verified, have_same_contents, settle};
 pub use message::{ENVELOPE_BYTES, Parts, counted_bytes, is_compact, number_field};
 pub use ser::{Outcome, encode_into};
 pub use survey::{ByteStrings, byte_strings, digest, has_two_forms};

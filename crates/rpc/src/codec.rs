@@ -256,6 +256,14 @@ impl Codec {
     }
 }
 
+/// Chooses between the readable and the binary representations of a request that is a `T`, for all its readers.
+pub(crate) fn settle<T: Serialize + DeserializeOwned>(
+    body: &[u8],
+    bytes_max: usize,
+) -> Result<Option<Vec<u8>>, EncodeError> {
+    proconsul_compact::settle::<T>(body, Limit::Request(bytes_max).budget())
+}
+
 /// Adds the remedy to an error of Consul's dialect.
 pub(crate) fn with_remedy(error: EncodeError) -> EncodeError {
     match error {

@@ -68,7 +68,11 @@ pub struct Method {
     pub(crate) start: Box<handler::Start>,
     /// `None` for a method without a trait, which takes the body as it is.
     pub(crate) fits: Option<Fits>,
+    pub(crate) settle: Settle,
 }
+
+/// [`codec::settle`](crate::codec::settle) for the type of the body.
+type Settle = fn(&[u8], usize) -> Result<Option<Vec<u8>>, EncodeError>;
 
 /// Says whether a body decodes as the arguments, under a limit on the size of messages.
 type Fits = fn(Codec, &[u8], usize) -> bool;

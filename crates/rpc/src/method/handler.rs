@@ -202,7 +202,14 @@ fn method<A: Message, B: Message>(
         let body = decoded.map_err(|error| error_texts::undecodable(&signature, error))?;
         Ok(handle(responder, invocation, body))
     };
-    Method { signature, arity: signature.arity(), is_inline: false, start: Box::new(start), fits: Some(fits::<A>) }
+    Method {
+        signature,
+        arity: signature.arity(),
+        is_inline: false,
+        start: Box::new(start),
+        fits: Some(fits::<A>),
+        settle: crate::codec::settle::<B>,
+    }
 }
 
 /// Returns true if `body` is an `A`. Consul's dialect reads an empty map as an empty list too, but here it stands for no argument.

@@ -295,6 +295,9 @@ impl Methods {
         context: Context,
     ) -> Result<Reply, Failure> {
         request.adapt(arguments)?;
+        if self.layers.is_some() {
+            request.settle()?;
+        }
         if request.method.signature.returns == Returns::Watched {
             return Box::pin(self.watch(request, context)).await;
         }

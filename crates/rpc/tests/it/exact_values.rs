@@ -96,7 +96,33 @@ async fn a_layer_reads_the_size_that_the_handler_gets() {
     let check = |call: Incoming| if call.argument() == Some(volume()) { Ok(call) } else { Err("another volume") };
     let server =
         Server::builder().layer(FilterLayer::new(check)).service(DisksServer::new(())).in_memory().await.unwrap();
-    DisksClient::new(&server.client().await.unwrap()).copy(volume()).await.unwrap();
+    let client = server.client().await.unwrap();
+    DisksClient::new(&client).copy(volume()).await.unwrap();
+    client.call::<Volume>("Disks.Copy", &volume()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_layer_and_the_handler_read_one_value_if_its_representations_disagree() {
+    /// Is read as a plain `String`.
+    struct TwoPaths;
+
+    impl Serialize for TwoPaths {
+        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            let path = if to.is_human_readable() { "/readable" } else { "/binary" };
+            to.serialize_str(path)
+        }
+    }
+    let note = |mut call: Incoming| {
+        let (path, _) = call.argument::<(String, IpAddr)>().ok_or("no path")?;
+        call.context_mut().insert(path);
+        Ok::<_, &str>(call)
+    };
+    let open = Method::once("Files.Open", async |context, (path, _): (String, IpAddr)| {
+        Ok([context.get::<String>().unwrap().clone(), path])
+    });
+    let server = Server::builder().layer(FilterLayer::new(note)).service(open).in_memory().await.unwrap();
+    let (client, argument) = (server.client().await.unwrap(), (TwoPaths, IpAddr::from([10, 0, 0, 1])));
+    assert_eq!(client.call::<[String; 2]>("Files.Open", &argument).await.unwrap(), ["/readable"; 2]);
 }
 
 /// Sends a value to a handler that takes a `T`, and returns what that has got.

@@ -46,7 +46,9 @@ pub fn rpc_compact(data: &[u8]) {
     drop(decode::<IgnoredAny>(data, budget));
 
     let tree = decode_verified::<Tree>(&message, budget);
-    if decode::<serde_json::Value>(&message, budget).is_ok() || tree.is_ok() {
+    // An appendix, which ends with this byte, may replace the part of the value that is malformed.
+    let has_appendix = table_bytes > 0 && message.last() == Some(&0xff);
+    if (decode::<serde_json::Value>(&message, budget).is_ok() || tree.is_ok()) && !has_appendix {
         let is_one_value = |parts: Parts<'_>| parts.split_first(parts.value()).is_some_and(|(_, rest)| rest.is_empty());
         assert!(Parts::of(&message, budget).is_ok_and(is_one_value));
     }

@@ -55,6 +55,15 @@ impl NetRpcRequest {
         Ok(())
     }
 
+    /// Makes sure that a layer which reads the argument gets the representations that the handler gets.
+    pub(super) fn settle(&mut self) -> Result<(), Fault> {
+        let settled = (self.method.settle)(&self.body, self.message_bytes_max);
+        if let Some(body) = settled.map_err(|why| error_texts::undecodable(&self.method.signature, why))? {
+            self.body = body.into();
+        }
+        Ok(())
+    }
+
     pub(crate) fn argument<T: DeserializeOwned>(&self) -> Option<T> {
         self.method.signature.codec.decode_within(&self.body, Limit::Request(self.message_bytes_max)).ok()
     }
