@@ -5,6 +5,7 @@
 //! The buffers belong to the thread, so an idle connection holds none.
 mod age; // limits on the age and the idle time of a connection
 mod calls; // calls of one connection
+mod http1; // bodies of calls over HTTP/1
 mod request_body; // bodies of requests
 mod response; // sending of a response
 mod wakeups; // wake-ups of calls
@@ -35,7 +36,7 @@ use crate::{
 };
 use age::{AgeLimit, IdleLimit};
 use calls::Calls;
-pub(crate) use wakeups::Wakeups;
+pub(crate) use {http1::read_in_task, request_body::BodyReader, wakeups::Wakeups};
 
 /// Unwritten bytes from which on nothing is read. A client that stays there fails its keepalive.
 const BACKLOG_BYTES_STOP_READING: usize = 1024 * 1024;
@@ -99,14 +100,15 @@ impl Driver {
         let session = Session::with_settings(Arc::clone(&surface.settings), Instant::now().into_std());
         let wakeups = Arc::default();
         connection.notify_of_stops(&wakeups);
+        let memory = surface.memory().map(RequestMemory::connection);
         Self {
             session,
             age: AgeLimit::new(&surface.settings),
             idle: IdleLimit::new(&surface.settings),
-            memory: surface
-                .memory()
-                .map(|memory| Box::new(SessionMemory { charge: memory.charge(), is_reported: false })),
-            calls: Calls::new(connection, surface, wakeups),
+            memory: memory
+                .as_ref()
+                .map(|memory| Box::new(SessionMemory { charge: memory.charge(0), is_reported: false })),
+            calls: Calls::new(connection, surface, wakeups, memory),
             account: Account::default(),
             unprocessed: Vec::new(),
             read_ahead: 0,
@@ -206,6 +208,7 @@ impl Driver {
                 self.session.handle_timeout(Instant::now().into_std())?;
             }
             self.calls.take_wakeups(&mut self.session);
+            self.calls.pace_messages(&mut self.session, cx);
             // Once the output is full it is written first, so that calls do not queue for a socket that has room.
             let was_congested = self.session.is_congested();
             while self.can_serve() && self.session.is_congested() == was_congested && !is_turn_over(steps) {
@@ -259,16 +262,20 @@ impl Driver {
     fn update_pressure(&mut self, now: std::time::Instant) {
         let Some(SessionMemory { charge, is_reported }) = self.memory.as_deref_mut() else { return };
         charge.set(self.session.held_bytes());
-        let pressure = match charge.memory() {
-            memory if memory.is_full() && charge.bytes() > RequestMemory::CONNECTION_ALLOWANCE_BYTES => Pressure::Full,
-            memory if memory.is_tight() => Pressure::Tight,
+        let pressure = match charge.connection() {
+            connection if connection.refuses_calls() => Pressure::Full,
+            connection if connection.server().is_tight() => Pressure::Tight,
             _ => Pressure::None,
         };
         if pressure == Pressure::Full && !replace(is_reported, true) {
-            let (peer, bytes) = (self.calls.connection().peer, charge.bytes());
+            let (peer, bytes) = (self.calls.connection().peer, charge.connection().charged());
             tracing::warn!(%peer, bytes, "calls of a connection are refused: {}", RequestMemory::FULL);
         }
+        let had_closed_windows = self.session.has_closed_windows();
         self.session.set_pressure(pressure, now);
+        if self.session.has_closed_windows() != had_closed_windows {
+            self.calls.wakeups().wake_at_each_read(!had_closed_windows);
+        }
     }
 
     fn backlog(&mut self) -> usize {

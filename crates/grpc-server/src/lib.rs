@@ -17,7 +17,6 @@ mod measured; // metrics by method and status
 mod message_buffer; // large requests, until they are complete
 mod method_filter; // methods that one connection may call
 mod own_task; // the user's part of a call, in a task
-mod paced; // an unfinished message under the server's bound on memory
 #[cfg(feature = "reflection")]
 mod reflection; // the reflection service
 mod request_headers; // checks of a request's headers

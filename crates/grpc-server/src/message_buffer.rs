@@ -11,14 +11,14 @@ use std::{
 
 use bytes::Bytes;
 use http::request::Parts;
-use http_body::{Frame, SizeHint};
+use http_body::{Body as _, Frame, SizeHint};
 use proconsul_budget::{LARGE_REQUEST_BYTES, poll_move_to_pool, spend_on_bytes};
 use proconsul_types::GRPC_PREFIX_BYTES;
 use tonic::{Status, body::Body};
 
 use crate::{
     Surface,
-    paced::PacedMessage,
+    driver::BodyReader,
     request_headers::is_grpc_web_text,
     unfinished::{UnfinishedMessage, UnfinishedMessages},
 };
@@ -186,68 +186,59 @@ impl MessageBuffer {
 }
 
 /// Request body behind a [`MessageBuffer`].
-pub(crate) struct BufferedBody<B> {
-    inner: B,
+pub(crate) struct BufferedBody {
+    inner: BodyReader,
     buffer: MessageBuffer,
-    bound: Bound,
+    /// The limit of a connection of Consul's ports. `None` on an application's server, whose connection buffers and paces the message.
+    unfinished: Option<UnfinishedMessage>,
     /// An error stays, so that a body that was cut off never looks complete.
     failure: Option<Status>,
 }
 
-/// What limits the bytes of unfinished messages.
-enum Bound {
-    /// Each connection of Consul's ports has its own limit.
-    Connection(UnfinishedMessage),
-    Server(PacedMessage),
-}
-
-impl<B: http_body::Body<Data = Bytes, Error = Status> + Unpin + Send + 'static> BufferedBody<B> {
-    pub(crate) fn wrap(inner: B, head: &Parts, surface: &Surface, unfinished: &Arc<UnfinishedMessages>) -> Body {
+impl BufferedBody {
+    pub(crate) fn wrap(
+        inner: BodyReader,
+        head: &Parts,
+        surface: &Surface,
+        unfinished: &Arc<UnfinishedMessages>,
+    ) -> Body {
         let enforces_max = surface.settings.message_bytes_max.is_some();
         let buffer = MessageBuffer { enforces_max, ..MessageBuffer::new(surface.message_bytes_max()) };
         let buffer = if is_grpc_web_text(&head.headers) { buffer.for_text() } else { buffer };
-        let bound = match surface.memory() {
-            Some(memory) => Bound::Server(PacedMessage::new(memory)),
-            None => Bound::Connection(UnfinishedMessage::new(unfinished)),
-        };
-        Body::new(Self { inner, buffer, bound, failure: None })
+        let unfinished = surface.memory().is_none().then(|| UnfinishedMessage::new(unfinished));
+        Body::new(Self { inner, buffer, unfinished, failure: None })
     }
 
-    /// Moves the client's next bytes into the buffer, as far as the bound allows.
+    /// Moves the client's next bytes into the buffer.
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
-        let unfinished = self.buffer.unfinished();
-        match (&mut self.bound, unfinished) {
-            (Bound::Connection(message), _) => message.check()?,
-            (Bound::Server(message), Some((_, missing))) => ready!(message.poll_room(missing, cx)),
-            (Bound::Server(_), None) => {}
+        let large = self.buffer.unfinished();
+        match (&self.unfinished, large) {
+            (Some(message), _) => message.check()?,
+            (None, Some((arrived, missing))) => ready!(self.inner.poll_whole(arrived, missing, cx)),
+            (None, None) => {}
         }
         let completed = self.buffer.completed;
-        match (Pin::new(&mut self.inner).poll_frame(cx)?, &mut self.bound) {
+        match ready!(Pin::new(&mut self.inner).poll_frame(cx)?) {
             // gRPC has no request trailers.
-            (Poll::Ready(Some(frame)), _) => self.buffer.push(frame.into_data().unwrap_or_default()),
-            (Poll::Ready(None), _) => self.buffer.end(),
-            (Poll::Pending, Bound::Server(message)) if unfinished.is_some() => return message.poll_stall(cx).map(Err),
-            (Poll::Pending, _) => return Poll::Pending,
+            Some(frame) => self.buffer.push(frame.into_data().unwrap_or_default()),
+            None => self.buffer.end(),
         }
-        match &mut self.bound {
-            Bound::Connection(message) => message.set_bytes(self.buffer.buffered(), cx.waker()),
-            Bound::Server(message) => {
-                let arrived = self.buffer.unfinished().map_or(0, |(arrived, _)| arrived);
-                let is_another = arrived == 0 || self.buffer.completed != completed;
-                message.set_bytes(arrived, is_another);
-                if is_another && unfinished.is_some() {
-                    // Reading a large message has woken the connection, which tokio queues behind this task, where no other worker
-                    // can take it. So the connection gets its turn before the handler, which may compute or block.
-                    cx.waker().wake_by_ref();
-                    return Poll::Pending;
-                }
+        if let Some(message) = &mut self.unfinished {
+            message.set_bytes(self.buffer.buffered(), cx.waker());
+        } else if self.buffer.ended || self.buffer.completed != completed {
+            self.inner.end_headers_charge();
+            if large.is_some() {
+                // Reading a large message has woken the connection, which tokio queues behind this task, where no other worker
+                // can take it. So the connection gets its turn before the handler, which may compute or block.
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
             }
         }
         Poll::Ready(Ok(()))
     }
 }
 
-impl<B: http_body::Body<Data = Bytes, Error = Status> + Unpin + Send + 'static> http_body::Body for BufferedBody<B> {
+impl http_body::Body for BufferedBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -270,9 +261,6 @@ impl<B: http_body::Body<Data = Bytes, Error = Status> + Unpin + Send + 'static> 
             self.buffer.check_size()?;
             if let Err(status) = ready!(self.poll_receive(cx)) {
                 // A handler may keep its request after this error, and must not keep the memory with it.
-                if let Bound::Server(message) = &mut self.bound {
-                    message.set_bytes(0, true);
-                }
                 self.buffer = MessageBuffer::new(0);
                 self.failure = Some(status.clone());
                 return Poll::Ready(Some(Err(status)));

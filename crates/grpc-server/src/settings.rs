@@ -48,7 +48,7 @@ pub struct GrpcServerSettings {
     pub(crate) age_max: Option<Duration>,
     pub(crate) age_grace: Option<Duration>,
     pub(crate) idle_max: Option<Duration>,
-    /// Unread request bytes of a connection, beyond which calls are reset.
+    /// Unread request bytes of a connection, beyond which calls that nobody has read get no window.
     pub(crate) unread_bytes_max: u32,
 }
 
@@ -112,7 +112,8 @@ impl GrpcServerSettings {
     }
 
     /// Sets the request bytes that a client may send ahead of the handler that reads them: 64 KiB to 64 MiB, and 1 MiB by default. Windows
-    /// shrink to as little as 65 KiB while a connection has 16 MiB unread, or the server is short of memory.
+    /// shrink to as little as 65 KiB while a connection has 16 MiB unread, or the server is short of memory. At the server's limit,
+    /// a request may get no window until its handler reads it.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;

@@ -17,6 +17,7 @@ use tower_service::Service;
 use crate::{
     Answer, Application, BUILTIN_METHODS, GrpcCall, GrpcServerSettings, Handler, IsInline, Mark, MethodFilter, Peer,
     dispatch::Dispatch,
+    driver::read_in_task,
     go_status::{malformed_method, unknown_method, unknown_service},
     measured::Measured,
     message_buffer::BufferedBody,
@@ -339,7 +340,11 @@ impl Surface {
         peer: SocketAddr,
         filter: &dyn MethodFilter,
     ) -> Response<Body> {
-        let mut body = BufferedBody::wrap(body, &head, self, &Arc::default());
+        let mut body = match self.memory() {
+            Some(memory) => BufferedBody::wrap(read_in_task(body, memory), &head, self, &Arc::default()),
+            // Consul's ports have no calls over HTTP/1.
+            None => body,
+        };
         let mut measured = self.measure(&head, &mut body);
         let (mut response, end) = match self.begin(head, body, peer, filter) {
             Ok(call) => self.layers().call(call).await.map_or_else(|refusal| (*refusal.0, None), Answer::into_parts),

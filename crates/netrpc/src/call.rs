@@ -14,9 +14,9 @@ thread_local! {
 /// What a call has beside its [`CallInfo`] and its body.
 pub(crate) struct CallContext {
     pub(crate) additions: Option<Box<Additions>>,
-    /// The permit with which the request has arrived while its server's memory was tight.
+    /// The reservation with which the request has arrived while its server's memory was tight.
     #[cfg(feature = "tokio")]
-    pub(crate) admission: Option<tokio::sync::OwnedSemaphorePermit>,
+    pub(crate) admission: Option<crate::server::Admission>,
     /// The remote address of the call's connection.
     pub(crate) peer: SocketAddr,
 }
@@ -75,11 +75,11 @@ impl Call<'_> {
         with_context(|context| Some(std::mem::take(&mut context.additions.as_mut()?.metadata))).unwrap_or_default()
     }
 
-    /// Takes the request's permit of [`MemoryBound::admissions`](crate::server::MemoryBound). Ask for it within the service's `call`.
+    /// Takes the memory that was reserved for the request. Ask for it within the service's `call`.
     #[cfg(feature = "tokio")]
     #[doc(hidden)]
     #[inline]
-    pub fn take_admission(&self) -> Option<tokio::sync::OwnedSemaphorePermit> {
+    pub fn take_admission(&self) -> Option<crate::server::Admission> {
         with_context(|context| context.admission.take())
     }
 }

@@ -42,7 +42,7 @@ pub use go_away::GO_AWAY_ANSWER_MAX;
 pub use large_answers::LARGE_BYTES_PER_TURN;
 pub use lingering_close::LINGERING_CLOSE_MAX;
 #[doc(hidden)]
-pub use memory::{MemoryAccount, MemoryBound};
+pub use memory::{AccountStream, Admission, Flow, MemoryAccount, MessageKind, OpenAccount, Unfinished};
 pub use output::{OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING};
 use proconsul_types::MethodRow;
 pub use proconsul_types::Stop;
@@ -75,7 +75,7 @@ pub struct Server<S> {
     limits: Arc<Limits>,
     resets: ResetObserver,
     refusals: Option<RefusalObserver>,
-    memory: Option<Arc<MemoryBound>>,
+    memory: Option<OpenAccount>,
 }
 
 type RefusalObserver = Arc<dyn Fn(Option<u16>, &[u8]) + Send + Sync>;
@@ -150,8 +150,8 @@ impl<S> Server<S> {
     /// Bounds the request bytes that all connections together hold.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_memory(self, bound: MemoryBound) -> Self {
-        Self { memory: Some(Arc::new(bound)), ..self }
+    pub fn with_memory(self, open_account: OpenAccount) -> Self {
+        Self { memory: Some(open_account), ..self }
     }
 
     /// Calls `observe` with every stream that a session resets to free memory for its others. `observe` runs within the

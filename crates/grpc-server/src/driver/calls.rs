@@ -12,6 +12,7 @@ use std::{
 };
 
 use foldhash::HashMap;
+use proconsul_layers::{ConnectionMemory, PartialMessages};
 use proconsul_types::GrpcRow;
 use tonic::{Code, body::Body};
 use tower_service::Service;
@@ -46,6 +47,16 @@ pub(super) struct Calls {
     runnable: VecDeque<u32>,
     /// Number of tasks that the last turn has started, and the time of the last one.
     started_tasks: Option<(usize, Instant)>,
+    /// Streams whose asked messages have changed since they were last paced.
+    unpaced: Vec<u32>,
+    /// `None` on Consul's ports.
+    memory: Option<Box<CallMemory>>,
+}
+
+/// The calls' part in the limit on an application's memory.
+struct CallMemory {
+    connection: ConnectionMemory,
+    messages: PartialMessages<u32>,
 }
 
 /// What every call of the connection needs.
@@ -63,6 +74,8 @@ struct Call {
     stage: Stage,
     /// `Some` while the client may send more of the request.
     request: Option<BodyWriter>,
+    /// The handler has asked for a message that was unfinished when it was last paced.
+    has_partial_message: bool,
     wake: Arc<CallWaker>,
     /// `wake` as a waker.
     waker: Waker,
@@ -83,12 +96,27 @@ enum Stage {
 }
 
 impl Calls {
-    pub(super) fn new(connection: Arc<Connection>, surface: Arc<Surface>, wakeups: Arc<Wakeups>) -> Self {
+    pub(super) fn new(
+        connection: Arc<Connection>,
+        surface: Arc<Surface>,
+        wakeups: Arc<Wakeups>,
+        memory: Option<ConnectionMemory>,
+    ) -> Self {
         surface.counts.connections.increment(1);
         surface.counts.connections_now.increment(1.0);
         let layers = surface.layers();
         let shared = Shared { connection, surface, wakeups, is_stopping: false };
-        Self { shared, layers, pending: HashMap::default(), runnable: VecDeque::new(), started_tasks: None }
+        let memory = memory
+            .map(|connection| Box::new(CallMemory { messages: PartialMessages::new(connection.server()), connection }));
+        Self {
+            shared,
+            layers,
+            memory,
+            unpaced: Vec::new(),
+            pending: HashMap::default(),
+            runnable: VecDeque::new(),
+            started_tasks: None,
+        }
     }
 
     pub(super) fn connection(&self) -> &Connection {
@@ -109,6 +137,9 @@ impl Calls {
                 if !is_read && !bytes.is_empty() {
                     self.shared.wakeups.report_read(stream, bytes.len());
                 }
+                if call.has_partial_message && self.unpaced.last() != Some(&stream) {
+                    self.unpaced.push(stream);
+                }
                 if is_last {
                     call.request = None;
                     if matches!(call.stage, Stage::Answered) {
@@ -122,7 +153,31 @@ impl Calls {
 
     /// Queues the calls that were woken, and reopens the windows of requests that were read.
     pub(super) fn take_wakeups(&mut self, session: &mut Session) {
-        self.shared.wakeups.take(&mut self.runnable, |stream, bytes| session.release(stream, bytes));
+        self.shared.wakeups.take(&mut self.runnable, &mut self.unpaced, |stream, bytes| session.release(stream, bytes));
+    }
+
+    /// Grants window for the messages that handlers have asked for, as far as the server's memory allows, and gives up stalled ones.
+    pub(super) fn pace_messages(&mut self, session: &mut Session, cx: &mut Context<'_>) {
+        let Some(CallMemory { connection, messages }) = self.memory.as_deref_mut() else { return };
+        loop {
+            for stream in self.unpaced.drain(..) {
+                let Some(call) = self.pending.get_mut(&stream) else { continue };
+                let window = session.open_window(stream);
+                let grant =
+                    call.request.as_ref().and_then(|request| request.pace(stream, window, messages, connection));
+                call.has_partial_message = grant.is_some();
+                if let Some(grant) = grant {
+                    session.release(stream, grant.credit);
+                    session.reopen_stream(stream, grant.reserved);
+                } else {
+                    messages.end(stream, 0);
+                }
+            }
+            self.unpaced.extend(messages.poll_due(cx));
+            if self.unpaced.is_empty() {
+                return;
+            }
+        }
     }
 
     /// Returns true, once, if the last turn has started several tasks only a moment ago. The runtime runs a connection right after the
@@ -162,12 +217,14 @@ impl Calls {
     /// Drops all calls.
     pub(super) fn clear(&mut self) {
         self.pending.drain().for_each(|(_, call)| self.shared.retire(*call));
+        self.memory = None;
     }
 
     /// Frees the memory of calls that are gone.
     pub(super) fn shrink(&mut self) {
         self.pending.shrink_to_fit();
         self.runnable.shrink_to_fit();
+        self.unpaced.shrink_to_fit();
         self.shared.wakeups.shrink();
     }
 
@@ -187,15 +244,18 @@ impl Calls {
 
     /// Passes a request to the layers. `None`: it was refused before them.
     fn begin(&mut self, request: NewRequest, session: &mut Session) -> Option<Call> {
-        let NewRequest { stream, head, body, is_complete } = request;
+        let NewRequest { stream, head, body, is_complete, header_bytes } = request;
         let Shared { connection, surface, wakeups, .. } = &self.shared;
         connection.count_call();
         let understands_marks = session.rules().marks_statuses && Mark::is_understood(&head.headers);
+        let charge = |bytes| self.memory.as_ref().map(|memory| memory.connection.charge(bytes));
         let (writer, mut body) = if is_complete && body.len() <= WHOLE_BODY_BYTES_MAX.min(surface.message_bytes_max()) {
             session.release(stream, body.len());
-            (None, Body::new(WholeBody(body)))
+            let charge = charge(header_bytes + body.len());
+            (None, Body::new(WholeBody(body, charge)))
         } else {
-            let (writer, reader) = request_body::pipe(stream, body, is_complete, wakeups);
+            let (writer, mut reader) = request_body::pipe(stream, body, is_complete, wakeups);
+            reader.headers = charge(header_bytes);
             let body = if surface.is_plain_http(&head) {
                 Body::new(reader)
             } else {
@@ -228,6 +288,7 @@ impl Calls {
             received,
             stage,
             request: writer,
+            has_partial_message: false,
             wake,
             waker,
             listed: None,
@@ -251,6 +312,9 @@ impl Calls {
 
     fn remove(&mut self, stream: u32) {
         if let Some(call) = self.pending.remove(&stream) {
+            if let Some(memory) = self.memory.as_mut().filter(|_| call.has_partial_message) {
+                memory.messages.end(stream, 0);
+            }
             self.shared.retire(*call);
         }
     }

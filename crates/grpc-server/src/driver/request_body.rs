@@ -1,6 +1,9 @@
 //! Bodies of requests, which handlers may read on any thread.
+//!
+//! On an application's server, a handler's body [asks](BodyReader::poll_whole) for the rest of a large message, and gets it when it is
+//! whole. Meanwhile the connection's task [paces](BodyWriter::pace) the message, whether or not the handler is polled.
 use std::{
-    mem::take,
+    mem::{replace, take},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker},
@@ -8,20 +11,23 @@ use std::{
 
 use bytes::Bytes;
 use http_body::Frame;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use proconsul_http2::Chunks;
+use proconsul_layers::{ConnectionMemory, MemoryCharge, MessageProgress, Pace, PartialMessages, RequestMemory};
 use tonic::Status;
 
 use super::Wakeups;
+use crate::http2::SMALL_HEADERS_BYTES;
 
-/// Body that had arrived completely when its call began.
-pub(super) struct WholeBody(pub(super) Chunks);
+/// Body that had arrived completely when its call began. The charge for it and its headers ends with the first read.
+pub(super) struct WholeBody(pub(super) Chunks, pub(super) Option<MemoryCharge>);
 
 impl http_body::Body for WholeBody {
     type Data = Bytes;
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        self.1 = None;
         Poll::Ready(self.0.pop().map(|bytes| Ok(Frame::data(bytes))))
     }
 
@@ -30,14 +36,29 @@ impl http_body::Body for WholeBody {
     }
 }
 
-/// Bytes on their way from the connection to a handler. The stream's window limits them.
+/// Bytes on their way from the connection to a handler. The stream's window limits them, but for one message that was asked for.
 struct Pipe {
     bytes: Chunks,
+    /// Bytes at the front that have been returned to the window already.
+    credited: usize,
     state: State,
+    asked: Option<AskedMessage>,
+    /// Number of messages that have been asked for.
+    asked_count: u32,
     reader: Option<Waker>,
     has_reader: bool,
     /// Waits for the reader to be dropped.
     writer: Option<Waker>,
+}
+
+/// An unfinished message that the reader waits for. Once it is whole, it is the handler's, and is not charged.
+struct AskedMessage {
+    /// Bytes of it that the reader has taken.
+    taken: usize,
+    /// Bytes in the pipe with which it is whole.
+    rest: usize,
+    /// For the bytes that the window no longer counts.
+    charge: Option<MemoryCharge>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,20 +67,33 @@ enum State {
     Complete,
     /// The stream or the connection was closed before the request's end.
     Aborted,
+    /// The client has stalled within a message while memory was tight.
+    Stalled,
 }
 
 /// Makes the two ends of a body that begins with `bytes`.
 pub(super) fn pipe(stream: u32, bytes: Chunks, is_complete: bool, wakeups: &Arc<Wakeups>) -> (BodyWriter, BodyReader) {
     let state = if is_complete { State::Complete } else { State::Open };
-    let pipe = Arc::new(Mutex::new(Pipe { bytes, state, reader: None, has_reader: true, writer: None }));
-    (BodyWriter(Arc::clone(&pipe)), BodyReader { pipe, stream, wakeups: Arc::clone(wakeups) })
+    let pipe =
+        Pipe { bytes, credited: 0, state, asked: None, asked_count: 0, reader: None, has_reader: true, writer: None };
+    let pipe = Arc::new(Mutex::new(pipe));
+    let wakeups = Arc::clone(wakeups);
+    (BodyWriter(Arc::clone(&pipe)), BodyReader { pipe, stream, wakeups, has_been_polled: false, headers: None })
 }
 
 /// The connection's end of a body. Dropping it aborts an incomplete body.
 pub(super) struct BodyWriter(Arc<Mutex<Pipe>>);
 
+/// What a connection does for a message that was asked for.
+pub(super) struct Grant {
+    /// Bytes to return to the stream's window.
+    pub(super) credit: usize,
+    /// Bytes still to come for which memory is reserved.
+    pub(super) reserved: usize,
+}
+
 impl BodyWriter {
-    /// Appends bytes. Returns false if they were dropped, because the reader is gone.
+    /// Appends bytes. Returns false if they were dropped, because the reader is gone or the request has failed.
     pub(super) fn write(&self, bytes: &[u8], is_last: bool) -> bool {
         self.update(bytes, if is_last { State::Complete } else { State::Open })
     }
@@ -74,6 +108,33 @@ impl BodyWriter {
         Poll::Pending
     }
 
+    /// Decides on the message that the reader waits for, given the bytes that the client may still send. `None`: there is none.
+    pub(super) fn pace(
+        &self,
+        stream: u32,
+        window: usize,
+        messages: &mut PartialMessages<u32>,
+        memory: &ConnectionMemory,
+    ) -> Option<Grant> {
+        let mut guard = self.0.lock();
+        let Pipe { bytes, credited, asked, asked_count, .. } = &mut *guard;
+        let message = asked.as_mut()?;
+        let missing = message.rest - bytes.len();
+        // A client may wait until it can fill a frame.
+        let has_window = window >= missing.min(RequestMemory::PROGRESS_BYTES);
+        let arrived = message.taken + bytes.len();
+        let pace =
+            messages.pace(stream, MessageProgress { number: *asked_count, arrived, missing, has_window, method: None });
+        let credit = if pace == Pace::Held { 0 } else { bytes.len() - replace(credited, bytes.len()) };
+        message.charge.get_or_insert_with(|| memory.charge(0)).set(message.taken + *credited);
+        if pace == Pace::Stalled {
+            guard.state = State::Stalled;
+            guard.drop_bytes();
+            wake_reader(guard);
+        }
+        Some(Grant { credit, reserved: if pace == Pace::Reserved { missing } else { 0 } })
+    }
+
     fn update(&self, bytes: &[u8], state: State) -> bool {
         let mut pipe = self.0.lock();
         if !pipe.has_reader || pipe.state != State::Open {
@@ -81,11 +142,16 @@ impl BodyWriter {
         }
         pipe.bytes.push(bytes);
         pipe.state = state;
-        let reader = pipe.reader.take();
-        drop(pipe);
-        if let Some(reader) = reader {
-            reader.wake();
+        if pipe.asked.as_ref().is_some_and(|message| pipe.bytes.len() < message.rest) {
+            match state {
+                State::Open => return true,
+                State::Complete => {}
+                // A handler may keep its request, and must not keep the memory with it.
+                State::Aborted | State::Stalled => pipe.drop_bytes(),
+            }
         }
+        pipe.asked = None;
+        wake_reader(pipe);
         true
     }
 }
@@ -96,11 +162,53 @@ impl Drop for BodyWriter {
     }
 }
 
+impl Pipe {
+    fn drop_bytes(&mut self) {
+        (self.bytes, self.credited, self.asked) = (Chunks::default(), 0, None);
+    }
+}
+
+fn wake_reader(mut pipe: MutexGuard<'_, Pipe>) {
+    let reader = pipe.reader.take();
+    drop(pipe);
+    if let Some(reader) = reader {
+        reader.wake();
+    }
+}
+
 /// The handler's end of a body. The client may send more only as this end is read.
-pub(super) struct BodyReader {
+pub(crate) struct BodyReader {
     pipe: Arc<Mutex<Pipe>>,
     stream: u32,
     wakeups: Arc<Wakeups>,
+    has_been_polled: bool,
+    /// The charge for the request's headers. It ends when the handler first reads, but unusually large headers count until
+    /// [a message has arrived](Self::end_headers_charge): a client could otherwise park them in calls that never begin.
+    pub(super) headers: Option<MemoryCharge>,
+}
+
+impl BodyReader {
+    /// Asks for the `rest` of a message of which the caller has `taken` some bytes. Is ready when the rest can be read without waiting,
+    /// or the request has ended.
+    pub(crate) fn poll_whole(&mut self, taken: usize, rest: usize, cx: &mut Context<'_>) -> Poll<()> {
+        let mut pipe = self.pipe.lock();
+        if pipe.bytes.len() >= rest || pipe.state != State::Open {
+            return Poll::Ready(());
+        }
+        pipe.reader = Some(cx.waker().clone());
+        if pipe.asked.is_none() {
+            pipe.asked = Some(AskedMessage { taken, rest, charge: None });
+            pipe.asked_count = pipe.asked_count.wrapping_add(1);
+            drop(pipe);
+            self.wakeups.report_asked(self.stream);
+        }
+        Poll::Pending
+    }
+
+    /// Notes that the handler has got a whole message.
+    pub(crate) fn end_headers_charge(&mut self) {
+        self.headers = None;
+    }
 }
 
 impl http_body::Body for BodyReader {
@@ -109,21 +217,36 @@ impl http_body::Body for BodyReader {
 
     /// Bytes that arrived before an abort come before its error.
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let mut pipe = self.pipe.lock();
+        let Self { pipe, stream, wakeups, has_been_polled, headers } = self.get_mut();
+        if !replace(has_been_polled, true)
+            && let Some(headers) = headers
+        {
+            headers.set(headers.bytes().saturating_sub(SMALL_HEADERS_BYTES));
+            // A stream that nobody has read may have no window.
+            wakeups.report_read(*stream, 0);
+        }
+        let mut pipe = pipe.lock();
         if let Some(bytes) = pipe.bytes.pop() {
+            let credited = pipe.credited.min(bytes.len());
+            pipe.credited -= credited;
             drop(pipe);
-            self.wakeups.report_read(self.stream, bytes.len());
+            if credited < bytes.len() {
+                wakeups.report_read(*stream, bytes.len() - credited);
+            }
             return Poll::Ready(Some(Ok(Frame::data(bytes))));
         }
-        match pipe.state {
+        let end = match pipe.state {
             State::Open => {
                 pipe.reader = Some(cx.waker().clone());
-                Poll::Pending
+                return Poll::Pending;
             }
-            State::Complete => Poll::Ready(None),
+            State::Complete => None,
             // Not `CANCELLED`, which tonic's decoder takes for the regular end of a request.
-            State::Aborted => Poll::Ready(Some(Err(Status::unknown("the stream was closed before the request ended")))),
-        }
+            State::Aborted => Some(Err(Status::unknown("the stream was closed before the request ended"))),
+            State::Stalled => Some(Err(Status::resource_exhausted(RequestMemory::STALLED))),
+        };
+        *headers = None;
+        Poll::Ready(end)
     }
 
     fn is_end_stream(&self) -> bool {
@@ -136,11 +259,15 @@ impl Drop for BodyReader {
     fn drop(&mut self) {
         let mut pipe = self.pipe.lock();
         pipe.has_reader = false;
-        let (unread, _waker, writer) = (take(&mut pipe.bytes), pipe.reader.take(), pipe.writer.take());
+        let unread = take(&mut pipe.bytes).len() - take(&mut pipe.credited);
+        let (asked, _waker, writer) = (pipe.asked.take(), pipe.reader.take(), pipe.writer.take());
         drop(pipe);
         writer.into_iter().for_each(Waker::wake);
-        if !unread.is_empty() {
-            self.wakeups.report_read(self.stream, unread.len());
+        if unread > 0 {
+            self.wakeups.report_read(self.stream, unread);
+        }
+        if asked.is_some() {
+            self.wakeups.report_asked(self.stream);
         }
     }
 }

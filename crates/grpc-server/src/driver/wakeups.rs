@@ -28,6 +28,10 @@ struct State {
     /// Streams whose handlers have read request bytes, with the number of bytes.
     read: Vec<(u32, usize)>,
     read_bytes: usize,
+    /// Streams whose handlers have asked for a whole message, or have given it up.
+    asked: Vec<u32>,
+    /// A stream may have no window until it is read.
+    wakes_at_each_read: bool,
     is_interrupted: bool,
     /// `None` during a turn, and once the task has been woken.
     task: Option<Waker>,
@@ -46,9 +50,21 @@ impl Wakeups {
         let mut state = self.0.lock();
         state.read.push((stream, bytes));
         state.read_bytes += bytes;
-        if state.read_bytes >= UNREPORTED_BYTES_MAX {
+        if state.has_due_reads() {
             wake_task(state);
         }
+    }
+
+    /// Reports that a handler has asked for a whole message, or has given it up.
+    pub(super) fn report_asked(&self, stream: u32) {
+        let mut state = self.0.lock();
+        state.asked.push(stream);
+        wake_task(state);
+    }
+
+    /// Sets whether every read wakes the task, however small.
+    pub(super) fn wake_at_each_read(&self, wakes: bool) {
+        self.0.lock().wakes_at_each_read = wakes;
     }
 
     /// Begins a turn. Until [`park`](Self::park), nothing wakes the task.
@@ -56,10 +72,11 @@ impl Wakeups {
         self.0.lock().task = None;
     }
 
-    /// Moves the streams of woken calls to `runnable`, and passes the reports of read bytes to `release`.
-    pub(super) fn take(&self, runnable: &mut VecDeque<u32>, mut release: impl FnMut(u32, usize)) {
+    /// Moves the streams of woken calls to `runnable` and those of asked messages to `asked`, and passes the reports of read bytes to `release`.
+    pub(super) fn take(&self, runnable: &mut VecDeque<u32>, asked: &mut Vec<u32>, mut release: impl FnMut(u32, usize)) {
         let mut state = self.0.lock();
         runnable.extend(state.woken.drain(..));
+        asked.append(&mut state.asked);
         state.read.drain(..).for_each(|(stream, bytes)| release(stream, bytes));
         state.read_bytes = 0;
     }
@@ -68,7 +85,7 @@ impl Wakeups {
     pub(super) fn park(&self, task: &Waker) -> bool {
         let mut state = self.0.lock();
         let is_interrupted = std::mem::take(&mut state.is_interrupted);
-        let is_idle = !is_interrupted && state.woken.is_empty() && state.read_bytes < UNREPORTED_BYTES_MAX;
+        let is_idle = !is_interrupted && state.woken.is_empty() && state.asked.is_empty() && !state.has_due_reads();
         if is_idle {
             state.task = Some(task.clone());
         }
@@ -80,6 +97,13 @@ impl Wakeups {
         let mut state = self.0.lock();
         state.woken.shrink_to_fit();
         state.read.shrink_to_fit();
+        state.asked.shrink_to_fit();
+    }
+}
+
+impl State {
+    fn has_due_reads(&self) -> bool {
+        self.read_bytes >= UNREPORTED_BYTES_MAX || self.wakes_at_each_read && !self.read.is_empty()
     }
 }
 
@@ -160,7 +184,7 @@ mod tests {
         call.wake_by_ref();
         assert!(!wakeups.park(&task));
         let mut runnable = VecDeque::new();
-        wakeups.take(&mut runnable, |_, _| {});
+        wakeups.take(&mut runnable, &mut Vec::new(), |_, _| {});
         assert_eq!((runnable, counts.0.load(SeqCst)), (VecDeque::from([7]), 0));
         call.mark_dequeued();
         assert!(wakeups.park(&task));
@@ -186,7 +210,7 @@ mod tests {
             wakeups.begin_turn();
             loop {
                 let mut runnable = VecDeque::new();
-                wakeups.take(&mut runnable, |_, _| {});
+                wakeups.take(&mut runnable, &mut Vec::new(), |_, _| {});
                 if !runnable.is_empty() {
                     call.mark_dequeued();
                     if due.load(SeqCst) == 10_000 {

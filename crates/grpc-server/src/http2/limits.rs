@@ -18,7 +18,7 @@ pub(super) const HEADER_BLOCK_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// capacity, and up to four allocations.
 pub(super) const FIELD_MEMORY_BYTES: usize = 256;
 /// Memory of each request's headers that does not count towards [`LARGE_HEADERS_BYTES_MAX`].
-pub(super) const SMALL_HEADERS_BYTES: usize = 8 * 1024;
+pub(crate) const SMALL_HEADERS_BYTES: usize = 8 * 1024;
 /// Memory of the headers of all open streams. HPACK expands one byte to 4 KiB, so the bytes received do not limit it.
 pub(super) const LARGE_HEADERS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Decoded header bytes after which `Session::receive` returns, so that other connections get their turn.
@@ -26,18 +26,18 @@ pub(super) const DECODED_BYTES_PER_RECEIVE: usize = 512 * 1024;
 
 /// Window of an application's stream while memory is short. It has room for the customary chunk of 64 KiB with the rest of its message,
 /// which HTTP/2's own initial window would delay by a round trip.
-pub(super) const NARROW_WINDOW_BYTES: u32 = 65 * 1024;
+pub(crate) const NARROW_WINDOW_BYTES: u32 = 65 * 1024;
 /// Unread bytes of an application's connection from which on its streams have narrow windows.
 pub(super) const NARROW_FROM_UNREAD_BYTES: u32 = 16 * 1024 * 1024;
 /// Largest receive window that can be set.
 pub(crate) const WINDOW_BYTES_MAX: u32 = 64 * 1024 * 1024;
-/// Default receive window of an application's connection. It limits no memory, because it reopens as bytes arrive.
+/// Default receive window of an application's connection. It limits only the bytes in flight, because it reopens as they arrive.
 pub(crate) const APPLICATION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 /// Default receive window of each stream, and of a connection by Consul's rules.
 pub(crate) const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Request bytes of a connection that no handler has read yet. It is several windows, so that a call that does not read stalls no other.
 pub(super) const UNREAD_BYTES_MAX: u32 = 8 * 1024 * 1024;
-/// The same for an application, whose layers may queue many calls. Beyond it calls are reset, and the window stays open. A high
+/// The same for an application, whose layers may queue many calls. Beyond it, calls that nobody has read get no window. A high
 /// bound on the server's memory raises it.
 pub(crate) const APPLICATION_UNREAD_BYTES_MAX: u32 = 256 * 1024 * 1024;
 

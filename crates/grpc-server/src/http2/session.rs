@@ -60,14 +60,16 @@ pub struct Session {
     recent_resets: VecDeque<u32>,
     send_flow: SendFlow,
     receive_window: ReceiveWindow,
-    /// Number of times that handlers have read request bytes.
-    reads: u64,
     /// Bytes by which the window of every stream is narrowed.
     withheld: u32,
     narrow_until: Instant,
+    /// The server's `SETTINGS` frames that the client has not acknowledged.
+    unacknowledged_settings: u32,
+    /// Bytes that the client has sent beyond closed windows after it has acknowledged them.
+    overrun_bytes: usize,
     pressure: Pressure,
-    /// Sum of [`Stream::small_header_bytes`].
-    small_header_bytes: usize,
+    /// Memory of the headers of the requests that have not been taken.
+    new_header_bytes: usize,
     /// Sum of [`Stream::large_header_bytes`].
     large_header_bytes: usize,
     /// Header bytes that the current call of `receive` has decoded.
@@ -89,6 +91,8 @@ pub struct NewRequest {
     /// Bytes of the body so far. They count as unread until they are [released](Session::release).
     pub body: Chunks,
     pub is_complete: bool,
+    /// Memory of the head.
+    pub(crate) header_bytes: usize,
 }
 
 /// Change of a stream whose request has been taken.
@@ -107,16 +111,14 @@ struct Stream {
     request: Option<Box<NewRequest>>,
     send_window: SendWindow,
     receive_window: ReceiveWindow,
-    /// Value of [`Session::reads`] after the last read of this request, or zero.
-    last_read: u64,
+    /// A handler has begun to read the request.
+    is_read: bool,
     /// False once the client has ended its side.
     is_receiving: bool,
     /// The response has ended, and the stream is open only for the rest of the request.
     is_answered: bool,
     /// Bytes still to come by the request's `content-length`.
     expected_bytes: Option<u64>,
-    /// Memory of the request's headers up to `SMALL_HEADERS_BYTES`, until the response begins. A handler rarely keeps them longer.
-    small_header_bytes: usize,
     /// Memory of the request's headers beyond `SMALL_HEADERS_BYTES`.
     large_header_bytes: usize,
 }
@@ -184,11 +186,12 @@ impl Session {
             recent_resets: VecDeque::new(),
             send_flow: SendFlow::default(),
             receive_window: ReceiveWindow::new(settings.connection_window),
-            reads: 0,
+            unacknowledged_settings: 1,
+            overrun_bytes: 0,
             withheld: 0,
             narrow_until: now,
             pressure: Pressure::None,
-            small_header_bytes: 0,
+            new_header_bytes: 0,
             large_header_bytes: 0,
             decoded_bytes: 0,
             flood: FloodMeter::new(now),
@@ -214,6 +217,7 @@ impl Session {
         while let Some(id) = self.new_requests.pop_front() {
             if let Some(request) = self.streams.get_mut(&id).and_then(|stream| stream.request.take()) {
                 self.flood.call_begins();
+                self.new_header_bytes -= request.header_bytes;
                 return Some(request);
             }
         }
@@ -321,7 +325,7 @@ impl Session {
     /// Forgets a stream, and frees its share of the connection's limits.
     fn remove(&mut self, id: u32) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
-        self.small_header_bytes -= stream.small_header_bytes;
+        self.new_header_bytes -= stream.request.as_ref().map_or(0, |request| request.header_bytes);
         self.large_header_bytes -= stream.large_header_bytes;
         self.release_connection(stream.receive_window.unread);
         purge(&mut self.new_requests, &self.streams);

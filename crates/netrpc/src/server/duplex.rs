@@ -3,10 +3,13 @@
 //! The call stays parked, so a graceful stop waits for it, and the loss of its client cancels it. Its task and the connection's task
 //! share two small buffers. The connection takes output only as far as the stream's window allows, and opens the peer's window only for
 //! input that the call has read. So a stream that is not read holds none of the session's backlog.
+//! An item that is larger than the window is [asked for](Duplex::whole), and the connection gathers it whether or not the call is polled.
 //! The output is also paced, so that other calls do not wait behind it on a narrow link.
 use std::{
     collections::HashMap,
-    fmt, io,
+    fmt,
+    future::poll_fn,
+    io,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker},
@@ -16,7 +19,10 @@ use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::connection::Delivery;
+use super::{
+    connection::Delivery,
+    memory::{AccountStream, Flow, HALF_WINDOW_BYTES, MemoryAccount, MessageKind, Unfinished},
+};
 use crate::ReplyTo;
 
 /// Bytes that a call may write ahead of its stream's window.
@@ -32,6 +38,16 @@ pub struct Duplex {
 #[derive(Default)]
 pub(super) struct Pipe {
     input: BytesMut,
+    /// Length of the input with which the item that the call has asked for is whole.
+    asked: Option<usize>,
+    /// Number of items that the call has asked for.
+    asked_count: u32,
+    /// The connection's account knows of an unfinished item.
+    is_paced: bool,
+    /// Input that belongs to a whole item that the call has asked for. It is the call's, and is not charged.
+    delivered: usize,
+    /// The peer has stalled within an item, so all input is dropped.
+    has_stalled: bool,
     output: BytesMut,
     /// The call will write no more. True if it has succeeded.
     outcome: Option<bool>,
@@ -64,6 +80,25 @@ impl ReplyTo {
 }
 
 impl Duplex {
+    /// Waits until the next `bytes` can be read without waiting, which may be more than the stream's window. Returns false if the peer
+    /// has stalled within them while the server was short of memory; nothing can be read then.
+    #[doc(hidden)]
+    pub async fn whole(&self, bytes: usize) -> bool {
+        poll_fn(|cx| {
+            let mut pipe = self.pipe.lock();
+            if pipe.has_stalled || pipe.input.len() >= bytes {
+                return Poll::Ready(!pipe.has_stalled);
+            }
+            pipe.reader = Some(cx.waker().clone());
+            if pipe.asked.replace(bytes).is_none() {
+                pipe.asked_count = pipe.asked_count.wrapping_add(1);
+                self.announce(&mut pipe);
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
     /// Ends the call, and closes the stream once the peer has taken the output.
     pub fn finish(&self, ok: bool) {
         let mut pipe = self.pipe.lock();
@@ -97,6 +132,11 @@ impl AsyncRead for Duplex {
         let length = pipe.input.len().min(into.remaining());
         into.put_slice(&pipe.input[..length]);
         pipe.input.advance(length);
+        pipe.delivered = pipe.delivered.saturating_sub(length);
+        if length >= HALF_WINDOW_BYTES && pipe.input.len() < length {
+            // The rest would keep the allocation of a large item.
+            pipe.input = BytesMut::from(&pipe.input[..]);
+        }
         self.announce(&mut pipe);
         Poll::Ready(Ok(()))
     }
@@ -147,12 +187,45 @@ pub(super) struct Pumped {
 impl Pipe {
     /// Gives `input` to the call, and takes up to `room` bytes of its output.
     pub(super) fn pump(&mut self, input: &[u8], room: usize) -> Pumped {
-        self.input.extend_from_slice(input);
+        if !self.has_stalled {
+            self.input.extend_from_slice(input);
+        }
+        if let Some(bytes) = self.asked.take_if(|bytes| self.input.len() >= *bytes) {
+            self.delivered = bytes;
+        }
         let has_more = room < self.output.len();
         let output = if has_more { self.output.split_to(room) } else { std::mem::take(&mut self.output) };
-        let wakers = [self.reader.take_if(|_| !input.is_empty()), self.writer.take_if(|_| !output.is_empty())];
+        let has_input = !input.is_empty() && self.asked.is_none();
+        let wakers = [self.reader.take_if(|_| has_input), self.writer.take_if(|_| !output.is_empty())];
         wakers.into_iter().flatten().for_each(Waker::wake);
         Pumped { output, has_more, outcome: self.outcome.filter(|_| !has_more) }
+    }
+
+    /// Decides how the item goes on that the call has asked for, and drops it if its sender has stalled. `None`: there is no such item.
+    pub(super) fn pace(
+        &mut self,
+        account: Option<&mut (dyn MemoryAccount + 'static)>,
+        stream: AccountStream,
+        has_window: bool,
+    ) -> Option<Flow> {
+        let Some(account) = account else { return self.asked.map(|_| Flow::Continue) };
+        let was_paced = std::mem::replace(&mut self.is_paced, self.asked.is_some());
+        if was_paced && !self.is_paced {
+            account.end(stream, 0);
+        }
+        let arrived = self.input.len();
+        let kind = MessageKind::Item { number: self.asked_count, missing: self.asked?.saturating_sub(arrived) };
+        let flow = account.pace(stream, Unfinished { kind, arrived, has_window });
+        if flow == Flow::GiveUp {
+            (self.input, self.asked, self.has_stalled) = (BytesMut::new(), None, true);
+            self.reader.take().into_iter().for_each(Waker::wake);
+        }
+        Some(flow)
+    }
+
+    /// Returns the bytes of input that count towards the server's memory.
+    pub(super) fn charged(&self) -> usize {
+        self.input.len().saturating_sub(self.delivered)
     }
 
     /// Notes that the connection has received the call's [`Delivery::Progress`].

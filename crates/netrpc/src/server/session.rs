@@ -29,6 +29,7 @@ use super::{
     calls::Calls,
     go_away::GoAway,
     lingering_close::LingeringClose,
+    memory::BacklogCheck,
     output::Unsent,
     stream::{Stream, spend_on_buffering},
     timer::Timer,
@@ -38,7 +39,7 @@ use crate::{Answer, Fault};
 
 /// Limit on the bytes that a session buffers of requests that are incomplete or queued behind a pending call. Above it,
 /// the requests that have stalled for the longest time are rejected. It leaves room for the full windows of a thousand
-/// streams.
+/// streams. A server of `proconsul-rpc` has `request_memory_max` instead.
 pub const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Limit on the response bytes that wait for their streams' windows. At this limit, calls with large responses wait,
@@ -63,8 +64,9 @@ pub struct SessionServer<IO, S, F> {
     timer: Timer,
     /// Request bytes that all streams together have buffered.
     held: usize,
-    /// Input that the calls which have taken over their streams have not read.
+    /// Input that the calls which have taken over their streams have not read, without whole items that they have asked for.
     piped: usize,
+    backlog_check: BacklogCheck,
     /// Streams with buffered requests that wait until the socket accepts the output, for the next turn, or for the
     /// lookahead. First in, first out.
     blocked_on_peer: VecDeque<StreamKey>,
@@ -108,6 +110,8 @@ struct StreamEntry {
     paced: bool,
     /// The stream has an entry in [`SessionServer::large_pending`].
     large_pending: bool,
+    /// The buffered bytes have not been parsed, so their request gets no window, and cannot stall.
+    is_put_off: bool,
     /// Last arrival of bytes that were not used at once, in milliseconds since the connection began.
     last_data_ms: u32,
 }
@@ -133,6 +137,7 @@ impl<S> Server<S> {
             timer: Timer::default(),
             held: 0,
             piped: 0,
+            backlog_check: BacklogCheck::default(),
             blocked_on_peer: VecDeque::new(),
             paced: VecDeque::new(),
             holds_reads: false,
@@ -206,7 +211,7 @@ where
             if self.unsent.len() >= OUTPUT_BYTES_STOP_READING {
                 break;
             }
-            if self.is_closing() || self.pauses_reading() {
+            if self.is_closing() {
                 self.turn.lookahead.end();
                 break;
             }
@@ -360,6 +365,7 @@ where
             self.forget_closed_streams();
             self.slow.push_back((now, key));
         }
+        self.pace_request(key, now);
         self.refuse_unfinished(now);
     }
 
@@ -410,6 +416,8 @@ where
         // The entry is moved out while it is served, because serving borrows the whole session to write the response.
         let mut entry = std::mem::take(slot);
         self.held -= entry.stream.held();
+        // A new call is admitted by what the connection holds now, after the cancellations that came before it.
+        self.charge_memory();
         entry.uncredited = entry.uncredited.saturating_add(bytes.len() as u32);
         let unread = self.is_behind() || self.session.backlog_bytes(key) > 0;
         let after = if unread && entry.stream.held() + bytes.len() > 0 {
@@ -425,6 +433,7 @@ where
             after
         };
         self.held += entry.stream.held();
+        entry.is_put_off = matches!(after, After::BlockedOnPeer | After::LargePending);
         if !bytes.is_empty() && entry.stream.held() > 0 {
             entry.last_data_ms = self.millis(now);
         }
@@ -451,6 +460,7 @@ where
             After::LargePending => self.queue_large(key),
             After::Wait | After::BlockedOnPeer | After::Pending(_) => {}
         }
+        self.pace_request(key, now);
         self.after_answer(key, now);
         self.refuse_unfinished(now);
     }
@@ -552,7 +562,7 @@ where
             self.flush(now, cx)?;
         }
         let unsent = self.unsent.deadline(self.turn.server.limits.write_timeout);
-        let memory = self.turn.memory.as_ref().and_then(|gate| gate.next_check());
+        let memory = self.backlog_check.0;
         let next =
             [slow, unsent, memory, self.session.poll_timeout(), self.waiting_until(now), self.go_away.deadline()];
         if self.timer.poll(next.into_iter().flatten().min(), cx) {

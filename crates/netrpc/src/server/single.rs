@@ -9,14 +9,13 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_budget::connection_turn_is_over;
-use proconsul_msgpack::GoStr;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
     Connection, Description, End, OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, RpcService, Server, Stop,
     buffers::Buffers,
     lingering_close::LingeringClose,
-    memory::HALF_WINDOW_BYTES,
+    memory::{AccountStream, Flow, HALF_WINDOW_BYTES},
     output::Unsent,
     stream::{Stream, spend_on_buffering},
     timer::Timer,
@@ -43,6 +42,8 @@ pub struct SingleServer<IO, S, F> {
     ended: bool,
     /// A call has taken over the stream, so the connection ends with that call.
     is_taken_over: bool,
+    /// How the unfinished request or item goes on, under the server's limit on memory.
+    flow: Option<Flow>,
     lingering_close: LingeringClose,
 }
 
@@ -63,6 +64,7 @@ impl<S> Server<S> {
             timer: Timer::default(),
             ended: false,
             is_taken_over: false,
+            flow: None,
             lingering_close: LingeringClose::default(),
         }
     }
@@ -81,6 +83,10 @@ impl AnswerSink for Output<'_> {
     type Stream = ();
 
     fn id(&self, (): ()) -> Option<u32> {
+        None
+    }
+
+    fn in_account((): ()) -> AccountStream {
         None
     }
 
@@ -155,7 +161,6 @@ where
         }
         self.turn.large_answers.begin_turn();
         self.take_answers(&mut buffers.output, now, cx);
-        self.refuse_stalled(&mut buffers.output, now);
         for read in 0.. {
             self.unsent.write(&mut self.io, &mut buffers.output, now, cx)?;
             if self.pump(&mut buffers.output).is_some() {
@@ -176,8 +181,11 @@ where
                 }
                 continue;
             }
-            if self.waits_for_memory(now, cx) {
+            let unwritten = buffers.output.len();
+            if self.waits_for_memory(&mut buffers.output, now) {
                 break;
+            } else if buffers.output.len() > unwritten {
+                continue;
             }
             let deferred = self.stream.is_deferred();
             let may_go_on = if deferred { self.unsent.len() < OUTPUT_BYTES_STOP_SERVING } else { self.may_read() };
@@ -207,6 +215,9 @@ where
             let held = self.stream.held();
             self.stream.serve(&mut self.turn, &mut sink, (), chunk, now, cx);
             spend_on_buffering(held, self.stream.held());
+        }
+        if self.turn.memory.as_mut().is_some_and(|account| !account.poll_due(cx).is_empty()) {
+            cx.waker().wake_by_ref();
         }
         let idle = self.stream.pending().is_none() && self.stream.since().is_none() && !self.stream.is_deferred();
         if self.turn.connection.stopping() == Stop::Drain && idle {
@@ -252,33 +263,39 @@ where
         Some(())
     }
 
-    /// Charges the held bytes to the server's memory, and returns true if the rest of a large request has to wait in the socket.
-    fn waits_for_memory(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
-        let Some(gate) = &mut self.turn.memory else { return false };
-        gate.charge(self.stream.held() + self.unsent.len() + self.long_reply.len());
-        gate.is_check_due(self.stream.held() > 0, now);
-        let is_large = self.stream.unfinished().is_some_and(|(_, bytes)| bytes >= HALF_WINDOW_BYTES);
-        if is_large {
-            gate.holds_back(());
-        } else if self.stream.is_closed() {
-            gate.leave(());
+    /// Charges the held bytes to the server's memory, and gives up a message that has stalled. Returns true if the rest of a large message
+    /// has to wait in the socket, which is this connection's only window.
+    fn waits_for_memory(&mut self, output: &mut Vec<u8>, now: Instant) -> bool {
+        let was_read = self.flow == Some(Flow::Continue);
+        let pipe = self.stream.pending().and_then(|number| self.turn.calls.pipe(number));
+        let (mut charged, mut has_window) = (self.stream.held(), self.stream.held() < HALF_WINDOW_BYTES);
+        if let Some(mut pipe) = pipe.map(|pipe| pipe.lock()) {
+            has_window = pipe.unread() < PIPELINED_BYTES_MAX;
+            self.flow = pipe.pace(self.turn.memory.as_deref_mut(), None, has_window || was_read);
+            charged += pipe.charged();
+        } else if let Some(account) = &mut self.turn.memory {
+            let request = self.stream.unfinished(has_window || was_read);
+            self.flow = request.map(|request| account.pace(None, request));
+            if self.flow.is_none() && !self.stream.is_deferred() {
+                account.end(None, 0);
+            }
         }
-        gate.admit(cx);
-        gate.is_waiting(())
-    }
-
-    /// Refuses a request that does not move while the server's memory is tight.
-    fn refuse_stalled(&mut self, output: &mut Vec<u8>, now: Instant) {
-        let Some(gate) = &mut self.turn.memory else { return };
-        if gate.is_waiting(()) {
-            self.stream.restart_timeout(now);
-        }
-        let sending = self.stream.unfinished().map(|request| ((), request));
-        if gate.is_check_due(sending.is_some(), now) && !gate.stalled(sending.into_iter(), now).is_empty() {
-            let text = GoStr::from(gate.bound.stalled_text.as_str());
+        let Some(account) = &mut self.turn.memory else { return false };
+        account.set(charged + self.unsent.len() + self.long_reply.len());
+        if self.flow == Some(Flow::GiveUp) && self.stream.since().is_some() {
+            let text = account.stalled_text();
             let mut sink = Output { bytes: output, unsent: self.unsent.len(), long_reply: &mut self.long_reply };
             self.stream.give_up(&mut self.turn, &mut sink, (), text);
         }
+        let waits = self.flow == Some(Flow::Hold) && !has_window;
+        if waits && was_read {
+            // The sender has only now lost its window, and so joins the queue for a reservation.
+            return self.waits_for_memory(output, now);
+        }
+        if waits {
+            self.stream.restart_timeout(now);
+        }
+        waits
     }
 
     /// A call that has taken over the stream has no limit: without yamux, a full socket is its back pressure.
@@ -288,7 +305,7 @@ where
 
     fn may_read(&self) -> bool {
         if let Some(pipe) = self.stream.pending().and_then(|number| self.turn.calls.pipe(number)) {
-            return pipe.lock().unread() < PIPELINED_BYTES_MAX;
+            return self.flow == Some(Flow::Continue) || pipe.lock().unread() < PIPELINED_BYTES_MAX;
         }
         let busy = self.stream.pending().is_some();
         !self.ended
@@ -339,11 +356,8 @@ where
         if request.is_some_and(|deadline| deadline <= now) {
             return Poll::Ready(Err(End::SlowRequest { limit }));
         }
-        let memory = self.turn.memory.as_ref().and_then(|gate| gate.next_check());
-        let next = [request, memory, self.write_timeout().and_then(|limit| self.unsent.deadline(limit))]
-            .into_iter()
-            .flatten()
-            .min();
+        let next =
+            [request, self.write_timeout().and_then(|limit| self.unsent.deadline(limit))].into_iter().flatten().min();
         if self.timer.poll(next, cx) {
             cx.waker().wake_by_ref();
         }

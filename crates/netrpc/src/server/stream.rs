@@ -8,7 +8,7 @@ use proconsul_msgpack::GoStr;
 use super::{
     RpcService, StreamDescription,
     calls::Calls,
-    memory::Unfinished,
+    memory::{MessageKind, Unfinished},
     turn::{After, AnswerSink, Turn},
 };
 use crate::{Answer, BODY_BYTES_MAX, Fault, Intake, lending};
@@ -73,13 +73,16 @@ impl Stream {
     }
 
     /// Returns the incomplete request.
-    pub(super) fn unfinished(&self) -> Option<Unfinished> {
-        self.since.map(|since| (since, self.held()))
+    pub(super) fn unfinished(&self, has_window: bool) -> Option<Unfinished> {
+        let method = self.intake.method_in_body();
+        // A header needs no window update. So a request asks for memory only when its method is known, which is after its first frame.
+        let (kind, has_window) = (MessageKind::Request { method }, has_window || method.is_none());
+        self.since.map(|_| Unfinished { kind, arrived: self.held(), has_window })
     }
 
-    /// Returns true if a request has its header, and so little of its body that it may not have needed a window update yet.
+    /// Returns true if a request has begun, and so little of it has arrived that it may not have needed a window update yet.
     pub(super) fn is_in_first_window(&self) -> bool {
-        self.intake.method_in_body().is_some() && self.held.len() <= proconsul_yamux::INITIAL_WINDOW_BYTES as usize
+        self.since.is_some() && self.held.len() <= proconsul_yamux::INITIAL_WINDOW_BYTES as usize
     }
 
     /// Lets the read timeout of the incomplete request begin again.

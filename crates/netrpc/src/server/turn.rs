@@ -24,7 +24,7 @@ use super::{
     large_answers::{LARGE_ANSWER_BYTES, LargeAnswers},
     late_encoding::LateEncoding,
     lookahead::Lookahead,
-    memory::MemoryGate,
+    memory::{AccountStream, MemoryAccount},
     spans,
 };
 use crate::{
@@ -62,6 +62,9 @@ pub(super) trait AnswerSink {
 
     /// Returns the stream's ID on the wire, if streams have one.
     fn id(&self, stream: Self::Stream) -> Option<u32>;
+
+    /// Returns the stream's name in the connection's [`MemoryAccount`].
+    fn in_account(stream: Self::Stream) -> AccountStream;
 
     /// Returns true if another call of the stream may be answered: the peer reads its earlier answers.
     fn takes_more(&self, stream: Self::Stream) -> bool;
@@ -102,7 +105,7 @@ pub(super) struct Turn<S, F, K> {
     pub(super) large_answers: LargeAnswers,
     pub(super) account: Account,
     pub(super) lookahead: Lookahead,
-    pub(super) memory: Option<Box<MemoryGate<K>>>,
+    pub(super) memory: Option<Box<dyn MemoryAccount>>,
     asked_hops: AskedHops,
     /// Number of whole requests so far, and of calls answered with an error.
     pub(super) served: u64,
@@ -132,7 +135,7 @@ where
 {
     pub(super) fn new(server: Server<S>, connection: Arc<Connection>) -> Self {
         Self {
-            memory: server.memory.as_ref().map(MemoryGate::new),
+            memory: server.memory.as_ref().map(|open_account| open_account()),
             server,
             connection,
             calls: Calls::default(),
@@ -228,7 +231,7 @@ where
         additions: &mut Option<Box<Additions>>,
         cx: &mut Context<'_>,
     ) -> Answered {
-        let admission = self.memory.as_mut().and_then(|gate| gate.leave(to.stream));
+        let admission = self.memory.as_mut().and_then(|account| account.end(L::in_account(to.stream), call.body.len()));
         if additions.is_none() && admission.is_none() {
             return self.call(sink, to, call, cx);
         }

@@ -166,9 +166,14 @@ impl ServerBuilder {
     }
 
     /// Limits the bytes of requests, with their headers, that the whole server holds for its handlers. The default is 512 MiB, and the
-    /// least 1 MiB. From half of it on, large requests take turns, and one that stalls for 5 s fails. At the limit, a connection that
-    /// holds more than 256 KiB has its new calls refused. What a handler has taken does not count. Unread net/rpc responses do, and at
-    /// the limit they make the further calls of their connection wait.
+    /// least 1 MiB.
+    ///
+    /// From half of the limit on, flow control slows senders: large messages take turns, and one whose sender stalls for 5 s fails. At the
+    /// limit, a connection that holds more than 256 KiB has its new calls refused as `NotRun`. Calls that have begun only wait, and may
+    /// still fill the windows that they were granted, so the server can hold more than the limit. `docs/develop/reference.md` has the formula.
+    ///
+    /// Running handlers, the messages that they have asked for, and waiting watches do not count. Unread net/rpc responses do, and at the
+    /// limit they make the further calls of their connection wait.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().request_memory_max(2 << 30);

@@ -23,7 +23,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use proconsul_layers::{RpcType, Stack, StackLayer, Trace, TraceLayer};
+use proconsul_layers::{ConnectionMemory, RpcType, Stack, StackLayer, Trace, TraceLayer};
 use proconsul_netrpc::{Answer, Arity, Call, Fault, Form, Park, Parked, Registry, ReplyTo, server::Server};
 use proconsul_trace::Span;
 use proconsul_types::{Listener, MethodRow, Operation, Secret, Stop};
@@ -33,7 +33,7 @@ use tower_layer::Layer;
 pub(super) use self::request::{NetRpcRequest, OwnFailure};
 pub use self::streams::Requests;
 use self::{
-    memory::{AllowanceWhenFull, CallCharge},
+    memory::CallCharge,
     streams::{Allowance, StreamCall},
     tasks::CallTasks,
 };
@@ -130,7 +130,7 @@ impl NetRpc {
         let handlers = methods.into_iter().map(Arc::new).collect();
         let registry = Registry::new(rows, Listener::Rpc).for_own_services(settings.message_bytes_max);
         Ok(Self {
-            server: Server::new((), Arc::new(registry), limits).with_memory(memory::bound(&settings)),
+            server: Server::new((), Arc::new(registry), limits),
             stack: StackLayer::new(rows.len(), RpcType::NetRpc, Arc::default(), Arc::default()),
             methods: Arc::new(Methods { handlers, settings, is_serving, layers, stop, tasks: CallTasks::default() }),
         })
@@ -143,13 +143,10 @@ impl NetRpc {
 
     /// Returns the server for the connection of `caller`.
     pub(super) fn server_for(&self, caller: Caller) -> Server<Trace<Stack<Dispatch>>> {
-        let stack = self.stack.layer(Dispatch {
-            methods: Arc::clone(&self.methods),
-            caller,
-            allowance: None,
-            when_full: Default::default(),
-        });
-        self.server.with_service(TraceLayer::new(RpcType::NetRpc).layer(stack))
+        let memory = self.methods.settings.memory.connection();
+        let account = memory::account(memory.clone(), self.methods.settings.message_bytes_max);
+        let stack = self.stack.layer(Dispatch { methods: Arc::clone(&self.methods), caller, allowance: None, memory });
+        self.server.with_service(TraceLayer::new(RpcType::NetRpc).layer(stack)).with_memory(account)
     }
 }
 
@@ -184,7 +181,7 @@ pub(super) struct Dispatch {
     caller: Caller,
     /// Made at the connection's first stream.
     allowance: Option<Arc<Allowance>>,
-    when_full: AllowanceWhenFull,
+    memory: ConnectionMemory,
 }
 
 /// The response of a call, by who polls the call. Each built-in layer moves it, so it is small.
@@ -242,7 +239,7 @@ impl Dispatch {
         };
         context.authorize().map_err(error_texts::refused)?;
         let message_bytes_max = self.methods.settings.message_bytes_max;
-        let charge = Some(CallCharge::new(&self.methods.settings.memory, &mut self.when_full, &call, &context)?);
+        let charge = Some(CallCharge::new(&self.memory, &call, &context)?);
         let body = call.body_to_keep();
         let mut request = NetRpcRequest {
             method: Arc::clone(method),
@@ -305,11 +302,12 @@ impl Methods {
     }
 
     async fn watch(&self, mut request: NetRpcRequest, context: Context) -> Result<Reply, Failure> {
-        // The body stays, and is charged, for as long as the query waits.
-        request.charge.iter_mut().for_each(CallCharge::end_admission);
+        // Only the first run has the charge: a query that waits is not charged.
+        let charge = request.charge.take();
         // Boxed, because this future would otherwise be most of the memory of a waiting query.
-        let run = || Box::pin(request.again().run(self.layers.clone(), context.clone()));
-        let subscription = match run().await? {
+        let run =
+            |charge| Box::pin(NetRpcRequest { charge, ..request.again() }.run(self.layers.clone(), context.clone()));
+        let subscription = match run(charge).await? {
             Reply::Watched(subscription) if !subscription.has_news() => subscription,
             reply => return Ok(reply),
         };
@@ -326,7 +324,7 @@ impl Methods {
         if context.authorize().is_err() {
             return Ok(Reply::NetRpc(permitted?));
         }
-        match run().await {
+        match run(None).await {
             Err(failure) if error_texts::is_refused(&failure.fault) => Ok(Reply::NetRpc(permitted?)),
             result => result,
         }

@@ -129,9 +129,14 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         self.buffer.len().saturating_sub(HEAD_BYTES)
     }
 
-    /// Waits until so many bytes have [arrived](Self::arrived).
-    pub(crate) async fn wait_for_payload(&mut self, bytes: usize) -> Result<(), FrameError> {
-        self.fill(HEAD_BYTES + bytes).await
+    /// Returns what the frames are read from.
+    pub(crate) fn source(&self) -> &R {
+        &self.io
+    }
+
+    /// Makes room for bytes that the source is known to have, so that they are read at once.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.buffer.reserve(bytes);
     }
 
     /// Waits for the next frame. Dropping the future loses nothing.

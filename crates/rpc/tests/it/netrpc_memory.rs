@@ -2,7 +2,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc,
+        Arc, LazyLock,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
     task::{Context, Poll, ready},
@@ -10,8 +10,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{future::join_all, stream};
-use proconsul_rpc::{CallOptions, Client, Listener, Result, Server, Streaming};
+use futures_util::{StreamExt, TryStreamExt, future::join_all, stream};
+use proconsul_rpc::{CallOptions, Client, Listener, Result, Server, ServerBuilder, Streaming, Watched};
 use proconsul_types::RequestSeq;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf},
@@ -31,6 +31,16 @@ trait Vault {
     async fn put(&self, content: Bytes) -> Result<usize>;
     async fn get(&self, length: usize) -> Result<Bytes>;
     async fn upload(&self, parts: Streaming<Bytes>) -> Result<Streaming<usize>>;
+
+    async fn sum(&self, parts: Streaming<Bytes>) -> Result<usize> {
+        parts.try_fold(0, async |sum, part| Ok(sum + part.len())).await
+    }
+
+    #[rpc(watch)]
+    async fn watch(&self, _key: Bytes) -> Result<Watched<u8>> {
+        static CONSTANT: LazyLock<Watched<u8>> = LazyLock::new(Watched::default);
+        Ok(CONSTANT.clone())
+    }
 }
 
 /// The handlers wait until it is closed.
@@ -94,10 +104,13 @@ struct Rig {
 impl Rig {
     /// Starts a server that runs one handler at a time.
     async fn new() -> Self {
+        Self::of(Server::builder().request_memory_max(BOUND).layer(ConcurrencyLimitLayer::new(1))).await
+    }
+
+    async fn of(builder: ServerBuilder) -> Self {
         let gate = Arc::new(Semaphore::new(0));
         let (accepted, mut accepting) = mpsc::channel(100);
-        let builder = Server::builder().request_memory_max(BOUND).netrpc_message_bytes_max(4 * MIB);
-        let builder = builder.layer(ConcurrencyLimitLayer::new(1)).service(VaultServer::new(Arc::clone(&gate)));
+        let builder = builder.netrpc_message_bytes_max(4 * MIB).service(VaultServer::new(Arc::clone(&gate)));
         let server = builder.listen(Listener::incoming(stream::poll_fn(move |cx| accepting.poll_recv(cx))));
         Self { _server: server.await.unwrap(), gate, read: Arc::default(), accepted }
     }
@@ -205,7 +218,9 @@ async fn unread_uploads_count_and_leave_room_for_another_connection() {
     let parts = |count, bytes| Streaming::of(std::iter::repeat_n(Bytes::from(vec![0; bytes]), count));
     let _unread = join_all((0..120).map(|_| greedy.upload(parts(100, 10_000)))).await;
     sleep(SECOND * 5).await;
-    assert!((BOUND..BOUND + 2 * MIB).contains(&rig.read.load(SeqCst)), "{}", rig.read.load(SeqCst));
+    // The uploads were admitted before they sent, so each fills its window. The frames' heads come on top.
+    assert!((BOUND..120 * 257 * 1024).contains(&rig.read.load(SeqCst)), "{}", rig.read.load(SeqCst));
+    assert_not_run(timeout(SECOND, greedy.upload(parts(1, 1))).await.unwrap().map(drop), "request_memory_max");
 
     rig.gate.close();
     let mut lengths = rig.client().await.upload(parts(2, MIB)).await.unwrap();
@@ -238,4 +253,39 @@ async fn unread_responses_count_and_hold_up_only_their_connection() {
     let modest = rig.client().await;
     assert_eq!(timeout(SECOND, modest.get(3 * MIB)).await.unwrap().unwrap().len(), 3 * MIB);
     timeout(MINUTE * 3, unread[11].read_u8()).await.expect("abandoned responses make room").unwrap();
+}
+
+/// The queued requests hold the whole reserve, and wait for the permit that the upload has.
+#[tokio::test(start_paused = true)]
+async fn requests_that_wait_in_the_layers_do_not_block_the_running_upload() {
+    let rig = Rig::new().await;
+    rig.gate.close();
+    let (uploader, other) = (rig.client().await, rig.client().await);
+    let content = Bytes::from(vec![0; 3 * MIB]);
+    let late = stream::once(sleep(SECOND * 2)).map(|()| Ok(Bytes::from(vec![0; 3 * MIB])));
+    let queued = async {
+        sleep(SECOND).await;
+        join_all((0..6).map(|_| other.put(content.clone()))).await
+    };
+    let all = async { tokio::join!(uploader.sum(Streaming::new(late)), queued) };
+    let (summed, stored) = timeout(SECOND * 10, all).await.expect("no deadlock");
+    assert!(stored.into_iter().chain([summed]).all(|length| length.unwrap() == 3 * MIB));
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_handlers_and_watches_do_not_count() {
+    let rig = Rig::of(Server::builder().request_memory_max(MIB)).await;
+    let vault = rig.client().await.with_options(CallOptions::new().metadata("authorization", "a".repeat(5000)));
+    let (mut puts, mut watches) = (Vec::new(), Vec::new());
+    for _ in 0..250 {
+        let putter = vault.clone();
+        puts.push(tokio::spawn(async move { putter.put(Bytes::new()).await }));
+        let mut values = vault.watch(vec![0; 5000].into());
+        watches.push(tokio::spawn(async move { (values.next().await.is_some(), values.next().await.is_some()) }));
+        sleep(SECOND / 100).await;
+    }
+    assert_eq!(vault.get(1).await.unwrap().len(), 1);
+    assert!(watches.iter().all(|watch| !watch.is_finished()));
+    rig.gate.close();
+    assert!(join_all(puts).await.into_iter().all(|stored| stored.unwrap().is_ok()));
 }

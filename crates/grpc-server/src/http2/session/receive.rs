@@ -87,7 +87,12 @@ impl Session {
                 Err(Violation::new(code, "a PRIORITY frame is invalid"))
             }
             Frame::Priority { stream, error: Some(code) } => self.stream_error(stream, code, events),
-            Frame::Priority { .. } | Frame::PingAck(_) | Frame::SettingsAck | Frame::Unknown => self.flood.waste(1),
+            Frame::SettingsAck => {
+                self.unacknowledged_settings = self.unacknowledged_settings.saturating_sub(1);
+                self.release_connection(0);
+                self.flood.waste(1)
+            }
+            Frame::Priority { .. } | Frame::PingAck(_) | Frame::Unknown => self.flood.waste(1),
         }
     }
 
@@ -154,8 +159,8 @@ impl Session {
     fn open(&mut self, start: BlockStart, list: HeaderList, events: &mut Events<'_>) -> Result<(), Violation> {
         let BlockStart { stream: id, ends_stream, depends_on_itself } = start;
         let expected_bytes = list.content_length();
-        let small_header_bytes = list.memory_bytes().min(SMALL_HEADERS_BYTES);
-        let large_header_bytes = list.memory_bytes() - small_header_bytes;
+        let header_bytes = list.memory_bytes();
+        let large_header_bytes = header_bytes.saturating_sub(SMALL_HEADERS_BYTES);
         if self.streams.len() >= self.settings.streams_max() as usize
             || self.pressure == Pressure::Full
             || self.large_header_bytes + large_header_bytes > LARGE_HEADERS_BYTES_MAX
@@ -178,17 +183,22 @@ impl Session {
             }
         };
         let stream = Stream {
-            request: Some(Box::new(NewRequest { stream: id, head, body: Chunks::default(), is_complete: ends_stream })),
+            request: Some(Box::new(NewRequest {
+                stream: id,
+                head,
+                body: Chunks::default(),
+                is_complete: ends_stream,
+                header_bytes,
+            })),
             send_window: self.send_flow.open(),
             receive_window: ReceiveWindow::new(self.settings.stream_window),
-            last_read: 0,
+            is_read: false,
             is_receiving: !ends_stream,
             is_answered: false,
             expected_bytes,
-            small_header_bytes,
             large_header_bytes,
         };
-        self.small_header_bytes += small_header_bytes;
+        self.new_header_bytes += header_bytes;
         self.large_header_bytes += large_header_bytes;
         self.streams.insert(id, stream);
         self.new_requests.push_back(id);
@@ -210,7 +220,9 @@ impl Session {
         self.receive_window.available =
             self.receive_window.available.checked_sub(flow_bytes).ok_or(Violation::WINDOW_EXCEEDED)?;
         self.flood.waste(usize::from(bytes.is_empty() && !is_last))?;
+        let is_overrun = self.overruns_closed_window(id, flow_bytes);
         match self.streams.get_mut(&id) {
+            Some(_) if is_overrun => self.stream_error(id, ErrorCode::FlowControl, events)?,
             Some(stream) => match stream.accept(bytes.len() as u32, flow_bytes, is_last) {
                 Ok(()) => {
                     self.receive_window.unread += bytes.len() as u32;
@@ -225,7 +237,7 @@ impl Session {
                         self.remove(id);
                     } else {
                         // Padding uses up the window, and no reader releases it.
-                        self.reopen_stream(id);
+                        self.reopen_stream(id, 0);
                     }
                 }
                 Err(code) => self.stream_error(id, code, events)?,
@@ -233,9 +245,6 @@ impl Session {
             None if self.recent_resets.contains(&id) => {}
             // This is no flood: the server may have refused more calls with data under way than it remembers.
             None => self.put_reset(id, ErrorCode::StreamClosed),
-        }
-        for id in self.streams_to_shed() {
-            self.stream_error(id, ErrorCode::EnhanceYourCalm, events)?;
         }
         self.release_connection(0);
         Ok(())

@@ -21,8 +21,7 @@ impl Session {
 
     /// Sends the head of a response. With `ends_stream` it is the whole response.
     pub fn send_head(&mut self, id: u32, status: StatusCode, headers: &HeaderMap, ends_stream: bool) {
-        if let Some(stream) = self.streams.get_mut(&id) {
-            self.small_header_bytes -= std::mem::take(&mut stream.small_header_bytes);
+        if self.is_open(id) {
             self.put_block(id, Some(status), headers, ends_stream);
             if ends_stream {
                 self.finish(id);

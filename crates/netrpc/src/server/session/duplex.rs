@@ -5,7 +5,10 @@ use proconsul_yamux::StreamKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::SessionServer;
-use crate::{Answer, Fault, server::RpcService};
+use crate::{
+    Answer, Fault,
+    server::{Flow, RpcService},
+};
 
 impl<IO, S, F> SessionServer<IO, S, F>
 where
@@ -55,10 +58,13 @@ where
             early.extend_from_slice(input);
             pipe.pump(&early, room)
         };
-        let unread = pipe.unread();
+        let has_window = entry.has_window();
+        let flow = pipe.pace(self.turn.memory.as_deref_mut(), Some(key), has_window);
+        let (unread, charged) = (pipe.unread(), pipe.charged());
         drop(pipe);
-        self.piped = self.piped + unread - std::mem::replace(&mut entry.piped, unread as u32) as usize;
-        let credit = (entry.uncredited as usize).saturating_sub(unread);
+        self.piped = self.piped + charged - std::mem::replace(&mut entry.piped, charged as u32) as usize;
+        let is_credited_ahead = flow == Some(Flow::Continue) && !has_window;
+        let credit = (entry.uncredited as usize).saturating_sub(if is_credited_ahead { 0 } else { unread });
         entry.uncredited -= credit as u32;
         // A stream that waits only for its window needs no queue: `Event::Writable` resumes it.
         if pumped.has_more && is_behind && !std::mem::replace(&mut entry.blocked_on_peer, true) {

@@ -13,7 +13,7 @@
 //! | 1 MiB of large responses in this turn | calls that may have one join `large_pending` | the next turn |
 //! | backlogs reach [`BACKLOG_BYTES_STOP_SERVING`] | the same, and abandoned streams are reset | the backlogs shrink |
 //! | the server's memory is full, and the backlogs are large | streams with requests join `blocked_on_peer`, and abandoned streams are reset | either shrinks |
-//! | buffered requests exceed [`HELD_BYTES_MAX`] | stalled requests are rejected with an error | the rest fits |
+//! | buffered requests exceed [`HELD_BYTES_MAX`], on a server without a limit on memory | stalled requests are rejected with an error | the rest fits |
 //!
 //! The bytes of a buffered request are not credited to the stream's window. The client therefore runs out of window and
 //! has to stop sending, which is how the pressure reaches it.
@@ -176,7 +176,7 @@ where
     /// average are spared: rejecting them would free little memory, and would fail small calls that did not cause the
     /// shortage.
     pub(super) fn refuse_unfinished(&mut self, now: Instant) {
-        while self.held > HELD_BYTES_MAX {
+        while self.held > HELD_BYTES_MAX && self.turn.memory.is_none() {
             let here = self.millis(now);
             let idle = |heard: u32| here.wrapping_sub(heard);
             let holding = || self.session.iter().filter(|(_, entry)| entry.stream.held() > 0);

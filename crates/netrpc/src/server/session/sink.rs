@@ -3,7 +3,7 @@ use bytes::Bytes;
 use proconsul_yamux::{Session, StreamKey};
 
 use super::{BACKLOG_BYTES_STOP_SERVING, StreamEntry};
-use crate::server::{LARGE_BYTES_PER_TURN, OUTPUT_BYTES_STOP_SERVING, turn::AnswerSink};
+use crate::server::{AccountStream, LARGE_BYTES_PER_TURN, OUTPUT_BYTES_STOP_SERVING, turn::AnswerSink};
 
 /// Size up to which a shared response is copied behind its header. A larger response is sent in a separate frame.
 const COPY_BYTES_MAX: usize = 4 * 1024;
@@ -13,6 +13,10 @@ impl AnswerSink for Session<StreamEntry> {
 
     fn id(&self, stream: StreamKey) -> Option<u32> {
         self.stream_id(stream).map(|id| id.0)
+    }
+
+    fn in_account(stream: StreamKey) -> AccountStream {
+        Some(stream)
     }
 
     fn takes_more(&self, stream: StreamKey) -> bool {

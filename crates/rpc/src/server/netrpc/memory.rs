@@ -1,95 +1,91 @@
-//! Charges net/rpc's requests to the [server's bound](crate::ServerBuilder::request_memory_max).
+//! Charges net/rpc's requests to the [server's limit](crate::ServerBuilder::request_memory_max).
 //!
-//! A connection charges a request while it arrives. Its call charges the body until the handler has taken it, and the header until its end.
-use std::sync::Arc;
+//! A connection charges a request while it arrives. Its call charges it until the handler has taken it.
+use std::{sync::Arc, task};
 
-use proconsul_layers::{MemoryCharge, RequestMemory};
+use proconsul_layers::{ConnectionMemory, MemoryCharge, MessageProgress, Pace, PartialMessages, RequestMemory};
+use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{
     Call, Fault, metadata_memory_bytes,
-    server::{MemoryAccount, MemoryBound},
+    server::{AccountStream, Admission, Flow, MemoryAccount, MessageKind, OpenAccount, Unfinished},
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::Settings;
 use crate::{Context, error_texts};
 
 /// What a call takes beside its header and its body: its task, its timer and its place in the connection.
 const CALL_BYTES: usize = 1024;
 
-/// Returns the bound for the connections. The admitted requests take a quarter of it at most, unless one alone is larger.
-pub(super) fn bound(Settings { memory, message_bytes_max, .. }: &Settings) -> MemoryBound {
-    let admissions = memory.bytes_max() / 4 / (*message_bytes_max).max(1);
-    let memory = Arc::clone(memory);
-    MemoryBound {
-        account: Box::new(move || Box::new(ConnectionCharge(memory.charge()))),
-        admissions: Arc::new(Semaphore::new(admissions.clamp(1, Semaphore::MAX_PERMITS))),
-        allowance_bytes: RequestMemory::CONNECTION_ALLOWANCE_BYTES,
-        progress: (RequestMemory::PROGRESS_BYTES, RequestMemory::STALL),
-        stalled_text: error_texts::refused(RequestMemory::STALLED).to_string(),
-        full_text: error_texts::refused(RequestMemory::FULL).to_string(),
-    }
+/// Returns the account of a connection as `proconsul-netrpc` takes it.
+pub(super) fn account(memory: ConnectionMemory, message_bytes_max: usize) -> OpenAccount {
+    Arc::new(move || {
+        Box::new(Account {
+            charge: memory.charge(0),
+            messages: PartialMessages::new(memory.server()),
+            message_bytes_max,
+        })
+    })
 }
 
-struct ConnectionCharge(MemoryCharge);
-
-impl MemoryAccount for ConnectionCharge {
-    fn set(&mut self, bytes: usize) {
-        self.0.set(bytes);
-    }
-
-    fn is_tight(&self) -> bool {
-        self.0.memory().is_tight()
-    }
-
-    fn is_full(&self) -> bool {
-        self.0.memory().is_full()
-    }
-}
-
-/// The bytes for calls that a connection may begin while the server is full. It is made when it is first needed.
-#[derive(Clone, Default)]
-pub(super) struct AllowanceWhenFull(Option<Arc<Semaphore>>);
-
-/// The memory of one call.
-pub(super) struct CallCharge {
+struct Account {
     charge: MemoryCharge,
-    header_bytes: usize,
-    /// See [`MemoryBound::admissions`].
-    admission: Option<OwnedSemaphorePermit>,
-    _allowance: Option<OwnedSemaphorePermit>,
+    messages: PartialMessages<AccountStream>,
+    message_bytes_max: usize,
+}
+
+impl MemoryAccount for Account {
+    fn set(&mut self, bytes: usize) {
+        self.charge.set(bytes);
+    }
+
+    fn is_excess(&self, bytes: usize) -> bool {
+        bytes > RequestMemory::CONNECTION_ALLOWANCE_BYTES && self.charge.connection().server().is_full()
+    }
+
+    fn refusal(&self) -> Option<GoStr> {
+        self.charge.connection().refuses_calls().then(|| error_texts::refused(RequestMemory::FULL).text)
+    }
+
+    fn stalled_text(&self) -> GoStr {
+        error_texts::refused(RequestMemory::STALLED).text
+    }
+
+    fn pace(&mut self, stream: AccountStream, Unfinished { kind, arrived, has_window }: Unfinished) -> Flow {
+        let (number, missing, method) = match kind {
+            MessageKind::Request { method } => (0, self.message_bytes_max, method),
+            MessageKind::Item { number, missing } => (number, missing, None),
+        };
+        match self.messages.pace(stream, MessageProgress { number, arrived, missing, has_window, method }) {
+            Pace::Free | Pace::Reserved => Flow::Continue,
+            Pace::Held => Flow::Hold,
+            Pace::Stalled => Flow::GiveUp,
+        }
+    }
+
+    fn end(&mut self, stream: AccountStream, bytes: usize) -> Option<Admission> {
+        self.messages.end(stream, bytes).map(|reservation| Box::new(reservation) as Admission)
+    }
+
+    fn poll_due(&mut self, cx: &mut task::Context<'_>) -> Vec<AccountStream> {
+        self.messages.poll_due(cx)
+    }
+}
+
+/// The memory of a request that its handler has not taken.
+pub(super) struct CallCharge {
+    _charge: MemoryCharge,
+    /// Further large requests of this method wait while this one waits in the layers.
+    _admission: Option<Admission>,
 }
 
 impl CallCharge {
     /// # Errors
-    /// The server is full, and the call's connection has used up its allowance.
-    pub(super) fn new(
-        memory: &Arc<RequestMemory>,
-        allowance: &mut AllowanceWhenFull,
-        call: &Call<'_>,
-        context: &Context,
-    ) -> Result<Self, Fault> {
-        let header_bytes = CALL_BYTES + context.token().map_or(0, str::len) + metadata_memory_bytes(&context.metadata);
-        let bytes = header_bytes + call.body.len();
+    /// The server is full, and the call's connection holds much. A request for which memory was reserved is not refused.
+    pub(super) fn new(memory: &ConnectionMemory, call: &Call<'_>, context: &Context) -> Result<Self, Fault> {
         let admission = call.take_admission();
-        let allowance = (admission.is_none() && memory.is_full()).then(|| {
-            let all =
-                allowance.0.get_or_insert_with(|| Semaphore::new(RequestMemory::CONNECTION_ALLOWANCE_BYTES).into());
-            Arc::clone(all).try_acquire_many_owned(bytes.try_into().unwrap_or(u32::MAX))
-        });
-        let allowance = allowance.transpose().map_err(|_| error_texts::refused(RequestMemory::FULL))?;
-        let mut charge = memory.charge();
-        charge.set(bytes);
-        Ok(Self { charge, header_bytes, admission, _allowance: allowance })
-    }
-
-    /// Lets the next large request in.
-    pub(super) fn end_admission(&mut self) {
-        self.admission = None;
-    }
-
-    /// Notes that the handler has taken the argument.
-    pub(super) fn end_body(&mut self) {
-        self.charge.set(self.header_bytes);
-        self.end_admission();
+        if admission.is_none() && memory.refuses_calls() {
+            return Err(error_texts::refused(RequestMemory::FULL));
+        }
+        let header_bytes = CALL_BYTES + context.token().map_or(0, str::len) + metadata_memory_bytes(&context.metadata);
+        Ok(Self { _charge: memory.charge(header_bytes + call.body.len()), _admission: admission })
     }
 }

@@ -88,12 +88,11 @@ impl NetRpcRequest {
 
     /// Runs the handler, behind the layers. They see its error as a [`Fault`].
     pub(crate) async fn dispatch(self, context: Context, own: OwnFailure) -> Result<Response> {
-        let Self { method, body, requests, message_bytes_max, mut charge } = self;
+        let Self { method, body, requests, message_bytes_max, charge } = self;
         let failed = |failure| own.lock().insert(failure).fault.clone();
         let started = (method.start)(Invocation { context, requests, message_bytes_max }, &body);
         let handling = started.map_err(|fault| failed(fault.into()))?;
-        drop(body);
-        charge.iter_mut().for_each(CallCharge::end_body);
+        drop((body, charge));
         Ok(Response(handling.await.map_err(failed)?))
     }
 }

@@ -5,7 +5,7 @@
 //! end, an error or the deadline. After a complete end the stream stays open for as long as somebody holds the requests.
 use std::{
     fmt,
-    future::{pending, poll_fn, ready},
+    future::{pending, ready},
     panic::AssertUnwindSafe,
     pin::pin,
     sync::{Arc, OnceLock},
@@ -18,9 +18,8 @@ use proconsul_netrpc::{Answer, Fault, Park, Parked, ReplyTo, server::Duplex};
 use proconsul_types::{MethodRow, Rejected};
 use tokio::{
     io::AsyncWriteExt,
-    runtime::Handle,
     sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep_until},
 };
 
 use super::{CallTasks, Settings};
@@ -40,15 +39,13 @@ use crate::{
 /// What the streams of one connection share.
 pub(super) struct Allowance {
     streams: Arc<Semaphore>,
-    /// A handler may read its requests on a thread that has no timers.
-    runtime: Handle,
     settings: Settings,
 }
 
 impl Allowance {
     pub(super) fn new(settings: &Settings) -> Arc<Self> {
         let streams = Arc::new(Semaphore::new(settings.streams_max.min(Semaphore::MAX_PERMITS)));
-        Arc::new(Self { streams, runtime: Handle::current(), settings: Settings::clone(settings) })
+        Arc::new(Self { streams, settings: Settings::clone(settings) })
     }
 }
 
@@ -108,8 +105,13 @@ impl Link {
             }
         };
         let bytes = frames.announced().await?;
-        if bytes > RequestMemory::PROGRESS_BYTES {
-            Box::pin(self.receive_large(frames, bytes)).await?;
+        if let missing @ 1.. = bytes.saturating_sub(frames.arrived())
+            && bytes > RequestMemory::PROGRESS_BYTES
+        {
+            if !frames.source().whole(missing).await {
+                return Err(RequestMemory::STALLED.into());
+            }
+            frames.reserve(missing);
         }
         match frames.next().await? {
             Frame::Item(item) => {
@@ -122,28 +124,6 @@ impl Link {
             }
             Frame::ErrorValue(_) => Err("a stream of requests has no typed error".into()),
         }
-    }
-
-    /// Receives the payload of a large frame, which counts towards the server's memory until it is whole.
-    async fn receive_large(&self, frames: &mut Frames<Duplex>, bytes: usize) -> Result<()> {
-        let Allowance { settings: Settings { memory, .. }, runtime, .. } = &*self.allowance;
-        let mut charge = memory.charge();
-        while frames.arrived() < bytes {
-            let arrived = frames.arrived();
-            charge.set(arrived);
-            poll_fn(|cx| charge.poll_room(cx, bytes - arrived)).await;
-            let step = frames.wait_for_payload(bytes.min(arrived + RequestMemory::PROGRESS_BYTES));
-            let step = {
-                let _timers = runtime.enter();
-                timeout(RequestMemory::STALL, step)
-            };
-            match step.await {
-                Ok(result) => result?,
-                Err(_) if memory.is_tight() => return Err(RequestMemory::STALLED.into()),
-                Err(_) => {}
-            }
-        }
-        Ok(())
     }
 
     /// Waits for the stream. `None`: the call was cancelled before.

@@ -69,29 +69,47 @@ fn narrowed_windows_reopen_for_the_streams_that_are_read_and_widen_when_memory_i
     assert_eq!(peer.frames(), split(&settings(&[(INITIAL_WINDOW_SIZE, 500_000)])));
 }
 
-#[test]
-fn a_full_server_refuses_new_calls_and_sheds_a_connections_unread_ones() {
-    let mut peer = peer_with(GrpcServerSettings::default());
-    for stream in [1, 3] {
-        peer.open(stream);
-        peer.send(&frame(DATA, 0, stream, &[0; 10_000]).repeat(20));
-    }
+/// Returns the peer of a full server, with four streams that have sent nothing, and a connection's window of 100,000 bytes.
+fn peer_of_full_server() -> Peer {
+    let mut peer = peer_with(GrpcServerSettings::default().connection_window(100_000));
+    peer.send(&frame(SETTINGS, ACK, 0, &[]));
+    [1, 3, 5, 7].into_iter().for_each(|stream| peer.open(stream));
     peer.session.set_pressure(Pressure::Full, peer.now);
-    peer.frames();
-    peer.send(&[headers(5, &block("/a/b"), false), frame(DATA, 0, 1, &[0; 10])].concat());
-    let resets = peer.frames().into_iter().map(|reset| (reset.stream, reset.number(0)));
-    assert_eq!(Vec::from_iter(resets), [(5, ErrorCode::RefusedStream as u32), (3, ErrorCode::EnhanceYourCalm as u32)]);
+    assert_eq!(peer.frames(), split(&settings(&[(INITIAL_WINDOW_SIZE, 0)])));
+    peer
 }
 
 #[test]
-fn beyond_the_limit_of_unread_bytes_the_newest_queued_calls_are_reset() {
+fn a_full_server_refuses_new_calls_and_accepts_what_is_under_way() {
+    let mut peer = peer_of_full_server();
+    peer.send(&[headers(9, &block("/a/b"), false), frame(DATA, 0, 1, &[0; 10_000]).repeat(10)].concat());
+    let frames = peer.frames().into_iter().map(|reset| (reset.stream, reset.number(0)));
+    assert_eq!(Vec::from_iter(frames), [(9, ErrorCode::RefusedStream as u32)], "no window before the acknowledgement");
+    peer.send(&frame(SETTINGS, ACK, 0, &[]));
+    assert_eq!(peer.frames(), split(&window_update(0, 100_000)));
+    peer.session.release(3, 0);
+    assert_eq!(peer.frames(), split(&window_update(3, 65 * 1024)), "a stream that is read gets a window");
+}
+
+#[test]
+fn a_client_that_acknowledges_closed_windows_and_ignores_them_violates_flow_control() {
+    let mut peer = peer_of_full_server();
+    peer.send(&[frame(SETTINGS, ACK, 0, &[]), frame(DATA, 0, 1, &[0; 10_000]).repeat(10)].concat());
+    assert!(peer.frames().iter().all(|frame| frame.stream == 0));
+    peer.send(&frame(DATA, 0, 3, &[0; 10]));
+    let frames = peer.frames().into_iter().map(|reset| (reset.stream, reset.number(0)));
+    assert_eq!(Vec::from_iter(frames), [(3, ErrorCode::FlowControl as u32)]);
+}
+
+#[test]
+fn beyond_the_connections_budget_of_unread_bytes_queued_calls_get_no_window() {
     let mut peer = peer_with(GrpcServerSettings::default());
-    let newest = APPLICATION_UNREAD_BYTES_MAX / INITIAL_WINDOW_BYTES * 2 + 1;
-    for stream in (1..=newest).step_by(2) {
+    for stream in (1..=APPLICATION_UNREAD_BYTES_MAX / INITIAL_WINDOW_BYTES * 2 + 1).step_by(2) {
         peer.open(stream);
         peer.send(&frame(DATA, 0, stream, &[0; 13_107]).repeat(5));
     }
-    let was_reset = |stream: u32| peer.events.contains(&format!("reset {stream}"));
-    assert!(was_reset(newest - 2) && !was_reset(1));
-    assert!(peer.session.receive_window.unread < APPLICATION_UNREAD_BYTES_MAX);
+    peer.frames();
+    peer.session.set_pressure(Pressure::None, peer.now);
+    assert_eq!(peer.frames(), split(&settings(&[(INITIAL_WINDOW_SIZE, 0)])));
+    assert!(peer.events.iter().all(|event| !event.starts_with("reset")));
 }

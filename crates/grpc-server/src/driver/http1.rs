@@ -1,0 +1,82 @@
+//! The body of a call over HTTP/1, under the server's limit on memory.
+//!
+//! HTTP/1 has no windows, and its body moves only while it is polled. So a task does for it what the task of an HTTP/2 connection does for a
+//! stream: it reads a narrow window ahead, and paces the messages that the handler has asked for.
+use std::{
+    collections::VecDeque,
+    future::poll_fn,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use http_body::Body as _;
+use proconsul_http2::Chunks;
+use proconsul_layers::{MemoryCharge, PartialMessages, RequestMemory};
+use tonic::body::Body;
+
+use super::{
+    Wakeups,
+    request_body::{self, BodyReader, BodyWriter},
+};
+use crate::http2::NARROW_WINDOW_BYTES;
+
+/// The identifier of the only stream.
+const STREAM: u32 = 1;
+/// Frames after which the task yields to others.
+const FRAMES_PER_POLL: usize = 16;
+
+/// Starts the task of a body. It ends with the body, or when the returned reader is dropped.
+pub(crate) fn read_in_task(body: Body, memory: &Arc<RequestMemory>) -> BodyReader {
+    let wakeups = Arc::<Wakeups>::default();
+    let (writer, reader) = request_body::pipe(STREAM, Chunks::default(), false, &wakeups);
+    let mut pump = Pump { body, writer, wakeups, messages: PartialMessages::new(memory), unread: memory.charge() };
+    tokio::spawn(poll_fn(move |cx| pump.poll(cx)));
+    reader
+}
+
+struct Pump {
+    body: Body,
+    writer: BodyWriter,
+    wakeups: Arc<Wakeups>,
+    messages: PartialMessages<u32>,
+    /// The bytes that use up the window.
+    unread: MemoryCharge,
+}
+
+impl Pump {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Self { body, writer, wakeups, messages, unread } = self;
+        wakeups.begin_turn();
+        let window = |unread: &MemoryCharge| (NARROW_WINDOW_BYTES as usize).saturating_sub(unread.bytes());
+        for _ in 0..FRAMES_PER_POLL {
+            if writer.poll_abandoned(cx).is_ready() {
+                return Poll::Ready(());
+            }
+            wakeups.take(&mut VecDeque::new(), &mut Vec::new(), |_, bytes| unread.set(unread.bytes() - bytes));
+            match writer.pace(STREAM, window(unread), messages, unread.connection()) {
+                Some(grant) => unread.set(unread.bytes() - grant.credit),
+                None => drop(messages.end(STREAM, 0)),
+            }
+            match if window(unread) > 0 { Pin::new(&mut *body).poll_frame(cx) } else { Poll::Pending } {
+                Poll::Ready(Some(Ok(frame))) => {
+                    let bytes = frame.into_data().unwrap_or_default();
+                    unread.set(unread.bytes() + bytes.len());
+                    if !writer.write(&bytes, false) {
+                        return Poll::Ready(());
+                    }
+                }
+                Poll::Ready(None) => {
+                    writer.write(&[], true);
+                    return Poll::Ready(());
+                }
+                // The writer's drop aborts the request.
+                Poll::Ready(Some(Err(_))) => return Poll::Ready(()),
+                Poll::Pending if messages.poll_due(cx).is_empty() && wakeups.park(cx.waker()) => return Poll::Pending,
+                Poll::Pending => {}
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+}

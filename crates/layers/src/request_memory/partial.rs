@@ -1,0 +1,175 @@
+//! The large messages that are arriving on one connection: which of them get window, and which have stalled.
+use std::{
+    collections::HashMap,
+    fmt,
+    hash::Hash,
+    mem::take,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Waker},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tokio::time::{Sleep, sleep};
+
+use super::{RequestMemory, Reservation};
+
+/// Time between two checks of a connection's messages. Stalls are counted in checks, so a pause of the server itself counts only once.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Checks after which a message has stalled, if no message of its connection has moved: 5 s.
+const STALL_CHECKS: u32 = 20;
+/// The same while other messages move: 30 s. Many uploads may share a narrow link, but a proxy may also have one frozen client.
+const STALL_CHECKS_ON_BUSY_CONNECTION: u32 = 120;
+
+/// The state of an unfinished message, as its connection sees it.
+#[derive(Clone, Copy, Debug)]
+pub struct MessageProgress {
+    /// Tells the messages of one stream apart.
+    pub number: u32,
+    /// Bytes that have arrived.
+    pub arrived: usize,
+    /// Bytes that are still to come, at most.
+    pub missing: usize,
+    /// The sender has window to spare.
+    pub has_window: bool,
+    /// The method of a net/rpc request, which no handler has asked for yet. `None` for a message that a handler has asked for.
+    pub method: Option<u16>,
+}
+
+/// What a connection does with an unfinished message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pace {
+    /// Memory is plentiful: it grants window as the message arrives.
+    Free,
+    /// The message has a reservation: it grants window for all of it.
+    Reserved,
+    /// It grants no window.
+    Held,
+    /// It gives the message up, with [`RequestMemory::STALLED`].
+    Stalled,
+}
+
+/// The unfinished messages of one connection, by their streams `K`.
+///
+/// The connection's task calls [`pace`](Self::pace) when bytes of a message have arrived, and for each stream that is
+/// [due](Self::poll_due). It calls [`end`](Self::end) when the message is whole or its stream has closed.
+pub struct PartialMessages<K> {
+    memory: Arc<RequestMemory>,
+    messages: HashMap<K, Message>,
+    grants: Option<Arc<Mutex<Grants<K>>>>,
+    timer: Option<Pin<Box<Sleep>>>,
+    /// Checks since any message has moved.
+    idle_checks: u32,
+}
+
+#[derive(Default)]
+struct Message {
+    number: u32,
+    /// Its size when it last moved.
+    moved_at_bytes: usize,
+    /// Checks since then at which memory was tight and the sender had window.
+    idle_checks: u32,
+    reservation: Option<Reservation>,
+    /// The reservation is known to be granted, so the server's lock is not needed again.
+    is_reserved: bool,
+}
+
+/// The streams whose reservations have been granted since the connection last looked.
+struct Grants<K> {
+    streams: Vec<K>,
+    task: Option<Waker>,
+}
+
+impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
+    /// Allocates nothing until the first large message.
+    pub fn new(memory: &Arc<RequestMemory>) -> Self {
+        Self { memory: Arc::clone(memory), messages: HashMap::new(), grants: None, timer: None, idle_checks: 0 }
+    }
+
+    /// Notes the progress of a stream's message, and decides how it goes on.
+    pub fn pace(&mut self, stream: K, progress: MessageProgress) -> Pace {
+        let MessageProgress { number, arrived, missing, has_window, method } = progress;
+        let new = || Message { number, moved_at_bytes: arrived, ..Message::default() };
+        let message = self.messages.entry(stream).or_insert_with(new);
+        if message.number != number {
+            *message = new();
+        }
+        if arrived >= message.moved_at_bytes + RequestMemory::PROGRESS_BYTES {
+            (message.moved_at_bytes, message.idle_checks, self.idle_checks) = (arrived, 0, 0);
+        }
+        let is_tight = self.memory.is_tight();
+        if is_tight && !has_window && message.reservation.is_none() {
+            let grants =
+                self.grants.get_or_insert_with(|| Arc::new(Mutex::new(Grants { streams: Vec::new(), task: None })));
+            let grants = Arc::clone(grants);
+            let on_grant = Box::new(move || {
+                let mut grants = grants.lock();
+                grants.streams.push(stream);
+                let task = grants.task.take();
+                drop(grants);
+                task.into_iter().for_each(Waker::wake);
+            });
+            message.reservation = Some(Reservation::request(&self.memory, method, missing, on_grant));
+        }
+        message.is_reserved = message.is_reserved || message.reservation.as_ref().is_some_and(Reservation::is_granted);
+        if !has_window || !is_tight {
+            message.idle_checks = 0;
+        }
+        let checks_max = if self.idle_checks > STALL_CHECKS { STALL_CHECKS } else { STALL_CHECKS_ON_BUSY_CONNECTION };
+        if message.idle_checks > checks_max {
+            tracing::debug!(arrived, "{}", RequestMemory::STALLED);
+            self.messages.remove(&stream);
+            Pace::Stalled
+        } else if message.is_reserved {
+            Pace::Reserved
+        } else if is_tight {
+            Pace::Held
+        } else {
+            Pace::Free
+        }
+    }
+
+    /// Forgets a stream's message. Returns its reservation, reduced to the message's size, for a request that will wait in the layers.
+    #[inline]
+    pub fn end(&mut self, stream: K, bytes: usize) -> Option<Reservation> {
+        if self.messages.is_empty() {
+            return None;
+        }
+        let mut reservation = self.messages.remove(&stream)?.reservation.filter(Reservation::is_granted)?;
+        reservation.shrink_to(bytes);
+        Some(reservation)
+    }
+
+    /// Returns the streams whose messages have to be paced again: those that have got their reservations, and at each check all of them.
+    /// Call it until it returns none; the task is then woken when there are more.
+    #[inline]
+    pub fn poll_due(&mut self, cx: &mut Context<'_>) -> Vec<K> {
+        if self.messages.is_empty() && self.timer.is_none() { Vec::new() } else { self.poll_messages(cx) }
+    }
+
+    fn poll_messages(&mut self, cx: &mut Context<'_>) -> Vec<K> {
+        let granted = self.grants.as_ref().map_or_else(Vec::new, |grants| {
+            let mut grants = grants.lock();
+            grants.task = Some(cx.waker().clone());
+            take(&mut grants.streams)
+        });
+        // A handler in the connection's task may have used up tokio's budget. The timer then wakes the task again.
+        if self.timer.get_or_insert_with(|| Box::pin(sleep(CHECK_INTERVAL))).as_mut().poll(cx).is_pending() {
+            return granted;
+        }
+        self.timer = None;
+        if self.messages.is_empty() {
+            *self = Self::new(&self.memory);
+        }
+        self.idle_checks = self.idle_checks.saturating_add(1);
+        self.messages.values_mut().for_each(|message| message.idle_checks += 1);
+        self.messages.keys().copied().collect()
+    }
+}
+
+impl<K> fmt::Debug for PartialMessages<K> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PartialMessages").field("count", &self.messages.len()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,114 @@
+//! The part of the limit from which whole messages reserve their missing bytes, oldest first.
+//!
+//! Messages wait in lanes. The oldest message of a lane gets its reservation if the reserve has room for it, or if no other message of
+//! that lane has one. So one message of each lane can always complete, whatever its size and whatever the other lanes hold.
+//!
+//! Messages that a handler has asked for share one lane, and return their reservations when they are whole. A net/rpc request has to be
+//! whole before it enters the layers, and keeps its reservation while it waits there. Each method therefore has its own lane: requests
+//! that queue behind a concurrency limit never block the uploads, or the calls to other methods, on which the running handlers wait.
+use std::{collections::BTreeMap, fmt, sync::Arc};
+
+use super::RequestMemory;
+
+/// Is called, outside the reserve's lock, when a waiting message has got its reservation.
+type OnGrant = Box<dyn FnOnce() + Send>;
+
+pub(super) struct Reserve {
+    bytes_max: usize,
+    reserved: usize,
+    next_ticket: u64,
+    /// By [`MessageProgress::method`](super::MessageProgress::method), so the method table bounds their number.
+    lanes: BTreeMap<Option<u16>, Lane>,
+}
+
+#[derive(Default)]
+struct Lane {
+    /// The missing bytes of each waiting message, by its ticket.
+    waiting: BTreeMap<u64, (usize, OnGrant)>,
+    /// Number of reservations that are granted and not returned.
+    granted: usize,
+}
+
+impl Reserve {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, reserved: 0, next_ticket: 0, lanes: BTreeMap::new() }
+    }
+
+    /// Grants the oldest reservation that can be granted.
+    fn grant_next(&mut self) -> Option<OnGrant> {
+        let free = self.bytes_max.saturating_sub(self.reserved);
+        let heads = self.lanes.values_mut().filter_map(|lane| {
+            let (&ticket, &(bytes, _)) = lane.waiting.first_key_value()?;
+            (bytes <= free || lane.granted == 0).then_some((ticket, lane))
+        });
+        let (_, lane) = heads.min_by_key(|(ticket, _)| *ticket)?;
+        let (_, (bytes, on_grant)) = lane.waiting.pop_first()?;
+        lane.granted += 1;
+        self.reserved += bytes;
+        Some(on_grant)
+    }
+}
+
+/// A message's place in the queue for the reserve, and then its share of the reserve. Dropping it gives up either.
+pub struct Reservation {
+    memory: Arc<RequestMemory>,
+    lane: Option<u16>,
+    ticket: u64,
+    bytes: usize,
+}
+
+impl Reservation {
+    /// Joins the queue of a lane.
+    pub(super) fn request(memory: &Arc<RequestMemory>, lane: Option<u16>, bytes: usize, on_grant: OnGrant) -> Self {
+        // A larger message takes the whole reserve too, and the sum cannot overflow.
+        let bytes = bytes.min(memory.bytes_max / 4);
+        let ticket = update(memory, |reserve| {
+            reserve.next_ticket += 1;
+            reserve.lanes.entry(lane).or_default().waiting.insert(reserve.next_ticket, (bytes, on_grant));
+            reserve.next_ticket
+        });
+        Self { memory: Arc::clone(memory), lane, ticket, bytes }
+    }
+
+    pub(super) fn is_granted(&self) -> bool {
+        let reserve = self.memory.reserve.lock();
+        reserve.lanes.get(&self.lane).is_none_or(|lane| !lane.waiting.contains_key(&self.ticket))
+    }
+
+    /// Returns the part of a granted reservation that is beyond `bytes`.
+    pub(super) fn shrink_to(&mut self, bytes: usize) {
+        let unused = self.bytes.saturating_sub(bytes);
+        self.bytes -= unused;
+        update(&self.memory, |reserve| reserve.reserved -= unused);
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        update(&self.memory, |reserve| {
+            let lane = reserve.lanes.entry(self.lane).or_default();
+            let never_granted = lane.waiting.remove(&self.ticket);
+            if never_granted.is_none() {
+                lane.granted -= 1;
+                reserve.reserved -= self.bytes;
+            }
+            never_granted
+        });
+    }
+}
+
+impl fmt::Debug for Reservation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reservation").field("bytes", &self.bytes).finish_non_exhaustive()
+    }
+}
+
+/// Changes the reserve, and then grants all that can be granted.
+fn update<T>(memory: &RequestMemory, change: impl FnOnce(&mut Reserve) -> T) -> T {
+    let mut reserve = memory.reserve.lock();
+    let result = change(&mut reserve);
+    let granted: Vec<_> = std::iter::from_fn(|| reserve.grant_next()).collect();
+    drop(reserve);
+    granted.into_iter().for_each(|on_grant| on_grant());
+    result
+}
