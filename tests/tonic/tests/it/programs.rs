@@ -8,11 +8,14 @@
 //! Every stack runs once. tonic has a race of its own: it may cut the upload of a caller that has dropped its replies. So what a handler
 //! must receive follows from the program, and not from the run on tonic.
 //!
+//! Every fourth program overloads a server with a small limit on memory. Its handlers pause, stop polling, or call their own server. Every
+//! call that is admitted must still end as on tonic.
+//!
 //! `PROGRAM_SEEDS=FIRST..END` selects other seeds than the quick set.
 mod callers; // what a caller does, and what it observes
-mod handlers; // what a handler does, and what it observes
-mod plan; // a program, from its seed
-mod stacks; // the pairings of clients and servers
+pub(crate) mod handlers; // what a handler does, and what it observes
+pub(crate) mod plan; // a program, from its seed
+pub(crate) mod stacks; // the pairings of clients and servers
 
 use std::{env, ops::Range, sync::Arc, time::Duration};
 
@@ -23,7 +26,7 @@ use self::{
     callers::Outcome,
     handlers::World,
     plan::{Call, Caller, Ending, Kind, Program, Reading, Work},
-    stacks::Stack,
+    stacks::{Handlers, Stack},
 };
 
 const QUICK_SEEDS: Range<u64> = 0..120;
@@ -57,7 +60,7 @@ async fn the_judge_reports_an_upload_that_is_cut() {
         requests: vec![100, 300_000, 100],
         replies: vec![100],
     };
-    let program = Arc::new(Program { calls: vec![call] });
+    let program = Arc::new(Program { calls: vec![call], overload: None });
     for faulty in [&[][..], &[Stack::OurClient], &[Stack::ServiceTrait], &[Stack::Tonic, Stack::OurGrpc]] {
         let lines = compare(&program, faulty, &Handle::current()).await;
         let reported: Vec<_> = lines.iter().map(|line| line.split(',').next().unwrap()).collect();
@@ -81,6 +84,7 @@ async fn judge(seed: u64, handlers: &Handle) -> Option<String> {
     let program = Arc::new(Program::of(seed));
     let lines = compare(&program, &[], handlers).await;
     let calls = program.calls.iter().enumerate().map(|(number, call)| format!("\n  {number}: {call:?}"));
+    let calls = calls.chain(program.overload.map(|overload| format!("\n  {overload:?}")));
     (!lines.is_empty())
         .then(|| format!("PROGRAM_SEEDS={seed}..{}\n{}{}", seed + 1, lines.join("\n"), calls.collect::<String>()))
 }
@@ -89,8 +93,20 @@ async fn judge(seed: u64, handlers: &Handle) -> Option<String> {
 async fn compare(program: &Arc<Program>, faulty: &[Stack], handlers: &Handle) -> Vec<String> {
     let run = async |stack: Stack| {
         let world = Arc::new(World { cuts_uploads: faulty.contains(&stack), ..World::new(Arc::clone(program)) });
-        let (_server, stub) = stack.start(Arc::clone(&world), handlers).await;
-        callers::run(&world, &stub).await
+        let handling = Arc::clone(&world);
+        let handle = Handlers::new(move |requests| Arc::clone(&handling).handle(requests));
+        let serving = stack.serve(handle, program.overload.map(|overload| overload.memory_max));
+        let (_server, address) = handlers.spawn(serving).await.unwrap();
+        let mut stubs = vec![stack.connect(&address).await];
+        while stubs.len() < program.calls.len() {
+            stubs.push(if shares_connection(program, stack) {
+                stubs[0].clone()
+            } else {
+                stack.connect(&address).await
+            });
+        }
+        world.server.get_or_init(|| (stack, address));
+        callers::run(&world, &stubs).await
     };
     let on_tonic = run(Stack::Tonic).await;
     if on_tonic.iter().any(Outcome::is_stuck) {
@@ -99,11 +115,16 @@ async fn compare(program: &Arc<Program>, faulty: &[Stack], handlers: &Handle) ->
     let expected: Vec<_> = on_tonic.into_iter().zip(&program.calls).map(|(seen, call)| seen.expected(call)).collect();
     let mut lines = Vec::new();
     for stack in [Stack::OurServer, Stack::OurClient, Stack::OurGrpc, Stack::ServiceTrait] {
+        let may_refuse = program.overload.is_some() && shares_connection(program, stack);
         for (call, (outcome, expected)) in run(stack).await.iter().zip(&expected).enumerate() {
-            if outcome != expected {
+            if outcome != expected && !(may_refuse && outcome.is_refused()) {
                 lines.push(format!("{stack:?}, call {call}: {outcome:?}, but expected {expected:?}"));
             }
         }
     }
     lines
+}
+
+fn shares_connection(program: &Program, stack: Stack) -> bool {
+    program.overload.is_none_or(|overload| overload.shares_connection && !stack.has_tonics_server())
 }

@@ -52,6 +52,12 @@ impl Outcome {
         self.caller == End::Stuck || self.is_leaked
     }
 
+    /// Returns true if the call was refused as not run, and its handler has indeed not run.
+    pub(super) fn is_refused(&self) -> bool {
+        let refused = Received { error: Some(Error::NotRun), ..Received::default() };
+        self.caller == End::Read(refused) && self.handler == Some((0, None))
+    }
+
     /// Turns a call's outcome on tonic into the outcome that every stack must have. Only the caller's end is taken from tonic. The handler
     /// runs once, and receives all requests if it reads them.
     pub(super) fn expected(self, call: &Call) -> Self {
@@ -72,16 +78,17 @@ impl Outcome {
     }
 }
 
-/// Makes all calls of the program at once, and returns their outcomes when the handlers have gone.
-pub(super) async fn run(world: &Arc<World>, stub: &Stub) -> Vec<Outcome> {
+/// Makes all calls of the program at once, each with its stub, and returns their outcomes when the handlers have gone.
+pub(super) async fn run(world: &Arc<World>, stubs: &[Stub]) -> Vec<Outcome> {
     let calls = &world.program.calls;
     // The runtimes of other threads rest until these senders are dropped.
     let (_resting, rests): (Vec<_>, Vec<_>) = calls.iter().map(|_| mpsc::channel::<()>()).unzip();
     let started = rests.into_iter().enumerate().map(|(number, rest)| {
-        let task = tokio::spawn(timeout(PATIENCE, as_planned(Arc::clone(world), stub.clone(), number, rest)));
+        let task = tokio::spawn(timeout(PATIENCE, as_planned(Arc::clone(world), stubs[number].clone(), number, rest)));
         async move { (number, task.await.map_or(End::CallerPanicked, |end| end.unwrap_or(End::Stuck))) }
     });
     let (waiting, others): (Vec<_>, Vec<_>) = started.zip(calls).partition(|(_, call)| call.waits_for_others());
+    end_pause(world).await;
     let mut ends = join_all(others.into_iter().map(|(end, _)| end)).await;
     world.have_others_ended.send_replace(true);
     ends.extend(join_all(waiting.into_iter().map(|(end, _)| end)).await);
@@ -93,6 +100,21 @@ pub(super) async fn run(world: &Arc<World>, stub: &Stub) -> Vec<Outcome> {
     let gone = timeout(PATIENCE, have_gone).await.map(|observed| observed.unwrap().clone());
     let observed = gone.unwrap_or_else(|_| world.observed.borrow().clone());
     calls.iter().zip(ends).zip(observed).map(|((call, (_, end)), observed)| Outcome::new(call, end, observed)).collect()
+}
+
+/// Lets the handlers go on once all have begun and their callers have had time to fill their windows.
+async fn end_pause(world: &World) {
+    if *world.is_running.borrow() {
+        return;
+    }
+    let mut observing = world.observed.subscribe();
+    let have_begun = observing.wait_for(|observed| {
+        observed.iter().zip(&world.program.calls).all(|(handler, call)| handler.runs > 0 || call.caller.gives_up())
+    });
+    // A call that is refused never begins. The length of the pause decides no outcome.
+    drop(timeout(Duration::from_millis(500), have_begun).await);
+    sleep(Duration::from_millis(20)).await;
+    world.is_running.send_replace(true);
 }
 
 async fn as_planned(world: Arc<World>, stub: Stub, number: usize, rest: mpsc::Receiver<()>) -> End {

@@ -2,26 +2,36 @@
 use std::{
     future::pending,
     panic::resume_unwind,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
 use futures_util::{
-    StreamExt,
+    FutureExt, StreamExt,
     stream::{self, BoxStream},
 };
 use tokio::{runtime::Handle, sync::watch, task::block_in_place, time::sleep};
 
-use super::plan::{Ending, Program, Reading, Work, message};
+use super::{
+    plan::{Ending, Kind, Program, Reading, Work, message},
+    stacks::{Stack, one},
+};
+
+/// The beginning of a request with which a handler calls its own server.
+const FLUSH: &str = "flush";
+/// Calls that a handler makes on its timer at most.
+const FLUSHES_MAX: usize = 2;
 
 /// Messages in either direction. An error is the last item.
-pub(super) type Messages = BoxStream<'static, Result<String, Error>>;
+pub(crate) type Messages = BoxStream<'static, Result<String, Error>>;
 
 /// The ends of a call that a program tells apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Error {
+pub(crate) enum Error {
     /// The error that the handler has returned.
     OfHandler,
+    /// The server has refused the call, and says that no handler has run.
+    NotRun,
     /// Any other error, with its text.
     Broken(String),
 }
@@ -64,6 +74,10 @@ pub(super) struct World {
     pub(super) observed: watch::Sender<Vec<Observed>>,
     /// True once the calls have ended whose handlers do not wait for others.
     pub(super) have_others_ended: watch::Sender<bool>,
+    /// False while all handlers pause.
+    pub(super) is_running: watch::Sender<bool>,
+    /// The stack and the address of the server.
+    pub(super) server: OnceLock<(Stack, String)>,
     /// Streams of replies that stay unread until the run ends.
     pub(super) unread: Mutex<Vec<Messages>>,
     /// A planted fault, which tests the judge: each upload loses its last message.
@@ -103,6 +117,8 @@ impl World {
     pub(super) fn new(program: Arc<Program>) -> Self {
         let observed = watch::Sender::new(vec![Observed::default(); program.calls.len()]);
         Self {
+            is_running: watch::Sender::new(program.overload.is_none_or(|overload| !overload.pauses)),
+            server: OnceLock::new(),
             program,
             observed,
             have_others_ended: watch::Sender::new(false),
@@ -114,15 +130,19 @@ impl World {
     /// Handles a call of any kind. Its first request has its number.
     pub(super) async fn handle(self: Arc<Self>, mut requests: Messages) -> Result<Messages, Error> {
         let first = requests.next().await.unwrap_or(Err(Error::Broken("no request".into())))?;
+        if first.starts_with(FLUSH) {
+            return Ok(one(String::new()));
+        }
         let number: usize = first.split(' ').next().unwrap().parse().unwrap();
         let part = Part::new(&self, number);
         self.observed.send_modify(|observed| observed[number].runs += 1);
         let call = &self.program.calls[number];
-        self.work(call.work).await;
+        drop(self.is_running.subscribe().wait_for(|is_running| *is_running).await);
+        self.work(call.work).await?;
 
         let reading = Self::read(Part::new(&self, number), stream::iter([Ok(first)]).chain(requests).boxed());
         match call.reading {
-            Reading::BeforeReplying => reading.await,
+            Reading::BeforeReplying | Reading::StopsPolling | Reading::SelectsFlush(_) => reading.await,
             Reading::InTask => drop(tokio::spawn(reading)),
             Reading::Never => drop(reading),
         }
@@ -145,7 +165,13 @@ impl World {
         Ok(stream::iter(replies).chain(end.filter_map(async |error| error)).boxed())
     }
 
-    async fn work(&self, work: Work) {
+    /// Calls this server, on a new connection.
+    async fn flush(&self, bytes: usize) -> Result<(), Error> {
+        let (stack, address) = self.server.get().unwrap();
+        stack.connect(address).await.call(Kind::Unary, vec![FLUSH.repeat(bytes / FLUSH.len())]).await.map(drop)
+    }
+
+    async fn work(&self, work: Work) -> Result<(), Error> {
         let mut have_others_ended = self.have_others_ended.subscribe();
         match work {
             Work::Nothing => {}
@@ -166,16 +192,38 @@ impl World {
                 let _guard = PanicsInDrop;
                 pending().await
             }
+            Work::CallsOwnServer(bytes) => self.flush(bytes).await?,
         }
+        Ok(())
     }
 
     async fn read(part: Part, mut requests: Messages) {
         let Part(world, number) = &part;
         let mut received = Received::default();
-        while received.error.is_none()
-            && let Some(item) = requests.next().await
-        {
-            received.note(item, *number, &world.program.calls[*number].requests);
+        let call = &world.program.calls[*number];
+        let (mut has_stopped, mut flushes) = (false, 0);
+        while received.error.is_none() {
+            let item = match call.reading {
+                Reading::StopsPolling if received.intact == 1 && !std::mem::replace(&mut has_stopped, true) => {
+                    // The beginning of the request arrives meanwhile.
+                    sleep(Duration::from_millis(5)).await;
+                    let ready = requests.next().now_or_never();
+                    drop(world.have_others_ended.subscribe().wait_for(|ended| *ended).await);
+                    let Some(item) = ready else { continue };
+                    item
+                }
+                Reading::SelectsFlush(bytes) if flushes < FLUSHES_MAX => tokio::select! {
+                    item = requests.next() => item,
+                    () = sleep(Duration::from_millis(1)) => {
+                        flushes += 1;
+                        received.error = world.flush(bytes).await.err();
+                        continue;
+                    }
+                },
+                _ => requests.next().await,
+            };
+            let Some(item) = item else { break };
+            received.note(item, *number, &call.requests);
         }
         world.observed.send_modify(|observed| observed[*number].requests = Some(received));
     }

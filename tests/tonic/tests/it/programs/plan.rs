@@ -9,6 +9,18 @@ const UNREAD_BYTES_MAX: usize = 20_000;
 
 pub(super) struct Program {
     pub(super) calls: Vec<Call>,
+    pub(super) overload: Option<Overload>,
+}
+
+/// A program whose requests are several times the server's limit on memory.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Overload {
+    pub(super) memory_max: usize,
+    /// All handlers wait after their first requests, until all have begun.
+    pub(super) pauses: bool,
+    /// The calls share one connection, which may then be refused calls. With tonic's server they never do, because unread requests would
+    /// fill its connection's window.
+    pub(super) shares_connection: bool,
 }
 
 #[derive(Debug)]
@@ -25,7 +37,7 @@ pub(super) struct Call {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Unary,
     Download,
     Upload,
@@ -63,6 +75,8 @@ pub(super) enum Work {
     Hangs,
     /// Never returns, and panics when it is dropped.
     PanicsInDrop,
+    /// Calls its own server with a request of this many bytes.
+    CallsOwnServer(usize),
 }
 
 /// What the handler does with its further requests.
@@ -72,6 +86,10 @@ pub(super) enum Reading {
     /// Replies early, and reads in a task that outlives the replies.
     InTask,
     Never,
+    /// Asks for its second request, and is not polled again until the calls without such a wait have ended.
+    StopsPolling,
+    /// Selects between its requests and a timer, at which it calls its own server with a request of this many bytes.
+    SelectsFlush(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +104,16 @@ pub(super) enum Ending {
 impl Program {
     pub(super) fn of(seed: u64) -> Self {
         let mut random = Rng::with_seed(seed);
-        Self { calls: (0..random.usize(2..=8)).map(|_| Call::new(&mut random)).collect() }
+        if seed % 4 != 3 {
+            return Self { calls: (0..random.usize(2..=8)).map(|_| Call::new(&mut random)).collect(), overload: None };
+        }
+        let overload = Overload {
+            memory_max: random.usize(1..=2) << 20,
+            pauses: random.bool(),
+            shares_connection: random.u8(..3) == 0,
+        };
+        let calls = (0..random.usize(3..=8)).map(|_| Call::of_overload(&mut random)).collect();
+        Self { calls, overload: Some(overload) }
     }
 }
 
@@ -137,9 +164,34 @@ impl Call {
         Self { kind, caller, work, reading, ending, requests, replies: sizes(has_replies, 0, holds_replies) }
     }
 
+    /// Returns a call with large requests and small replies.
+    fn of_overload(random: &mut Rng) -> Self {
+        let kind = pick(random, &[Kind::Unary, Kind::Upload, Kind::Upload, Kind::Chat]);
+        let large =
+            |random: &mut Rng| pick(random, &[1, 32, 64, 200, 300, 600, 1100, 1500]) * 1024 + random.usize(..64);
+        let caller = if random.u8(..8) == 0 { Caller::Races(random.u64(..30)) } else { Caller::Waits };
+        let work = match random.u8(..6) {
+            0 => Work::CallsOwnServer(large(random)),
+            1 => Work::Sleeps,
+            _ => Work::Nothing,
+        };
+        let reading = match random.u8(..6) {
+            _ if kind == Kind::Unary => Reading::BeforeReplying,
+            0 | 1 if caller == Caller::Waits => Reading::StopsPolling,
+            2 => Reading::SelectsFlush(large(random)),
+            3 => Reading::InTask,
+            _ => Reading::BeforeReplying,
+        };
+        let mut requests = vec![if kind == Kind::Unary { large(random) } else { size(random) }];
+        if kind.has_stream_of_requests() {
+            requests.extend((0..random.usize(1..=2)).map(|_| large(random)));
+        }
+        Self { kind, caller, work, reading, ending: Ending::Completes, requests, replies: vec![random.usize(..200)] }
+    }
+
     /// True if the handler waits until the other calls have ended.
     pub(super) fn waits_for_others(&self) -> bool {
-        matches!(self.work, Work::Blocks | Work::Loops)
+        matches!(self.work, Work::Blocks | Work::Loops) || self.reading == Reading::StopsPolling
     }
 }
 

@@ -1,9 +1,14 @@
 //! The pairings of clients and servers, each with its defaults, behind one interface.
-use std::{any::Any, sync::Arc};
+use std::{
+    any::Any,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
 use proconsul_rpc::{BoxError, CallError, Client, Server, Streaming};
-use tokio::{net::TcpListener, runtime::Handle, sync::oneshot};
+use tokio::{net::TcpListener, sync::oneshot};
 use tonic::{
     Code, Request, Response, Status,
     body::Body,
@@ -13,7 +18,7 @@ use tonic::{
 };
 
 use super::{
-    handlers::{Error, Messages, World},
+    handlers::{Error, Messages},
     plan::Kind,
 };
 use crate::fixture::{ANY_PORT, Echo, EchoClient, EchoServer, Text};
@@ -22,7 +27,7 @@ use crate::fixture::{ANY_PORT, Echo, EchoClient, EchoServer, Text};
 const PLANNED: &str = "as planned";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stack {
+pub(crate) enum Stack {
     Tonic,
     /// With tonic's client.
     OurServer,
@@ -33,34 +38,36 @@ pub(super) enum Stack {
 }
 
 #[derive(Clone)]
-pub(super) enum Stub {
+pub(crate) enum Stub {
     Tonic(transport::Channel),
     Ours(proconsul_rpc::Channel),
     ServiceTrait(PlannedClient),
 }
 
 impl Stack {
-    /// Starts a server on the runtime of the handlers, and a client on the current runtime. The server stops when its guard is dropped.
-    pub(super) async fn start(self, world: Arc<World>, handlers: &Handle) -> (Box<dyn Any + Send>, Stub) {
-        let (server, address) = handlers.spawn(self.serve(Handlers(world))).await.unwrap();
-        let ours = || Client::builder().servers([&address]).build();
-        let stub = match self {
-            Self::Tonic | Self::OurServer => {
-                Stub::Tonic(Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy())
-            }
-            Self::OurClient | Self::OurGrpc => {
-                let builder = Client::builder().servers([format!("http://{address}")]);
-                Stub::Ours(builder.build().await.unwrap().channel())
-            }
-            Self::ServiceTrait => Stub::ServiceTrait(PlannedClient::new(&ours().await.unwrap())),
-        };
-        (server, stub)
+    /// Returns true if the server is tonic's.
+    pub(crate) fn has_tonics_server(self) -> bool {
+        matches!(self, Self::Tonic | Self::OurClient)
     }
 
-    async fn serve(self, handlers: Handlers) -> (Box<dyn Any + Send>, String) {
+    /// Returns a client with a connection of its own, on the current runtime.
+    pub(crate) async fn connect(self, address: &str) -> Stub {
+        let ours = async |server: &str| Client::builder().servers([server]).build().await.unwrap();
+        let url = format!("http://{address}");
+        match self {
+            Self::Tonic | Self::OurServer => Stub::Tonic(Endpoint::from_shared(url).unwrap().connect_lazy()),
+            Self::OurClient | Self::OurGrpc => Stub::Ours(ours(&url).await.channel()),
+            Self::ServiceTrait => Stub::ServiceTrait(PlannedClient::new(&ours(address).await)),
+        }
+    }
+
+    /// Starts a server, which stops when its guard is dropped, and returns its address. tonic's server has no limit on memory.
+    pub(crate) async fn serve(self, handlers: Handlers, memory_max: Option<usize>) -> (Box<dyn Any + Send>, String) {
+        let builder =
+            memory_max.into_iter().fold(Server::builder(), |builder, bytes| builder.request_memory_max(bytes));
         let builder = match self {
-            Self::OurServer | Self::OurGrpc => Server::builder().grpc(EchoServer::new(handlers)),
-            Self::ServiceTrait => Server::builder().service(PlannedServer::new(handlers)),
+            Self::OurServer | Self::OurGrpc => builder.grpc(EchoServer::new(handlers)),
+            Self::ServiceTrait => builder.service(PlannedServer::new(handlers)),
             Self::Tonic | Self::OurClient => {
                 let listener = TcpListener::bind(ANY_PORT).await.unwrap();
                 let address = listener.local_addr().unwrap().to_string();
@@ -79,37 +86,57 @@ impl Stack {
 
 impl Stub {
     /// Makes a call, and returns its replies once they have begun.
-    pub(super) async fn call(self, kind: Kind, mut requests: Vec<String>) -> Result<Messages, Error> {
+    pub(crate) async fn call(self, kind: Kind, requests: Vec<String>) -> Result<Messages, Error> {
+        self.call_with(kind, stream::iter(requests)).await
+    }
+
+    /// As [`call`](Self::call), with requests that are made as they are sent.
+    pub(crate) async fn call_with(
+        self,
+        kind: Kind,
+        requests: impl Stream<Item = String> + Send + 'static,
+    ) -> Result<Messages, Error> {
+        let mut requests = requests.boxed();
         let client = match self {
-            Self::Tonic(channel) => return call_grpc(channel, kind, requests).await,
-            Self::Ours(channel) => return call_grpc(channel, kind, requests).await,
+            Self::Tonic(channel) => return call_grpc(channel, kind, GrpcRequests(requests)).await,
+            Self::Ours(channel) => return call_grpc(channel, kind, GrpcRequests(requests)).await,
             Self::ServiceTrait(client) => client,
         };
         let many = |replies: Streaming<String, CallError>| replies.map_err(Error::from).boxed();
         Ok(match kind {
-            Kind::Unary => one(client.say(requests.remove(0)).await?),
-            Kind::Download => many(client.split(requests.remove(0)).await?),
-            Kind::Upload => one(client.join(Streaming::of(requests)).await?),
-            Kind::Chat => many(client.chat(Streaming::of(requests)).await?),
+            Kind::Unary => one(client.say(requests.next().await.unwrap()).await?),
+            Kind::Download => many(client.split(requests.next().await.unwrap()).await?),
+            Kind::Upload => one(client.join(Streaming::new(requests.map(Ok))).await?),
+            Kind::Chat => many(client.chat(Streaming::new(requests.map(Ok))).await?),
         })
     }
 }
 
-async fn call_grpc<C>(channel: C, kind: Kind, requests: Vec<String>) -> Result<Messages, Error>
+/// The compiler cannot prove that tonic's future is `Send` if the type of its requests has a lifetime.
+struct GrpcRequests(stream::BoxStream<'static, String>);
+
+impl Stream for GrpcRequests {
+    type Item = Text;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Text>> {
+        self.0.poll_next_unpin(cx).map(|next| next.map(|text| Text { text }))
+    }
+}
+
+async fn call_grpc<C>(channel: C, kind: Kind, mut requests: GrpcRequests) -> Result<Messages, Error>
 where
     C: GrpcService<Body, ResponseBody = Body, Error: Into<BoxError>>,
 {
     let mut client = EchoClient::new(channel);
-    let mut requests: Vec<_> = requests.into_iter().map(|text| Text { text }).collect();
     Ok(match kind {
-        Kind::Unary => one(client.say(requests.remove(0)).await?.into_inner().text),
-        Kind::Download => texts(client.split(requests.remove(0)).await?.into_inner()),
-        Kind::Upload => one(client.join(stream::iter(requests)).await?.into_inner().text),
-        Kind::Chat => texts(client.chat(stream::iter(requests)).await?.into_inner()),
+        Kind::Unary => one(client.say(requests.next().await.unwrap()).await?.into_inner().text),
+        Kind::Download => texts(client.split(requests.next().await.unwrap()).await?.into_inner()),
+        Kind::Upload => one(client.join(requests).await?.into_inner().text),
+        Kind::Chat => texts(client.chat(requests).await?.into_inner()),
     })
 }
 
-fn one(text: String) -> Messages {
+pub(crate) fn one(text: String) -> Messages {
     stream::iter([Ok(text)]).boxed()
 }
 
@@ -119,15 +146,25 @@ fn texts(messages: tonic::Streaming<Text>) -> Messages {
 
 impl From<Status> for Error {
     fn from(status: Status) -> Self {
-        let is_planned = status.code() == Code::NotFound && status.message() == PLANNED;
-        if is_planned { Self::OfHandler } else { Self::Broken(status.to_string()) }
+        let text = status.to_string();
+        match status.code() {
+            Code::NotFound if status.message() == PLANNED => Self::OfHandler,
+            // Only the source of tonic's status has the reason.
+            Code::Unavailable if format!("{status:?}").contains("REFUSED_STREAM") => Self::NotRun,
+            Code::Unavailable if matches!(status.into(), CallError::NotRun(_)) => Self::NotRun,
+            _ => Self::Broken(text),
+        }
     }
 }
 
 impl From<CallError> for Error {
     fn from(error: CallError) -> Self {
         let text = error.to_string();
-        if text == PLANNED { Self::OfHandler } else { Self::Broken(text) }
+        match error {
+            _ if text == PLANNED => Self::OfHandler,
+            CallError::NotRun(_) if text.contains("`request_memory_max`") => Self::NotRun,
+            _ => Self::Broken(text),
+        }
     }
 }
 
@@ -135,17 +172,26 @@ impl Error {
     fn text(self) -> String {
         match self {
             Self::OfHandler => PLANNED.to_owned(),
+            Self::NotRun => "a call of the handler was refused".to_owned(),
             Self::Broken(text) => text,
         }
     }
 }
 
 /// The handlers of both RPC systems.
-struct Handlers(Arc<World>);
+#[derive(Clone)]
+pub(crate) struct Handlers(Arc<dyn Fn(Messages) -> BoxFuture<'static, Result<Messages, Error>> + Send + Sync>);
 
 impl Handlers {
+    /// Makes `handle` the handler of every method.
+    pub(crate) fn new<F: Future<Output = Result<Messages, Error>> + Send + 'static>(
+        handle: impl Fn(Messages) -> F + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(move |requests| handle(requests).boxed()))
+    }
+
     async fn replies(&self, requests: Messages) -> Result<Messages, String> {
-        Arc::clone(&self.0).handle(requests).await.map_err(Error::text)
+        self.0(requests).await.map_err(Error::text)
     }
 
     async fn reply(&self, requests: Messages) -> Result<String, String> {
@@ -189,7 +235,7 @@ impl Echo for Handlers {
 }
 
 #[proconsul_rpc::service]
-pub(super) trait Planned {
+pub(crate) trait Planned {
     async fn say(&self, request: String) -> proconsul_rpc::Result<String>;
     async fn split(&self, request: String) -> proconsul_rpc::Result<Streaming<String>>;
     async fn join(&self, requests: Streaming<String>) -> proconsul_rpc::Result<String>;

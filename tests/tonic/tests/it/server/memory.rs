@@ -106,3 +106,36 @@ async fn an_unread_upload_has_tonics_window_until_many_wait() {
     }
     assert_eq!((windows[0], windows[19]), (MIB, 65 * 1024), "{windows:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_headers_of_calls_that_wait_in_their_handlers_do_not_count() {
+    for (token_bytes, batches) in [(1800, 10), (20_000, 3)] {
+        let (counter, mut waiting) = tokio::sync::watch::channel(0);
+        let service = Handlers::say(move |_| {
+            counter.send_modify(|count| *count += 1);
+            std::future::pending()
+        });
+        let piped = Piped::start(Server::builder().grpc(service).request_memory_max(MIB)).await;
+        let client = EchoClient::new(piped.channel().await);
+        for batch in 1..=batches {
+            for _ in 0..40 {
+                let (mut client, mut request) = (client.clone(), tonic::Request::new(sized(token_bytes / 4)));
+                request.metadata_mut().insert("authorization", "a".repeat(token_bytes).parse().unwrap());
+                tokio::spawn(async move { client.say(request).await });
+                sleep(SECOND / 100).await;
+            }
+            timeout(SECOND, waiting.wait_for(|count| *count == 40 * batch)).await.expect("none is refused").unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_over_http1_may_be_larger_than_the_bound() {
+    let (service, count) = counting();
+    let builder = Server::builder().grpc(service).grpc_layer(tonic_web::GrpcWebLayer::new());
+    let piped = Piped::start(builder.request_memory_max(MIB)).await;
+    let request = framed(&sized(3 * MIB));
+    let posting = piped.http1("POST /echo.Echo/Say", "content-type: application/grpc-web\r\n", &request);
+    let response = timeout(SECOND, posting).await.unwrap();
+    assert!(response.contains("served") && *count.borrow() == 1, "{response}");
+}
