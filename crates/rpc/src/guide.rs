@@ -11,6 +11,10 @@ pub mod own_rpc_system {}
 pub mod calls {}
 
 #[doc = include_str!("../guide/links.md")]
+#[doc = include_str!("../guide/production.md")]
+pub mod production {}
+
+#[doc = include_str!("../guide/links.md")]
 #[doc = include_str!("../guide/streams.md")]
 pub mod streams {}
 
