@@ -19,7 +19,7 @@ impl Serf {
             // The member itself is no witness.
             (*asked != *self.list.identity().name).then(|| self.who_has(&asked))
         } else {
-            KeyOperation::of(name).map(|operation| self.operate_keys(operation, &query.payload))
+            KeyOperation::of(name).map(|operation| self.operate_keys(operation, query))
         };
         if let Some(answer) = answer.filter(|_| now <= query.deadline) {
             self.list.delegate.send_answer(query, 0, &answer);
@@ -30,8 +30,8 @@ impl Serf {
         encode(Kind::ConflictResponse, &self.member(name).map(|member| wire_member(&member)))
     }
 
-    fn operate_keys(&mut self, operation: KeyOperation, payload: &[u8]) -> Vec<u8> {
-        let result = self.change_own_keys(operation, payload);
+    fn operate_keys(&mut self, operation: KeyOperation, query: &Query) -> Vec<u8> {
+        let result = self.change_own_keys(operation, query);
         let mut response =
             KeyResponse { result: result.is_ok(), message: result.err().unwrap_or_default(), ..Default::default() };
         if operation == KeyOperation::List && response.result {
@@ -52,8 +52,8 @@ impl Serf {
     }
 
     /// Changes the keys of this member.
-    fn change_own_keys(&mut self, operation: KeyOperation, payload: &[u8]) -> Result<(), String> {
-        let body = payload.split_first().filter(|(kind, _)| **kind == Kind::KeyRequest as u8);
+    fn change_own_keys(&mut self, operation: KeyOperation, query: &Query) -> Result<(), String> {
+        let body = query.payload.split_first().filter(|(kind, _)| **kind == Kind::KeyRequest as u8);
         let request = body.and_then(|(_, body)| decode::<KeyRequest>(body).ok());
         let KeyRequest { key } = request.ok_or("the request cannot be read")?;
         if self.list.config().keyring.is_empty() {
@@ -62,6 +62,12 @@ impl Serf {
                 _ => "No keyring to modify (encryption not enabled)",
             }
             .into());
+        }
+        let is_ordered = matches!(operation, KeyOperation::Install | KeyOperation::Remove);
+        if is_ordered && self.list.delegate.key_changes.has_newer(&key, query.id.time) {
+            return Err(
+                "A newer change of this key has been applied: repeat the operation if it is still wanted".into()
+            );
         }
         let mut keyring = self.list.config().keyring.clone();
         match operation {
@@ -76,6 +82,9 @@ impl Serf {
         let saved = store.map_or(Ok(()), |store| store.save(&keyring));
         if saved.is_ok() || store.is_some_and(|store| store.retries()) {
             *self.list.keyring_mut() = keyring;
+            if is_ordered {
+                self.list.delegate.key_changes.record(&key, query.id.time);
+            }
         }
         saved
     }

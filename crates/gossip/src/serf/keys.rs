@@ -1,5 +1,8 @@
 //! Key rotation: a query to all members, whose answers are counted.
-use std::{collections::BTreeMap, time::Instant};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Instant,
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
@@ -9,7 +12,10 @@ use super::{
     queries::{INTERNAL, QueryError, QueryId, QueryOptions},
     state::encode,
 };
-use crate::message::decode;
+use crate::{keyring::Key, message::decode};
+
+/// Keys whose latest installation or removal is remembered. A rotation changes two.
+const CHANGED_KEYS_MAX: usize = 256;
 
 /// Operation on the keys of all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +80,30 @@ impl std::fmt::Debug for KeySummary {
         let mut debug = f.debug_struct("KeySummary");
         debug.field("nodes", nodes).field("answers", answers).field("errors", errors).field("messages", messages);
         debug.finish_non_exhaustive()
+    }
+}
+
+/// The Lamport time of the latest installation or removal of each key that has changed lately.
+///
+/// Gossip keeps no order: a packet has its newest message first, and a member that wakes from a pause spreads the queries in its
+/// socket buffer again. So an installation can arrive after the removal that followed it, and would bring the key back. Serf orders
+/// joins and leaves by their Lamport times for the same reason, but not the changes of keys.
+#[derive(Debug, Default)]
+pub(super) struct KeyChanges(VecDeque<(Key, u64)>);
+
+impl KeyChanges {
+    /// Returns whether the key has had a change after `time`.
+    pub(super) fn has_newer(&self, key: &[u8], time: u64) -> bool {
+        self.0.iter().any(|(changed, latest)| changed.reveal() == key && *latest > time)
+    }
+
+    pub(super) fn record(&mut self, key: &[u8], time: u64) {
+        let Ok(key) = Key::new(key) else { return };
+        self.0.retain(|(changed, _)| *changed != key);
+        if self.0.len() == CHANGED_KEYS_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back((key, time));
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) const INTERNAL: &str = "_serf_";
 /// Identifies a query by its time and number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueryId {
-    time: u64,
+    pub(super) time: u64,
     number: u32,
 }
 

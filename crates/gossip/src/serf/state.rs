@@ -15,6 +15,7 @@ use super::{
     Event, MemberChange,
     clock::Clock,
     config::SerfConfig,
+    keys::KeyChanges,
     members::Status,
     messages::{Events, Kind},
     queries::{OpenQuery, Query, QueryId},
@@ -74,6 +75,7 @@ pub(crate) struct State {
     pub(super) recent_events: BTreeMap<u16, Events>,
     /// Times of recent queries and their numbers, likewise.
     pub(super) recent_queries: BTreeMap<u16, (u64, Vec<u32>)>,
+    pub(super) key_changes: KeyChanges,
     /// Older user events do not matter.
     pub(super) event_time_min: u64,
     pub(super) query_time_min: u64,
@@ -118,6 +120,7 @@ impl State {
             query_queue: Broadcasts::new(),
             recent_events: BTreeMap::new(),
             recent_queries: BTreeMap::new(),
+            key_changes: KeyChanges::default(),
             event_time_min: 0,
             query_time_min: 0,
             ignore_old_events: false,

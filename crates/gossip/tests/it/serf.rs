@@ -3,7 +3,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use proconsul_gossip::{
-    Config, Event, KeyOperation, Keyring, MemberChange, QueryOptions, Serf, SerfConfig, Status, Tags,
+    Config, Event, KeyOperation, Keyring, MemberChange, QueryOptions, Serf, SerfConfig, Status, Tags, Transmit,
 };
 
 use crate::network::{Network, address};
@@ -191,6 +191,55 @@ fn keys_rotate_in_the_whole_pool() {
     let listed = operate(&mut pool, KeyOperation::List, &[]);
     assert_eq!((listed.keys.len(), listed.keys.values().sum::<usize>(), listed.error()), (1, 5, None));
     assert!(!format!("{listed:?}").contains('='), "keys are not printed");
+}
+
+/// Makes a change at member 0, and returns the packets that it gossips for a second, without delivering them.
+fn withheld_change(pool: &mut Pool, operation: KeyOperation, key: &[u8]) -> Vec<Vec<u8>> {
+    pool.members[0].change_keys(operation, key, 0, pool.now).unwrap();
+    let mut packets = Vec::new();
+    for _ in 0..5 {
+        pool.now += Config::lan().gossip_interval;
+        pool.members[0].handle_timeout(pool.now);
+        while let Some(transmit) = pool.members[0].poll_transmit() {
+            if let Transmit::Packet { bytes, .. } = transmit {
+                packets.push(bytes);
+            }
+        }
+    }
+    packets
+}
+
+#[test]
+fn the_newest_change_of_a_key_holds_in_whatever_order_the_changes_arrive() {
+    use KeyOperation::{Install, Remove};
+    let [primary, key] = [[1; 32], [2; 32]];
+    for (changes, is_reversed, holders) in [
+        ([Install, Remove], true, 0),
+        ([Install, Remove], false, 0),
+        ([Remove, Install], true, 2),
+        ([Remove, Install], false, 2),
+    ] {
+        let mut pool = pool_of(2, |number| {
+            let mut config = config(number);
+            config.memberlist.keyring = Keyring::new([primary]).unwrap();
+            config
+        });
+        let mut batches = changes.map(|operation| withheld_change(&mut pool, operation, &key));
+        if is_reversed {
+            batches.reverse();
+        }
+        for packet in batches.concat() {
+            pool.with(1, |serf, now| serf.receive_packet(address(0), &packet, now));
+        }
+        pool.run(MINUTE);
+        let listing = pool.with(0, |serf, now| serf.change_keys(KeyOperation::List, &[], 0, now)).unwrap();
+        pool.run(MINUTE);
+        let copies = events(&mut pool, 0).into_iter().find_map(|event| match event {
+            Event::Keys(id, summary) if id == listing => Some(summary.keys.values().sum::<usize>()),
+            _ => None,
+        });
+        assert_eq!(copies, Some(2 + holders), "{changes:?}, reversed: {is_reversed}");
+    }
 }
 
 #[test]
