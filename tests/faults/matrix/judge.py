@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias, TypedDict
 
-from faults.matrix.plan import BACK_SECONDS_MAX, CALM_SECONDS, DEADLINE, DEPENDENCIES, PERIOD, PROBES, waits_out
+from faults.matrix.plan import BACK_SECONDS_MAX, CALM_SECONDS, DEADLINE, DEPENDENCIES, EXEMPTIONS, PERIOD, PROBES
 
 FAILOVER_SECONDS_MAX = 15
 """For a probe that has to leave the failed part for its replacement."""
@@ -78,11 +78,13 @@ def spread_faults(ours: Rows) -> list[str]:
         dependency = name.partition(":")[0]
         for probe, found in row["cells"].items():
             limit = FAILOVER_SECONDS_MAX if dependency in PROBES[probe].leaves else UNRELATED_SECONDS_MAX
+            if exemption := EXEMPTIONS.get((name, probe)):
+                limit = exemption.seconds_max
             seconds = round(found["during"] + found["back"], 1)
             cause = next(iter(found["errors"]), "no attempt has finished")
             if not found["recovered"]:
                 faults.append(f"{name} {probe}: still out {BACK_SECONDS_MAX} s after the fault ({cause})")
-            elif dependency not in PROBES[probe].needs and not waits_out(name, probe) and seconds > limit:
+            elif dependency not in PROBES[probe].needs and seconds > limit:
                 faults.append(f"{name} {probe}: out for {seconds:g} s, and the limit is {limit:g} s ({cause})")
     return faults
 
@@ -92,6 +94,8 @@ def comparison_faults(ours: Rows, consuls: Rows) -> list[str]:
     faults = []
     for name in filter(consuls.__contains__, ours):
         for probe, own in ours[name]["cells"].items():
+            if (exemption := EXEMPTIONS.get((name, probe))) and not exemption.is_compared:
+                continue
             other = consuls[name]["cells"].get(probe, own)  # an earlier run may lack a probe
             for when, mine, theirs in (
                 ("during", own["during"], other["during"]),

@@ -88,11 +88,39 @@ PROBES = {
 }
 
 
-def waits_out(row: str, probe: str) -> bool:
-    """Whether a probe is meant to wait for the end of a row's fault, as with Consul, although it has a replacement.
+@dataclass(frozen=True)
+class Exemption:
+    """A cell in which a probe waits although the failed part has a replacement, as it does with Consul."""
 
-    An agent stays with a server that responds, however slowly. And its syncs wait behind a write that it has sent.
-    """
-    if row == "server:slow":
-        return "server" in PROBES[probe].leaves
-    return row in ("server:silent", "server:cut-off") and PROBES[probe].group == "agent"
+    seconds_max: float
+    """The limit of its outage, during and after the fault."""
+    is_compared: bool = True
+    """Whether it must also stay within the tolerance of Consul's cell."""
+
+
+# An agent stays with a server that responds, however slowly. A probe that crosses the slow link twice misses its
+# deadline, and must work again within one deadline after the fault.
+_WHILE_SLOW = Exemption(DEPENDENCIES["server"].seconds + DEADLINE)
+# An agent's syncs wait behind a write that it has sent, until TCP repeats it after the fault or the keepalive gives up.
+# Consul's keepalive does so at a random time between 10 and 40 s, which makes one run of it no reference.
+_BEHIND_A_WRITE = Exemption(DEPENDENCIES["server"].seconds + 2 * DEADLINE, is_compared=False)
+
+EXEMPTIONS = {
+    ("server:slow", "read"): _WHILE_SLOW,
+    ("server:slow", "write"): _WHILE_SLOW,
+    ("server:slow", "register"): _WHILE_SLOW,
+    ("server:slow", "maintenance"): _WHILE_SLOW,
+    ("server:slow", "watch"): _WHILE_SLOW,
+    ("server:slow", "stale-watch"): _WHILE_SLOW,
+    ("server:slow", "query"): _WHILE_SLOW,
+    ("server:slow", "query-failover"): _WHILE_SLOW,
+    ("server:slow", "query-dns"): _WHILE_SLOW,
+    ("server:slow", "xds"): _WHILE_SLOW,
+    ("server:slow", "lock"): _WHILE_SLOW,
+    ("server:slow", "remote-read"): _WHILE_SLOW,
+    ("server:silent", "register"): _BEHIND_A_WRITE,
+    ("server:silent", "maintenance"): _BEHIND_A_WRITE,
+    ("server:cut-off", "register"): _BEHIND_A_WRITE,
+    ("server:cut-off", "maintenance"): _BEHIND_A_WRITE,
+}
+"""By row and probe. No cell of `proconsul-client` is exempt."""

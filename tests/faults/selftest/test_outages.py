@@ -9,7 +9,7 @@ from faults.cluster.judge import Write
 from faults.lab import Refused
 from faults.matrix import judge, rows_named, tables
 from faults.matrix.judge import Attempt
-from faults.matrix.plan import DEPENDENCIES, PROBES
+from faults.matrix.plan import DEPENDENCIES, EXEMPTIONS, PROBES, ROWS
 from faults.matrix.watches import Beacon, Watch
 from faults.soak.judge import RESOURCES, growth_faults
 
@@ -57,6 +57,10 @@ class Goals(unittest.TestCase):
             (rows("server:cut-off", "register", 24), False),
             (rows("server:refusing", "register", 24), True),
             (rows("server:slow", "read", 24), False),
+            (rows("server:slow", "read", 24, back=4), True),
+            (rows("server:silent", "register", 24, back=7), True),
+            (rows("server:slow", "stale-read", 16), True),
+            (rows("server:slow", "client-write", 16), True),
             (rows("server:slow", "leaf", 2), True),
         ):
             self.assertEqual(bool(judge.spread_faults(measured)), is_fault, measured)
@@ -84,6 +88,22 @@ class Goals(unittest.TestCase):
             self.assertGreater(dependency.seconds, judge.FAILOVER_SECONDS_MAX)
             if dependency.witness:
                 self.assertIn(name, PROBES[dependency.witness].needs)
+
+    def test_an_exemption_names_a_cell_that_has_a_replacement_and_is_not_the_rust_clients(self) -> None:
+        for row, probe in EXEMPTIONS:
+            self.assertIn(row, ROWS)
+            self.assertIn(row.partition(":")[0], PROBES[probe].leaves)
+            self.assertNotEqual(PROBES[probe].group, "Rust client")
+
+    def test_an_agent_that_stalls_fails_every_cell_that_does_not_need_the_failed_part(self) -> None:
+        for row in ROWS:
+            dependency = row.partition(":")[0]
+            back = DEPENDENCIES[dependency].seconds
+            stalled = [Attempt(at, at + 3, "timed out" if at < back + 8 else None) for at in range(back + 20)]
+            cell = judge.cell(stalled, 0, back, back + 20)
+            for probe in PROBES:
+                faults = judge.spread_faults(rows(row, probe, cell["during"], cell["back"], cell["recovered"]))
+                self.assertEqual(bool(faults), dependency not in PROBES[probe].needs, (row, probe))
 
     def test_rows_are_chosen_by_name_or_dependency(self) -> None:
         self.assertEqual(rows_named("disk,peer:slow"), ["peer:slow", "disk:refusing", "disk:silent", "disk:slow"])
