@@ -12,6 +12,7 @@ mod legacy; // the place of deprecated items
 mod manifests; // supported and internal crates, and what a registry needs
 mod paths; // absolute paths of one machine
 mod public_api; // the crates that a supported API may name
+mod router_modules; // the direction of imports within the router
 mod source; // lengths of Rust files, and ignored tests
 mod test_targets; // binaries of integration tests, and tests that are never built
 
@@ -24,7 +25,7 @@ const USAGE: &str = "\
 cargo xtask tidy
 
 Checks the layers and families of the crates, their rows in ARCHITECTURE.md and their budgets of packages,
-that cores need no tokio, that tests turn on no further
+that the router's modules import in one direction, that cores need no tokio, that tests turn on no further
 features of dependencies, the lengths of source files, that no test is ignored or left out of the build, that a crate has one
 binary of integration tests, and that no file has a path of one machine.
 It also checks that each crate is supported or internal, which crates a supported API names, that deprecated items stand in `legacy`,
@@ -41,6 +42,7 @@ struct Rule {
 
 const RULES: &[Rule] = &[
     Rule { name: "layers", check: layers::check },
+    Rule { name: "modules of the router", check: router_modules::check },
     Rule { name: "families", check: families::check },
     Rule { name: "budgets of packages", check: budgets::check },
     Rule { name: "code map", check: code_map::check },

@@ -1,9 +1,7 @@
 //! The attempts of one call. [`Attempts`] alone decides whether a failed attempt is followed by another, and the [`Driver`] does it.
-mod attempt; // one attempt at a listed server
 mod dial_pause; // the pause between dials, which all calls to a server share
 mod driver; // starts and polls the attempts of a call
 mod error; // errors of calls
-mod record; // what the end of an attempt says about its server
 mod retry_policy; // retries that a user has configured
 
 use std::{
@@ -11,16 +9,40 @@ use std::{
     time::{Duration, Instant},
 };
 
-pub(crate) use self::{attempt::Attempt, dial_pause::DialPause, retry_policy::Pushback};
+pub(crate) use self::dial_pause::DialPause;
 pub use self::{
     driver::{Driver, Picker},
     error::{RouteError, SendError},
     retry_policy::RetryPolicy,
 };
-use crate::{Backoff, Cause, Code, Peer, Persistence, Policy, ServerId, policy::Remedy, transport::Fact};
+use crate::{
+    Backoff, Cause, Code, Peer, Policy, ServerId,
+    cause::{Fact, Pushback},
+    policy::{HeldCall, Hold, Remedy},
+};
 
 /// Most times that a request which its connection has not read is sent again at once, as after a GOAWAY. Later ones count as failures.
 const RESENDS_MAX: u32 = 2;
+
+/// Attempts that a call may have. In every case, a call that is not repeatable is made again only if no server can have applied it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Persistence {
+    /// Attempts go on, with pauses, for the [hold time](crate::RouterOptions::hold), or until the datacenter
+    /// [is down](crate::Directory::is_down).
+    #[default]
+    Hold,
+    /// Each server is tried once, without a pause.
+    EachServerOnce,
+    /// There is one attempt.
+    Once,
+    /// No attempt follows a failure, but the call may go to another server while its server is suspected.
+    UntilFailure,
+    /// As [`Hold`](Self::Hold), and even a call that is not repeatable is made again after its connection has closed. Such a call may
+    /// run twice, but it is never hedged. Consul's agent treats a few of its writes like this.
+    #[doc(hidden)]
+    HoldAndResend,
+}
 
 /// Rules for the attempts of a call.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +81,7 @@ pub struct FailedAttempt {
 pub(crate) struct Attempts {
     /// Servers that have failed the call in this round. They are asked last.
     pub(crate) tried: Vec<ServerId>,
-    /// Servers that get no attempt for now: they lag, or have failed a second attempt.
+    /// Servers that get no attempt for now: they lag, or have failed a hedged request.
     pub(crate) excluded: Vec<ServerId>,
     /// Suspected servers at which an attempt is in flight.
     pub(crate) busy: Vec<ServerId>,
@@ -84,7 +106,7 @@ pub(crate) struct Attempts {
     /// Failures beside a suspected attempt, which set the pause before the next hedged request.
     failed_hedges: u32,
     /// Start of the call, or end of its latest pause.
-    round_began: Instant,
+    pub(crate) round_began: Instant,
     attempted_at: Instant,
     /// Duration of the latest failed attempt.
     attempt_time: Duration,
@@ -95,7 +117,7 @@ pub(crate) struct Attempts {
     /// The latest failure that the next attempt has to pay the retry budget for.
     budget_owed_for: Option<Fact>,
     /// The latest failure, which explains a call that then times out before it is sent.
-    last_cause: Option<Cause>,
+    pub(crate) last_cause: Option<Cause>,
 }
 
 /// The best server that remains for a call after a failed attempt.
@@ -115,7 +137,7 @@ pub enum Remaining {
 }
 
 impl CallRules<'_> {
-    /// Returns true if the call may leave a suspected server, or start a second attempt beside it.
+    /// Returns true if the call may leave a suspected server, or start a hedged request beside it.
     pub(crate) fn may_move(&self) -> bool {
         !self.hold.is_zero() && self.persistence != Persistence::Once
     }
@@ -202,15 +224,16 @@ impl Attempts {
             return false;
         }
         self.made -= u32::from(matches!(cause, Cause::NoRoute(_) | Cause::EmptySplit(_)));
-        self.sent += u32::from(*was_sent && policy.fact(cause).may_have_run());
-        self.refusals += u32::from(policy.is_paced(cause));
+        let meaning = policy.rules().interpret(cause);
+        self.sent += u32::from(*was_sent && meaning.fact.may_have_run());
+        self.refusals += u32::from(meaning.is_paced);
         let server = server.as_ref().map(|(id, _)| *id);
         // An unknown method counts against that method alone.
-        let is_refused = is_unread || policy.is_refusal(cause) && *code != Code::Unimplemented && !failure.is_denial();
+        let is_refused = is_unread || meaning.is_refusal && *code != Code::Unimplemented && !failure.is_denial();
         self.refusing.extend(server.filter(|id| is_refused && !self.refusing.contains(id)));
         if self.in_flight > 0 {
             // The server stays untried, so that it is asked at once if the other attempts fail. An error or a refusal is likely to recur.
-            self.failed_hedges += if policy.is_result(cause) || policy.is_paced(cause) { 4 } else { 1 };
+            self.failed_hedges += if policy.is_result(cause) || meaning.is_paced { 4 } else { 1 };
             self.excluded.extend(server);
         } else {
             self.tried.extend(server.filter(|id| !self.tried.contains(id)));
@@ -230,13 +253,14 @@ impl Attempts {
         random: u64,
     ) -> Option<Duration> {
         let CallRules { policy, waits, hold, .. } = *rules;
-        let fact = policy.fact(cause);
-        let remedy = policy.remedy(cause, self.made, random);
+        let meaning = policy.rules().interpret(cause);
+        let fact = meaning.fact;
+        let remedy = policy.rules().remedy(cause, self.made, random);
         // Safety comes before any remedy: a call that is not repeatable runs at most once.
         if fact.may_have_run() && !rules.may_run_again(cause) || remedy == Remedy::Report {
             return None;
         }
-        if policy.dials_each_server && matches!(cause, Cause::Dial(_)) && left <= Remaining::Untried {
+        if remedy == Remedy::DialOtherServer && left <= Remaining::Untried {
             return Some(Duration::ZERO);
         }
         if !rules.retries() || left == Remaining::Nothing {
@@ -255,18 +279,21 @@ impl Attempts {
         if fact != Fact::Unsent && !(waits && matches!(cause, Cause::CutOff | Cause::Unlisted)) {
             self.budget_owed_for = Some(fact);
         }
-        self.held_since.get_or_insert(if policy.was_held(cause) && !waits { attempted_at } else { now });
+        let held = self.hold(rules, cause);
+        self.held_since.get_or_insert(if held.includes_attempt && !waits { attempted_at } else { now });
 
         // The list of tried servers limits the attempts without a pause, so a healthy server gets its turn even after the hold time.
-        let has_other = if policy.is_paced(cause) {
-            left <= Remaining::Healthy && self.refusals < policy.refusals_before_pause
+        let has_other = if meaning.is_paced {
+            left <= Remaining::Healthy && self.refusals < held.refusals_before_pause
         } else {
             left <= Remaining::Untried && (fact != Fact::Answered || !self.hold_left(rules, cause, now).is_zero())
         };
         match remedy {
             Remedy::PauseOf(pause) => Some(pause),
             _ if left == Remaining::WithLeader && cause.is_own_lack_of_leader() => Some(Duration::ZERO),
-            Remedy::OtherServer | Remedy::OtherServerOrReport if has_other => Some(Duration::ZERO),
+            Remedy::OtherServer | Remedy::DialOtherServer | Remedy::OtherServerOrReport if has_other => {
+                Some(Duration::ZERO)
+            }
             _ => self.pause(rules, cause, left, now, random),
         }
     }
@@ -291,13 +318,13 @@ impl Attempts {
         now: Instant,
         random: u64,
     ) -> Option<Duration> {
-        let CallRules { policy, hold, .. } = *rules;
-        let is_refusal = policy.is_paced(cause);
+        let (policy, held) = (rules.policy.rules(), self.hold(rules, cause));
+        let is_refusal = policy.interpret(cause).is_paced;
         let hold_left = self.hold_left(rules, cause, now);
-        let backoff = policy.refusal_pauses(hold).filter(|_| is_refusal).unwrap_or(rules.backoff);
+        let backoff = held.backoff.unwrap_or(rules.backoff);
         let pause = backoff.pause(self.pauses.saturating_add(1), random).min(hold_left);
         let is_held = policy.remedy(cause, self.made, random) != Remedy::OtherServerOrReport;
-        let is_over = hold_left.is_zero() || pause == hold_left && !policy.fills_hold;
+        let is_over = hold_left.is_zero() || pause == hold_left && !held.shortens_last_pause;
         if is_over || !is_held || !rules.holds() {
             return None;
         }
@@ -310,10 +337,20 @@ impl Attempts {
         Some(pause)
     }
 
+    /// Asks the caller's rules how the call waits after this failure.
+    fn hold(&self, rules: &CallRules<'_>, cause: &Cause) -> Hold {
+        let call = HeldCall {
+            hold: rules.hold,
+            query_timeout: rules.timeout.filter(|_| rules.waits),
+            attempt_time: self.attempt_time,
+            has_silent_server: self.waits_out_silence,
+        };
+        rules.policy.rules().hold(cause, call)
+    }
+
     fn hold_left(&self, rules: &CallRules<'_>, cause: &Cause, now: Instant) -> Duration {
         let left = |time: Duration, since| time.saturating_sub(now.saturating_duration_since(since));
-        let (from_failure, from_beginning) =
-            rules.policy.holds_after(cause, rules, self.attempt_time, self.waits_out_silence);
+        let Hold { from_failure, from_beginning, .. } = self.hold(rules, cause);
         left(from_failure, self.held_since.unwrap_or(now)).max(left(from_beginning, self.began))
     }
 }

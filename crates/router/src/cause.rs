@@ -1,5 +1,6 @@
 //! Causes of failed attempts to call a server, with advice on a retry.
 mod code; // the status codes of causes
+mod pushback; // a server's word on the next attempt
 
 use std::{fmt, io, sync::Arc, time::Duration};
 
@@ -9,7 +10,28 @@ use proconsul_netrpc::client;
 use proconsul_types::{Advice, Operation, RequestSeq, WireText};
 use proconsul_yamux::{ConnectionError, OpenError};
 
-use crate::{ErrorChain, NoRoute, engine::Fact};
+pub(crate) use self::pushback::Pushback;
+use crate::{ErrorChain, NoRoute};
+
+/// What became of a failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Fact {
+    /// No byte of the request has left, or the peer's protocol proves that the request was not read.
+    Unsent,
+    /// The server's dispatch rejected the request before any handler.
+    Refused,
+    /// The server responded with an error.
+    Answered,
+    /// Everything else.
+    Lost,
+}
+
+impl Fact {
+    pub(crate) fn may_have_run(self) -> bool {
+        matches!(self, Self::Answered | Self::Lost)
+    }
+}
 
 /// Cause of an attempt's failure.
 #[derive(Clone, Debug, thiserror::Error)]

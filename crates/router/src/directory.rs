@@ -1,6 +1,5 @@
 //! Servers of all datacenters, and the choice of one for a call.
 mod area; // network areas
-mod budget; // the retry budget of a list
 mod choose; // runs the picker over the lists
 mod distance; // datacenters by distance, and their coordinates
 mod faults; // outlier detection
@@ -8,9 +7,9 @@ mod health; // the circuit breaker of one server
 mod leader_status; // leader checks of one server
 mod leaders; // leader checks of a list, and servers that are cut off
 mod members; // servers out of gossip members
-mod no_route; // reasons why no server can be chosen
-mod peer; // servers as targets of calls
 mod rebalance; // new random orders of the lists, and pings
+#[cfg(feature = "driver")]
+mod series; // handles of the metrics of one server
 mod server_list; // servers of one datacenter in one area
 mod splits; // new lists, with their splits and priorities
 mod steering; // suspicion, health reports, and alternatives
@@ -29,21 +28,13 @@ use std::{
 use fastrand::Rng;
 use proconsul_members::{ServerMeta, wan_name};
 
-#[cfg(feature = "driver")]
-pub use self::budget::QUERY_ACCEPTED_AFTER;
-#[cfg(feature = "driver")]
-pub(crate) use self::members::removes_server;
 pub use self::{
     area::Area,
-    budget::RetryBudget,
     distance::DatacenterMap,
     health::{BreakerChange, FAILURES_MAX, Outcome, SILENT_AFTER, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN, TRIAL_TIME},
     leader_status::{LEADER_CHECK_INTERVAL, LEADER_RECHECK_INTERVAL, LeaderStatus},
     members::{MISFITS_MAX, Misfit},
-    no_route::NoRoute,
-    peer::Peer,
     rebalance::{Rebalance, rebalance_delay},
-    server_list::ServerId,
     view::ServerView,
 };
 pub(crate) use self::{
@@ -52,7 +43,12 @@ pub(crate) use self::{
     server_list::{Listed, ServerList},
 };
 use self::{choose::UserCode, faults::FaultChange, splits::Splits};
+#[cfg(feature = "driver")]
+pub(crate) use self::{members::removes_server, series::Series};
 use crate::{
+    budget::RetryBudget,
+    no_route::NoRoute,
+    peer::{Peer, ServerId},
     picker::{Balance, Balancer, Fitness, Order},
     status::{FinalStatus, is_server_fault},
 };

@@ -1,8 +1,8 @@
 //! What the other crates of this project need to drive calls with a [`Picker`] of their own.
 pub use crate::{
     attempts::{CallRules, Driver, FailedAttempt, Picker, Remaining},
-    directory::{QUERY_ACCEPTED_AFTER, RetryBudget},
+    budget::{QUERY_ACCEPTED_AFTER, RetryBudget},
+    cause::Fact,
     policy::{NOT_SERVING, NOT_SERVING_KEY, Policy},
     router::OpenCall,
-    transport::Fact,
 };

@@ -17,9 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::{
     Cause, Destination, Io, Opened, Outgoing, Peer, Persistence, RouteError, Router, SendOptions,
-    attempts::Attempt,
-    router::{Inner, RoutedCall},
-    transport::{Exchange, NetRpcCall},
+    router::{Attempt, Exchange, Inner, NetRpcCall, RoutedCall},
 };
 
 impl Router {

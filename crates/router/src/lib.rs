@@ -4,8 +4,10 @@
 //! them.
 #![cfg_attr(feature = "tokio", doc = include_str!("../README.md"))]
 #[cfg(feature = "driver")]
-mod attempts; // the driver of a call, its state machine, and the life of an attempt
+mod attempts; // the state machine of a call, and its driver: retries, hedging and the wait for a server
 mod backoff; // pauses that grow from failure to failure
+#[cfg_attr(not(feature = "driver"), allow(dead_code, unreachable_pub, reason = "only the driver retries"))]
+mod budget; // the retry budget
 #[cfg(feature = "driver")]
 mod cause; // causes of failed attempts
 #[cfg(feature = "driver")]
@@ -18,10 +20,14 @@ pub mod engine;
 mod error_chain; // errors with their sources in one line
 #[cfg(feature = "grpc")]
 pub mod grpc;
+#[cfg(feature = "grpc")]
+mod http2; // the transport of gRPC
 #[cfg(feature = "driver")]
 mod legacy; // superseded items
 #[cfg(feature = "driver")]
 mod liveness; // signs of life on a connection
+mod no_route; // reasons why no server can be chosen
+mod peer; // servers as targets of calls
 #[cfg_attr(not(feature = "driver"), allow(dead_code, reason = "only the router has splits"))]
 mod picker; // the choice of a server for an attempt
 #[cfg(feature = "driver")]
@@ -29,15 +35,13 @@ mod policy; // what differs between callers, and Consul's rules
 #[cfg(feature = "driver")]
 pub mod pool;
 #[cfg(feature = "driver")]
-mod router; // the public face of all this
+mod router; // joins the directory, the attempts and the transports
 #[cfg(feature = "driver")]
 mod server_picker; // the picker alone, for a client with its own connections
 mod status; // final statuses, and which of them are a server's fault
-#[cfg(feature = "driver")]
-mod transport; // what the driver expects of `pool` and `grpc`
 
 #[cfg(feature = "driver")]
-pub use attempts::{RetryPolicy, RouteError, SendError};
+pub use attempts::{Persistence, RetryPolicy, RouteError, SendError};
 pub use backoff::Backoff;
 #[cfg(feature = "driver")]
 pub use cause::{Cause, ConnectError};
@@ -47,16 +51,15 @@ pub use dialler::Transport;
 pub use dialler::{DIAL_TIMEOUT, Dialler, Io};
 pub use directory::{
     Area, BreakerChange, DATACENTERS_MAX, DatacenterMap, Directory, FAILURES_MAX, LEADER_CHECK_INTERVAL,
-    LEADER_RECHECK_INTERVAL, LeaderStatus, MISFITS_MAX, Misfit, NoRoute, Outcome, Peer, Pick, Rebalance, SERVERS_MAX,
-    SILENT_AFTER, ServerId, ServerView, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN, TRIAL_TIME, rebalance_delay,
+    LEADER_RECHECK_INTERVAL, LeaderStatus, MISFITS_MAX, Misfit, Outcome, Pick, Rebalance, SERVERS_MAX, SILENT_AFTER,
+    ServerView, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN, TRIAL_TIME, rebalance_delay,
 };
 pub use error_chain::ErrorChain;
+pub use no_route::NoRoute;
+pub use peer::{Peer, ServerId};
 pub use picker::{Balance, Balancer, Candidate, Order, Priority, Split, key_of};
 #[cfg(feature = "driver")]
-pub use policy::{
-    Policy,
-    consul::cut_off::{LEADER_CHECK, has_leader},
-};
+pub use policy::Policy;
 #[cfg(feature = "driver")]
 pub use pool::{
     Call, Connect, Opened, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session, SessionView, TcpConnect,
@@ -70,7 +73,8 @@ pub use pool::{INSECURE_METHODS, RequestExtras, RpcStream};
 pub use proconsul_members::{BuildVersion, ServerMeta};
 #[cfg(feature = "driver")]
 pub use router::{
-    CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, Outgoing, Persistence, Router, RouterOptions, SendOptions,
+    CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, Outgoing, Router, RouterOptions, SendOptions,
+    consul::cut_off::{LEADER_CHECK, has_leader},
 };
 #[cfg(feature = "driver")]
 #[doc(hidden)]

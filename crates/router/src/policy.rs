@@ -1,12 +1,20 @@
-//! What differs between the callers of the engine, as data. No other file asks who the caller is.
-pub(crate) mod consul; // the presets of Consul's callers, with their error texts and pauses
+//! What differs between the callers of the engine: one small trait, [`CallerRules`], with an implementation for each kind of caller.
+pub(crate) mod consul; // Consul's servers, agents and client library
+mod service; // a user's own services
+#[cfg(feature = "grpc")]
+pub(crate) mod service_config; // Consul's gRPC clients without a router
 
 use std::time::Duration;
 
-use proconsul_types::{Advice, Operation};
-use proconsul_yamux::OpenError;
+use proconsul_types::{Advice, WireText};
 
-use crate::{Backoff, Cause, Code, Outcome, transport::Fact};
+use self::{consul::Consul, service::Service};
+use crate::{
+    backoff::Backoff,
+    cause::{Cause, Fact},
+    no_route::NoRoute,
+    status::Code,
+};
 
 /// Error with which a service's `Status.Ping` reports that its server wants no calls.
 pub const NOT_SERVING: &str = "rpc: not serving";
@@ -14,57 +22,91 @@ pub const NOT_SERVING: &str = "rpc: not serving";
 /// Key in the reply of that ping, with the list of the net/rpc services for which the server wants no calls.
 pub const NOT_SERVING_KEY: &str = "NotServing";
 
-/// Shortest time limit whose expiry says something about the server and not about the caller.
-const TELLING_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// The rules of a [`Router`](crate::Router) that depend on what it calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// A server has to respond on a new connection before it gets a call.
-    pub(crate) greets: bool,
-    /// Servers that are in use are asked for their health.
-    pub(crate) checks_health: bool,
+    caller: Caller,
+    /// Backoff between the dials of a server. It stays short, because calls wait for it.
+    pub(crate) redial: Backoff,
+}
+
+/// The implementations of [`CallerRules`]. A `Policy` is a constant that can be compared, so it holds no trait object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Caller {
+    Service(Service),
+    Consul(Consul),
+    #[cfg(feature = "grpc")]
+    ServiceConfig(service_config::ServiceConfig),
+}
+
+/// What a caller makes of a failed attempt. The defaults are those of a user's service.
+///
+/// No implementation can make a call run twice against its declaration: `Attempts` checks that before it takes a remedy.
+pub(crate) trait CallerRules {
+    /// Returns what the router does for these servers beside the calls.
+    fn upkeep(&self) -> Upkeep;
+
+    /// Returns what may help after `made` attempts. `random` is any number.
+    fn remedy(&self, cause: &Cause, made: u32, random: u64) -> Remedy;
+
+    /// Returns what a failure proves. A caller that knows its servers' errors may know more than the transport does.
+    fn interpret(&self, cause: &Cause) -> Meaning {
+        Meaning::of(cause.fact())
+    }
+
+    /// Returns how a call with this failure waits for a server.
+    fn hold(&self, cause: &Cause, call: HeldCall) -> Hold {
+        Hold::plain(cause, call.hold)
+    }
+
+    /// Returns what a failure does to its server's place in the list, beside what the breaker and outlier detection do.
+    fn effect_on_server(&self, _cause: &Cause) -> ServerEffect {
+        ServerEffect::None
+    }
+
+    /// Returns the text that the caller's own peers expect of a call that has found no server.
+    #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "net/rpc's callers choose that text themselves"))]
+    fn text_without_server(&self, _reason: NoRoute) -> Option<WireText> {
+        None
+    }
+}
+
+/// What the servers speak.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    /// They greet a new connection, report their health, and follow gRFC A6.
+    Service,
+    /// They do none of that. A request says whether its read is stale, a gRPC method's name says whether it only reads, and a subscription
+    /// ends with an error that merely asks for a new one.
+    Consul,
+}
+
+/// The work of a router beside its calls.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Upkeep {
+    pub(crate) protocol: Protocol,
     /// Lists are shuffled every few minutes.
     pub(crate) rebalances: bool,
-    /// Pauses between the dials of a server. They stay short, because calls wait for them.
-    pub(crate) redial: Backoff,
     /// While a server is silent, the caller dials as rarely, and is as patient, as one that only waits there.
     pub(crate) waits_out_silence: bool,
-    /// The next server is dialled even for a call that has no second attempt.
-    pub(crate) dials_each_server: bool,
-    /// A call that every server has refused to connect is held.
-    pub(crate) holds_refused_dials: bool,
-    /// An empty list holds calls like an outage. Otherwise it is an error that callers expect at once.
-    pub(crate) holds_empty_list: bool,
-    /// The last pause is cut short, so that a server which returns late in the hold time still gets the call. Otherwise it is left out.
-    pub(crate) fills_hold: bool,
-    /// A call that meets a rate limit, closed connections or no leader is held longer than the hold time.
-    pub(crate) extends_hold: bool,
-    /// In these cases a blocking query is held for as long as it may wait.
-    pub(crate) holds_queries: bool,
-    /// A call whose next pause would pass its deadline fails at once with its last error, while its own caller still waits.
-    pub(crate) reports_last_error: bool,
-    /// A server that lets a call time out loses the first place of its list.
-    pub(crate) leaves_after_timeout: bool,
-    /// Number of servers that a refused call asks before it pauses or fails.
-    pub(crate) refusals_before_pause: u32,
-    /// Calls go to Consul's methods: a request says whether a read is stale, and a gRPC method's name says whether it only reads.
-    pub(crate) knows_methods: bool,
-    /// Consul's error texts are advice.
-    pub(crate) reads_error_texts: bool,
-    /// A write is sent again after a text which proves that it was not applied.
-    pub(crate) retries_rejected_writes: bool,
-    /// A call that the leader's rate limit has rejected is held.
-    pub(crate) holds_at_leaders_limit: bool,
-    /// A gRPC read tries each server once when a handler returns `UNAVAILABLE`.
-    pub(crate) retries_unavailable: bool,
-    /// The caller is a client agent, whose error for an empty list is `No known Consul servers`.
-    pub(crate) is_agent: bool,
-    /// The caller waits for the next leader when a server no longer leads.
-    pub(crate) follows_leader: bool,
-    /// gRPC's service config of Consul's agents takes the place of the other rules for failures.
-    #[cfg(feature = "grpc")]
-    pub(crate) service_config: Option<consul::ServiceConfig>,
+}
+
+/// What a failure proves.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Meaning {
+    pub(crate) fact: Fact,
+    /// The server has rejected the call without trying it.
+    pub(crate) is_refusal: bool,
+    /// The other servers are likely to fail the call too, so it asks only a few of them between two pauses.
+    pub(crate) is_paced: bool,
+    /// The status code, if it is not the cause's own.
+    pub(crate) code: Option<Code>,
+}
+
+impl Meaning {
+    fn of(fact: Fact) -> Self {
+        Self { fact, is_refusal: fact == Fact::Refused, is_paced: fact == Fact::Refused, code: None }
+    }
 }
 
 /// What may help after a failed attempt, if the call may be made again.
@@ -73,6 +115,8 @@ pub(crate) enum Remedy {
     Report,
     /// Ask an untried server at once, or else pause.
     OtherServer,
+    /// The same, and the next server is dialled even for a call that has no retries.
+    DialOtherServer,
     OtherServerOrReport,
     Pause,
     /// A pause that takes the place of the backoff and the hold time.
@@ -80,122 +124,122 @@ pub(crate) enum Remedy {
     PauseOf(Duration),
 }
 
+impl From<Advice> for Remedy {
+    fn from(advice: Advice) -> Self {
+        match advice {
+            Advice::AskAnother => Self::OtherServer,
+            Advice::TryLater => Self::Pause,
+            _ => Self::Report,
+        }
+    }
+}
+
+/// A call that has failed, and may wait for a server.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct HeldCall {
+    /// The configured hold time.
+    pub(crate) hold: Duration,
+    /// The time limit of a blocking query.
+    pub(crate) query_timeout: Option<Duration>,
+    /// Duration of the failed attempt.
+    pub(crate) attempt_time: Duration,
+    /// A server is silent, and the caller [waits that out](Upkeep::waits_out_silence).
+    pub(crate) has_silent_server: bool,
+}
+
+/// How a call waits for a server.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Hold {
+    /// The call is held for at least this time from its first failure,
+    pub(crate) from_failure: Duration,
+    /// and for at least this time from its beginning.
+    pub(crate) from_beginning: Duration,
+    /// The failed attempt was itself a wait for a server or a leader, so its duration counts towards the hold time.
+    pub(crate) includes_attempt: bool,
+    /// Takes the place of the call's backoff.
+    pub(crate) backoff: Option<Backoff>,
+    /// Number of servers that a [paced](Meaning::is_paced) call asks before it pauses or fails.
+    pub(crate) refusals_before_pause: u32,
+    /// The last pause is cut short, so that a server which returns late in the hold time still gets the call. Otherwise it is left out.
+    pub(crate) shortens_last_pause: bool,
+    /// A call whose next pause would pass its deadline fails at once with its last error, while its own caller still waits.
+    pub(crate) reports_last_error: bool,
+    /// Name of a pause's span.
+    pub(crate) span_name: &'static str,
+}
+
+impl Hold {
+    fn plain(cause: &Cause, hold: Duration) -> Self {
+        Self {
+            from_failure: hold,
+            from_beginning: Duration::ZERO,
+            includes_attempt: cause.fact() != Fact::Lost || matches!(cause, Cause::Frozen(_)),
+            backoff: None,
+            refusals_before_pause: 3,
+            shortens_last_pause: true,
+            reports_last_error: false,
+            span_name: "pause before retry",
+        }
+    }
+}
+
+/// What a failure does to its server's place in the list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ServerEffect {
+    None,
+    /// Another server may not give this error, so the next calls begin elsewhere.
+    LosesPlace,
+    /// The same for a timeout, unless the server's connection is silent. Suspicion deals with that, and moves no caller for good.
+    LosesPlaceIfResponsive,
+    /// The server says that it cannot serve calls now. It loses its place, and its attempt counts as failed.
+    CannotServe,
+}
+
 impl Policy {
     /// For a service of your own. No error text causes a retry, and an empty list of servers holds calls like an outage.
-    pub const SERVICE: Self = Self {
-        greets: true,
-        checks_health: true,
-        rebalances: false,
-        redial: Backoff { first: Duration::from_millis(50), most: Duration::from_secs(1) },
-        waits_out_silence: false,
-        dials_each_server: false,
-        holds_refused_dials: true,
-        holds_empty_list: true,
-        fills_hold: true,
-        extends_hold: false,
-        holds_queries: false,
-        reports_last_error: false,
-        leaves_after_timeout: false,
-        refusals_before_pause: 3,
-        knows_methods: false,
-        reads_error_texts: false,
-        retries_rejected_writes: false,
-        holds_at_leaders_limit: true,
-        retries_unavailable: false,
-        is_agent: false,
-        follows_leader: false,
-        #[cfg(feature = "grpc")]
-        service_config: None,
-    };
+    pub const SERVICE: Self = Self::of(Caller::Service(Service));
+    /// For Consul's servers. Errors such as `No cluster leader` are retried, and lists are rebalanced every few minutes.
+    pub const CONSUL: Self = Self::of(Caller::Consul(Consul::Server));
+    /// For a client agent.
+    #[doc(hidden)]
+    pub const CONSUL_AGENT: Self = Self::of(Caller::Consul(Consul::Agent));
+    /// For a client that was given its servers by name. It stays with one of them.
+    #[doc(hidden)]
+    pub const CONSUL_NAMED: Self = Self::of(Caller::Consul(Consul::Named));
+    /// For a server that forwards to its leader.
+    #[doc(hidden)]
+    pub const CONSUL_LEADER: Self = Self::of(Caller::Consul(Consul::Follower));
 
-    /// Returns what became of a failed attempt: the transport's fact, unless the caller knows that an error proves a refusal.
-    pub(crate) fn fact(&self, cause: &Cause) -> Fact {
-        if self.proves_refusal(cause) { Fact::Refused } else { cause.fact() }
+    const fn of(caller: Caller) -> Self {
+        Self { caller, redial: Backoff { first: Duration::from_millis(50), most: Duration::from_secs(1) } }
     }
 
-    /// Returns true if the server has rejected the call without trying it.
-    pub(crate) fn is_refusal(&self, cause: &Cause) -> bool {
-        self.fact(cause) == Fact::Refused || self.reads_error_texts && cause.is_rejection()
+    #[cfg(feature = "grpc")]
+    pub(crate) fn with_redial(self, redial: Backoff) -> Self {
+        Self { redial, ..self }
+    }
+
+    pub(crate) fn rules(&self) -> &dyn CallerRules {
+        match &self.caller {
+            Caller::Service(rules) => rules,
+            Caller::Consul(rules) => rules,
+            #[cfg(feature = "grpc")]
+            Caller::ServiceConfig(rules) => rules,
+        }
+    }
+
+    pub(crate) fn protocol(&self) -> Protocol {
+        self.rules().upkeep().protocol
     }
 
     /// Returns true for a handler's error, which is a result like its reply. Errors of the RPC system begin with `rpc: `, in Go too.
     pub(crate) fn is_result(&self, cause: &Cause) -> bool {
         let is_of_dispatch = matches!(cause, Cause::Answered(text) if text.as_str().starts_with("rpc: "));
-        cause.fact() == Fact::Answered && !is_of_dispatch && self.remedy(cause, 1, 0) == Remedy::Report
+        cause.fact() == Fact::Answered && !is_of_dispatch && self.rules().remedy(cause, 1, 0) == Remedy::Report
     }
 
-    /// Returns the status code of a failed attempt. `is_declared`: a net/rpc error has a value of the method's own type.
-    pub(crate) fn code_of(&self, cause: &Cause, is_declared: bool) -> Code {
-        let is_denial = |text: &str| text.starts_with("Permission denied") || text.starts_with("ACL not found");
-        match cause.original_text().filter(|_| self.reads_error_texts) {
-            Some(text) if is_denial(text) => Code::PermissionDenied,
-            Some(_) if cause.is_rejection() => Code::ResourceExhausted,
-            _ => cause.code(is_declared),
-        }
-    }
-
-    /// Returns true if the status at the end of a stream counts for or against its server. Consul ends its subscriptions with errors that
-    /// only ask for a new one.
-    pub(crate) fn judges_streams(&self) -> bool {
-        !self.knows_methods
-    }
-
-    /// Returns true if the call follows gRFC A6: a hedged request's error ends it, and a server's pushback is honoured.
-    pub(crate) fn follows_grpc_retries(&self) -> bool {
-        #[cfg(feature = "grpc")]
-        if self.service_config.is_some() {
-            return false;
-        }
-        !self.reads_error_texts
-    }
-
-    /// Returns the remedy after so many attempts. `random` is any number.
-    #[cfg_attr(not(feature = "grpc"), allow(unused_variables, reason = "only the service config counts attempts"))]
-    pub(crate) fn remedy(&self, cause: &Cause, made: u32, random: u64) -> Remedy {
-        #[cfg(feature = "grpc")]
-        if let Some(config) = self.service_config {
-            return config.pause(cause, made, random).map_or(Remedy::Report, Remedy::PauseOf);
-        }
-        let advice = match (cause, cause.fact()) {
-            (Cause::NoRoute(_), _) if !self.holds_empty_list => Advice::Report,
-            _ if self.leaves_hold_to_follower(cause) => return Remedy::OtherServerOrReport,
-            (Cause::Answered(_), Fact::Answered) if self.reads_error_texts => self.advice_of_text(cause),
-            (_, Fact::Refused) => return Remedy::OtherServerOrReport,
-            (_, Fact::Answered) if !self.retries_unavailable => Advice::Report,
-            (_, fact) => match cause.advice(Operation::Read) {
-                Advice::AskAnother if fact == Fact::Answered => return Remedy::OtherServerOrReport,
-                Advice::AskAnother if cause.is_refused() && !cause.is_closed() && !self.holds_refused_dials => {
-                    return Remedy::OtherServerOrReport;
-                }
-                advice => advice,
-            },
-        };
-        match advice {
-            Advice::AskAnother => Remedy::OtherServer,
-            Advice::TryLater => Remedy::Pause,
-            _ => Remedy::Report,
-        }
-    }
-
-    /// Returns what a failed attempt says about the health of its server.
-    pub(crate) fn outcome_of(&self, cause: &Cause, latency: Duration) -> Outcome {
-        match cause {
-            _ if self.reads_error_texts && cause.is_unable_to_serve() => Outcome::Busy,
-            _ if matches!(cause.fact(), Fact::Answered | Fact::Refused) => Outcome::Answered(latency),
-            Cause::Open(OpenError::TooManyStreams(_) | OpenError::Unacknowledged(_)) => Outcome::Busy,
-            Cause::Frozen(_) => Outcome::Frozen,
-            Cause::TimedOut(limit) if *limit < TELLING_TIMEOUT => Outcome::Abandoned,
-            Cause::CutOff | Cause::Unlisted | Cause::Avoided => Outcome::Abandoned,
-            // Nothing was sent, for a reason of this side.
-            Cause::Busy(_)
-            | Cause::TooManyCalls(_)
-            | Cause::TooManyConnections(_)
-            | Cause::Closed
-            | Cause::Encode(_) => Outcome::Abandoned,
-            // One stream has failed, and its connection works.
-            #[cfg(feature = "grpc")]
-            Cause::Grpc(_, status) if status.code() != tonic::Code::Unavailable => Outcome::Abandoned,
-            _ => Outcome::Failed,
-        }
+    /// Returns true if an empty list holds calls like an outage. Otherwise it is an error that callers expect at once.
+    pub(crate) fn holds_empty_list(&self) -> bool {
+        self.rules().remedy(&Cause::NoRoute(NoRoute::NoServer), 1, 0) != Remedy::Report
     }
 }

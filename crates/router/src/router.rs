@@ -1,10 +1,16 @@
 //! Calls servers of any datacenter.
+mod attempt; // one attempt at a listed server
 mod call; // one call, which takes the server of each attempt from the directory
+pub(crate) mod consul; // leader checks and stale reads
+mod exchange; // joins an attempt to a transport
 mod finished; // the report of each finished attempt and call
+#[cfg(feature = "grpc")]
+mod grpc_pool; // the gRPC connections, by server
 mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
 mod open_call; // a call whose final status is still to come
 mod options; // settings
+mod record; // what the end of an attempt says about its server
 
 use std::{
     collections::BTreeMap,
@@ -27,22 +33,32 @@ use tokio::{
     sync::{Notify, watch},
 };
 
-use self::metrics::Metrics;
-pub(crate) use self::{call::RoutedCall, metrics::Series, open_call::MethodName};
+#[cfg(feature = "grpc")]
+pub(crate) use self::grpc_pool::{CONNECT, GrpcPool};
+pub(crate) use self::{
+    attempt::Attempt,
+    call::RoutedCall,
+    exchange::{Exchange, NetRpcCall},
+    open_call::MethodName,
+};
+use self::{
+    consul::{cut_off::CutOffs, stale_reads::SeenIndexes},
+    exchange::{OpenRoute, OpenStream},
+    metrics::Metrics,
+};
 pub use self::{
     metrics::LABELLED_SERVERS_MAX,
     open_call::OpenCall,
-    options::{CALL_BACKOFF, Destination, HOLD, Outgoing, Persistence, RouterOptions, SendOptions},
+    options::{CALL_BACKOFF, Destination, HOLD, Outgoing, RouterOptions, SendOptions},
 };
 use crate::{
     Area, Cause, Connect, DatacenterMap, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, RpcStream,
     SendError, ServerId, ServerView,
-    attempts::{Attempt, DialPause},
+    attempts::{DialPause, Persistence},
     directory::{Choice, Finished, removes_server},
     liveness::now,
     picker::{Fitness, Priority, Split},
-    policy::consul::{cut_off::CutOffs, stale_reads::SeenIndexes},
-    transport::{Exchange, NetRpcCall, OpenRoute, OpenStream},
+    policy::Protocol,
 };
 
 /// Calls servers of any datacenter. Clones are the same router.
@@ -55,7 +71,7 @@ pub(crate) struct Inner {
     pub(crate) directory: Mutex<Directory>,
     pub(crate) pool: Pool,
     #[cfg(feature = "grpc")]
-    pub(crate) grpc: crate::grpc::GrpcPool,
+    pub(crate) grpc: GrpcPool,
     pub(crate) options: RouterOptions,
     pub(crate) policy: Policy,
     pub(crate) metrics: Metrics,
@@ -148,7 +164,7 @@ impl Router {
         Self(Arc::new(Inner {
             metrics: Metrics::new(directory.own_datacenter()),
             directory: Mutex::new(directory),
-            pool: Pool::greeting(connect, options.pool, policy.greets),
+            pool: Pool::greeting(connect, options.pool, policy.protocol() == Protocol::Service),
             random: Mutex::new(Rng::with_seed(options.seed)),
             cut_offs: CutOffs::default(),
             dial_pauses: Mutex::default(),
@@ -160,7 +176,7 @@ impl Router {
             stalls: watch::Sender::new(false),
             runtime: OnceLock::new(),
             #[cfg(feature = "grpc")]
-            grpc: crate::grpc::GrpcPool::default(),
+            grpc: GrpcPool::default(),
             options,
         }))
     }

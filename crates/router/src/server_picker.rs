@@ -7,8 +7,9 @@ use parking_lot::Mutex;
 use proconsul_members::ServerMeta;
 
 use crate::{
-    directory::{Choice, Directory, Finished, Outcome, Pick, ServerId, ServerView},
+    directory::{Choice, Directory, Finished, Outcome, Pick, ServerView},
     liveness::now,
+    peer::ServerId,
     picker::{Balance, Order, Split, key_of},
     status::{Code, FinalStatus},
 };

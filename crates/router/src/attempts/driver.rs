@@ -16,16 +16,20 @@ use proconsul_trace::Span;
 use proconsul_types::metric;
 use tokio::time::sleep;
 
-use super::{Attempts, CallRules, FailedAttempt, Pushback, Remaining, RetryPolicy, SendError};
+use super::{Attempts, CallRules, FailedAttempt, Remaining, RetryPolicy, SendError};
 use crate::{
-    Backoff, Cause, Code, TRIAL_PAUSE_MIN,
-    directory::RetryBudget,
+    Backoff, Cause, Code,
+    budget::RetryBudget,
+    cause::{Fact, Pushback},
     liveness::{SILENCE, now},
-    transport::Fact,
+    policy::Protocol,
 };
 
 /// Backoff between the hedged requests of a call that have failed beside a suspected attempt.
 const HEDGING_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(8) };
+
+/// Interval at which a suspected blocking query looks for a server to hedge with.
+const QUERY_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Chooses the server of each attempt of one call, and hands the attempt to a transport.
 pub trait Picker: Sync {
@@ -171,7 +175,7 @@ impl<'p> Driver<'p> {
         if !policy.is_result(&failure.cause) && !failure.is_denial() {
             return false;
         }
-        if policy.follows_grpc_retries() && !waits {
+        if policy.protocol() == Protocol::Service && !waits {
             // These are gRFC A6's non-fatal codes: another server may do better.
             return failure.code != Code::Unavailable && !self.is_retryable(&failure.cause, failure.code);
         }
@@ -181,7 +185,7 @@ impl<'p> Driver<'p> {
     }
 
     fn pushback(&self, failure: &FailedAttempt) -> Option<Pushback> {
-        Pushback::of(&failure.cause).filter(|_| self.rules.policy.follows_grpc_retries())
+        Pushback::of(&failure.cause).filter(|_| self.rules.policy.protocol() == Protocol::Service)
     }
 
     /// Applies a server's pushback and the user's number of attempts to the further hedged requests of a call.
@@ -243,7 +247,8 @@ impl<'p> Driver<'p> {
                 }
                 // Another server may become usable at any time. Blocking queries check more rarely, because they are many.
                 self.attempts().excluded.clear();
-                timer = Some(Box::pin(sleep(pause.max(if self.rules.waits { TRIAL_PAUSE_MIN } else { SILENCE }))));
+                timer =
+                    Some(Box::pin(sleep(pause.max(if self.rules.waits { QUERY_RECHECK_INTERVAL } else { SILENCE }))));
             }
             Poll::Pending
         })
@@ -267,13 +272,14 @@ impl<'p> Driver<'p> {
         if let Some(Pushback::RetryAfter(pause)) = pushback {
             next = Some(pause);
         }
+        let held = self.attempts().hold(&self.rules, &failure.cause);
         loop {
-            let fits = |pause: &Duration| !self.rules.policy.reports_last_error || *pause < self.time_left();
+            let fits = |pause: &Duration| !held.reports_last_error || *pause < self.time_left();
             let Some(pause) = next.filter(fits) else { return Err(self.error(failure, false)) };
             let mut is_new_server = false;
             if !pause.is_zero() {
                 let paused = picker.pause(pause.min(self.time_left()));
-                is_new_server = Span::child(self.rules.policy.name_of_pause(&failure.cause)).instrument(paused).await;
+                is_new_server = Span::child(held.span_name).instrument(paused).await;
                 self.attempts().round_began = now();
             }
             if self.time_left().is_zero() {
@@ -344,7 +350,7 @@ impl<'p> Driver<'p> {
         let mut attempts = self.attempts();
         let attempts_sent = attempts.sent + attempts.in_flight;
         let is_timeout = matches!(cause, Cause::TimedOut(_));
-        let explains = is_timeout && attempts_sent == 0 && !self.rules.policy.reports_last_error;
+        let explains = is_timeout && attempts_sent == 0 && !attempts.hold(&self.rules, &cause).reports_last_error;
         SendError {
             cause: attempts.last_cause.take().filter(|_| explains).unwrap_or(cause),
             server: server.map(|(_, server)| server),

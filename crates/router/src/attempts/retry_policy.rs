@@ -1,15 +1,15 @@
-//! Retries that a user has configured, and a server's pushback.
+//! Retries that a user has configured.
 //!
 //! Source: gRFC A6.
 use std::time::Duration;
 
-use crate::{cause::Cause, status::Code};
+use crate::status::Code;
 
 /// Most attempts that a [`RetryPolicy`] allows, as in gRPC's own libraries.
 const ATTEMPTS_MAX: u32 = 5;
 /// Each backoff is multiplied by a random factor that differs from 1 by up to this much.
 const JITTER: f64 = 0.2;
-/// Longest backoff and longest pushback. A longer time could overflow the clock.
+/// Longest backoff. A longer time could overflow the clock.
 const BACKOFF_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The statuses after which a call is made again, with the number of attempts and the backoff between them. This is gRPC's `retryPolicy`.
@@ -75,28 +75,6 @@ impl RetryPolicy {
         let grown = self.initial_backoff.as_secs_f64() * self.multiplier.powf(earlier.into());
         let factor = 1.0 - JITTER + 2.0 * JITTER * (random as f64 / u64::MAX as f64);
         Duration::from_secs_f64(grown.min(self.max_backoff.as_secs_f64()) * factor)
-    }
-}
-
-/// What a server has said about the next attempt, in `grpc-retry-pushback-ms`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "net/rpc has no pushback"))]
-pub(crate) enum Pushback {
-    RetryAfter(Duration),
-    /// The value is negative, or is no number.
-    DoNotRetry,
-}
-
-impl Pushback {
-    pub(crate) fn of(cause: &Cause) -> Option<Self> {
-        match cause {
-            #[cfg(feature = "grpc")]
-            Cause::Grpc(_, status) => status.metadata().get("grpc-retry-pushback-ms").map(|value| {
-                let millis = value.to_str().ok().and_then(|text| text.parse().ok());
-                millis.map_or(Self::DoNotRetry, |it| Self::RetryAfter(Duration::from_millis(it).min(BACKOFF_MAX)))
-            }),
-            _ => None,
-        }
     }
 }
 

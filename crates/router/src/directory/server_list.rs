@@ -3,12 +3,8 @@ use std::{sync::Arc, time::Instant};
 
 use proconsul_members::ServerMeta;
 
-use super::{Area, LeaderStatus, Peer, RetryBudget, SERVERS_MAX, faults::Faults, health::Health};
+use super::{Area, LeaderStatus, Peer, RetryBudget, SERVERS_MAX, ServerId, faults::Faults, health::Health};
 use crate::picker::{Balance, Load, Turn, key_of};
-
-/// Number of a server in a [`Directory`](crate::Directory). A server that comes back at another address has a new one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ServerId(pub(crate) u64);
 
 /// Server of a list.
 #[derive(Debug)]
@@ -35,7 +31,7 @@ pub(crate) struct Listed {
     pub(crate) usage: Usage,
     /// Handles of its metrics, which the router keeps here to save each call a lookup.
     #[cfg(feature = "driver")]
-    pub(crate) series: Option<Arc<crate::router::Series>>,
+    pub(crate) series: Option<Arc<super::Series>>,
 }
 
 /// Use of a server by callers, which decides how often its leader is checked.

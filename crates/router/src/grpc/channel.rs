@@ -20,16 +20,21 @@ use tower_service::Service;
 
 use super::{
     Http2Settings,
-    answer::{self, AnswerBody},
-    connections::{Connections, origin_of},
     direct::{DirectAttempt, call_direct},
-    overload::Overload,
     routed::Routed,
     span,
-    transport::GrpcRequest,
 };
 use crate::{
-    Backoff, Cause, DIAL_TIMEOUT, Dialler, Persistence, Policy, Router, attempts::DialPause, directory::RetryBudget,
+    Backoff, Cause, DIAL_TIMEOUT, Dialler, Persistence, Router,
+    attempts::DialPause,
+    budget::RetryBudget,
+    http2::{
+        answer::{self, AnswerBody},
+        connections::{Connections, origin_of},
+        overload::Overload,
+        transport::GrpcRequest,
+    },
+    policy::Protocol,
     pool::DATACENTER_CALLS_MAX,
 };
 
@@ -130,7 +135,7 @@ impl Router {
             connect_timeout: options.dial_timeout,
             ..Http2Settings::for_consul()
         };
-        let policy = Policy { redial: options.redial, ..self.0.policy };
+        let policy = self.0.policy.with_redial(options.redial);
         let routed = Routed { policy, persistence: Persistence::EachServerOnce, ..self.routed(settings) };
         GrpcChannel::of(datacenter.into(), Servers::Routed(routed), options)
     }
@@ -233,7 +238,7 @@ impl GrpcChannel {
             }
         };
         let (mut parts, body) = request.into_parts();
-        let span = span::begin(&mut parts, routed.policy.knows_methods);
+        let span = span::begin(&mut parts, routed.policy.protocol() == Protocol::Consul);
         let request = GrpcRequest::new(parts, body);
         let sent = async {
             let permit = match request.deadline {

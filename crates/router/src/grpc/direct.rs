@@ -14,19 +14,16 @@ use tonic::{Status, body::Body};
 
 use super::{
     GrpcChannel, GrpcOptions,
-    answer::{self, AnswerBody},
-    connections::Connections,
-    overload::Overload,
-    routed::error_in,
+    routed::{error_in, status_of},
     span,
-    transport::GrpcRequest,
 };
 use crate::{
     CALL_BACKOFF, Cause, HOLD, NoRoute, Persistence,
     attempts::{CallRules, DialPause, Driver, FailedAttempt, Picker},
-    directory::RetryBudget,
+    budget::RetryBudget,
+    http2::{answer::AnswerBody, connections::Connections, overload::Overload, transport::GrpcRequest},
     liveness::{Liveness, now},
-    policy::consul::ServiceConfig,
+    policy::service_config::ServiceConfig,
     pool::Progress,
 };
 
@@ -67,7 +64,7 @@ pub async fn call_direct<F: Future<Output = Option<(GrpcChannel, Overload)>> + S
         Driver::new(CallRules { policy: &policy, is_repeatable, waits: false, persistence, hold, backoff, timeout });
     budget.lock().deposit();
     let call = DirectCall { next_server, options, budget, request: &request };
-    let mut result = driver.run(&call).await.map_err(|error| answer::status_of(error, policy));
+    let mut result = driver.run(&call).await.map_err(|error| status_of(error, policy));
     request.body.settle();
     span::end(span, &mut result);
     result

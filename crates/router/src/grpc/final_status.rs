@@ -5,8 +5,13 @@ use http::{HeaderMap, Response};
 use proconsul_http2::fields;
 use tonic::Status;
 
-use super::answer::{AnswerBody, BodyObserver, MessageCount};
-use crate::{cause::Cause, liveness::now, router::OpenCall, status::Code};
+use crate::{
+    cause::Cause,
+    http2::answer::{AnswerBody, BodyObserver, MessageCount},
+    liveness::now,
+    router::OpenCall,
+    status::Code,
+};
 
 struct Follower {
     call: OpenCall,

@@ -12,16 +12,17 @@ use std::{
 use proconsul_trace::Span;
 use tokio::time::timeout;
 
+use super::{Attempt, Exchange, Inner, consul::stale_reads::stale_query};
 use crate::{
     Cause, Code, Destination, FinalStatus, NoRoute, Outgoing, Persistence, Pick, Policy, RequestExtras, RouterOptions,
     SendError, SendOptions, ServerId,
-    attempts::{Attempt, CallRules, Driver, FailedAttempt, Picker, Remaining},
-    directory::{Choice, RetryBudget},
+    attempts::{CallRules, Driver, FailedAttempt, Picker, Remaining},
+    budget::RetryBudget,
+    cause::Fact,
+    directory::Choice,
     liveness::now,
     picker::Fitness,
-    policy::consul::stale_reads::stale_query,
-    router::Inner,
-    transport::{Exchange, Fact},
+    policy::Protocol,
 };
 
 /// The value of [`RoutedCall::split`] while the call has none.
@@ -65,7 +66,9 @@ impl<'c> RoutedCall<'c> {
         // A caller that has chosen the server also chooses the next one.
         let has_choice = matches!(to, Destination::Datacenter(_));
         let persistence = if has_choice { options.persistence } else { Persistence::Once };
-        let stale_query = (has_choice && is_repeatable && policy.knows_methods).then(|| stale_query(request)).flatten();
+        let stale_query = (has_choice && is_repeatable && policy.protocol() == Protocol::Consul)
+            .then(|| stale_query(request))
+            .flatten();
         let is_sticky = options.is_sticky || stale_query.is_some();
         let mut driver = Driver::new(CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout });
         driver.retry = options.retry;
@@ -108,9 +111,9 @@ impl<'c> RoutedCall<'c> {
 
     /// Returns the final status of an attempt that has failed.
     pub(crate) fn status_of<'a>(&'a self, cause: &'a Cause) -> FinalStatus<'a> {
-        let policy = self.driver.rules.policy;
-        let code = policy.code_of(cause, self.extras.is_some_and(|extras| extras.is_declared(cause)));
-        FinalStatus { method: self.method, code, message: cause.message(), is_refusal: policy.is_refusal(cause) }
+        let meaning = self.driver.rules.policy.rules().interpret(cause);
+        let code = meaning.code.unwrap_or_else(|| cause.code(self.extras.is_some_and(|it| it.is_declared(cause))));
+        FinalStatus { method: self.method, code, message: cause.message(), is_refusal: meaning.is_refusal }
     }
 
     /// Returns true for a call of the router's user, and false for a probe or a bare connection.
@@ -195,7 +198,7 @@ impl<'c> RoutedCall<'c> {
     }
 
     pub(crate) fn waits_out_silence(&self) -> bool {
-        self.driver.rules.policy.waits_out_silence && self.router.has_silent_server.load(Relaxed)
+        self.driver.rules.policy.rules().upkeep().waits_out_silence && self.router.has_silent_server.load(Relaxed)
     }
 
     pub(crate) fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T {
@@ -256,7 +259,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         if remaining == Remaining::Nothing && !is_prompt && is_harmless {
             *failure = Cause::NoRoute(NoRoute::NoServer).into();
         }
-        if !driver.rules.policy.holds_empty_list && matches!(failure.cause, Cause::NoRoute(NoRoute::NoServer)) {
+        if !driver.rules.policy.holds_empty_list() && matches!(failure.cause, Cause::NoRoute(NoRoute::NoServer)) {
             router.metrics.unavailable.increment(1);
             tracing::debug!(datacenter, "a call fails at once, because no server of its datacenter is reachable");
         }

@@ -4,12 +4,11 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{Inner, now};
+use super::{Inner, NetRpcCall, consul::cut_off, now};
 use crate::{
     Cause, Outcome, Pick, Rebalance,
-    policy::{NOT_SERVING, NOT_SERVING_KEY, consul::cut_off},
+    policy::{NOT_SERVING, NOT_SERVING_KEY, Protocol},
     pool::{PING, REAP_INTERVAL},
-    transport::NetRpcCall,
 };
 
 /// Size of the largest reply to a ping that is read for the health of services.
@@ -46,13 +45,13 @@ pub(super) async fn run(inner: &Inner) {
                 let mut directory = inner.directory.lock();
                 inner.has_silent_server.store(directory.has_silent_server(), Relaxed);
                 let mut pings = directory.trials(now());
-                if inner.policy.checks_health {
+                if inner.policy.protocol() == Protocol::Service {
                     pings.extend(directory.health_checks(|server| inner.pool.has_session(server), now()));
                     // A ping does not run a handler, so its latency would flatter a slow server.
                     pings.iter_mut().for_each(|pick| directory.waits(pick));
                 }
                 jobs.extend(pings.into_iter().map(|pick| answers(inner, pick).map(drop).boxed()));
-                if inner.policy.rebalances {
+                if inner.policy.rules().upkeep().rebalances {
                     jobs.extend(directory.rebalances(now()).into_iter().map(|due| rebalance(inner, due).boxed()));
                 }
             }
@@ -83,19 +82,19 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
     };
     // The server may speak nothing but gRPC.
     #[cfg(feature = "grpc")]
-    if inner.policy.checks_health
+    if inner.policy.protocol() == Protocol::Service
         && let has_session = inner.pool.has_session(&pick.server)
         && (!has_session || !of_grpc.is_empty())
         && let Some(probe) = inner.grpc.probe(&pick.server, of_grpc)
     {
         if !has_session {
             set_not_serving(Vec::new());
-            return inner.probe(&pick, &crate::grpc::CONNECT, &probe).await.is_ok();
+            return inner.probe(&pick, &super::CONNECT, &probe).await.is_ok();
         }
         let mut second = inner.directory.lock().pick_server(&pick.server.datacenter, pick.id, now());
         if let Some(second) = &mut second {
             inner.directory.lock().waits(second);
-            let _the_ping_decides = inner.probe(second, &crate::grpc::CONNECT, &probe).await;
+            let _the_ping_decides = inner.probe(second, &super::CONNECT, &probe).await;
         }
     }
     #[cfg(not(feature = "grpc"))]

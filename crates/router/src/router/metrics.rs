@@ -1,11 +1,11 @@
 //! Metrics by datacenter and server.
 use std::sync::{Arc, OnceLock};
 
-use metrics::{Counter, Histogram};
+use metrics::Counter;
 use parking_lot::Mutex;
 use proconsul_types::metric;
 
-use crate::{Outcome, Peer};
+use crate::{Peer, directory::Series};
 
 /// Servers with series of their own. Further ones share the label `other`, since names come from gossip.
 pub const LABELLED_SERVERS_MAX: usize = 256;
@@ -24,17 +24,6 @@ pub(crate) struct Metrics {
     pub(crate) moved: Counter,
     pub(crate) suspected: Counter,
 }
-
-/// Series of one server.
-#[derive(Debug)]
-pub(crate) struct Series {
-    cross_dc: Option<Counter>,
-    calls: Histogram,
-    failures: Counter,
-}
-
-// A `Directory` holds series, and was released as unwind safe. They are only written, so a panic leaves nothing broken to read.
-impl std::panic::RefUnwindSafe for Series {}
 
 impl Metrics {
     pub(super) fn new(own_datacenter: &Arc<str>) -> Self {
@@ -63,29 +52,5 @@ impl Metrics {
         let series = Arc::new(Series::new(&server.datacenter, &server.name, is_elsewhere));
         by_server.push((key, Arc::clone(&series)));
         series
-    }
-}
-
-impl Series {
-    /// Counts an attempt.
-    pub(crate) fn attempted(&self, outcome: Outcome) {
-        if let Some(cross_dc) = &self.cross_dc {
-            cross_dc.increment(1);
-        }
-        match outcome {
-            Outcome::Answered(latency) => self.calls.record(latency.as_secs_f64() * 1000.0),
-            Outcome::Busy | Outcome::Failed | Outcome::Frozen => self.failures.increment(1),
-            Outcome::Abandoned => {}
-        }
-    }
-
-    fn new(datacenter: &str, server: &str, is_elsewhere: bool) -> Self {
-        let (datacenter, server) = (datacenter.to_owned(), server.to_owned());
-        Self {
-            cross_dc: is_elsewhere
-                .then(|| metrics::counter!(metric::RPC_CROSS_DC.name, "datacenter" => datacenter.clone())),
-            calls: metrics::histogram!(metric::ROUTER_CALL.name, "datacenter" => datacenter.clone(), "server" => server.clone()),
-            failures: metrics::counter!(metric::ROUTER_FAILED.name, "datacenter" => datacenter, "server" => server),
-        }
     }
 }

@@ -5,12 +5,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::Inner;
+use super::{Attempt, Inner};
 use crate::{
-    attempts::Attempt,
     cause::Cause,
     directory::{Finished, Pick},
     liveness::now,
+    policy::Protocol,
     status::{Code, FinalStatus},
 };
 
@@ -41,7 +41,7 @@ impl OpenCall {
             method,
             pick: attempt.pick.copy(),
             call_began: attempt.call.driver.began,
-            judges_server: attempt.call.driver.rules.policy.judges_streams(),
+            judges_server: attempt.call.driver.rules.policy.protocol() == Protocol::Service,
             has_messages: false,
         }
     }

@@ -1,7 +1,7 @@
 //! Settings of a router, and of its calls.
 use std::{net::SocketAddr, time::Duration};
 
-use crate::{Backoff, PoolOptions, RequestExtras, RetryPolicy};
+use crate::{Backoff, Persistence, PoolOptions, RequestExtras, RetryPolicy};
 
 /// Time after its first failure for which a call is made again; a blocking query has as much on top of its wait. Consul's
 /// `rpc_hold_timeout`.
@@ -39,26 +39,6 @@ pub struct Outgoing<'a> {
     pub timeout: Option<Duration>,
     /// Address of the program that made the call, if it is forwarded for another. Servers of this program log it.
     pub caller: Option<SocketAddr>,
-}
-
-/// Attempts that a call may have. In every case, a call that is not repeatable is made again only if no server can have applied it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Persistence {
-    /// Attempts go on, with pauses, for the [hold time](RouterOptions::hold), or until the datacenter
-    /// [is down](crate::Directory::is_down).
-    #[default]
-    Hold,
-    /// Each server is tried once, without a pause.
-    EachServerOnce,
-    /// There is one attempt.
-    Once,
-    /// No attempt follows a failure, but the call may go to another server while its server is suspected.
-    UntilFailure,
-    /// As [`Hold`](Self::Hold), and even a call that is not repeatable is made again after its connection has closed. Such a call may
-    /// run twice, but it is never hedged. Consul's agent treats a few of its writes like this.
-    #[doc(hidden)]
-    HoldAndResend,
 }
 
 /// Options of one call, for [`Router::send`](crate::Router::send).

@@ -53,7 +53,7 @@ pub(super) fn depends_on_server(cause: &Cause) -> bool {
     let (text, is_by_code) = match cause {
         Cause::Answered(text) | Cause::Refused(text) => (text.as_str(), cause.is_lost_elsewhere()),
         #[cfg(feature = "grpc")]
-        Cause::Grpc(fact, status) if *fact != crate::transport::Fact::Unsent => {
+        Cause::Grpc(fact, status) if *fact != crate::cause::Fact::Unsent => {
             use tonic::Code::{DeadlineExceeded, ResourceExhausted, Unavailable, Unimplemented};
             (
                 status.message(),
@@ -101,7 +101,7 @@ mod tests {
             (Status::unknown("ACL not found"), false),
             (Status::invalid_argument("a name is required"), false),
         ] {
-            let cause = Cause::Grpc(crate::transport::Fact::Answered, status);
+            let cause = Cause::Grpc(crate::cause::Fact::Answered, status);
             assert_eq!(depends_on_server(&cause), expected, "{cause:?}");
         }
     }

@@ -23,7 +23,7 @@ impl Shared {
 
 /// Sends a request. The connection's task is woken only by [`flush`](Self::flush) and by the drop, so a unary call is one write.
 pub(crate) struct RequestWriter {
-    pub(in crate::grpc) shared: Arc<Shared>,
+    pub(in crate::http2) shared: Arc<Shared>,
     id: u32,
     /// The drop ends the request if this is true, and cancels it otherwise.
     pub(crate) is_complete: bool,
@@ -57,7 +57,7 @@ impl Drop for RequestWriter {
 
 /// Reads a response.
 pub(crate) struct ResponseReader {
-    pub(in crate::grpc) shared: Arc<Shared>,
+    pub(in crate::http2) shared: Arc<Shared>,
     id: u32,
     /// The drop cancels the stream, even if its request is still being written.
     pub(crate) cancels_request: bool,

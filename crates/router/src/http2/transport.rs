@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use tonic::{Status, body::Body};
 
 use super::{
-    Repeatable,
     answer::{self, AnswerBody},
     connection::{Connection, ResponseReader, Shared},
     connections::Connections,
@@ -19,7 +18,7 @@ use super::{
     replay::Replay,
     upload,
 };
-use crate::{Cause, engine::Fact, pool::Progress};
+use crate::{Cause, cause::Fact, pool::Progress};
 
 /// Header of attempts after the first: the number of attempts before.
 const PREVIOUS_KEY: HeaderName = HeaderName::from_static("grpc-previous-rpc-attempts");
@@ -28,18 +27,23 @@ const USER_AGENT: &str = concat!("grpc-rust-proconsul/", env!("CARGO_PKG_VERSION
 /// Room in a request's header block for all but the values of its metadata.
 const USUAL_HEAD_BYTES: usize = 384;
 
+/// Extension of a request that may run twice. After a lost connection, the channel sends it again at once, on a new connection.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Repeatable;
+
 /// A request that several attempts can send.
-pub(super) struct GrpcRequest {
-    pub(super) parts: Parts,
-    pub(super) body: Replay,
-    pub(super) deadline: Option<Instant>,
-    pub(super) is_repeatable: bool,
+pub(crate) struct GrpcRequest {
+    pub(crate) parts: Parts,
+    pub(crate) body: Replay,
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) is_repeatable: bool,
     /// Attempts that a server may have received.
     sent: AtomicU32,
 }
 
 impl GrpcRequest {
-    pub(super) fn new(parts: Parts, body: Body) -> Self {
+    pub(crate) fn new(parts: Parts, body: Body) -> Self {
         let is_repeatable = parts.extensions.get::<Repeatable>().is_some();
         let deadline = deadline::read(&parts.headers).and_then(|limit| Instant::now().checked_add(limit));
         let body = Replay::new(body, is_repeatable);
@@ -47,7 +51,7 @@ impl GrpcRequest {
     }
 
     /// Sends the request once, and returns the head of the response.
-    pub(super) async fn attempt(
+    pub(crate) async fn attempt(
         &self,
         server: &Arc<Connections>,
         progress: &dyn Progress,
@@ -101,7 +105,7 @@ impl GrpcRequest {
     }
 
     /// Opens a stream, starts the upload, and waits for the head of the response. Dropping the future cancels the stream at once.
-    pub(super) async fn exchange<T: Send + 'static>(
+    pub(crate) async fn exchange<T: Send + 'static>(
         &self,
         shared: &Arc<Shared>,
         block: Vec<u8>,
@@ -124,7 +128,7 @@ impl GrpcRequest {
     }
 
     /// Fails for a response that is not gRPC's, so that its body does not reach the decoder. A request of plain HTTP takes any response.
-    pub(super) fn reject_page(&self, head: &Response<()>) -> Result<(), Cause> {
+    pub(crate) fn reject_page(&self, head: &Response<()>) -> Result<(), Cause> {
         let is_grpc = |_: &Status| {
             let content_type = self.parts.headers.get(header::CONTENT_TYPE);
             content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
@@ -135,7 +139,7 @@ impl GrpcRequest {
 
     /// Returns the header block of an attempt, unless the server has announced that it would refuse it. A block far beyond that limit would
     /// close the connection, with all its calls. The status has grpc-go's code.
-    pub(super) fn encode_head(
+    pub(crate) fn encode_head(
         &self,
         shared: &Shared,
         server: &Connections,
@@ -183,6 +187,6 @@ impl GrpcRequest {
 }
 
 /// Returns the status of a response that ends with its headers, unless it is a refusal by the token's own limit, which is never retried.
-pub(super) fn retryable_status(response: &Response<AnswerBody>) -> Option<Status> {
+pub(crate) fn retryable_status(response: &Response<AnswerBody>) -> Option<Status> {
     Status::from_header_map(response.headers()).filter(|status| !WireText::is_token_limit(status.message().as_bytes()))
 }

@@ -1,6 +1,10 @@
 //! Servers as targets of calls.
 use std::{fmt, net::SocketAddr, sync::Arc};
 
+/// Number of a server in a [`Directory`](crate::Directory). A server that comes back at another address has a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ServerId(pub(crate) u64);
+
 /// A server to call. All fields together are the key of a pooled session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {

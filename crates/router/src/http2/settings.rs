@@ -71,9 +71,9 @@ pub struct Http2Settings {
     /// The default is `http` and the server's address.
     pub origin: Option<Origin>,
     /// Silence after a new call before the first probe.
-    pub(super) first_probe: Duration,
+    pub(crate) first_probe: Duration,
     /// The servers are Consul's, or stand in for them. They bear any number of probes and resets, and send frames as they receive data.
-    pub(super) is_consul_port: bool,
+    pub(crate) is_consul_port: bool,
 }
 
 impl Default for Http2Settings {
@@ -105,7 +105,7 @@ impl Default for Http2Settings {
 
 impl Http2Settings {
     /// Returns the settings for Consul's servers: one connection, on which each forwarded stream has its own back pressure.
-    pub(super) fn for_consul() -> Self {
+    pub(crate) fn for_consul() -> Self {
         Self {
             connections_max: 1,
             keepalive_interval: Duration::from_secs(5),
@@ -117,7 +117,7 @@ impl Http2Settings {
         }
     }
 
-    pub(super) fn config(&self) -> Config {
+    pub(crate) fn config(&self) -> Config {
         Config {
             stream_window: self.stream_window_bytes.clamp(1, WINDOW_BYTES_MAX),
             connection_window: self.connection_window_bytes.clamp(1, WINDOW_BYTES_MAX),
@@ -127,7 +127,7 @@ impl Http2Settings {
     }
 
     /// Returns the times of the probes. `is_known`: the server is Consul's or has announced itself as `proconsul-rpc`'s.
-    pub(super) fn timing(&self, is_known: bool) -> Timing {
+    pub(crate) fn timing(&self, is_known: bool) -> Timing {
         let has_keepalive = is_known
             || self.keepalive_for_all_servers
             || self.keepalive_while_idle

@@ -1,4 +1,4 @@
-//! What the driver expects of a transport, and the exchanges of net/rpc. A transport makes one attempt and reports a fact.
+//! Joins an attempt to a transport, and has the exchanges of net/rpc. A transport makes one attempt and reports a fact.
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -7,30 +7,9 @@ use proconsul_trace::Span;
 
 use crate::{
     Call, Cause, Opened, Outgoing, Peer, RequestExtras, RpcStream,
-    attempts::Attempt,
     pool::{INSECURE_METHODS, PING, spans},
-    router::{Inner, MethodName, OpenCall},
+    router::{Attempt, Inner, MethodName, OpenCall},
 };
-
-/// What became of a failed attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-pub enum Fact {
-    /// No byte of the request has left, or the peer's protocol proves that the request was not read.
-    Unsent,
-    /// The server's dispatch rejected the request before any handler.
-    Refused,
-    /// The server responded with an error.
-    Answered,
-    /// Everything else.
-    Lost,
-}
-
-impl Fact {
-    pub(crate) fn may_have_run(self) -> bool {
-        matches!(self, Self::Answered | Self::Lost)
-    }
-}
 
 /// A transport's part of a call: it makes one attempt and reports a fact. It decides nothing.
 pub(crate) trait Exchange: Sync {

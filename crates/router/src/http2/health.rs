@@ -44,7 +44,7 @@ const NOT_SERVING: [u8; 2] = [0x08, 2];
 
 /// The watches of one connection.
 #[derive(Debug, Default)]
-pub(super) struct HealthWatches(Mutex<Watches>);
+pub(crate) struct HealthWatches(Mutex<Watches>);
 
 #[derive(Debug, Default)]
 struct Watches {
@@ -69,16 +69,16 @@ impl Drop for HealthWatch {
 }
 
 impl HealthWatches {
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         *self.0.lock() = Watches { running: Vec::new(), is_stopped: true };
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.0.lock().running.len()
     }
 
     /// Returns this service or the server's empty name, if one of them reports `NOT_SERVING`. A server without a health service is serving.
-    pub(super) async fn not_serving<'s>(
+    pub(crate) async fn not_serving<'s>(
         &self,
         service: &'s str,
         connection: &Connection,

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use proconsul_http2::client::Session;
 
 use self::driver::Driver;
-pub(super) use self::stream::{RequestWriter, ResponseReader};
+pub(crate) use self::stream::{RequestWriter, ResponseReader};
 use super::{Http2Settings, health::HealthWatches};
 use crate::{
     Cause, Io,
@@ -25,19 +25,19 @@ use crate::{
 };
 
 /// A connection whose server has sent its SETTINGS. It closes when its pool and all its calls have dropped it.
-pub(super) struct Connection {
-    pub(super) shared: Arc<Shared>,
+pub(crate) struct Connection {
+    pub(crate) shared: Arc<Shared>,
     /// Duration of the dial and the handshake.
-    pub(super) handshake: Duration,
+    pub(crate) handshake: Duration,
     /// The server has announced itself as `proconsul-rpc`'s. No handler of such a server can mark a call as not run.
-    pub(super) marks_refusals: bool,
+    pub(crate) marks_refusals: bool,
 }
 
 /// What the connection's task shares with its calls. It has no `Debug`, because its buffers hold tokens.
-pub(super) struct Shared {
+pub(crate) struct Shared {
     state: Mutex<State>,
-    pub(super) liveness: Arc<Liveness>,
-    pub(super) health: HealthWatches,
+    pub(crate) liveness: Arc<Liveness>,
+    pub(crate) health: HealthWatches,
     /// The connection has closed, or its server has sent GOAWAY.
     is_over: AtomicBool,
     /// The session's value, for the pool.
@@ -45,7 +45,7 @@ pub(super) struct Shared {
     /// The session holds resets back.
     holds_resets: AtomicBool,
     /// The session's value, for calls.
-    pub(super) request_header_bytes_max: AtomicU32,
+    pub(crate) request_header_bytes_max: AtomicU32,
 }
 
 struct State {
@@ -60,7 +60,7 @@ struct State {
 impl Connection {
     /// Starts HTTP/2 on a connection whose dial `began` earlier, and waits for the server's SETTINGS. The kernel of a frozen server, and a
     /// proxy without a server, accept connections too.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         io: Box<dyn Io>,
         server: &str,
         settings: &Http2Settings,
@@ -96,17 +96,17 @@ impl Connection {
     }
 
     /// Returns the number of concurrent streams that the server allows.
-    pub(super) fn streams_max(&self) -> usize {
+    pub(crate) fn streams_max(&self) -> usize {
         self.shared.streams_max.load(Relaxed) as usize
     }
 
     /// Returns true if the connection will never take a call again.
-    pub(super) fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.shared.is_over.load(Relaxed)
     }
 
     /// Returns false if the connection is over, or for as long as it is silent.
-    pub(super) fn takes_calls(&self) -> bool {
+    pub(crate) fn takes_calls(&self) -> bool {
         !self.is_over() && !self.shared.liveness.needs_successor()
     }
 }

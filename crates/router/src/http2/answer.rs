@@ -31,13 +31,13 @@ use super::{
     overload::Overload,
     replay::REPEATABLE_BYTES_MAX,
 };
-use crate::{Cause, ErrorChain, Policy, SendError, engine::Fact, liveness::InFlight};
+use crate::{Cause, ErrorChain, cause::Fact, liveness::InFlight};
 
 /// Metadata key with which a server's dispatch says that it has refused the call before any handler.
 const NOT_RUN_KEY: &str = "proconsul-not-run";
 
 /// Size of gRPC's prefix of a message.
-pub(super) const PREFIX_BYTES: usize = 5;
+pub(crate) const PREFIX_BYTES: usize = 5;
 
 /// Most frames of a first message that are read before the caller gets the response.
 const READ_AHEAD_FRAMES_MAX: usize = 4096;
@@ -46,7 +46,7 @@ const READ_AHEAD_FRAMES_MAX: usize = 4096;
 const DEADLINE_SLACK: Duration = Duration::from_millis(1);
 
 /// Learns how a response goes on after its head. It is dropped without [`ended`](Self::ended) if the caller drops the response.
-pub(super) trait BodyObserver: Send + Sync {
+pub(crate) trait BodyObserver: Send + Sync {
     fn data(&mut self, data: &[u8]);
 
     /// The response has ended with these trailers, or has failed.
@@ -55,20 +55,20 @@ pub(super) trait BodyObserver: Send + Sync {
 
 /// Tells a body with exactly one message from a stream, by the first message's prefix and the size of all data.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct MessageCount {
+pub(crate) struct MessageCount {
     first_bytes: Option<u64>,
     all_bytes: u64,
 }
 
 impl MessageCount {
-    pub(super) fn count(&mut self, data: &[u8]) {
+    pub(crate) fn count(&mut self, data: &[u8]) {
         if let (0, &[_compressed, a, b, c, d, ..]) = (self.all_bytes, data) {
             self.first_bytes = Some(u64::from(u32::from_be_bytes([a, b, c, d])) + PREFIX_BYTES as u64);
         }
         self.all_bytes = self.all_bytes.saturating_add(data.len() as u64);
     }
 
-    pub(super) fn is_one(self) -> bool {
+    pub(crate) fn is_one(self) -> bool {
         self.first_bytes == Some(self.all_bytes)
     }
 }
@@ -77,8 +77,8 @@ impl MessageCount {
 pub struct AnswerBody {
     /// `None`: the response has ended.
     open: Option<Box<OpenStream>>,
-    pub(super) overload: Option<Overload>,
-    pub(super) permit: Option<OwnedSemaphorePermit>,
+    pub(crate) overload: Option<Overload>,
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Dropping this cancels the call at the server, once the request has been sent to its end.
@@ -99,7 +99,7 @@ struct OpenStream {
 
 impl AnswerBody {
     /// `call` is `None` for a health watch, which neither keeps its connection open nor causes probes.
-    pub(super) fn new(
+    pub(crate) fn new(
         stream: ResponseReader,
         call: Option<(Arc<Connection>, InFlight)>,
         deadline: Option<Instant>,
@@ -120,7 +120,7 @@ impl AnswerBody {
 
     /// Waits for the rest of a first message that has begun to arrive, so that a repeatable call can still move if a large reply is cut.
     /// Headers alone are not held back, because a stream may send them long before its first message.
-    pub(super) async fn complete_first_message(&mut self) -> Result<(), Cause> {
+    pub(crate) async fn complete_first_message(&mut self) -> Result<(), Cause> {
         let Some(open) = &mut self.open else { return Ok(()) };
         let mut missing = None;
         // A caller that leaves now has not got the response, and so gives up the whole call.
@@ -157,20 +157,20 @@ impl AnswerBody {
     }
 
     /// Makes the body fail with `UNAVAILABLE` when `failure` resolves.
-    pub(super) fn fail_with(&mut self, failure: BoxFuture<'static, Cause>) {
+    pub(crate) fn fail_with(&mut self, failure: BoxFuture<'static, Cause>) {
         if let Some(open) = &mut self.open {
             *open.failure.get_mut() = Some(failure);
         }
     }
 
-    pub(super) fn observe(&mut self, observer: Box<dyn BodyObserver>) {
+    pub(crate) fn observe(&mut self, observer: Box<dyn BodyObserver>) {
         if let Some(open) = &mut self.open {
             open.observer = Some(observer);
         }
     }
 
     /// Lets the request's stream go on when this body is dropped, so that its last messages still arrive.
-    pub(super) fn detach_upload(&mut self) {
+    pub(crate) fn detach_upload(&mut self) {
         if let Some(open) = &mut self.open {
             open.stream.cancels_request = false;
         }
@@ -250,7 +250,7 @@ impl fmt::Debug for AnswerBody {
 }
 
 /// Removes a server's mark of a refusal from a head or trailers, and returns true if it was there.
-pub(super) fn take_not_run_mark(metadata: &mut HeaderMap) -> bool {
+pub(crate) fn take_not_run_mark(metadata: &mut HeaderMap) -> bool {
     fields::find(metadata, NOT_RUN_KEY).is_some() && metadata.remove(NOT_RUN_KEY).is_some()
 }
 
@@ -291,31 +291,17 @@ pub fn with_outcome(mut status: Status, may_have_run: bool) -> Status {
 }
 
 /// Status of a call without an answer.
-pub(super) fn no_answer(code: Code, why: impl Into<String>) -> Status {
+pub(crate) fn no_answer(code: Code, why: impl Into<String>) -> Status {
     with_outcome(Status::new(code, why), true)
 }
 
 /// Status of a call whose deadline has passed.
-pub(super) fn deadline_exceeded(is_unsent: bool) -> Status {
+pub(crate) fn deadline_exceeded(is_unsent: bool) -> Status {
     with_outcome(Status::deadline_exceeded("context deadline exceeded"), !is_unsent)
 }
 
-/// Returns the status of a call that has failed in a router.
-pub(super) fn status_of(error: SendError, policy: Policy) -> Status {
-    let may_have_run = error.may_have_run();
-    let status = match error.cause {
-        Cause::TimedOut(_) => return deadline_exceeded(!may_have_run),
-        cause if error.is_timeout => {
-            Status::deadline_exceeded(format!("context deadline exceeded: {}", ErrorChain(&cause)))
-        }
-        Cause::NoRoute(reason) if policy.reads_error_texts => Status::unavailable(policy.text_of(reason)),
-        cause => return status_of_cause(cause, may_have_run),
-    };
-    with_outcome(status, may_have_run)
-}
-
 /// Returns the status of a call whose last attempt has failed with this cause.
-pub(super) fn status_of_cause(cause: Cause, may_have_run: bool) -> Status {
+pub(crate) fn status_of_cause(cause: Cause, may_have_run: bool) -> Status {
     let is_refusal = cause.fact() == Fact::Refused;
     let mut status = match cause {
         Cause::Grpc(Fact::Answered, status) => return status,
@@ -333,7 +319,7 @@ fn is_due(deadline: Option<Instant>) -> bool {
 /// Returns the status for the head of a response that is no gRPC server's, such as the error page of a proxy.
 ///
 /// Source: gRPC's `http-grpc-status-mapping.md`.
-pub(super) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Option<Status> {
+pub(crate) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Option<Status> {
     let content_type = fields::find(headers, "content-type").and_then(|value| value.to_str().ok());
     if http_status == StatusCode::OK && !content_type.is_some_and(|kind| kind.starts_with("text/")) {
         return None;
@@ -362,7 +348,7 @@ pub(super) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Op
 }
 
 /// Status that Go's library gives this failure of HTTP/2. A lost connection is `UNAVAILABLE`, so that a retry may help.
-pub(super) fn status(failure: &Failure, deadline: Option<Instant>) -> Status {
+pub(crate) fn status(failure: &Failure, deadline: Option<Instant>) -> Status {
     let code = match *failure {
         Failure::Reset(code) if code == ErrorCode::RefusedStream as u32 => Code::Unavailable,
         // The server has the same deadline, and its reset can beat the client's timer. So can the timer of the upload.

@@ -10,7 +10,7 @@ pub struct Overload(Arc<Sender<bool>>);
 
 impl Overload {
     /// Takes the status that a call has ended with.
-    pub(super) fn ended_with(&self, code: Code) {
+    pub(crate) fn ended_with(&self, code: Code) {
         if code == Code::ResourceExhausted {
             self.0.send_replace(true);
         }

@@ -3,7 +3,11 @@ use std::time::Duration;
 
 use tonic::Code;
 
-use crate::{Backoff, Cause, Policy, attempts::Pushback, transport::Fact};
+use super::{Caller, CallerRules, Meaning, Policy, Protocol, Remedy, Upkeep};
+use crate::{
+    Backoff,
+    cause::{Cause, Fact, Pushback},
+};
 
 /// Number of attempts of a call, the first one included; as in Consul's agents.
 pub const ATTEMPTS_MAX: u32 = 5;
@@ -53,12 +57,11 @@ impl ServiceConfig {
     /// Returns the policy of a call, and whether the call is repeatable.
     pub(crate) fn policy(path: &str, is_declared: bool, retries: bool) -> (Policy, bool) {
         let is_listed = REPEATABLE.contains(&path);
-        let service_config = Some(Self { retries, is_listed, is_declared });
-        (Policy { service_config, ..Policy::SERVICE }, is_declared || is_listed)
+        (Policy::of(Caller::ServiceConfig(Self { retries, is_listed, is_declared })), is_declared || is_listed)
     }
 
     /// Returns the pause before the next attempt after `made` ones; `None`: there is none. `random` is any number.
-    pub(crate) fn pause(self, cause: &Cause, made: u32, random: u64) -> Option<Duration> {
+    fn pause(self, cause: &Cause, made: u32, random: u64) -> Option<Duration> {
         let code = match cause {
             Cause::NoRoute(_) | Cause::TimedOut(_) => return None,
             _ if made >= ATTEMPTS_MAX => return None,
@@ -76,6 +79,22 @@ impl ServiceConfig {
         }
         let nanos = u64::try_from(ATTEMPT_PAUSES.pause(made, 0).as_nanos()).unwrap_or(u64::MAX);
         Some(Duration::from_nanos(random % nanos.max(1)))
+    }
+}
+
+impl CallerRules for ServiceConfig {
+    fn upkeep(&self) -> Upkeep {
+        Upkeep { protocol: Protocol::Consul, rebalances: false, waits_out_silence: false }
+    }
+
+    fn remedy(&self, cause: &Cause, made: u32, random: u64) -> Remedy {
+        self.pause(cause, made, random).map_or(Remedy::Report, Remedy::PauseOf)
+    }
+
+    fn interpret(&self, cause: &Cause) -> Meaning {
+        // A Consul server sends this code before it does anything.
+        let is_limited = matches!(cause, Cause::Grpc(Fact::Answered, it) if it.code() == Code::ResourceExhausted);
+        Meaning::of(if is_limited { Fact::Refused } else { cause.fact() })
     }
 }
 

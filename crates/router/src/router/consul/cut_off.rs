@@ -10,8 +10,11 @@ use tokio::{
 };
 
 use crate::{
-    Call, Cause, Outcome, Peer, Pick, Policy, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME, directory::Choice, liveness::now,
-    picker::Fitness, router::Inner, transport::NetRpcCall,
+    Call, Cause, Outcome, Peer, Pick, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME,
+    directory::Choice,
+    liveness::now,
+    picker::Fitness,
+    router::{Inner, NetRpcCall, record::outcome_of},
 };
 
 /// The call of a leader check. Every server handles it itself, without a token and outside its rate limits. Its request is
@@ -28,9 +31,7 @@ pub const LEADER_CHECK: Call<'static> = Call {
 pub fn has_leader(result: &Result<Bytes, Cause>) -> Option<bool> {
     match result {
         Ok(reply) => from_slice::<GoStr>(reply).ok().map(|address| !address.is_empty()),
-        Err(cause) => {
-            matches!(Policy::CONSUL.outcome_of(cause, TRIAL_TIME), Outcome::Failed | Outcome::Frozen).then_some(false)
-        }
+        Err(cause) => matches!(outcome_of(cause, TRIAL_TIME), Outcome::Failed | Outcome::Frozen).then_some(false),
     }
 }
 

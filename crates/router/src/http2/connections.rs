@@ -29,27 +29,27 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Pause after a failed dial before full connections lead to another dial.
 const EXTRA_DIAL_PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) type Open = Box<dyn Fn() -> BoxFuture<'static, Result<Box<dyn Io>, Cause>> + Send + Sync>;
+pub(crate) type Open = Box<dyn Fn() -> BoxFuture<'static, Result<Box<dyn Io>, Cause>> + Send + Sync>;
 
 /// Takes each health report: the name of a service, which is empty for the server itself, and whether it is serving.
-pub(super) type OnHealth = Arc<dyn Fn(&str, bool) + Send + Sync>;
+pub(crate) type OnHealth = Arc<dyn Fn(&str, bool) + Send + Sync>;
 
 /// The result of a dial, for all calls that wait for it.
 type Dial = Shared<oneshot::Receiver<Result<(), Cause>>>;
 
-pub(super) struct Connections {
+pub(crate) struct Connections {
     /// The server, as errors name it.
-    pub(super) server: Arc<str>,
-    pub(super) origin: (Scheme, Authority),
-    pub(super) settings: Arc<Http2Settings>,
-    pub(super) open: Open,
-    pub(super) dial_timeout: Duration,
-    pub(super) on_health: Option<OnHealth>,
-    pub(super) state: Mutex<State>,
+    pub(crate) server: Arc<str>,
+    pub(crate) origin: (Scheme, Authority),
+    pub(crate) settings: Arc<Http2Settings>,
+    pub(crate) open: Open,
+    pub(crate) dial_timeout: Duration,
+    pub(crate) on_health: Option<OnHealth>,
+    pub(crate) state: Mutex<State>,
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(crate) struct State {
     /// Each call holds a reference to its connection. A silent connection stays here until it has a successor.
     open: Vec<Arc<Connection>>,
     dial: Option<(Instant, Dial)>,
@@ -67,7 +67,7 @@ impl State {
 
 impl Connections {
     /// Returns a connection with room for a call. If all are full and no other can be had, the call queues on one of them.
-    pub(super) async fn get(self: &Arc<Self>, progress: &dyn Progress) -> Result<Arc<Connection>, Cause> {
+    pub(crate) async fn get(self: &Arc<Self>, progress: &dyn Progress) -> Result<Arc<Connection>, Cause> {
         let mut has_dialled = false;
         loop {
             let (began, dial, is_extra, is_responsive, has_others) = {
@@ -106,7 +106,7 @@ impl Connections {
     }
 
     /// Returns the name that is reported as `NOT_SERVING` on this connection, if any: this service, or the empty name of the server.
-    pub(super) async fn not_serving<'s>(
+    pub(crate) async fn not_serving<'s>(
         self: &Arc<Self>,
         service: &'s str,
         connection: &Connection,
@@ -173,7 +173,7 @@ impl Connections {
     }
 
     /// Drops the connections that are over, and all of them after `idle_max` without a call.
-    pub(super) fn reap(&self, idle_max: Duration) {
+    pub(crate) fn reap(&self, idle_max: Duration) {
         let mut state = self.state.lock();
         state.open.retain(|connection| !connection.is_over());
         if self.settings.keepalive_while_idle || state.open.iter().any(|connection| Arc::strong_count(connection) > 1) {
@@ -184,7 +184,7 @@ impl Connections {
     }
 
     /// Returns true if streams wait on a connection that is suspected.
-    pub(super) fn has_stalled_streams(&self) -> bool {
+    pub(crate) fn has_stalled_streams(&self) -> bool {
         let is_stalled = |connection: &Arc<Connection>| {
             Arc::strong_count(connection) > 1 && connection.shared.liveness.standing() != Standing::Responsive
         };
@@ -192,7 +192,7 @@ impl Connections {
     }
 
     /// Appends the pseudo-header fields of a request to this server.
-    pub(super) fn put_target(&self, block: &mut Vec<u8>, method: &Method, uri: &Uri) {
+    pub(crate) fn put_target(&self, block: &mut Vec<u8>, method: &Method, uri: &Uri) {
         let authority = uri.authority().filter(|_| self.settings.keeps_request_authority).unwrap_or(&self.origin.1);
         let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
         hpack::put_request(block, method.as_str(), self.origin.0.as_str(), authority.as_str(), path);
@@ -200,6 +200,6 @@ impl Connections {
 }
 
 /// Returns the default origin of a server. A name that is no authority is no address either, which its dial reports.
-pub(super) fn origin_of(server: &str) -> (Scheme, Authority) {
+pub(crate) fn origin_of(server: &str) -> (Scheme, Authority) {
     (Scheme::HTTP, server.parse().unwrap_or_else(|_| Authority::from_static("server")))
 }

@@ -6,7 +6,7 @@ use std::{
 
 use proconsul_msgpack::{Decoder, from_slice};
 
-use crate::{Cause, Outgoing, ServerId, attempts::Attempt, picker::Fitness};
+use crate::{Cause, Outgoing, ServerId, picker::Fitness, router::Attempt};
 
 /// Number of queries whose last index is remembered at least. Twice as many are remembered at most.
 const QUERIES_MAX: usize = 4096;

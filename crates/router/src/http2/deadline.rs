@@ -4,13 +4,13 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use proconsul_http2::fields;
 
-pub(super) const TIMEOUT_KEY: HeaderName = HeaderName::from_static("grpc-timeout");
+pub(crate) const TIMEOUT_KEY: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// Largest number that the header has room for: 8 digits.
 const DIGITS_MAX: u64 = 99_999_999;
 
 /// Reads the header; `None` where it is absent or invalid.
-pub(super) fn read(headers: &HeaderMap) -> Option<Duration> {
+pub(crate) fn read(headers: &HeaderMap) -> Option<Duration> {
     let text = fields::find(headers, TIMEOUT_KEY.as_str())?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let count = u32::try_from(digits.parse::<u64>().ok().filter(|count| *count <= DIGITS_MAX)?).ok()?;
@@ -35,7 +35,7 @@ pub fn limit_time(headers: &mut HeaderMap, limit: Duration) {
 }
 
 /// Formats a time limit for the header, in the finest unit in which it has room.
-pub(super) fn to_header(limit: Duration) -> HeaderValue {
+pub(crate) fn to_header(limit: Duration) -> HeaderValue {
     let units =
         [(limit.as_nanos(), 'n'), (limit.as_micros(), 'u'), (limit.as_millis(), 'm'), (limit.as_secs().into(), 'S')];
     let fits = units.into_iter().find(|(count, _)| *count <= u128::from(DIGITS_MAX));

@@ -19,10 +19,10 @@ use crate::liveness::now;
 pub const REPLAY_BYTES_MAX: usize = 256 * 1024;
 
 /// Size of the largest message that is sent again. It is the limit of a net/rpc request.
-pub(super) const REPEATABLE_BYTES_MAX: usize = 16 << 20;
+pub(crate) const REPEATABLE_BYTES_MAX: usize = 16 << 20;
 
 /// A request body that every attempt sends from its beginning.
-pub(super) struct Replay(Arc<Mutex<Source>>);
+pub(crate) struct Replay(Arc<Mutex<Source>>);
 
 struct Source {
     body: Body,
@@ -45,7 +45,7 @@ struct Source {
 }
 
 /// The request as one attempt sends it.
-pub(super) struct Attempt {
+pub(crate) struct Attempt {
     source: Arc<Mutex<Source>>,
     turn: u32,
     /// Number of kept pieces that this attempt has sent.
@@ -53,7 +53,7 @@ pub(super) struct Attempt {
 }
 
 impl Replay {
-    pub(super) fn new(body: Body, is_repeatable: bool) -> Self {
+    pub(crate) fn new(body: Body, is_repeatable: bool) -> Self {
         let ended = body.is_end_stream();
         Self(Arc::new(Mutex::new(Source {
             body,
@@ -72,7 +72,7 @@ impl Replay {
     }
 
     /// Starts an attempt from the beginning of the body; attempts before it go on only if the body is complete.
-    pub(super) fn attempt(&self) -> Attempt {
+    pub(crate) fn attempt(&self) -> Attempt {
         let mut source = self.0.lock();
         source.turn += u32::from(!source.ended);
         // The upload of the previous attempt outlives it for a moment, and may have dropped the kept beginning.
@@ -81,38 +81,38 @@ impl Replay {
     }
 
     /// Returns whether there can be another attempt.
-    pub(super) fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         !self.0.lock().settled
     }
 
     /// Returns whether all of the body is kept, so that attempts can send it side by side.
-    pub(super) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         let source = self.0.lock();
         source.ended && !source.settled
     }
 
     /// Returns the time from which the wait for a response is the server's latency, for an attempt that `began`. `None`: the request is an
     /// upload, because it has several messages or a large one, or has not ended.
-    pub(super) fn latency_starts(&self, began: Instant) -> Option<Instant> {
+    pub(crate) fn latency_starts(&self, began: Instant) -> Option<Instant> {
         let source = self.0.lock();
         let is_unary = source.ended && source.messages.is_one() && source.bytes <= REPLAY_BYTES_MAX;
         is_unary.then(|| source.ended_late.map_or(began, |ended| ended.max(began)))
     }
 
     /// Returns the error with which the body has failed.
-    pub(super) fn error(&self) -> Option<Status> {
+    pub(crate) fn error(&self) -> Option<Status> {
         self.0.lock().error.clone()
     }
 
     /// Rules out another attempt: kept pieces are dropped as soon as they are sent.
-    pub(super) fn settle(&self) {
+    pub(crate) fn settle(&self) {
         self.0.lock().settled = true;
     }
 }
 
 impl Attempt {
     /// Notes that the server reads this attempt, and so will hardly refuse it. A long upload then holds no copy of itself.
-    pub(super) fn server_reads(&self) {
+    pub(crate) fn server_reads(&self) {
         let mut source = self.source.lock();
         if !source.is_repeatable {
             source.bytes_max = REPLAY_BYTES_MAX;

@@ -4,13 +4,39 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Attempt, attempt::Stage, dial_pause::DialPause};
+use proconsul_yamux::OpenError;
+
+use super::{Attempt, attempt::Stage};
 use crate::{
     BreakerChange, Cause, Code, FinalStatus, Outcome,
+    attempts::DialPause,
+    cause::Fact,
     directory::{Directory, Finished, ServerList},
     liveness::{Standing, now},
-    transport::Fact,
+    policy::{Protocol, ServerEffect},
 };
+
+/// Shortest time limit whose expiry says something about the server and not about the caller.
+const TELLING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns what a failed attempt says to its server's breaker.
+pub(super) fn outcome_of(cause: &Cause, latency: Duration) -> Outcome {
+    match cause {
+        _ if matches!(cause.fact(), Fact::Answered | Fact::Refused) => Outcome::Answered(latency),
+        Cause::Open(OpenError::TooManyStreams(_) | OpenError::Unacknowledged(_)) => Outcome::Busy,
+        Cause::Frozen(_) => Outcome::Frozen,
+        Cause::TimedOut(limit) if *limit < TELLING_TIMEOUT => Outcome::Abandoned,
+        Cause::CutOff | Cause::Unlisted | Cause::Avoided => Outcome::Abandoned,
+        // Nothing was sent, for a reason of this side.
+        Cause::Busy(_) | Cause::TooManyCalls(_) | Cause::TooManyConnections(_) | Cause::Closed | Cause::Encode(_) => {
+            Outcome::Abandoned
+        }
+        // One stream has failed, and its connection works.
+        #[cfg(feature = "grpc")]
+        Cause::Grpc(_, status) if status.code() != tonic::Code::Unavailable => Outcome::Abandoned,
+        _ => Outcome::Failed,
+    }
+}
 
 impl Attempt<'_> {
     /// Records a response that is no error so far. `is_open`: an [`OpenCall`](crate::engine::OpenCall) reports its final status later.
@@ -18,7 +44,7 @@ impl Attempt<'_> {
         let (router, rules, now) = (self.call.router, &self.call.driver.rules, now());
         let latency = now.saturating_duration_since(self.pick.began);
         let status = FinalStatus::new(self.call.method, Code::Ok);
-        let is_judged_now = !self.call.is_probe && (!is_open || !rules.policy.judges_streams());
+        let is_judged_now = !self.call.is_probe && (!is_open || rules.policy.protocol() == Protocol::Consul);
 
         let mut directory = router.directory.lock();
         self.count_in_metrics(&mut directory, Outcome::Answered(latency));
@@ -43,12 +69,16 @@ impl Attempt<'_> {
     /// Records a failure, and returns true if it is an answer: the server has responded, and the status is no fault.
     pub(super) fn record_failure(&self, cause: &Cause, status: FinalStatus<'_>) -> bool {
         let (router, rules, now) = (self.call.router, &self.call.driver.rules, now());
-        let outcome = self.outcome_of(cause, now.saturating_duration_since(self.pick.began));
+        let effect = rules.policy.rules().effect_on_server(cause);
+        let outcome = self.outcome_of(cause, effect, now.saturating_duration_since(self.pick.began));
         let has_response = matches!(cause.fact(), Fact::Answered | Fact::Refused);
 
         let mut directory = router.directory.lock();
         let breaker_change = directory.attempt_ended(&self.pick, outcome, now);
         if let Some(list) = directory.list_of(&self.pick) {
+            if matches!(effect, ServerEffect::LosesPlace | ServerEffect::CannotServe) {
+                list.cycle(self.pick.id);
+            }
             self.record_cause(list, cause, outcome, now);
         }
         drop(directory);
@@ -125,20 +155,25 @@ impl Attempt<'_> {
         }
     }
 
-    fn outcome_of(&self, cause: &Cause, latency: Duration) -> Outcome {
+    fn outcome_of(&self, cause: &Cause, effect: ServerEffect, latency: Duration) -> Outcome {
         let rules = &self.call.driver.rules;
-        let outcome = rules.policy.outcome_of(cause, latency);
+        let outcome = if effect == ServerEffect::CannotServe { Outcome::Busy } else { outcome_of(cause, latency) };
         match (&*self.stage.lock(), cause) {
             // It is another attempt's dial that has failed.
             (Stage::Paused, _) => Outcome::Abandoned,
             // The caller's deadline is no failure of the server. The liveness of the connection shows whether that server is dead.
             (Stage::Sent(Some(liveness)), Cause::TimedOut(_)) if outcome == Outcome::Failed => {
-                let is_left = rules.policy.leaves_after_timeout && liveness.standing() == Standing::Responsive;
+                let is_left =
+                    effect == ServerEffect::LosesPlaceIfResponsive && liveness.standing() == Standing::Responsive;
                 if is_left { Outcome::Busy } else { Outcome::Abandoned }
             }
             (Stage::Starting | Stage::Connecting(_), Cause::TimedOut(_)) => Outcome::Abandoned,
             // A connection that has not read a request has retired in good order, unless it is a new session that nobody has greeted.
-            (Stage::Sent(_), Cause::Open(_)) if !rules.policy.greets && self.has_dialled.load(Relaxed) => outcome,
+            (Stage::Sent(_), Cause::Open(_))
+                if rules.policy.protocol() == Protocol::Consul && self.has_dialled.load(Relaxed) =>
+            {
+                outcome
+            }
             (Stage::Sent(_), _) if cause.is_unsent() => Outcome::Abandoned,
             _ => outcome,
         }
@@ -147,16 +182,13 @@ impl Attempt<'_> {
     /// Records what only the cause of a failure shows, and not its status.
     fn record_cause(&self, list: &mut ServerList, cause: &Cause, outcome: Outcome, now: Instant) {
         let rules = &self.call.driver.rules;
-        if rules.policy.changes_server_after(cause) {
-            list.cycle(self.pick.id);
-        }
         let Some(listed) = list.by_id(self.pick.id) else { return };
         match (cause, outcome) {
             // A new connection that is closed costs a caller as little as a refused one, so the server does not count as silent.
             (_, Outcome::Failed) if cause.is_refused() || cause.is_closed() && self.has_dialled.load(Relaxed) => {
                 listed.health.refused();
             }
-            _ if rules.policy.reads_error_texts && cause.is_own_lack_of_leader() => {
+            _ if rules.policy.protocol() == Protocol::Consul && cause.is_own_lack_of_leader() => {
                 list.reported_no_leader(self.pick.id, now)
             }
             _ => {}

@@ -14,16 +14,15 @@ use futures_util::{FutureExt, future::OptionFuture};
 use parking_lot::Mutex;
 use proconsul_budget::SharedAlarm;
 
-use super::{DialPause, Driver, FailedAttempt};
+use super::{RoutedCall, exchange::Exchange};
 use crate::{
     Cause, Code, Destination, FinalStatus, Outcome, Peer, Pick, Pool,
-    directory::QUERY_ACCEPTED_AFTER,
+    attempts::{DialPause, Driver, FailedAttempt},
+    budget::QUERY_ACCEPTED_AFTER,
     liveness::{Liveness, PING_TIMEOUT, SILENCE, Standing, now, sleep_until},
     picker::Fitness,
     policy::consul::{SILENCE_DIAL_PAUSE, SILENCE_WAIT},
     pool::Progress,
-    router::RoutedCall,
-    transport::Exchange,
 };
 
 /// Longest pause between dials that an attempt waits out. During a longer one, it fails at once with the error of the last dial.
@@ -256,7 +255,7 @@ impl<'c> Attempt<'c> {
             }
             Stage::Sent(liveness) => {
                 let can_leave =
-                    || rules.policy.holds_empty_list || self.call.alternative_to(&[self.pick.id]) < Fitness::Down;
+                    || rules.policy.holds_empty_list() || self.call.alternative_to(&[self.pick.id]) < Fitness::Down;
                 if rules.waits && rules.is_repeatable && !self.is_listed() && can_leave() {
                     return Err(Cause::Unlisted);
                 }

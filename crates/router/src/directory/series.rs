@@ -1,0 +1,40 @@
+//! The handles of one server's metrics. They stand in its record, which saves each call a look-up.
+use metrics::{Counter, Histogram};
+use proconsul_types::metric;
+
+use super::Outcome;
+
+/// Series of one server.
+#[derive(Debug)]
+pub(crate) struct Series {
+    cross_dc: Option<Counter>,
+    calls: Histogram,
+    failures: Counter,
+}
+
+// A `Directory` holds series, and was released as unwind safe. They are only written, so a panic leaves nothing broken to read.
+impl std::panic::RefUnwindSafe for Series {}
+
+impl Series {
+    /// Counts an attempt.
+    pub(crate) fn attempted(&self, outcome: Outcome) {
+        if let Some(cross_dc) = &self.cross_dc {
+            cross_dc.increment(1);
+        }
+        match outcome {
+            Outcome::Answered(latency) => self.calls.record(latency.as_secs_f64() * 1000.0),
+            Outcome::Busy | Outcome::Failed | Outcome::Frozen => self.failures.increment(1),
+            Outcome::Abandoned => {}
+        }
+    }
+
+    pub(crate) fn new(datacenter: &str, server: &str, is_elsewhere: bool) -> Self {
+        let (datacenter, server) = (datacenter.to_owned(), server.to_owned());
+        Self {
+            cross_dc: is_elsewhere
+                .then(|| metrics::counter!(metric::RPC_CROSS_DC.name, "datacenter" => datacenter.clone())),
+            calls: metrics::histogram!(metric::ROUTER_CALL.name, "datacenter" => datacenter.clone(), "server" => server.clone()),
+            failures: metrics::counter!(metric::ROUTER_FAILED.name, "datacenter" => datacenter, "server" => server),
+        }
+    }
+}

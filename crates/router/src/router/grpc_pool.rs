@@ -1,0 +1,112 @@
+//! The gRPC connections of a router, and the probe of a server that has been called by gRPC.
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use proconsul_mux::Route;
+
+use super::{Attempt, Exchange, Inner, Outgoing};
+use crate::{
+    Cause, Io, Peer,
+    http2::{
+        connections::{Connections, origin_of},
+        settings::Http2Settings,
+    },
+    liveness::Standing,
+    pool::{CONNECT_TIMEOUT, Progress},
+};
+
+/// The call that only connects.
+pub(crate) const CONNECT: Outgoing<'_> =
+    Outgoing { method: "", body: &[], repeatable: true, waits: true, timeout: Some(CONNECT_TIMEOUT), caller: None };
+
+/// A router's connections, by server. They have the settings of the channel that called that server first.
+#[derive(Default)]
+pub(crate) struct GrpcPool(Mutex<BTreeMap<Arc<Peer>, Arc<Connections>>>);
+
+impl GrpcPool {
+    pub(crate) fn remove(&self, server: &Peer) {
+        self.0.lock().remove(server);
+    }
+
+    /// Closes idle connections, and forgets the servers that have left or changed their address.
+    pub(crate) fn reap(&self, idle_max: Duration, is_listed: impl Fn(&Peer) -> bool) {
+        self.0.lock().retain(|server, connections| {
+            connections.reap(idle_max);
+            is_listed(server)
+        });
+    }
+
+    /// Returns true if streams wait on a silent connection. Their server may respond on others, as after a NAT has forgotten this one.
+    pub(crate) fn has_stalled_streams(&self) -> bool {
+        self.0.lock().values().any(|connections| connections.has_stalled_streams())
+    }
+
+    /// Returns the test of a server that has been called by gRPC. `not_serving`: what it has reported so, as the directory names it.
+    pub(crate) fn probe(&self, server: &Peer, not_serving: Vec<Box<str>>) -> Option<impl Exchange + use<>> {
+        Some(Probe { connections: self.0.lock().get(server).cloned()?, not_serving })
+    }
+
+    /// Returns the connections to the server of an attempt.
+    pub(crate) fn connections(
+        &self,
+        attempt: &Attempt<'_>,
+        router: &Arc<Inner>,
+        settings: &Arc<Http2Settings>,
+    ) -> Arc<Connections> {
+        let mut servers = self.0.lock();
+        if let Some(connections) = servers.get(attempt.server()) {
+            return Arc::clone(connections);
+        }
+        let peer = Arc::clone(attempt.server());
+        let pool = attempt.pool().clone();
+        // A server that is known by name has a made-up address.
+        let server = if peer.address.ip().is_unspecified() { peer.name.to_string() } else { pool.name_of(&peer) };
+        let (router, watched) = (Arc::downgrade(router), Arc::clone(&peer));
+        let on_health = move |service: &str, is_serving| {
+            router.upgrade().into_iter().for_each(|it| it.set_serving(&watched, &format!("/{service}"), is_serving));
+        };
+        let connections = Connections {
+            origin: settings
+                .origin
+                .as_ref()
+                .map_or_else(|| origin_of(&peer.address.to_string()), |origin| origin(&peer)),
+            server: server.into(),
+            settings: Arc::clone(settings),
+            open: Box::new(move || {
+                let pool = pool.clone();
+                let peer = Arc::clone(&peer);
+                async move { Ok(Box::new(pool.open(&peer, Route::InternalGrpc).await?) as Box<dyn Io>) }.boxed()
+            }),
+            dial_timeout: settings.connect_timeout,
+            on_health: Some(Arc::new(on_health)),
+            state: Mutex::default(),
+        };
+        Arc::clone(servers.entry(Arc::clone(attempt.server())).or_insert(Arc::new(connections)))
+    }
+}
+
+/// Waits for a connection on which the server responds, and renews its health reports.
+///
+/// A health watch ends with its connection, and a server that is not serving gets no call that would start a new watch.
+struct Probe {
+    connections: Arc<Connections>,
+    not_serving: Vec<Box<str>>,
+}
+
+impl Exchange for Probe {
+    type Output = ();
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<(), Cause> {
+        let connection = self.connections.get(attempt).await?;
+        let liveness = &connection.shared.liveness;
+        attempt.sending(Some(liveness))?;
+        liveness.until(|standing| (standing == Standing::Responsive).then_some(())).await;
+        for name in &self.not_serving {
+            if self.connections.not_serving(name.trim_start_matches('/'), &connection).await.is_none() {
+                attempt.call.router.set_serving(attempt.server(), name, true);
+            }
+        }
+        Ok(())
+    }
+}
