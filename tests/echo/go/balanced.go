@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
@@ -56,7 +58,8 @@ func callBalanced(interval, deadline time.Duration, servers []string) {
 				ctx, cancel := context.WithTimeout(context.Background(), deadline)
 				defer cancel()
 				reply := new(wrapperspb.BytesValue)
-				if client.Invoke(ctx, "/echo.Echo/Echo", wrapperspb.Bytes(payload), reply) == nil && bytes.Equal(reply.Value, payload) {
+				err := client.Invoke(ctx, "/echo.Echo/Echo", wrapperspb.Bytes(payload), reply)
+				if err == nil && bytes.Equal(reply.Value, payload) || status.Code(err) == codes.NotFound {
 					latencies[call] = fmt.Sprint(time.Since(began).Microseconds())
 				}
 			}()

@@ -40,6 +40,18 @@ enum Fault {
     Failing,
 }
 
+/// Each row's fault, and whether nine of ten answers of the working servers are `NOT_FOUND`.
+const ROWS: [(Fault, bool); 8] = [
+    (Fault::Healthy, false),
+    (Fault::Slow, false),
+    (Fault::Frozen, false),
+    (Fault::Killed, false),
+    (Fault::Restarted, false),
+    (Fault::Failing, false),
+    (Fault::Frozen, true),
+    (Fault::Failing, true),
+];
+
 /// Prints a row for each fault. A row has one round for each server, because a client may prefer one of them.
 pub fn measure() -> Result<()> {
     build_go()?;
@@ -47,25 +59,29 @@ pub fn measure() -> Result<()> {
     println!("Failed calls of {calls}, and p99 in ms. A failed call counts as its deadline of {:?}.\n", PACE.deadline);
     let names = CLIENTS.map(|(system, protocol)| format!(" {system}, {protocol} |"));
     println!("| one server is |{}\n|---|{}", names.concat(), "--:|".repeat(CLIENTS.len()));
-    for fault in [Fault::Healthy, Fault::Slow, Fault::Frozen, Fault::Killed, Fault::Restarted, Fault::Failing] {
+    for (fault, has_misses) in ROWS {
         let mut latencies = CLIENTS.map(|_| Vec::new());
         for victim in 0..SERVERS {
-            round(fault, victim, &mut latencies)?;
+            round(fault, has_misses, victim, &mut latencies)?;
         }
         let cells = latencies.map(|mut succeeded| {
             succeeded.sort();
             let p99 = succeeded.get(calls * 99 / 100 - 1).unwrap_or(&PACE.deadline);
             format!(" {} / {:.1} |", calls - succeeded.len(), p99.as_secs_f64() * 1000.0)
         });
-        println!("| {} |{}", format!("{fault:?}").to_lowercase(), cells.concat());
+        let traffic = if has_misses { ", among misses" } else { "" };
+        println!("| {}{traffic} |{}", format!("{fault:?}").to_lowercase(), cells.concat());
     }
     Ok(())
 }
 
-/// Runs a round with new processes, and adds the latencies of each client's successful calls.
-fn round(fault: Fault, victim: usize, latencies: &mut [Vec<Duration>]) -> Result<()> {
+/// Runs a round with new processes, and adds the latencies of each client's answered calls.
+fn round(fault: Fault, has_misses: bool, victim: usize, latencies: &mut [Vec<Duration>]) -> Result<()> {
     let (mut servers, addresses): (Vec<_>, Vec<_>) =
         (0..SERVERS).map(|_| start_server("127.0.0.1:0")).collect::<Result<_>>()?;
+    if has_misses {
+        servers.iter().try_for_each(|server| server.send("miss"))?;
+    }
     let start_client = |&(system, protocol): &(System, &str)| {
         let settings =
             [protocol.to_owned(), PACE.interval.as_millis().to_string(), PACE.deadline.as_millis().to_string()];

@@ -8,13 +8,14 @@ use std::{
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use clap::ValueEnum;
+use proconsul_rpc::{TypedError, is_server_fault};
 use tokio::{
     runtime::Runtime,
     task::JoinSet,
     time::{interval, timeout},
 };
 use tonic::{
-    Request,
+    Code, Request,
     body::Body,
     client::{Grpc, GrpcService},
     codegen::http::uri::PathAndQuery,
@@ -22,10 +23,8 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-use crate::{
-    System,
-    systems::{builder::EchoClient, with_tonic::PATH},
-};
+use super::server::{LookupClient, LookupError};
+use crate::{System, systems::with_tonic::PATH};
 
 const PAYLOAD: &[u8] = &[7; 100];
 
@@ -44,7 +43,7 @@ pub struct Pace {
 #[derive(Clone)]
 enum Client {
     Grpc(proconsul_rpc::Channel),
-    Netrpc(EchoClient),
+    Netrpc(LookupClient),
     Tonic(Channel),
 }
 
@@ -64,7 +63,12 @@ impl Client {
         let builder = proconsul_rpc::Client::builder().servers(servers);
         Ok(match (system, protocol) {
             (System::ProconsulRpc, Protocol::Grpc) => Self::Grpc(builder.build().await?.channel().repeatable()),
-            (System::ProconsulRpc, Protocol::Netrpc) => Self::Netrpc(EchoClient::new(&builder.build().await?)),
+            (System::ProconsulRpc, Protocol::Netrpc) => {
+                // A declared error is an answer, unless the client knows better.
+                let fault = LookupError::NoDatabase.to_string();
+                let builder = builder.server_faults(move |status| status.message == fault || is_server_fault(status));
+                Self::Netrpc(LookupClient::new(&builder.build().await?))
+            }
             (System::Tonic, Protocol::Grpc) => {
                 let endpoints = servers.iter().map(|server| Endpoint::from_shared(format!("http://{server}")));
                 Self::Tonic(Channel::balance_list(endpoints.collect::<Result<Vec<_>, _>>()?.into_iter()))
@@ -80,25 +84,32 @@ impl Client {
             ticks.tick().await;
             let began = Instant::now();
             let calling = timeout(pace.deadline, self.clone().echo());
-            running.spawn(
-                async move { (calling.await.ok()?? == PAYLOAD).then(|| began.elapsed().as_micros().to_string()) },
-            );
+            running.spawn(async move { calling.await.ok()?.then(|| began.elapsed().as_micros().to_string()) });
         }
         running.join_all().await.into_iter().flatten().collect()
     }
 
-    async fn echo(self) -> Option<Bytes> {
+    /// Returns true if the call has got an answer: its payload, or `NOT_FOUND`.
+    async fn echo(self) -> bool {
         match self {
             Self::Grpc(channel) => unary(channel).await,
-            Self::Netrpc(client) => client.echo(PAYLOAD.into()).await.ok(),
+            Self::Netrpc(client) => match client.echo(PAYLOAD.into()).await {
+                Ok(reply) => reply == PAYLOAD,
+                Err(error) => matches!(error, TypedError::Declared(LookupError::NotFound)),
+            },
             Self::Tonic(channel) => unary(channel).await,
         }
     }
 }
 
-async fn unary(channel: impl GrpcService<Body, ResponseBody = Body>) -> Option<Bytes> {
+async fn unary(channel: impl GrpcService<Body, ResponseBody = Body>) -> bool {
     let mut grpc = Grpc::new(channel);
-    grpc.ready().await.ok()?;
+    if grpc.ready().await.is_err() {
+        return false;
+    }
     let request = Request::new(Bytes::from_static(PAYLOAD));
-    Some(grpc.unary(request, PathAndQuery::from_static(PATH), ProstCodec::default()).await.ok()?.into_inner())
+    match grpc.unary(request, PathAndQuery::from_static(PATH), ProstCodec::<Bytes, Bytes>::default()).await {
+        Ok(reply) => reply.into_inner() == PAYLOAD,
+        Err(status) => status.code() == Code::NotFound,
+    }
 }

@@ -1,7 +1,7 @@
 //! A server of both RPC systems that can be slowed down, broken and stopped.
 use std::{
     convert::Infallible,
-    io,
+    fmt, io,
     net::SocketAddr,
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     time::Duration,
@@ -10,6 +10,7 @@ use std::{
 use anyhow::Result;
 use bytes::Bytes;
 use proconsul_rpc::{GrpcHandler, Server};
+use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 use tonic::{
     Status,
@@ -18,10 +19,7 @@ use tonic::{
     server::NamedService,
 };
 
-use crate::systems::{
-    builder::{Echo, EchoServer},
-    with_tonic,
-};
+use crate::systems::with_tonic;
 
 /// Time that a call takes. It is not zero, so that a fault finds calls in flight.
 static DELAY_MILLIS: AtomicU64 = AtomicU64::new(10);
@@ -29,20 +27,46 @@ static DELAY_MILLIS: AtomicU64 = AtomicU64::new(10);
 /// Every call fails at once, as on a server that has lost its database.
 static FAILS: AtomicBool = AtomicBool::new(false);
 
-async fn work() -> Result<(), &'static str> {
+/// Nine of ten calls ask for a key that does not exist.
+static MISSES: AtomicBool = AtomicBool::new(false);
+
+static CALLS: AtomicU64 = AtomicU64::new(0);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum LookupError {
+    NotFound,
+    NoDatabase,
+}
+
+impl fmt::Display for LookupError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotFound => "no such key",
+            Self::NoDatabase => "no database",
+        })
+    }
+}
+
+#[proconsul_rpc::service]
+pub trait Lookup {
+    #[rpc(repeatable, typed_error)]
+    async fn echo(&self, payload: Bytes) -> Result<Bytes, LookupError>;
+}
+
+async fn work() -> Result<(), LookupError> {
     if FAILS.load(Relaxed) {
-        return Err("no database");
+        return Err(LookupError::NoDatabase);
     }
     tokio::time::sleep(Duration::from_millis(DELAY_MILLIS.load(Relaxed))).await;
-    Ok(())
+    let is_miss = MISSES.load(Relaxed) && !CALLS.fetch_add(1, Relaxed).is_multiple_of(10);
+    if is_miss { Err(LookupError::NotFound) } else { Ok(()) }
 }
 
 struct Delayed;
 
-impl Echo for Delayed {
-    async fn echo(&self, payload: Bytes) -> proconsul_rpc::Result<Bytes> {
-        work().await?;
-        Ok(payload)
+impl Lookup for Delayed {
+    async fn echo(&self, payload: Bytes) -> Result<Bytes, LookupError> {
+        work().await.map(|()| payload)
     }
 }
 
@@ -55,7 +79,8 @@ impl GrpcHandler for Delayed {
         Box::pin(async {
             match work().await {
                 Ok(()) => with_tonic::EchoServer.call(request).await,
-                Err(text) => Ok(Status::unavailable(text).into_http()),
+                Err(error @ LookupError::NotFound) => Ok(Status::not_found(error.to_string()).into_http()),
+                Err(error) => Ok(Status::unavailable(error.to_string()).into_http()),
             }
         })
     }
@@ -63,13 +88,14 @@ impl GrpcHandler for Delayed {
 
 pub fn serve(address: SocketAddr) -> Result<()> {
     let runtime = Runtime::new()?;
-    let server = runtime.block_on(Server::builder().service(EchoServer::new(Delayed)).grpc(Delayed).bind(address))?;
+    let server = runtime.block_on(Server::builder().service(LookupServer::new(Delayed)).grpc(Delayed).bind(address))?;
     println!("{}", server.address());
     for line in io::stdin().lines() {
         let line = line?;
         match line.strip_prefix("delay ") {
             Some(millis) => DELAY_MILLIS.store(millis.parse()?, Relaxed),
             None if line == "fail" => FAILS.store(true, Relaxed),
+            None if line == "miss" => MISSES.store(true, Relaxed),
             None => break,
         }
     }
