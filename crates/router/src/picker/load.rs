@@ -95,7 +95,9 @@ impl Load {
     /// rate of successes, which gives the load that it would have if each error took as long as a success. With nine errors in ten calls,
     /// one call in flight counts as ten. A server that gives nothing but errors therefore gets only its own turns.
     pub(crate) fn outdoes(&self, other: &Self, now: Instant) -> bool {
-        if self.measured.is_none() || self.stall(now) > STALL_MAX {
+        // A latency that has faded lets a server keep its own turn, but only a recent success takes another's.
+        let has_recent_sample = self.measured.is_some_and(|at| now.saturating_duration_since(at) <= LATENCY_MEMORY);
+        if !has_recent_sample || self.stall(now) > STALL_MAX {
             return false;
         }
         // Each load includes the call that is being placed.
@@ -157,6 +159,7 @@ mod tests {
         assert!(!Load::default().outdoes(&busy, now));
         let mut failing = with_latency(100, now);
         assert!(failing.outdoes(&busy, now));
+        assert!(!failing.outdoes(&busy, now + LATENCY_MEMORY * 2), "its success is too old");
         (0..20).for_each(|_| failing.failed());
         assert!(!failing.outdoes(&busy, now));
     }
