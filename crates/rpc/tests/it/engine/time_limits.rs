@@ -1,5 +1,7 @@
 //! The shortest of several time limits counts, and an inherited deadline cuts no stream.
-use futures_util::{StreamExt, stream};
+use std::sync::{Arc, OnceLock};
+
+use futures_util::{FutureExt, StreamExt, stream};
 use proconsul_proto_public::pbserverdiscovery::{
     WatchServersRequest, server_discovery_service_client::ServerDiscoveryServiceClient,
     server_discovery_service_server::ServerDiscoveryServiceServer,
@@ -81,5 +83,23 @@ async fn inheriting_can_be_turned_off() {
             }
         });
         assert_eq!(Client::mock(front).await.unwrap().call::<bool>("A.Relay", &()).await.unwrap(), has_deadline);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_fetch_outlives_its_first_caller_only_without_inherited_deadlines() {
+    for (inheritance, outlives) in [(DeadlineInheritance::default(), false), (DeadlineInheritance::Off, true)] {
+        let world = World::new(1).await;
+        let storage = world.builder().inherit_deadlines(inheritance).build().await.unwrap();
+        let flight = Arc::new(OnceLock::new());
+        let cache = Method::once("Cache.Get", move |_, (): ()| {
+            let storage = storage.clone();
+            let fetch = async move { Job::write(3000).send(&storage, System::Grpc).await.is_ok() };
+            flight.get_or_init(|| fetch.boxed().shared()).clone().map(Ok)
+        });
+        let cache = Client::mock(cache).await.unwrap();
+        let hasty = cache.with_options(CallOptions::new().timeout(SECOND));
+        let patient = async || assert_eq!(cache.call::<bool>("Cache.Get", &()).await.unwrap(), outlives);
+        let _may_time_out = meanwhile(hasty.call::<bool>("Cache.Get", &()), MS * 100, patient).await;
     }
 }
