@@ -107,7 +107,21 @@ pub(super) const STEPS: &[Step] = &[
         .with(&[("PROCONSUL_FUZZ_RUNS", "5000"), ("PROCONSUL_SEED", "1")])
         .full(),
     run("libraries", "cargo test --locked --manifest-path tests/libraries/Cargo.toml").needs("protoc etcd").full(),
-    // These wait for minutes. `bad-minutes` and `stalls` need Consul 1.21.4, which no registry has, so they run by hand.
+    // These wait for minutes. No registry has Consul 1.21.4, so `stalls` and the comparisons with Consul run by hand.
+    ours("planted", "cargo xtask faults planted-faults", || faults::run_on_debug_binary(&["planted-faults"]))
+        .needs("manual_tools")
+        .full(),
+    ours("minutes", "cargo xtask faults bad-minutes --seeds quick --jobs 3", || {
+        faults::run_on_debug_binary(&["bad-minutes", "--seeds", "quick", "--jobs", "3"])
+    })
+    .needs("manual_tools")
+    .full(),
+    ours("failed", "cargo xtask faults failed-servers", || faults::run_on_debug_binary(&["failed-servers"]))
+        .needs("manual_tools")
+        .full(),
+    ours("matrix", "cargo xtask faults matrix", || faults::run_on_debug_binary(&["matrix"]))
+        .needs("manual_tools ext4")
+        .full(),
     ours("proxies", "cargo xtask faults proxies", || faults::run_on_debug_binary(&["proxies"]))
         .needs("envoy proxies java")
         .full(),
