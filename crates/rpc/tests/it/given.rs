@@ -11,7 +11,8 @@ use tokio::{
 
 use crate::fixture::*;
 
-const HOUR: Duration = Duration::from_secs(3600);
+/// Longer than every timer that closes a connection.
+const LONG: Duration = Duration::from_secs(200);
 
 #[proconsul_rpc::service]
 trait Worker {
@@ -59,14 +60,14 @@ async fn no_timer_closes_a_given_connection_that_is_idle_or_whose_peer_is_busy()
     let (near, far) = duplex(4096);
     let (near, frozen) = freezable(near);
     let mut served = Box::pin(server.serve_connection(far));
-    sleep(HOUR).await;
+    sleep(LONG).await;
     let client = Client::builder().timeout(None).idle_timeout(MINUTE).build_on(near).await.unwrap();
     let worker = WorkerClient::new(&client);
     // The first call meets a frozen peer before its greeting, and the large one fills the pipe.
-    for length in [1, 2, 1 << 20] {
-        sleep(HOUR).await;
+    for length in [1, 2, 1 << 16] {
+        sleep(LONG).await;
         frozen.send_replace(true);
-        let thaw = sleep(HOUR).map(|()| frozen.send_replace(false));
+        let thaw = sleep(LONG).map(|()| frozen.send_replace(false));
         assert_eq!(tokio::join!(worker.measure("x".repeat(length)), thaw).0.unwrap(), length);
     }
     let mut items = worker.count(2).await.unwrap();
@@ -121,7 +122,7 @@ async fn either_side_ends_the_connection_for_the_other_also_before_any_call() {
     let served = [server.serve_connection(far), server.serve_connection(unused)];
     let client = Client::builder().build_on(near).await.unwrap();
     sleep(MINUTE).await;
-    timeout(MINUTE, server.stop(HOUR)).await.unwrap();
+    timeout(MINUTE, server.stop(LONG)).await.unwrap();
     timeout(MINUTE, client.closed()).await.unwrap();
     for served in served {
         served.await.unwrap();
@@ -145,7 +146,7 @@ async fn a_server_that_requires_tls_serves_no_connection_in_clear() {
     assert_eq!(server.serve_connection(duplex(64).0).await.unwrap_err().kind(), ErrorKind::Unsupported);
 }
 
-/// Returns how long a call lasts whose server freezes for an hour, and whether it succeeds.
+/// Returns how long a call lasts whose server freezes for [`LONG`], and whether it succeeds.
 async fn call_a_frozen_server(builder: ClientBuilder) -> (u64, bool) {
     // The server's own keepalive would be frozen too.
     let server = server().await;
@@ -161,7 +162,7 @@ async fn call_a_frozen_server(builder: ClientBuilder) -> (u64, bool) {
     frozen.send_replace(true);
     let began = Instant::now();
     let call = worker.count(1).map(|result| (began.elapsed().as_secs(), result.is_ok()));
-    tokio::join!(call, sleep(HOUR).map(|()| frozen.send_replace(false))).0
+    tokio::join!(call, sleep(LONG).map(|()| frozen.send_replace(false))).0
 }
 
 #[tokio::test(start_paused = true)]
@@ -171,8 +172,8 @@ async fn the_keepalive_decides_how_long_a_server_may_be_silent() {
     };
     assert_eq!(call_a_frozen_server(Client::builder()).await, (40, false));
     assert_eq!(call_a_frozen_server(with(Some(2), 3)).await, (5, false));
-    assert_eq!(call_a_frozen_server(with(Some(30), 7200)).await, (3600, true));
-    assert_eq!(call_a_frozen_server(with(None, u64::MAX)).await, (3600, true));
+    assert_eq!(call_a_frozen_server(with(Some(30), 7200)).await, (200, true));
+    assert_eq!(call_a_frozen_server(with(None, u64::MAX)).await, (200, true));
 }
 
 #[cfg(unix)]
