@@ -61,13 +61,13 @@ struct Durations {
 impl MethodMetrics {
     /// Returns the series of a server's method, or with `None` of its unknown methods.
     pub fn of_server(method: Option<&str>) -> Arc<Self> {
-        Self::new(method, None)
+        Arc::new(Self::new(method, None))
     }
 
-    fn new(method: Option<&str>, target: Option<&str>) -> Arc<Self> {
+    fn new(method: Option<&str>, target: Option<&str>) -> Self {
         let method = Label::new("grpc.method", method.unwrap_or(OTHER).to_owned());
         let durations = |row| Durations { row, by_status: Default::default() };
-        Arc::new(match target {
+        match target {
             None => Self {
                 labels: vec![method],
                 started: (&metric::GRPC_SERVER_CALL_STARTED, OnceLock::new()),
@@ -80,7 +80,7 @@ impl MethodMetrics {
                 calls: durations(&metric::GRPC_CLIENT_CALL_DURATION),
                 attempts: Some(Box::new(durations(&metric::GRPC_CLIENT_ATTEMPT_DURATION))),
             },
-        })
+        }
     }
 
     /// Counts the start of a server's call, or of a client's attempt.
@@ -122,43 +122,51 @@ impl Durations {
 /// The series of methods that are not known in advance.
 ///
 /// A peer can make up any number of names. So a method is only [added](Self::add) once it has proved to exist, and the table is bounded.
-pub struct MetricsByMethod {
+/// `T` is the caller's wrapper of a method's series.
+pub struct MetricsByMethod<T = MethodMetrics> {
     /// `None` on a server.
     target: Option<String>,
-    known: RwLock<BTreeMap<Box<str>, Arc<MethodMetrics>>>,
-    other: Arc<MethodMetrics>,
+    known: RwLock<BTreeMap<Box<str>, Arc<T>>>,
+    other: Arc<T>,
 }
 
 impl MetricsByMethod {
     /// Creates the table of a server.
     pub fn of_server() -> Self {
-        Self { target: None, known: RwLock::default(), other: MethodMetrics::new(None, None) }
+        Self { target: None, known: RwLock::default(), other: MethodMetrics::of_server(None) }
     }
+}
 
+impl<T: From<MethodMetrics>> MetricsByMethod<T> {
     /// Creates the table of a client, whose series have this `grpc.target`.
     pub fn of_client(target: String) -> Self {
-        Self { other: MethodMetrics::new(None, Some(&target)), target: Some(target), known: RwLock::default() }
+        Self {
+            other: Arc::new(MethodMetrics::new(None, Some(&target)).into()),
+            target: Some(target),
+            known: RwLock::default(),
+        }
     }
 
     /// Returns the series of a method that was added. `method` is `Service.Method`, or a gRPC path.
     #[inline]
-    pub fn get(&self, method: &str) -> Option<Arc<MethodMetrics>> {
+    pub fn get(&self, method: &str) -> Option<Arc<T>> {
         self.known.read().get(label_of(method)).cloned()
     }
 
     /// Gives a method its own series. Returns the [shared ones](Self::other) if the table is full or the name is too long.
     #[cold]
-    pub fn add(&self, method: &str) -> Arc<MethodMetrics> {
+    pub fn add(&self, method: &str) -> Arc<T> {
         let label = label_of(method);
         let mut known = self.known.write();
         if label.len() > METHOD_NAME_BYTES_MAX || known.len() >= LABELLED_METHODS_MAX && !known.contains_key(label) {
             return self.other();
         }
-        Arc::clone(known.entry(label.into()).or_insert_with(|| MethodMetrics::new(Some(label), self.target.as_deref())))
+        let series = || Arc::new(MethodMetrics::new(Some(label), self.target.as_deref()).into());
+        Arc::clone(known.entry(label.into()).or_insert_with(series))
     }
 
     /// Returns the series that all unknown methods share.
-    pub fn other(&self) -> Arc<MethodMetrics> {
+    pub fn other(&self) -> Arc<T> {
         Arc::clone(&self.other)
     }
 }
@@ -210,7 +218,7 @@ impl fmt::Debug for MethodMetrics {
     }
 }
 
-impl fmt::Debug for MetricsByMethod {
+impl<T> fmt::Debug for MetricsByMethod<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MetricsByMethod").field("target", &self.target).finish_non_exhaustive()
     }

@@ -10,6 +10,7 @@ use proconsul_netrpc::client;
 use proconsul_types::{Advice, Operation, RequestSeq, WireText};
 use proconsul_yamux::{ConnectionError, OpenError};
 
+pub use self::code::code_of_error;
 pub(crate) use self::pushback::Pushback;
 use crate::{ErrorChain, NoRoute};
 

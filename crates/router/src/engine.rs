@@ -2,7 +2,7 @@
 pub use crate::{
     attempts::{CallRules, Driver, FailedAttempt, Picker, Remaining},
     budget::{QUERY_ACCEPTED_AFTER, RetryBudget},
-    cause::Fact,
+    cause::{Fact, code_of_error},
     policy::{NOT_SERVING, NOT_SERVING_KEY, Policy},
-    router::OpenCall,
+    router::{CallObserver, Observe, OpenCall},
 };

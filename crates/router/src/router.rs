@@ -47,6 +47,7 @@ use self::{
     metrics::Metrics,
 };
 pub use self::{
+    finished::{CallObserver, Observe},
     metrics::LABELLED_SERVERS_MAX,
     open_call::OpenCall,
     options::{CALL_BACKOFF, Destination, HOLD, Outgoing, RouterOptions, SendOptions},
@@ -75,6 +76,8 @@ pub(crate) struct Inner {
     pub(crate) options: RouterOptions,
     pub(crate) policy: Policy,
     pub(crate) metrics: Metrics,
+    /// See [`Router::observe_calls`].
+    observe: OnceLock<Observe>,
     pub(crate) dial_pauses: Mutex<BTreeMap<ServerId, DialPause>>,
     /// A server is suspected, and gossip has not lost it. Dials read this without the directory's lock, and it may be a tick old.
     pub(crate) has_silent_server: AtomicBool,
@@ -175,6 +178,7 @@ impl Router {
             unreachable: Notify::new(),
             stalls: watch::Sender::new(false),
             runtime: OnceLock::new(),
+            observe: OnceLock::new(),
             #[cfg(feature = "grpc")]
             grpc: GrpcPool::default(),
             options,

@@ -9,6 +9,7 @@ mod dial; // connections over TCP or a Unix socket, in clear or with TLS
 mod discovery; // keeps the router's list of servers current
 #[cfg(feature = "grpc")]
 mod grpc_settings; // settings of gRPC connections
+mod measured; // metrics by method and status
 mod method_config; // retries and timeouts of single methods
 mod netrpc; // a net/rpc call, from its argument to the router
 mod options; // deadline, metadata, token and key of a call

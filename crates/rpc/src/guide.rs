@@ -31,3 +31,9 @@ pub mod reference {}
 #[doc = include_str!("../guide/links.md")]
 #[doc = include_str!("../guide/from-tonic.md")]
 pub mod from_tonic {}
+
+// Its code is a part of the example `prometheus`, whose test compares the two.
+#[cfg(not(doctest))]
+#[doc = include_str!("../guide/links.md")]
+#[doc = include_str!("../guide/metrics.md")]
+pub mod metrics {}

@@ -19,20 +19,18 @@ const REFUSALS: [(&str, Code); 4] = [
 #[cfg(feature = "grpc")]
 const TONIC_TIMEOUT: &str = "Timeout expired";
 
+/// Returns the code that a client makes of a net/rpc server's error, so that the server's metrics can have the same one.
+#[doc(hidden)]
+pub fn code_of_error(text: &str, is_refusal: bool, is_declared: bool) -> Code {
+    if is_refusal { Cause::code_of_refusal(text) } else { Cause::code_of_text(text, is_declared) }
+}
+
 impl Cause {
     /// Returns the status code of the attempt. `is_declared`: a net/rpc error has a value of the method's own type.
     pub(crate) fn code(&self, is_declared: bool) -> Code {
         match self {
             Self::Answered(text) => Self::code_of_text(text.as_str(), is_declared),
-            Self::Refused(text) => match text.as_str().strip_prefix(Fault::REFUSED) {
-                Some(reason) => {
-                    let known = REFUSALS.iter().find(|(start, _)| reason.starts_with(start));
-                    known.map_or(Code::ResourceExhausted, |(_, code)| *code)
-                }
-                // Without either prefix, it is the client that cannot send this argument to an older server.
-                None if !text.as_str().starts_with(SYSTEM_PREFIX) => Code::InvalidArgument,
-                None => Self::code_of_text(text.as_str(), false),
-            },
+            Self::Refused(text) => Self::code_of_refusal(text.as_str()),
             Self::TimedOut(_) => Code::DeadlineExceeded,
             Self::Encode(_) | Self::Decode(_) | Self::Nonsense(_) => Code::Internal,
             Self::Busy(_) | Self::TooManyCalls(_) | Self::TooManyConnections(_) => Code::ResourceExhausted,
@@ -40,6 +38,18 @@ impl Cause {
             #[cfg(feature = "grpc")]
             Self::Grpc(_, status) => Self::code_of_status(status),
             _ => Code::Unavailable,
+        }
+    }
+
+    fn code_of_refusal(text: &str) -> Code {
+        match text.strip_prefix(Fault::REFUSED) {
+            Some(reason) => {
+                let known = REFUSALS.iter().find(|(start, _)| reason.starts_with(start));
+                known.map_or(Code::ResourceExhausted, |(_, code)| *code)
+            }
+            // Without either prefix, it is the client that cannot send this argument to an older server.
+            None if !text.starts_with(SYSTEM_PREFIX) => Code::InvalidArgument,
+            None => Self::code_of_text(text, false),
         }
     }
 

@@ -85,8 +85,8 @@ impl Stage {
 impl<'c> Attempt<'c> {
     pub(crate) fn new(call: &'c RoutedCall<'c>, pick: Pick) -> Self {
         let deadline = call.driver.deadline(pick.began);
-        if call.is_reported() {
-            call.router.attempt_started(call.method);
+        if let Some(reporter) = call.reporter() {
+            reporter.attempt_started(call.method);
         }
         let [has_dialled, has_waited, has_ended] = Default::default();
         Self { call, pick, deadline, stage: Mutex::new(Stage::Starting), has_dialled, has_waited, has_ended }

@@ -3,7 +3,7 @@ use std::{
     future::poll_fn,
     pin::pin,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -12,7 +12,7 @@ use std::{
 use proconsul_trace::Span;
 use tokio::time::timeout;
 
-use super::{Attempt, Exchange, Inner, consul::stale_reads::stale_query};
+use super::{Attempt, Exchange, Inner, consul::stale_reads::stale_query, finished::CallReporter};
 use crate::{
     Cause, Code, Destination, FinalStatus, NoRoute, Outgoing, Persistence, Pick, Policy, RequestExtras, RouterOptions,
     SendError, SendOptions, ServerId,
@@ -41,6 +41,7 @@ pub(crate) struct RoutedCall<'c> {
     split: AtomicUsize,
     /// The call's final status has been reported, or is left to an [`OpenCall`](super::OpenCall).
     is_finished: AtomicBool,
+    reporter: OnceLock<CallReporter>,
     /// What a stale read asks for.
     pub(crate) stale_query: Option<u64>,
     /// See [`SendOptions::seen_index`].
@@ -81,6 +82,7 @@ impl<'c> RoutedCall<'c> {
             driver,
             split: AtomicUsize::new(NO_SPLIT),
             is_finished: AtomicBool::new(false),
+            reporter: OnceLock::new(),
             stale_query,
             seen_index: options.seen_index,
             key: options.key,
@@ -116,17 +118,19 @@ impl<'c> RoutedCall<'c> {
         FinalStatus { method: self.method, code, message: cause.message(), is_refusal: meaning.is_refusal }
     }
 
-    /// Returns true for a call of the router's user, and false for a probe or a bare connection.
-    pub(crate) fn is_reported(&self) -> bool {
-        !self.is_probe && !self.method.is_empty()
+    /// Returns the reporter of a call of the router's user, and `None` for a probe or a bare connection.
+    pub(crate) fn reporter(&self) -> Option<&CallReporter> {
+        let is_reported = !self.is_probe && !self.method.is_empty();
+        is_reported.then(|| self.reporter.get_or_init(|| CallReporter::new(self.router, self.method)))
     }
 
     /// Reports the call's final status, once. `None`: an [`OpenCall`](super::OpenCall) reports it.
     pub(crate) fn finish(&self, status: Option<FinalStatus<'_>>) {
         if !self.is_finished.swap(true, Relaxed)
-            && let Some(status) = status.filter(|_| self.is_reported())
+            && let Some(status) = status
+            && let Some(reporter) = self.reporter()
         {
-            self.router.call_finished(&status, now().saturating_duration_since(self.driver.began));
+            reporter.call_finished(&status, now().saturating_duration_since(self.driver.began));
         }
     }
 

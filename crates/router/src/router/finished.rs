@@ -1,24 +1,64 @@
 //! The one place that learns of each attempt and each call of a router, on both RPC systems, with its method and its final status.
 //!
 //! Probes and bare connections are no calls, and are not reported here.
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use super::Inner;
-use crate::status::FinalStatus;
+use super::{Inner, Router};
+use crate::status::{Code, FinalStatus};
 
-impl Inner {
+/// Returns the observer of a call of this method: `Service.Method`, or a gRPC path. It runs once for each call.
+#[doc(hidden)]
+pub type Observe = Box<dyn Fn(&str) -> Arc<dyn CallObserver> + Send + Sync>;
+
+/// Records the metrics of a call and of its attempts.
+#[doc(hidden)]
+pub trait CallObserver: Send + Sync {
     /// An attempt has got its server.
+    fn attempt_started(&self);
+
+    /// The first message of a response has arrived, and its status is still to come.
+    fn response_began(&self);
+
+    /// An attempt has finished. For a stream, this is the stream's end. An attempt that was dropped is `CANCELLED`.
+    fn attempt_finished(&self, code: Code, duration: Duration);
+
+    /// The call has finished, after any number of attempts.
+    fn call_finished(&self, code: Code, duration: Duration);
+}
+
+impl Router {
+    /// Reports all later calls to the observers of `observe`. Only the first function that a router gets counts.
+    #[doc(hidden)]
+    pub fn observe_calls(&self, observe: Observe) {
+        self.0.observe.get_or_init(|| observe);
+    }
+}
+
+/// Reports the events of one call to the log and to its observer. Consul's routers have no observers.
+#[derive(Clone)]
+pub(crate) struct CallReporter(Option<Arc<dyn CallObserver>>);
+
+impl CallReporter {
+    pub(crate) fn new(router: &Inner, method: &str) -> Self {
+        Self(router.observe.get().map(|observe| observe(method)))
+    }
+
     pub(crate) fn attempt_started(&self, method: &str) {
         tracing::trace!(method, "an attempt has started");
+        self.0.iter().for_each(|observer| observer.attempt_started());
     }
 
-    /// That attempt has finished. For a stream, this is the stream's end. An attempt that was dropped is `CANCELLED`.
+    pub(crate) fn response_began(&self) {
+        self.0.iter().for_each(|observer| observer.response_began());
+    }
+
     pub(crate) fn attempt_finished(&self, status: &FinalStatus<'_>, duration: Duration) {
         tracing::trace!(method = status.method, code = status.code.name(), ?duration, "an attempt has finished");
+        self.0.iter().for_each(|observer| observer.attempt_finished(status.code, duration));
     }
 
-    /// A call has finished, after any number of attempts.
     pub(crate) fn call_finished(&self, status: &FinalStatus<'_>, duration: Duration) {
         tracing::trace!(method = status.method, code = status.code.name(), ?duration, "a call has finished");
+        self.0.iter().for_each(|observer| observer.call_finished(status.code, duration));
     }
 }

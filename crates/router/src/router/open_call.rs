@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Attempt, Inner};
+use super::{Attempt, Inner, finished::CallReporter};
 use crate::{
     cause::Cause,
     directory::{Finished, Pick},
@@ -27,6 +27,7 @@ pub struct OpenCall {
     /// `None`: the status has been reported. A stream does not keep its router's other connections open.
     router: Option<Weak<Inner>>,
     method: MethodName,
+    reporter: Option<CallReporter>,
     pick: Pick,
     call_began: Instant,
     /// The final status counts for or against the server. Otherwise the head of the response has counted.
@@ -39,6 +40,7 @@ impl OpenCall {
         Self {
             router: Some(Arc::downgrade(router)),
             method,
+            reporter: attempt.call.reporter().cloned(),
             pick: attempt.pick.copy(),
             call_began: attempt.call.driver.began,
             judges_server: attempt.call.driver.rules.policy.protocol() == Protocol::Service,
@@ -49,7 +51,9 @@ impl OpenCall {
     /// Notes that the server has sent a message. If the caller then drops the stream, the server has still answered.
     #[inline]
     pub fn received(&mut self) {
-        self.has_messages = true;
+        if !std::mem::replace(&mut self.has_messages, true) {
+            self.reporter.iter().for_each(CallReporter::response_began);
+        }
     }
 
     /// Reports an end that is not the server's error: `OK`, the deadline, or a lost connection. Only the first report counts.
@@ -70,8 +74,10 @@ impl OpenCall {
         if self.judges_server {
             router.judge(&self.pick, Finished { status, latency, says_unavailable }, now);
         }
-        router.attempt_finished(&status, now.saturating_duration_since(self.pick.began));
-        router.call_finished(&status, now.saturating_duration_since(self.call_began));
+        if let Some(reporter) = &self.reporter {
+            reporter.attempt_finished(&status, now.saturating_duration_since(self.pick.began));
+            reporter.call_finished(&status, now.saturating_duration_since(self.call_began));
+        }
     }
 }
 

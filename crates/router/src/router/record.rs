@@ -105,8 +105,8 @@ impl Attempt<'_> {
 
     /// Reports the attempt's final status to the metrics.
     pub(super) fn report(&self, status: &FinalStatus<'_>, now: Instant) {
-        if self.call.is_reported() {
-            self.call.router.attempt_finished(status, now.saturating_duration_since(self.pick.began));
+        if let Some(reporter) = self.call.reporter() {
+            reporter.attempt_finished(status, now.saturating_duration_since(self.pick.began));
         }
     }
 

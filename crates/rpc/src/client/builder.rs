@@ -172,6 +172,7 @@ impl ClientBuilder {
     }
 
     /// Names the service in the error of a call that finds the list empty: `no server of "billing" is known`.
+    /// The name is also the label `grpc.target` of the client's [metrics](crate::guide::metrics).
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().service_name("billing");
@@ -435,6 +436,7 @@ impl ClientBuilder {
         }
 
         let datacenter = Arc::<str>::from(DATACENTER);
+        let observer = super::measured::observer(self.service_name.as_deref(), &self.names);
         let mut directory = Directory::new(&datacenter, "", Order::Balanced, fastrand::u64(..))
             .with_balance(self.balance.unwrap_or_default())
             .with_service_name(self.service_name);
@@ -458,6 +460,7 @@ impl ClientBuilder {
             session: self.session,
         };
         let router = Router::with_policy(directory, connector, self.options, Policy::SERVICE);
+        router.observe_calls(observer);
         let discovery = Discovery::new(router.clone(), Arc::clone(&datacenter), self.names, looks_up);
         discovery.add_in_memory(in_memory);
         discovery.start(self.lists.as_mut(), self.starts_empty).await?;

@@ -7,6 +7,7 @@
 //!
 //! The second line is one future. An inline method leaves it to the connection to poll, and every other method spawns it. The deadline and
 //! the caller's cancellation act in the connection's task, so they do not wait for a handler that computes.
+mod measured; // metrics by method and status
 mod memory; // charges calls to the server's bound on memory
 mod request; // a request on its way through the layers
 mod streams; // calls with streams
@@ -33,6 +34,7 @@ use tower_layer::Layer;
 pub(super) use self::request::{NetRpcRequest, OwnFailure};
 pub use self::streams::Requests;
 use self::{
+    measured::{Measured, Series},
     memory::CallCharge,
     streams::{Allowance, StreamCall},
     tasks::CallTasks,
@@ -95,6 +97,7 @@ struct Methods {
     layers: Option<Next<Incoming>>,
     stop: watch::Receiver<Stop>,
     tasks: CallTasks,
+    series: Arc<Series>,
 }
 
 impl NetRpc {
@@ -127,12 +130,23 @@ impl NetRpc {
             method.is_inline |= settings.inline.contains(service, name);
         }
         let rows = rows(&methods);
+        let series = Series::new(&methods);
+        let of_refusals = Arc::clone(&series);
         let handlers = methods.into_iter().map(Arc::new).collect();
         let registry = Registry::new(rows, Listener::Rpc).for_own_services(settings.message_bytes_max);
         Ok(Self {
-            server: Server::new((), Arc::new(registry), limits),
+            server: Server::new((), Arc::new(registry), limits)
+                .on_refusal(move |method, text| of_refusals.record_refusal(method, text)),
             stack: StackLayer::new(rows.len(), RpcType::NetRpc, Arc::default(), Arc::default()),
-            methods: Arc::new(Methods { handlers, settings, is_serving, layers, stop, tasks: CallTasks::default() }),
+            methods: Arc::new(Methods {
+                handlers,
+                settings,
+                is_serving,
+                layers,
+                stop,
+                tasks: CallTasks::default(),
+                series,
+            }),
         })
     }
 
@@ -142,11 +156,12 @@ impl NetRpc {
     }
 
     /// Returns the server for the connection of `caller`.
-    pub(super) fn server_for(&self, caller: Caller) -> Server<Trace<Stack<Dispatch>>> {
+    pub(super) fn server_for(&self, caller: Caller) -> Server<Measured<Trace<Stack<Dispatch>>>> {
         let memory = self.methods.settings.memory.connection();
         let account = memory::account(memory.clone(), self.methods.settings.message_bytes_max);
         let stack = self.stack.layer(Dispatch { methods: Arc::clone(&self.methods), caller, allowance: None, memory });
-        self.server.with_service(TraceLayer::new(RpcType::NetRpc).layer(stack)).with_memory(account)
+        let inner = TraceLayer::new(RpcType::NetRpc).layer(stack);
+        self.server.with_service(Measured { inner, series: Arc::clone(&self.methods.series) }).with_memory(account)
     }
 }
 
@@ -255,6 +270,8 @@ impl Dispatch {
             (stream, request.requests) = StreamCall::admit(allowance, method, call.info.method, context.deadline)?;
             let opening = stream.start(
                 &self.methods.tasks,
+                self.methods.series.of(call.info.method_index).cloned(),
+                call.info.received,
                 context.revoked(),
                 methods.respond(request, arguments, context).boxed(),
             );

@@ -9,6 +9,7 @@ mod go; // grpc-go's interoperability suite, and h2spec
 mod health; // health and reflection
 mod interop; // the service and the client of the interoperability suite
 mod listeners; // listeners of the user, and plain HTTP
+mod metrics; // calls by method and status
 mod overload; // both RPC systems at their limit on memory
 mod programs; // seeded programs, with tonic as the judge
 mod server; // the server under tonic's client, and under bare frames

@@ -13,8 +13,10 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream};
-use proconsul_layers::RequestMemory;
+use parking_lot::Mutex;
+use proconsul_layers::{CallTimer, MethodMetrics, RequestMemory};
 use proconsul_netrpc::{Answer, Fault, Park, Parked, ReplyTo, server::Duplex};
+use proconsul_router::Code;
 use proconsul_types::{MethodRow, Rejected};
 use tokio::{
     io::AsyncWriteExt,
@@ -22,7 +24,10 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{CallTasks, Settings};
+use super::{
+    CallTasks, Settings,
+    measured::{status_of, status_of_fault},
+};
 use crate::{
     Denied, Message, Method, Result, Streaming,
     codec::{Codec, Limit},
@@ -60,6 +65,8 @@ struct Link {
     /// The cause for which the requests have failed. It ends the call, whatever the handler makes of it.
     failure: OnceLock<String>,
     failed: Notify,
+    /// Measures the call from the opening of its stream on. Until then, [the layer](super::measured) does.
+    timer: Mutex<Option<CallTimer>>,
 }
 
 /// The requests of a call, before their type is known.
@@ -131,6 +138,12 @@ impl Link {
         self.duplex.clone().wait_for(Option::is_some).await.ok().and_then(|duplex| duplex.clone())
     }
 
+    /// Records the end of the call. Only the first status counts.
+    fn record(&self, code: Code) {
+        let timer = self.timer.lock().take();
+        timer.into_iter().for_each(|mut timer| timer.finish(code as usize));
+    }
+
     fn check(&self) -> Result<(), Failure> {
         self.failure.get().map_or(Ok(()), |cause| Err(error_texts::aborted(cause).into()))
     }
@@ -178,6 +191,7 @@ impl StreamCall {
             wanted: Notify::new(),
             failure: OnceLock::new(),
             failed: Notify::new(),
+            timer: Mutex::new(None),
         });
         let (held, released) = oneshot::channel();
         let reader = handler.signature.requests.map(|_| Arc::new(Reader { link: Arc::clone(&link), _held: held }));
@@ -188,17 +202,29 @@ impl StreamCall {
     pub(super) fn start<R: Future<Output = Denied> + Send + Unpin + 'static>(
         self,
         tasks: &CallTasks,
+        metrics: Option<Arc<MethodMetrics>>,
+        received: std::time::Instant,
         revoked: R,
         running: Running,
     ) -> impl Future<Output = Result<Answer, Failure>> + use<R> {
         let Self { writing, duplex, place } = self;
         let (opens, opening) = oneshot::channel();
+        let link = Arc::clone(&writing.link);
         let mut task = tasks.spawn(writing.run(revoked, running, opens));
         async move {
+            // The layer leaves every parked call of this method to a timer of the call: an open stream, and a typed error.
+            let take_over_timing = || *link.timer.lock() = metrics.map(|metrics| CallTimer::new(metrics, received));
             if opening.await.is_ok() {
-                return Ok(Answer::Later(Box::new(OpenStream { duplex, _task: task, _place: place })));
+                take_over_timing();
+                return Ok(Answer::Later(Box::new(OpenStream { duplex, link, _task: task, _place: place })));
             }
-            Err((&mut task).await.and_then(Result::err).unwrap_or_else(|| error_texts::aborted(ServerStops).into()))
+            let failure =
+                (&mut task).await.and_then(Result::err).unwrap_or_else(|| error_texts::aborted(ServerStops).into());
+            if failure.value.is_some() {
+                take_over_timing();
+                link.record(status_of(&failure));
+            }
+            Err(failure)
         }
     }
 }
@@ -239,7 +265,10 @@ impl Writing {
         };
         match ended {
             Ok(is_complete) => writer.duplex.finish(is_complete),
-            Err(fault) => writer.abort(&fault),
+            Err(fault) => {
+                link.record(status_of_fault(&fault));
+                writer.abort(&fault);
+            }
         }
         Ok(())
     }
@@ -266,7 +295,9 @@ impl Writer {
     async fn write_all(&mut self, running: Running, link: &Link) -> bool {
         let max = link.allowance.settings.message_bytes_max;
         let written = self.write_replies(running, link, max).await;
-        let Err(Failure { fault, value }) = link.check().and(written) else {
+        let result = link.check().and(written);
+        link.record(result.as_ref().map_or_else(status_of, |()| Code::Ok));
+        let Err(Failure { fault, value }) = result else {
             self.write(Frame::End).await;
             self.has_ended = true;
             return true;
@@ -326,8 +357,15 @@ impl Writer {
 /// The connection's handle of a stream. It is dropped after the last frame, or when the client goes, which cancels the call's task.
 struct OpenStream {
     duplex: watch::Sender<Option<Duplex>>,
+    link: Arc<Link>,
     _task: OwnedTask<Result<(), Failure>>,
     _place: OwnedSemaphorePermit,
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        self.link.record(Code::Cancelled);
+    }
 }
 
 impl Park for OpenStream {

@@ -1,0 +1,100 @@
+//! Records the method and the status of a client's attempts and calls, under the names of gRFC A66.
+//!
+//! A program may forward paths that its own callers have made up. So a method gets its own label only once a call of it has had a
+//! response or an error other than `UNIMPLEMENTED`.
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use proconsul_layers::{MethodMetrics, MetricsByMethod};
+use proconsul_router::{
+    Code,
+    engine::{CallObserver, Observe},
+};
+
+type Methods = Arc<MetricsByMethod<Labelled>>;
+
+/// Returns the observer for the router of a client with this name of its service, and these servers.
+pub(super) fn observer(service_name: Option<&str>, servers: &[String]) -> Observe {
+    let target = match service_name {
+        Some(name) => name.to_owned(),
+        None if servers.is_empty() => "other".to_owned(),
+        None => servers.join(","),
+    };
+    let methods: Methods = Arc::new(MetricsByMethod::of_client(target));
+    Box::new(move |method| match methods.get(method) {
+        Some(labelled) => labelled,
+        None => Arc::new(Unlabelled {
+            methods: Arc::clone(&methods),
+            method: method.into(),
+            uncounted_starts: AtomicUsize::new(0),
+            label: OnceLock::new(),
+        }),
+    })
+}
+
+/// Observes all calls of one method.
+struct Labelled(MethodMetrics);
+
+impl From<MethodMetrics> for Labelled {
+    fn from(metrics: MethodMetrics) -> Self {
+        Self(metrics)
+    }
+}
+
+impl CallObserver for Labelled {
+    fn attempt_started(&self) {
+        self.0.count_start();
+    }
+
+    fn response_began(&self) {}
+
+    fn attempt_finished(&self, code: Code, duration: Duration) {
+        self.0.record_attempt(code as usize, duration);
+    }
+
+    fn call_finished(&self, code: Code, duration: Duration) {
+        self.0.record_call(code as usize, duration);
+    }
+}
+
+/// Observes one call of a method that has no label yet. The call's first result decides its label.
+struct Unlabelled {
+    methods: Methods,
+    method: Box<str>,
+    uncounted_starts: AtomicUsize,
+    label: OnceLock<Arc<Labelled>>,
+}
+
+impl Unlabelled {
+    fn label(&self, code: Code) -> &Labelled {
+        let label = self.label.get_or_init(|| match code {
+            Code::Unimplemented => self.methods.other(),
+            _ => self.methods.add(&self.method),
+        });
+        (0..self.uncounted_starts.swap(0, Relaxed)).for_each(|_| label.attempt_started());
+        label
+    }
+}
+
+impl CallObserver for Unlabelled {
+    fn attempt_started(&self) {
+        self.uncounted_starts.fetch_add(1, Relaxed);
+    }
+
+    fn response_began(&self) {
+        self.label(Code::Ok);
+    }
+
+    fn attempt_finished(&self, code: Code, duration: Duration) {
+        self.label(code).attempt_finished(code, duration);
+    }
+
+    fn call_finished(&self, code: Code, duration: Duration) {
+        self.label(code).call_finished(code, duration);
+    }
+}

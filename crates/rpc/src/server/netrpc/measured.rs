@@ -1,0 +1,117 @@
+//! Records the method and the status of each net/rpc call, under the names of gRFC A66.
+//!
+//! The layer is the outermost one, so it sees panics and deadlines as errors. It records a call at its response. A call whose stream has
+//! opened goes on after that, and its [task](super::streams) records it.
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use proconsul_layers::{CallTimer, MethodMetrics};
+use proconsul_netrpc::{Answer, Call, Fault};
+use proconsul_router::{Code, engine::code_of_error};
+
+use crate::{Method, error_texts, method::Failure};
+
+/// The series of a server's methods.
+pub(super) struct Series {
+    /// By the index of a method's row. The built-in ping has none.
+    methods: Vec<MethodSeries>,
+    unknown: Arc<MethodMetrics>,
+}
+
+struct MethodSeries {
+    metrics: Arc<MethodMetrics>,
+    has_streams: bool,
+}
+
+impl Series {
+    pub(super) fn new(methods: &[Method]) -> Arc<Self> {
+        let of_method = |method: &Method| MethodSeries {
+            metrics: MethodMetrics::of_server(Some(method.name())),
+            has_streams: method.signature.streams() != 0,
+        };
+        Arc::new(Self { methods: methods.iter().map(of_method).collect(), unknown: MethodMetrics::of_server(None) })
+    }
+
+    pub(super) fn of(&self, index: u16) -> Option<&Arc<MethodMetrics>> {
+        self.methods.get(usize::from(index)).map(|method| &method.metrics)
+    }
+
+    /// Records a request that its connection has refused before the layers. `index` is `None` for an unknown method.
+    pub(super) fn record_refusal(&self, index: Option<u16>, text: &[u8]) {
+        let Some(metrics) = index.map_or(Some(&self.unknown), |index| self.of(index)) else { return };
+        metrics.count_start();
+        metrics.record_call(
+            code_of_error(&String::from_utf8_lossy(text), true, false) as usize,
+            std::time::Duration::ZERO,
+        );
+    }
+}
+
+/// Returns the status of a call that has failed.
+pub(super) fn status_of(failure: &Failure) -> Code {
+    if failure.value.is_some() { Code::FailedPrecondition } else { status_of_fault(&failure.fault) }
+}
+
+pub(super) fn status_of_fault(fault: &Fault) -> Code {
+    code_of_error(&String::from_utf8_lossy(fault.text.as_bytes()), error_texts::is_refused(fault), false)
+}
+
+#[derive(Clone)]
+pub(in crate::server) struct Measured<S> {
+    pub(super) inner: S,
+    pub(super) series: Arc<Series>,
+}
+
+impl<'b, S> tower_service::Service<Call<'b>> for Measured<S>
+where
+    S: tower_service::Service<Call<'b>, Response = Answer, Error = Fault, Future: Unpin>,
+{
+    type Response = Answer;
+    type Error = Fault;
+    type Future = MeasuredFuture<S::Future>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Fault>> {
+        self.inner.poll_ready(cx)
+    }
+
+    #[inline]
+    fn call(&mut self, call: Call<'b>) -> Self::Future {
+        let method = self.series.methods.get(usize::from(call.info.method_index));
+        let timer = method.map(|method| {
+            method.metrics.count_start();
+            CallTimer::new(Arc::clone(&method.metrics), call.info.received)
+        });
+        MeasuredFuture {
+            timer,
+            has_streams: method.is_some_and(|method| method.has_streams),
+            inner: self.inner.call(call),
+        }
+    }
+}
+
+pub(in crate::server) struct MeasuredFuture<F> {
+    inner: F,
+    timer: Option<CallTimer>,
+    has_streams: bool,
+}
+
+impl<F: Future<Output = Result<Answer, Fault>> + Unpin> Future for MeasuredFuture<F> {
+    type Output = F::Output;
+
+    #[inline]
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let result = ready!(Pin::new(&mut self.inner).poll(cx));
+        let Some(mut timer) = self.timer.take() else { return Poll::Ready(result) };
+        match &result {
+            Ok(Answer::Now(_)) => timer.finish(Code::Ok as usize),
+            Ok(Answer::Later(_)) if self.has_streams => timer.discard(),
+            // Without streams, only a typed error is parked.
+            Ok(Answer::Later(_)) => timer.finish(Code::FailedPrecondition as usize),
+            Err(fault) => timer.finish(status_of_fault(fault) as usize),
+        }
+        Poll::Ready(result)
+    }
+}
