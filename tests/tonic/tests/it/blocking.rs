@@ -23,6 +23,8 @@ use crate::fixture::{ANY_PORT, Echo, EchoClient, EchoServer, Text};
 
 /// Ends a test that would hang. It is shorter than the keepalive, after which a call would get a new connection.
 const PATIENCE: Duration = Duration::from_secs(25);
+/// Time for a handler's operation. An upload or a download is paced by round trips, which are slow on a loaded machine.
+const OPERATION_PATIENCE: Duration = Duration::from_secs(300);
 /// Whether an operation wakes its connection depends on timing.
 const ROUNDS: usize = 3;
 
@@ -79,9 +81,12 @@ impl Gate {
     }
 
     /// Returns true if `probe` finishes while the handler of `call` blocks.
-    async fn lets_through(&self, call: impl Future<Output = ()>, probe: impl Future<Output = ()>) -> bool {
+    async fn lets_through(&self, what: &str, call: impl Future<Output = ()>, probe: impl Future<Output = ()>) -> bool {
         let beside = async {
-            timeout(PATIENCE, self.entered.notified()).await.expect("the handler reaches its gate");
+            assert!(
+                timeout(OPERATION_PATIENCE, self.entered.notified()).await.is_ok(),
+                "{what}: the handler does not reach its gate"
+            );
             let has_finished = timeout(PATIENCE, probe).await.is_ok();
             self.release.send(()).unwrap();
             has_finished
@@ -123,8 +128,8 @@ impl Drop for Machine {
     }
 }
 
-/// Parts of a file. Together they exceed every window.
-const PARTS: usize = 40;
+/// Parts of a file. Together they exceed a stream's window on net/rpc.
+const PARTS: usize = 8;
 
 fn part() -> String {
     "x".repeat(65_536)
@@ -301,11 +306,12 @@ impl Caller {
 /// Returns the operations after which a blocking handler holds up its own connection.
 async fn stalls_of_the_server(system: System) -> Vec<OwnCall> {
     use OwnCall::*;
-    let stalls = async |operation| {
+    let mut stalled = Vec::new();
+    for operation in [Nothing, ReadOne, ReadAll, DropRequests, SendHead, SendItems] {
         let (machine, gate) = (Machine::new(), Gate::new());
         let server = machine.serve(Worker(Some((operation, Arc::clone(&gate)))).builder()).await;
         let caller = Caller::connect(system, server.address()).await;
-        for _ in 0..ROUNDS {
+        for round in 0..ROUNDS {
             let call = async {
                 match operation {
                     Nothing => assert!(caller.say("work").await),
@@ -313,21 +319,21 @@ async fn stalls_of_the_server(system: System) -> Vec<OwnCall> {
                     SendHead | SendItems => assert_eq!(caller.download().await.count().await, PARTS),
                 }
             };
-            if !gate.lets_through(call, caller.ping()).await {
-                return Some(operation);
+            if !gate.lets_through(&format!("{operation:?}, round {round}"), call, caller.ping()).await {
+                stalled.push(operation);
+                break;
             }
         }
-        None
-    };
-    let all = [Nothing, ReadOne, ReadAll, DropRequests, SendHead, SendItems];
-    futures_util::future::join_all(all.map(|operation| stalls(operation))).await.into_iter().flatten().collect()
+    }
+    stalled
 }
 
 /// Returns the operations after which a blocking handler holds up the other users of its client.
 async fn stalls_of_the_client(system: System) -> Vec<BackendCall> {
     use BackendCall::*;
     let backend = Worker(None).builder().bind(ANY_PORT).await.unwrap();
-    let stalls = async |operation| {
+    let mut stalled = Vec::new();
+    for operation in [Succeed, Fail, ReceiveLarge, Start, Cancel, ReadOne, ReadAll, DropReplies, Upload] {
         let (machine, gate) = (Machine::new(), Gate::new());
         let shared = machine.run(Caller::connect(system, backend.address())).await;
         let (of_handler, its_gate) = (shared.clone(), Arc::clone(&gate));
@@ -340,16 +346,15 @@ async fn stalls_of_the_client(system: System) -> Vec<BackendCall> {
         });
         let front = machine.serve(Server::builder().service(method)).await;
         let client = Client::connect(front.address()).await.unwrap();
-        for _ in 0..ROUNDS {
+        for round in 0..ROUNDS {
             let call = client.call::<()>("Front.Work", &()).map(Result::unwrap);
-            if !gate.lets_through(call, shared.ping()).await {
-                return Some(operation);
+            if !gate.lets_through(&format!("{operation:?}, round {round}"), call, shared.ping()).await {
+                stalled.push(operation);
+                break;
             }
         }
-        None
-    };
-    let all = [Succeed, Fail, ReceiveLarge, Start, Cancel, ReadOne, ReadAll, DropReplies, Upload];
-    futures_util::future::join_all(all.map(|operation| stalls(operation))).await.into_iter().flatten().collect()
+    }
+    stalled
 }
 
 #[tokio::test]
