@@ -31,6 +31,9 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Maintainer scripts in `dist/debian`.
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
+/// Script that tests a package in a virtual machine.
+const SYSTEMD_TEST: &str = "dist/systemd-test/run";
+
 /// Files that the binary prints: their places below `usr`, and the arguments that print them.
 const GENERATED: [(&str, &[&str]); 4] = [
     ("share/man/man1/proconsul.1", &["manual-page"]),
@@ -160,6 +163,7 @@ fn write(path: &Path, content: &[u8], mode: u32) -> Result<()> {
 pub(crate) fn lint_scripts() -> Result<()> {
     let mut shellcheck = Command::new("shellcheck");
     shellcheck.args([".ci/run", ".ci/install", "dist/docker-entrypoint.sh"]).current_dir(workspace_root());
+    shellcheck.args([SYSTEMD_TEST, "dist/systemd-test/guest"]);
     succeed(shellcheck.args(SCRIPTS.map(|script| format!("dist/debian/{script}"))))
 }
 
@@ -177,6 +181,14 @@ pub(crate) fn check() -> Result<()> {
     let page = out.path().join("usr/share/man/man1/proconsul.1.gz");
     succeed(Command::new("zgrep").args(["-q", "^.TH proconsul"]).arg(page))?;
     succeed(Command::new(out.path().join("usr/bin/proconsul")).arg("version"))
+}
+
+/// Packs the debug binary, and installs, starts, reloads, stops and upgrades it under systemd. This is a step of `cargo xtask ci --full`.
+pub(crate) fn check_under_systemd() -> Result<()> {
+    let (root, out) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    stage(&build_proconsul(Profile::Debug)?, &root.path().join("usr"))?;
+    succeed(Command::new("strip").arg(root.path().join("usr/bin/proconsul")))?;
+    succeed(Command::new(workspace_root().join(SYSTEMD_TEST)).arg(debian_package(root.path(), out.path(), 1)?))
 }
 
 #[cfg(test)]

@@ -130,6 +130,7 @@ pub(super) const STEPS: &[Step] = &[
         .full(),
     ours("tutorial", "docs/develop/tutorial.md, in a new package outside the workspace", tutorial::follow).needs("openssl").full(),
     ours("dist", "a Debian package of the debug binary", dist::check).full(),
+    ours("systemd", "that package under systemd, in qemu", dist::check_under_systemd).needs("qemu").full(),
 ];
 
 const fn run(name: &'static str, what: &'static str) -> Step {
