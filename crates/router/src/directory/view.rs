@@ -87,7 +87,8 @@ impl Directory {
             if let Some(since) = faults.outlier_since {
                 remark_since("it has far more faults than the other servers", since);
             }
-            if let Some(since) = faults.unavailable_since {
+            // Sticky calls that have moved for good never clear this mark, so it counts only until its trial is due.
+            if let Some(since) = faults.unavailable_since.filter(|_| faults.repels(list.calls, "", true)) {
                 remark_since("it is unavailable, refuses or times out, so sticky calls avoid it", since);
             }
             for missing in &faults.missing_methods {
