@@ -238,7 +238,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_name_may_be_unknown_at_first_and_is_looked_up_again_at_a_limited_rate_when_its_address_fails() {
         let refuse = Box::new(|_, _| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }) as _);
-        let connector = Connector { open: Some(refuse), dialler: Arc::default() };
+        let connector =
+            Connector { open: Some(refuse), dialler: Arc::default(), given: None, session: Default::default() };
         let directory = Directory::new("dc1", "", Order::Balanced, 1);
         let router = Router::with_policy(directory, connector, RouterOptions::default(), Policy::SERVICE);
         let resolve: Resolve = |_| {
