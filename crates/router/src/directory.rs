@@ -105,6 +105,9 @@ pub struct Pick {
     /// The server is not the only one of its list.
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC watches health on its connections"))]
     pub(crate) has_peers: bool,
+    /// The header changes of the attempt's split.
+    #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC has headers"))]
+    pub(crate) headers: Option<Arc<crate::split_headers::SplitHeaders>>,
     is_trial: bool,
     /// The call does not count as load. An upload becomes such a call while it is in flight.
     waits: AtomicBool,
@@ -421,6 +424,7 @@ impl Pick {
             began: now,
             is_suspected: listed.health.is_suspected,
             has_peers: false,
+            headers: None,
             is_trial,
             waits: AtomicBool::new(false),
         }
@@ -444,6 +448,11 @@ impl Pick {
 
     /// Returns a second handle of the same attempt. Only one of the two may be reported as ended.
     pub(crate) fn copy(&self) -> Self {
-        Self { server: Arc::clone(&self.server), waits: self.waits.load(Relaxed).into(), ..*self }
+        Self {
+            server: Arc::clone(&self.server),
+            headers: self.headers.clone(),
+            waits: self.waits.load(Relaxed).into(),
+            ..*self
+        }
     }
 }

@@ -38,6 +38,7 @@ pub mod pool;
 mod router; // joins the directory, the attempts and the transports
 #[cfg(feature = "driver")]
 mod server_picker; // the picker alone, for a client with its own connections
+mod split_headers; // the header changes of a split
 mod status; // final statuses, and which of them are a server's fault
 
 #[cfg(feature = "driver")]
@@ -57,6 +58,11 @@ pub use directory::{
 pub use error_chain::ErrorChain;
 pub use no_route::NoRoute;
 pub use peer::{Peer, ServerId};
+#[doc(hidden)]
+pub use split_headers::SplitHeaders;
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub use split_headers::HeaderChanges;
 pub use picker::{Balance, Balancer, Candidate, Order, Priority, Split, key_of};
 #[cfg(feature = "driver")]
 pub use policy::Policy;

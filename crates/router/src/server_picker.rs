@@ -50,7 +50,13 @@ impl ServerPicker {
 
     /// Replaces the servers. Servers that stay keep their records.
     pub fn set_splits(&self, splits: &[Split]) {
-        let server_at = |address: &SocketAddr| ServerMeta::at(DATACENTER, &address.to_string(), *address);
+        let named = |address: &SocketAddr| (*address, address.to_string());
+        self.set_named_splits(&splits.iter().map(|split| split.map(named)).collect::<Vec<_>>());
+    }
+
+    /// As [`set_splits`](Self::set_splits), with a name for each server. Servers with different names may have the same address.
+    pub fn set_named_splits(&self, splits: &[Split<(SocketAddr, String)>]) {
+        let server_at = |(address, name): &(SocketAddr, String)| ServerMeta::at(DATACENTER, name, *address);
         let splits: Vec<_> = splits.iter().map(|split| split.map(server_at)).collect();
         self.0.lock().replace(DATACENTER, &splits, now());
     }
@@ -92,6 +98,11 @@ impl PickedAttempt {
     /// Returns the server's address.
     pub fn address(&self) -> SocketAddr {
         self.pick.server.address
+    }
+
+    /// Returns the server's [name](ServerPicker::set_named_splits).
+    pub fn name(&self) -> &str {
+        &self.pick.server.name
     }
 
     /// Reports that no connection could be made.

@@ -60,7 +60,7 @@ enum Source {
 #[derive(Clone)]
 struct ConfigPerServer(Arc<AssertUnwindSafe<Box<ConfigOfAddress>>>);
 
-type ConfigOfAddress = dyn Fn(SocketAddr) -> ClientConfig + Send + Sync;
+type ConfigOfAddress = dyn Fn(SocketAddr, &str) -> ClientConfig + Send + Sync;
 
 impl fmt::Debug for ConfigPerServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -142,6 +142,14 @@ impl Certificates {
     /// }
     /// ```
     pub fn rustls_client_per_server(config_for: impl Fn(SocketAddr) -> ClientConfig + Send + Sync + 'static) -> Self {
+        Self::rustls_client_per_name(move |address, _| config_for(address))
+    }
+
+    /// As [`rustls_client_per_server`](Self::rustls_client_per_server). `config_for` also gets the server's DNS name, or else its IP address.
+    #[doc(hidden)]
+    pub fn rustls_client_per_name(
+        config_for: impl Fn(SocketAddr, &str) -> ClientConfig + Send + Sync + 'static,
+    ) -> Self {
         Self::new(Source::RustlsClientPerServer(ConfigPerServer(Arc::new(AssertUnwindSafe(Box::new(config_for))))))
     }
 

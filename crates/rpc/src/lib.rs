@@ -70,7 +70,7 @@ pub use proconsul_router::{
     Balance, Balancer, Candidate, Code, FinalStatus, Priority, RetryPolicy, ServerView, Split, is_server_fault,
 };
 #[doc(hidden)]
-pub use proconsul_router::{PickedAttempt, PickedRequest, ServerPicker};
+pub use proconsul_router::{PickedAttempt, PickedRequest, ServerPicker, SplitHeaders};
 /// Declares a net/rpc service as a trait. For `trait Greeter` it also writes `GreeterServer`, for [`ServerBuilder::service`], and
 /// `GreeterClient`, which has the same methods.
 ///

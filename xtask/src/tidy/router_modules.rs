@@ -10,7 +10,7 @@ use super::{Checkout, Complaints, files};
 const SOURCES: &str = "crates/router/src/";
 
 /// Modules without behaviour of their own, which every module may import. They import nothing.
-const VOCABULARY: [&str; 6] = ["backoff", "budget", "error_chain", "no_route", "peer", "status"];
+const VOCABULARY: [&str; 7] = ["backoff", "budget", "error_chain", "no_route", "peer", "split_headers", "status"];
 
 /// Each further module with the modules that it may import. A row names only earlier rows, so there is no cycle.
 const IMPORTS: [(&str, &[&str]); 14] = [

@@ -91,7 +91,8 @@ impl Directory {
         let own_balancer = self.balancer.as_ref().map(|balancer| &*balancer.0);
         let listed = list.choose(fitness, choice, own_balancer, now, &mut self.random).ok_or(NoRoute::NoServer)?;
         listed.usage.is_recent = true;
-        Ok(Pick { has_peers, ..Pick::new(area, listed, now) })
+        let headers = choice.split.and_then(|at| self.splits.all.get(at)?.headers.clone());
+        Ok(Pick { has_peers, headers, ..Pick::new(area, listed, now) })
     }
 
     /// Returns the fitness of the best server that the call's next attempt could go to. `None`: there is no server.

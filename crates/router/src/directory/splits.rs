@@ -12,7 +12,10 @@ use proconsul_members::ServerMeta;
 use proconsul_types::ColdSort;
 
 use super::{Area, Directory, Listed, Misfit, Peer, ServerId, ServerList};
-use crate::picker::{Priority, Split, Turn};
+use crate::{
+    picker::{Priority, Split, Turn},
+    split_headers::SplitHeaders,
+};
 
 /// The splits of the directory's own datacenter. There are none if it has one plain list.
 #[derive(Debug, Default)]
@@ -31,6 +34,7 @@ pub(super) struct SplitState {
     pub(super) point: u64,
     /// See [`Split::keeping_share`].
     pub(super) error_when_empty: Option<Arc<str>>,
+    pub(super) headers: Option<Arc<SplitHeaders>>,
 }
 
 /// What a new list has changed.
@@ -142,7 +146,7 @@ impl Directory {
     }
 
     fn set_splits(&mut self, splits: &[Split<ServerMeta>]) {
-        let is_plain = matches!(splits, [only] if only.priorities.len() <= 1 && only.error_when_empty.is_none());
+        let is_plain = matches!(splits, [only] if only.priorities.len() <= 1 && only.error_when_empty.is_none() && only.headers.is_none());
         let Splits { all, clock, sticky_point } = &mut self.splits;
         if all.is_empty() && !is_plain {
             *sticky_point = self.random.u64(..);
@@ -152,6 +156,7 @@ impl Directory {
         for (state, split) in all.iter_mut().zip(splits) {
             state.turn.weigh(split.weight, *clock, &mut self.random);
             state.error_when_empty.clone_from(&split.error_when_empty);
+            state.headers.clone_from(&split.headers);
         }
     }
 

@@ -156,8 +156,12 @@ impl HealthCall {
         let failed = |cause: Cause| answer::status_of_cause(cause, true);
         let (parts, body) = request.into_parts();
         let request = GrpcRequest::new(parts, body);
-        let block =
-            request.encode_head(&self.shared, &*self.server.upgrade().ok_or(Cause::Closed).map_err(failed)?, 0)?;
+        let block = request.encode_head(
+            &self.shared,
+            &*self.server.upgrade().ok_or(Cause::Closed).map_err(failed)?,
+            &request.parts.headers,
+            0,
+        )?;
         let (head, reader) = request.exchange(&self.shared, block, || ()).await.map_err(failed)?;
         request.reject_page(&head).map_err(failed)?;
         Ok(head.map(|()| Body::new(AnswerBody::new(reader, None, request.deadline))))

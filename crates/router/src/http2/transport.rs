@@ -4,7 +4,7 @@ use std::sync::{
     atomic::{AtomicU32, Ordering::Relaxed},
 };
 
-use http::{HeaderName, HeaderValue, Response, Version, header, request::Parts};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, Version, header, request::Parts};
 use proconsul_http2::hpack;
 use proconsul_types::WireText;
 use tokio::time::Instant;
@@ -80,7 +80,13 @@ impl GrpcRequest {
         }
         progress.sending(Some(&shared.liveness))?;
         let attempts_before = self.sent.fetch_add(1, Relaxed);
-        let block = self.encode_head(shared, server, attempts_before).map_err(|status| {
+        let changed = progress.split_headers().map(|split| {
+            let mut headers = self.parts.headers.clone();
+            split.request.apply(&mut headers);
+            headers
+        });
+        let headers = changed.as_ref().unwrap_or(&self.parts.headers);
+        let block = self.encode_head(shared, server, headers, attempts_before).map_err(|status| {
             in_flight.answered();
             Cause::Grpc(Fact::Refused, status)
         })?;
@@ -100,6 +106,9 @@ impl GrpcRequest {
             return Err(Cause::Grpc(Fact::Refused, status));
         }
         self.reject_page(&head)?;
+        if let Some(split) = progress.split_headers() {
+            split.response.apply(head.headers_mut());
+        }
         reader.cancels_request = settings.cancels_upload_with_response;
         Ok(head.map(|()| AnswerBody::new(reader, Some((connection, in_flight)), self.deadline)))
     }
@@ -143,11 +152,12 @@ impl GrpcRequest {
         &self,
         shared: &Shared,
         server: &Connections,
+        headers: &HeaderMap,
         attempts_before: u32,
     ) -> Result<Vec<u8>, Status> {
-        let value_bytes: usize = self.parts.headers.values().map(HeaderValue::len).sum();
+        let value_bytes: usize = headers.values().map(HeaderValue::len).sum();
         let mut block = Vec::with_capacity(USUAL_HEAD_BYTES + value_bytes);
-        self.put_head(&mut block, server, attempts_before);
+        self.put_head(&mut block, server, headers, attempts_before);
         let limit = shared.request_header_bytes_max.load(Relaxed);
         if hpack::exceeds(&block, limit) {
             let text = format!("the request's metadata exceeds the server's `max_header_list_size` of {limit} bytes");
@@ -157,10 +167,10 @@ impl GrpcRequest {
     }
 
     /// Appends the header block of an attempt.
-    fn put_head(&self, block: &mut Vec<u8>, server: &Connections, attempts_before: u32) {
+    fn put_head(&self, block: &mut Vec<u8>, server: &Connections, headers: &HeaderMap, attempts_before: u32) {
         server.put_target(block, &self.parts.method, &self.parts.uri);
         let mut has_agent = false;
-        for (name, value) in &self.parts.headers {
+        for (name, value) in headers {
             has_agent |= name == header::USER_AGENT;
             let is_replaced =
                 attempts_before > 0 && name == PREVIOUS_KEY || self.deadline.is_some() && name == deadline::TIMEOUT_KEY;

@@ -4,6 +4,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use super::{Fitness, Priority, Turn};
+use crate::split_headers::SplitHeaders;
 
 /// A share of a service's calls, such as a canary, with the servers that get it.
 ///
@@ -27,12 +28,15 @@ pub struct Split<S = SocketAddr> {
     pub priorities: Vec<Priority<S>>,
     /// See [`keeping_share`](Self::keeping_share).
     pub error_when_empty: Option<Arc<str>>,
+    /// The changes to the headers of the split's gRPC calls, for `proconsul-mesh`.
+    #[doc(hidden)]
+    pub headers: Option<Arc<SplitHeaders>>,
 }
 
 impl<S> Split<S> {
     /// Returns a split with these priorities, of which the first is preferred.
     pub fn new(weight: u32, priorities: impl IntoIterator<Item = Priority<S>>) -> Self {
-        Self { weight, priorities: priorities.into_iter().collect(), error_when_empty: None }
+        Self { weight, priorities: priorities.into_iter().collect(), error_when_empty: None, headers: None }
     }
 
     /// Keeps the split's calls from the other splits even while it has no usable server, as Envoy does. While it lists no server at all, its
@@ -49,7 +53,12 @@ impl<S> Split<S> {
             servers: servers.iter().map(|(server, weight)| (convert(server), *weight)).collect(),
             unhealthy: *unhealthy,
         });
-        Split { weight: self.weight, priorities: priorities.collect(), error_when_empty: self.error_when_empty.clone() }
+        Split {
+            weight: self.weight,
+            priorities: priorities.collect(),
+            error_when_empty: self.error_when_empty.clone(),
+            headers: self.headers.clone(),
+        }
     }
 }
 

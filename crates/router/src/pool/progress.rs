@@ -39,6 +39,12 @@ pub(crate) trait Progress: Sync {
         false
     }
 
+    /// Returns the header changes of the attempt's split.
+    #[cfg(feature = "grpc")]
+    fn split_headers(&self) -> Option<&crate::split_headers::SplitHeaders> {
+        None
+    }
+
     /// The server reports `NOT_SERVING` for this service, or with an empty name for itself.
     #[cfg(feature = "grpc")]
     fn not_serving(&self, _service: &str) -> Result<(), Cause> {

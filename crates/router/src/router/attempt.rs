@@ -318,6 +318,11 @@ impl Progress for Attempt<'_> {
         Err(Cause::Avoided)
     }
 
+    #[cfg(feature = "grpc")]
+    fn split_headers(&self) -> Option<&crate::split_headers::SplitHeaders> {
+        self.pick.headers.as_deref()
+    }
+
     fn greeting_time(&self) -> Option<Duration> {
         self.call.waits_out_silence().then_some(SILENCE_WAIT)
     }

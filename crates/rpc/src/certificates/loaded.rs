@@ -73,7 +73,7 @@ impl Certificates {
         let configs = match &self.source {
             Source::RustlsClient(config) => {
                 let config = Arc::clone(config);
-                self.fixed(&ConfigPerServer(Arc::new(AssertUnwindSafe(Box::new(move |_| config.0.clone())))))?
+                self.fixed(&ConfigPerServer(Arc::new(AssertUnwindSafe(Box::new(move |_, _| config.0.clone())))))?
             }
             Source::RustlsClientPerServer(configs) => self.fixed(configs)?,
             Source::GivenCas | Source::SystemRoots => {
@@ -159,7 +159,7 @@ impl ClientTls {
                 let dial = tls.outgoing(Outgoing::TypeByte { dc: DEFAULT_DATACENTER }).map_err(io::Error::other)?;
                 Arc::unwrap_or_clone(dial.ok_or_else(|| io::Error::other("there is no CA"))?.config)
             }
-            Configs::Fixed(configs) => (configs.0.0)(address),
+            Configs::Fixed(configs) => (configs.0.0)(address, host),
         };
         config.alpn_protocols = encode_alpn(alpn);
         Ok(Dial { config: Arc::new(config), name })

@@ -24,7 +24,7 @@ use super::{
     Client, Outgoing, Servers, Shared,
     connector::{Connector, Open},
     dial::Dialler,
-    discovery::{Discovery, Lists, one_split, unweighted},
+    discovery::{Discovery, Lists, one_split, unnamed, unweighted},
     method_config::MethodConfigs,
     options::{ClientTimeout, DeadlineInheritance, is_sendable},
     target::{Scheme, Target},
@@ -141,7 +141,7 @@ impl ClientBuilder {
     /// lists.try_send(vec![([10, 0, 0, 7], 7000).into()]).unwrap();
     /// ```
     pub fn discover(self, lists: impl Stream<Item = Vec<SocketAddr>> + Send + 'static) -> Self {
-        Self { lists: Some(lists.map(|list| one_split(unweighted(list))).boxed()), ..self }
+        Self { lists: Some(lists.map(|list| unnamed(one_split(unweighted(list)))).boxed()), ..self }
     }
 
     /// As [`discover`](Self::discover), with a weight for each server. The default policy becomes [`Balance::RoundRobin`], which spreads all

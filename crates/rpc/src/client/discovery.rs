@@ -2,7 +2,7 @@
 use std::{
     cmp::Reverse,
     collections::BTreeSet,
-    hash::{BuildHasher, RandomState},
+    hash::{BuildHasher, Hash, RandomState},
     io,
     net::SocketAddr,
     sync::Arc,
@@ -34,7 +34,10 @@ const LOOKUP_PAUSE: Duration = Duration::from_secs(1);
 type Resolve = fn(String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 
 /// The user's lists. A plain list is one split with one priority.
-pub(super) type Lists = BoxStream<'static, Vec<Split>>;
+pub(super) type Lists = BoxStream<'static, Vec<Split<NamedAddress>>>;
+
+/// A server's address, and the DNS name by which TLS asks for it, if there is one.
+pub(super) type NamedAddress = (SocketAddr, Option<Arc<str>>);
 
 /// The addresses of all sources. The router has their union.
 pub(super) struct Discovery {
@@ -50,7 +53,7 @@ struct Found {
     /// The addresses of each name, and then those of the servers in memory.
     by_source: Vec<Vec<SocketAddr>>,
     /// The latest item of the stream.
-    splits: Vec<Split>,
+    splits: Vec<Split<NamedAddress>>,
 }
 
 impl Discovery {
@@ -143,7 +146,10 @@ impl Discovery {
             let server = ServerMeta::at(&self.datacenter, &name, address);
             ServerMeta { id: identity(&server), ..server }
         };
-        let of_stream = |address: &SocketAddr| server(address.to_string(), *address);
+        let of_stream = |(address, host): &NamedAddress| match host {
+            Some(host) => server(Target::name(&format!("{host}:{}", address.port()), *address), *address),
+            None => server(address.to_string(), *address),
+        };
         let mut splits: Vec<_> = found.splits.iter().map(|split| split.map(of_stream)).collect();
         if splits.is_empty() {
             splits.push(Split::new(1, []));
@@ -175,6 +181,10 @@ fn identity(ServerMeta { address, short_name, .. }: &ServerMeta) -> String {
     }
 }
 
+pub(super) fn unnamed(splits: Vec<Split>) -> Vec<Split<NamedAddress>> {
+    splits.iter().map(|split| split.map(|address| (*address, None))).collect()
+}
+
 pub(super) fn one_split(servers: Vec<(SocketAddr, u32)>) -> Vec<Split> {
     vec![Split::new(1, [Priority::new(servers)])]
 }
@@ -188,11 +198,11 @@ pub(super) fn unweighted(addresses: Vec<SocketAddr>) -> Vec<(SocketAddr, u32)> {
 ///
 /// This is priority sampling: a server's priority is its weight divided by a random fraction. A chosen server that is lighter than the
 /// first priority which was left out also stands for those that were left out, and gets that priority as its weight.
-pub(super) fn subset(mut list: Vec<(SocketAddr, u32)>, of_client: &RandomState) -> Vec<(SocketAddr, u32)> {
+pub(super) fn subset<S: Clone + Ord + Hash>(mut list: Vec<(S, u32)>, of_client: &RandomState) -> Vec<(S, u32)> {
     let mut known = BTreeSet::new();
-    list.retain(|(address, _)| known.insert(*address));
+    list.retain(|(address, _)| known.insert(address.clone()));
     if list.len() > SERVERS_MAX {
-        let priority = |(address, weight): &(SocketAddr, u32)| {
+        let priority = |(address, weight): &(S, u32)| {
             let random = of_client.hash_one(address);
             ((u128::from(*weight) << 64) / u128::from(random.max(1)), !random)
         };

@@ -1,11 +1,14 @@
 //! The settings that decide where a client's calls go, and when they are made again.
-use std::{hash::RandomState, sync::Arc};
+use std::{hash::RandomState, net::SocketAddr, sync::Arc};
 
 use futures_util::{Stream, StreamExt};
 use proconsul_router::{Balance, Balancer, FinalStatus, Split};
 
 use super::ClientBuilder;
-use crate::client::{MethodConfig, discovery::subset};
+use crate::client::{
+    MethodConfig,
+    discovery::{subset, unnamed},
+};
 
 impl ClientBuilder {
     /// As [`discover_weighted`](Self::discover_weighted), with the servers divided into [splits](Split) that share the calls by weight
@@ -22,6 +25,16 @@ impl ClientBuilder {
     /// let builder = Client::builder().discover_splits(futures_util::stream::iter([vec![stable, canary]]));
     /// ```
     pub fn discover_splits(self, lists: impl Stream<Item = Vec<Split>> + Send + 'static) -> Self {
+        self.discover_named_splits(lists.map(unnamed))
+    }
+
+    /// As [`discover_splits`](Self::discover_splits), with an optional DNS name for each server, which TLS sends as SNI. Servers with
+    /// different names may have one address, as the services behind a gateway of `proconsul-mesh` do.
+    #[doc(hidden)]
+    pub fn discover_named_splits(
+        self,
+        lists: impl Stream<Item = Vec<Split<(SocketAddr, Option<Arc<str>>)>>> + Send + 'static,
+    ) -> Self {
         let of_client = RandomState::new();
         let lists = lists.map(move |mut splits| {
             for priority in splits.iter_mut().flat_map(|split| &mut split.priorities) {
