@@ -150,8 +150,8 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  "a Nomad job with two groups, sidecars and workload identities", (*_MESH, NOMAD)),
         Scenario("mesh-nomad-native", "mesh.nomad_native", "2 min",
                  "a Nomad job of services on proconsul-mesh, which Nomad registers", (ROOT, IP, NOMAD)),
-        Scenario("mesh-native-envoy", "mesh.native:envoy_judges", "5 min",
-                 "200 seeds of entries and requests, on proconsul-mesh and on Envoy", (ENVOY,)),
+        Scenario("mesh-native-envoy", "mesh.native:envoy_judges", "15 min",
+                 "200 seeds of entries, requests and changes under load, on proconsul-mesh and on Envoy", (ENVOY,)),
     ],
     "proconsul-rpc among other people's gRPC, with tonic as the judge": [
         Scenario("proxies", "proxies", "4 min",

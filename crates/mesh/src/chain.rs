@@ -1,6 +1,9 @@
 //! A service's discovery chain, which the servers compile from its config entries.
-use std::collections::BTreeSet;
+mod headers; // the header changes of a split
 
+use std::{collections::BTreeSet, sync::Arc};
+
+use proconsul_rpc::SplitHeaders;
 use proconsul_types::intention::is_inbound_callout;
 use serde::Deserialize;
 use serde_json::Value;
@@ -21,6 +24,8 @@ pub(crate) struct Chain {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Target {
     pub(crate) service: ServiceName,
+    /// The name by which a terminating gateway knows the service and its subset.
+    pub(crate) sni: Arc<str>,
     /// The subset's filter, or empty.
     pub(crate) filter: String,
     /// A warning takes an instance out of the subset.
@@ -28,12 +33,15 @@ pub(crate) struct Target {
 }
 
 /// One branch of a splitter, or all calls.
-#[derive(Debug, PartialEq)]
-pub(crate) struct Split {
-    /// The share of the calls, in percent.
-    pub(crate) weight: f64,
-    /// The target of the branch's resolver, followed by its failover targets.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct ChainSplit {
+    /// The share of the calls, in hundredths of a percent.
+    pub(crate) weight: u32,
+    /// The target of the branch's resolver, followed by its failover targets. Targets in peers are left out.
     pub(crate) targets: Vec<Target>,
+    /// The peer that has the resolver's own target.
+    pub(crate) peer: Option<String>,
+    pub(crate) headers: Option<Arc<SplitHeaders>>,
 }
 
 impl Chain {
@@ -70,23 +78,27 @@ impl Chain {
     }
 
     /// Returns the branches that get calls. Of a router it takes the last route, which the servers add for the requests that match no
-    /// other. Targets in peers are left out.
+    /// other.
     ///
     /// The servers have already followed redirects and default subsets, and have flattened nested splitters.
-    pub(crate) fn splits(&self) -> Result<Vec<Split>, Error> {
+    pub(crate) fn splits(&self) -> Result<Vec<ChainSplit>, Error> {
         let node = |name: &Value| &self.compiled["Nodes"][text(name)];
         let start = node(&self.compiled["StartNode"]);
         let start = items(&start["Routes"]).next_back().map_or(start, |route| node(&route["NextNode"]));
         if start["Type"] != "splitter" {
-            return Ok(vec![Split { weight: 100.0, targets: self.targets_of(start)? }]);
+            return Ok(vec![self.split_at(start)?]);
         }
-        let branches =
-            items(&start["Splits"]).map(|split| (split["Weight"].as_f64().unwrap_or(0.0), &split["NextNode"]));
-        let branches = branches.filter(|(weight, _)| *weight > 0.0);
-        branches.map(|(weight, next)| Ok(Split { weight, targets: self.targets_of(node(next))? })).collect()
+        let weight_of = |split: &Value| (split["Weight"].as_f64().unwrap_or(0.0) * 100.0).round() as u32;
+        let read = |split: &Value| {
+            let (headers, _) = headers::read(&split["Definition"]);
+            let headers = (headers != SplitHeaders::default()).then(|| Arc::new(headers));
+            Ok(ChainSplit { weight: weight_of(split), headers, ..self.split_at(node(&split["NextNode"]))? })
+        };
+        items(&start["Splits"]).filter(|split| weight_of(split) > 0).map(read).collect()
     }
 
-    fn targets_of(&self, node: &Value) -> Result<Vec<Target>, Error> {
+    /// Returns a split that gives all calls to the resolver in `node`.
+    fn split_at(&self, node: &Value) -> Result<ChainSplit, Error> {
         let resolver = &node["Resolver"];
         let ids = [&resolver["Target"]].into_iter().chain(items(&resolver["Failover"]["Targets"]));
         let targets =
@@ -96,18 +108,32 @@ impl Chain {
                 target["Service"].as_str().ok_or_else(|| Error::Response("a discovery chain lacks a target".into()))?;
             Ok(Target {
                 service: ServiceName { name: name.to_owned(), datacenter: text(&target["Datacenter"]).to_owned() },
+                sni: text(&target["SNI"]).into(),
                 filter: text(&target["Subset"]["Filter"]).to_owned(),
                 only_passing: target["Subset"]["OnlyPassing"] == true,
             })
         };
-        targets.map(read).collect()
+        let peer = text(&self.compiled["Targets"][text(&resolver["Target"])]["Peer"]);
+        Ok(ChainSplit {
+            weight: 10_000,
+            targets: targets.map(read).collect::<Result<_, Error>>()?,
+            peer: (!peer.is_empty()).then(|| peer.to_owned()),
+            headers: None,
+        })
+    }
+
+    /// Returns true if a sidecar would speak HTTP/2 to the service.
+    pub(crate) fn is_http2(&self) -> bool {
+        matches!(text(&self.compiled["Protocol"]), "http2" | "grpc")
     }
 
     /// Returns the kinds of settings that a sidecar follows, and a client of this crate does not.
     pub(crate) fn ignored_by_clients(&self) -> BTreeSet<&'static str> {
         let all = |field: &str| self.compiled[field].as_object().into_iter().flat_map(|map| map.values());
         let has_gateway = |target: &Value| matches!(text(&target["MeshGateway"]["Mode"]), "local" | "remote");
+        let mut splits = all("Nodes").flat_map(|node| items(&node["Splits"]));
         let found = [
+            ("header change with a variable", splits.any(|split| !headers::read(&split["Definition"]).1)),
             ("service-router", all("Nodes").any(|node| node["Type"] == "router")),
             ("mesh gateway", all("Targets").any(has_gateway)),
             ("peer", all("Targets").any(|target| !text(&target["Peer"]).is_empty())),

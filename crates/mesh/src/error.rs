@@ -52,13 +52,22 @@ pub enum Error {
     /// The agent's response cannot be used.
     #[error("the agent's response cannot be used: {0}; check that CONSUL_HTTP_ADDR names the HTTP API of an agent")]
     Response(String),
-    /// [`Mesh::connect`](crate::Mesh::connect) has reached no instance.
+    /// [`Mesh::connect`](crate::Mesh::connect) or an [`HttpClient`](crate::HttpClient) has reached no instance. Nothing was sent.
     #[error("no instance of {service:?} can be reached: {cause}")]
     #[non_exhaustive]
     Unreachable {
         /// The service that was asked for.
         service: String,
         /// The failure of the last attempt.
+        cause: String,
+    },
+    /// A request of an [`HttpClient`](crate::HttpClient) has failed before its response, as by a lost connection. It may have run.
+    #[error("a request to {service:?} has no response, and may have run: {cause}")]
+    #[non_exhaustive]
+    NoResponse {
+        /// The service that was asked for.
+        service: String,
+        /// The instance's address, and the failure.
         cause: String,
     },
     /// The server or the client cannot be built.

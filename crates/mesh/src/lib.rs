@@ -4,6 +4,7 @@
 mod agent; // the local agent's HTTP API
 mod chain; // a service's compiled discovery chain
 mod error; // errors with their remedies
+mod http_client; // plain HTTP, with an instance for each request
 mod identity; // the leaf and the roots, and TLS by them
 mod instance; // a registered server, and its check
 mod intentions; // the local copy of a service's intentions
@@ -11,13 +12,20 @@ mod lookup; // clients that follow a service's instances
 mod mesh; // a service's membership in the mesh
 mod registration; // the settings with which a server is registered
 mod stream; // mTLS streams for any protocol
+mod upstreams; // the services that streams and the HTTP client call
 
 #[doc(hidden)]
 pub use intentions::policy::Policy;
 /// The version of `proconsul-rpc` whose servers and clients this crate takes and returns.
 pub use proconsul_rpc as rpc;
 pub use {
-    agent::Agent, error::Error, instance::Instance, lookup::Lookup, mesh::Mesh, registration::Registration,
+    agent::Agent,
+    error::Error,
+    http_client::{HttpClient, ResponseBody},
+    instance::Instance,
+    lookup::Lookup,
+    mesh::Mesh,
+    registration::Registration,
     stream::MeshStream,
 };
 

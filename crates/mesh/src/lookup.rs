@@ -1,15 +1,15 @@
 //! Clients that follow the healthy instances of a service.
 mod instances; // from the catalog's entries to addresses and weights
-mod shares; // the share of the calls that each instance gets
+mod routing; // the servers by splits and failover targets
 pub(crate) mod upstream; // the watches of a discovery chain and of its targets
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture};
 use parking_lot::Mutex;
 use proconsul_rpc::{Certificates, Client, ClientBuilder, GrpcClientSettings};
 
-pub(crate) use self::shares::Servers;
+pub(crate) use self::routing::{Endpoint, Routing};
 use self::upstream::Selection;
 use crate::{
     Agent, Error,
@@ -95,20 +95,24 @@ impl Lookup {
         let Self { agent, identity, selection, mut client } = self;
         let own_datacenter = identity.as_ref().map(|identity| identity.datacenter());
         let lists = upstream::follow(&agent, selection, own_datacenter).await?;
-        let current = Arc::new(Mutex::new(Servers::new()));
+        let current = Arc::new(Mutex::new(Routing::default()));
         if let Some(identity) = identity {
             let (tls, current) = (ClientTls::new(&identity)?, Arc::clone(&current));
-            client = client.tls(Certificates::rustls_client_per_server(move |address| {
-                tls.accepting(current.lock().get(&address).map(|server| server.services.clone()).unwrap_or_default())
+            client = client.tls(Certificates::rustls_client_per_name(move |address, name| {
+                let current = current.lock();
+                // The name of a server without SNI is its IP address.
+                let sni = name.parse::<IpAddr>().is_err().then_some(name);
+                let listed = current.endpoints().filter(|it| it.address == address && it.sni.as_deref() == sni);
+                tls.accepting(listed.map(|endpoint| endpoint.service.clone()).collect())
             }));
         }
         // The client's own task polls the lists, so their watches end with the client.
-        let lists = lists.map(move |servers| {
-            let weighted = servers.iter().map(|(address, server)| (*address, server.weight)).collect();
-            *current.lock() = servers;
-            weighted
+        let lists = lists.map(move |routing| {
+            let splits = routing.splits.iter().map(|split| split.map(|it| (it.address, it.sni.clone()))).collect();
+            *current.lock() = routing;
+            splits
         });
-        Ok(client.discover_weighted(lists).build().await?)
+        Ok(client.discover_named_splits(lists).build().await?)
     }
 }
 

@@ -5,7 +5,7 @@ use proconsul_rpc::ServerBuilder;
 
 use crate::{
     Agent, Error, Lookup, Registration, agent::check_name, identity::Identity, intentions::default_request,
-    stream::Upstreams,
+    upstreams::Upstreams,
 };
 
 /// A service in the mesh. Its servers and clients use mTLS with the service's certificate, and its servers enforce intentions.

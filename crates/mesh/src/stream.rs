@@ -3,7 +3,6 @@ mod framing; // the ends of HTTP's messages and frames
 mod pooled; // takes a connection out of its client's pool
 
 use std::{
-    collections::HashMap,
     fmt, io,
     net::SocketAddr,
     pin::Pin,
@@ -18,14 +17,13 @@ use hyper_util::{
     client::legacy::connect::{Connected, Connection},
     rt::TokioIo,
 };
-use parking_lot::Mutex;
+use proconsul_rpc::Code;
 use proconsul_tls::io_in_words;
-use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
-    sync::{OnceCell, watch},
-    time::{Instant, sleep, timeout},
+    time::timeout,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tracing::Instrument;
@@ -34,55 +32,15 @@ use self::pooled::PooledConnection;
 use crate::{
     Error, Mesh,
     identity::ClientTls,
-    lookup::{
-        Servers,
-        upstream::{self, Selection},
-    },
+    lookup::Endpoint,
+    upstreams::{Attempt, Attempts, HOLD, Upstream},
 };
 
-/// Time for which a stream is tried, also while no instance is listed. A client holds a call for as long.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(7);
+/// Time limit of a connection with its handshake, as in a sidecar.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time after which the next instance is dialled, beside those that have not responded yet.
 const NEXT_ATTEMPT_DELAY: Duration = Duration::from_secs(1);
-
-/// Pause after every instance has failed, unless the list changes.
-const ROUND_PAUSE: Duration = Duration::from_secs(1);
-
-/// Time after its last use at which a service without instances is no longer watched.
-const UPSTREAM_IDLE_MAX: Duration = Duration::from_secs(600);
-
-/// Most services that are watched for streams. The names may come from URLs that others choose.
-const UPSTREAMS_MAX: usize = 1024;
-
-type Upstream = Arc<OnceCell<watch::Receiver<Servers>>>;
-
-/// The services to which streams were opened, each with the time of its last use.
-#[derive(Default)]
-pub(crate) struct Upstreams(Mutex<HashMap<String, (Instant, Upstream)>>);
-
-impl Upstreams {
-    fn of(&self, service: &str) -> Upstream {
-        let mut all = self.0.lock();
-        if let Some((used, upstream)) = all.get_mut(service) {
-            *used = Instant::now();
-            return Arc::clone(upstream);
-        }
-        let is_held = |upstream: &Upstream| Arc::strong_count(upstream) > 1;
-        let has_servers = |upstream: &Upstream| upstream.get().is_some_and(|lists| !lists.borrow().is_empty());
-        all.retain(|_, (used, upstream)| {
-            is_held(upstream) || has_servers(upstream) || used.elapsed() < UPSTREAM_IDLE_MAX
-        });
-        if all.len() >= UPSTREAMS_MAX {
-            let unheld = all.iter().filter(|(_, (_, upstream))| !is_held(upstream));
-            let least_needed = unheld.min_by_key(|(_, (used, upstream))| (has_servers(upstream), *used));
-            if let Some(name) = least_needed.map(|(name, _)| name.clone()) {
-                all.remove(&name);
-            }
-        }
-        Arc::clone(&all.entry(service.to_owned()).or_insert((Instant::now(), Upstream::default())).1)
-    }
-}
 
 impl Mesh {
     /// Opens an mTLS stream to an instance of `service`, for any protocol. The instance is chosen as by a [client](Self::client), and
@@ -100,7 +58,8 @@ impl Mesh {
     /// # Ok(()) }
     /// ```
     ///
-    /// A `Mesh` is also a connector for hyper's client and tonic's endpoint, which takes the host of a URL as the service:
+    /// A `Mesh` is also a connector for hyper's client and tonic's endpoint, which takes the host of a URL as the service. It picks an
+    /// instance for each connection, whereas the [HTTP client](Self::http_client) picks for each request.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {
@@ -114,77 +73,58 @@ impl Mesh {
     /// # Errors
     /// [`Error::Unreachable`] after 7 s without an instance that accepts, or the errors of a [`Lookup`](crate::Lookup).
     pub async fn connect(&self, service: &str) -> Result<MeshStream, Error> {
-        let tls = ClientTls::new(&self.identity)?;
-        let upstream = self.upstreams.of(service);
-        let mut lists = upstream.get_or_try_init(|| Box::pin(self.follow(service))).await?.clone();
-        let mut cause = "none is listed as healthy".to_owned();
-        let rounds = async {
-            loop {
-                let servers = lists.borrow_and_update().clone();
-                if let Some((tls, address)) = dial_any(servers, &tls, &mut cause).await {
-                    return MeshStream { io: TokioIo::new(Transport { tls, pooled: None }), address, upstream };
-                }
-                tokio::select! {
-                    Ok(()) = lists.changed() => {}
-                    () = sleep(ROUND_PAUSE) => {}
-                }
-            }
-        };
-        let connected =
-            timeout(CONNECT_TIMEOUT, Box::pin(rounds)).instrument(tracing::debug_span!("connect", service)).await;
-        connected.map_err(|_| Error::Unreachable { service: service.to_owned(), cause })
-    }
-
-    /// Keeps the servers of `service` current for as long as the receiver exists.
-    async fn follow(&self, service: &str) -> Result<watch::Receiver<Servers>, Error> {
-        let selection = Selection::of(service.to_owned());
-        let mut lists = upstream::follow(&self.agent, selection, Some(self.identity.datacenter())).await?;
-        let (sender, receiver) = watch::channel(lists.next().await.unwrap_or_default());
-        tokio::spawn(async move {
-            let mut lists = lists.take_until(Box::pin(sender.closed()));
-            while let Some(servers) = lists.next().await {
-                sender.send_replace(servers);
-            }
-        });
-        Ok(receiver)
+        connect_to(self.upstream(service).await?).instrument(tracing::debug_span!("connect", service)).await
     }
 }
 
-/// Dials the servers in a random order that follows their weights, until one accepts. `cause` gets the state of the latest attempt.
-async fn dial_any(
-    mut servers: Servers,
-    tls: &ClientTls,
-    cause: &mut String,
-) -> Option<(TlsStream<TcpStream>, SocketAddr)> {
-    let mut attempts = FuturesUnordered::new();
+async fn connect_to(upstream: Arc<Upstream>) -> Result<MeshStream, Error> {
+    let mut attempts = Attempts::new(&upstream);
+    let connected = timeout(HOLD, Box::pin(dial_any(&upstream.tls, &mut attempts))).await;
+    let stream = connected.map_err(|_| attempts.unreachable())??;
+    Ok(MeshStream { _upstream: Some(Arc::clone(&upstream)), ..stream })
+}
+
+/// Dials the instances in the picker's order, until one accepts.
+async fn dial_any(tls: &ClientTls, attempts: &mut Attempts<'_>) -> Result<MeshStream, Error> {
+    let mut dials = FuturesUnordered::new();
     loop {
-        if let Some((address, server)) = choose(&servers).and_then(|address| servers.remove_entry(&address)) {
-            *cause = format!("{address} does not respond");
-            attempts.push(dial(address, tls.accepting(server.services)).map(move |result| (address, result)));
+        if let Some(Attempt { picked, endpoint, .. }) = attempts.next_of_round() {
+            attempts.dialling(&endpoint);
+            dials.push(dial(tls, endpoint, None).map(|result| (picked, result)));
         }
-        match timeout(NEXT_ATTEMPT_DELAY, attempts.next()).await {
-            Ok(Some((address, Ok(stream)))) => return Some((stream, address)),
-            Ok(Some((address, Err(error)))) => {
-                *cause = format!("{address}: {}", io_in_words(&error));
-                tracing::debug!(cause, "an instance cannot be reached");
+        match timeout(NEXT_ATTEMPT_DELAY, dials.next()).await {
+            Ok(Some((picked, Ok(stream)))) => {
+                picked.finish_stream(Code::Ok);
+                return Ok(stream);
             }
-            Ok(None) => return None,
+            Ok(Some((picked, Err(error)))) => {
+                attempts.failed(format!("{}: {error}", picked.address()));
+                picked.unreachable();
+            }
+            Ok(None) => attempts.await_round().await?,
             Err(_still_waiting) => {}
         }
     }
 }
 
-fn choose(servers: &Servers) -> Option<SocketAddr> {
-    let sum: u64 = servers.values().map(|server| u64::from(server.weight)).sum();
-    let mut rest = fastrand::u64(..sum.max(1));
-    let mut is_chosen = |weight| rest.checked_sub(weight).inspect(|less| rest = *less).is_none();
-    servers.iter().find(|(_, server)| is_chosen(server.weight.into())).map(|(address, _)| *address)
-}
-
-async fn dial(address: SocketAddr, config: ClientConfig) -> io::Result<TlsStream<TcpStream>> {
-    let tcp = TcpStream::connect(address).await?;
-    tcp.set_nodelay(true)?;
-    TlsConnector::from(Arc::new(config)).connect(address.ip().into(), tcp).await
+/// Connects to one instance, and verifies that it is of its service.
+pub(crate) async fn dial(tls: &ClientTls, endpoint: Endpoint, alpn: Option<&str>) -> io::Result<MeshStream> {
+    let mut config = tls.accepting(vec![endpoint.service.clone()]);
+    config.alpn_protocols.extend(alpn.map(Vec::from));
+    let name = match &endpoint.sni {
+        Some(sni) => {
+            ServerName::try_from(sni.to_string()).map_err(|error| io::Error::other(format!("{sni:?}: {error}")))?
+        }
+        None => endpoint.address.ip().into(),
+    };
+    let connecting = async {
+        let tcp = TcpStream::connect(endpoint.address).await?;
+        tcp.set_nodelay(true)?;
+        TlsConnector::from(Arc::new(config)).connect(name, tcp).await
+    };
+    let connected = timeout(DIAL_TIMEOUT, connecting).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let tls = connected.map_err(|error| io::Error::new(error.kind(), io_in_words(&error)))?;
+    Ok(MeshStream { io: TokioIo::new(Transport { tls, pooled: None }), endpoint, _upstream: None })
 }
 
 /// Connects to the service that the URL's host names. The scheme and the port play no part.
@@ -202,12 +142,24 @@ impl tower_service::Service<Uri> for Mesh {
     fn call(&mut self, url: Uri) -> Self::Future {
         let mesh = self.clone();
         Box::pin(async move {
-            let mut stream = mesh.connect(url.host().unwrap_or_default()).await?;
-            let (address, lists) = (stream.address, stream.upstream.get().cloned());
-            let departure = |mut lists: watch::Receiver<Servers>| async move {
-                drop(lists.wait_for(|servers| !servers.contains_key(&address)).await);
-            };
-            stream.io.inner_mut().pooled = lists.map(|lists| PooledConnection::new(departure(lists).boxed()));
+            let service = url.host().unwrap_or_default();
+            let upstream = mesh.upstream(service).await?;
+            let mut routing = upstream.routing.subscribe();
+            if routing.borrow().splits.iter().any(|split| split.headers.is_some()) {
+                let warn = || {
+                    tracing::warn!(
+                        service,
+                        "the connector ignores the header changes of splits: use `Mesh::http_client`"
+                    )
+                };
+                upstream.header_warning.call_once(warn);
+            }
+            let mut stream = connect_to(upstream).instrument(tracing::debug_span!("connect", service)).await?;
+            let endpoint = stream.endpoint.clone();
+            // Only a change counts. The picker may have passed over targets that the catalog still chooses.
+            let departure =
+                async move { while routing.changed().await.is_ok() && routing.borrow().chooses(&endpoint) {} };
+            stream.io.inner_mut().pooled = Some(PooledConnection::new(departure.boxed()));
             Ok(stream)
         })
     }
@@ -216,21 +168,21 @@ impl tower_service::Service<Uri> for Mesh {
 /// An mTLS stream to an instance of a service, from [`Mesh::connect`]. It has the I/O traits of both tokio and hyper.
 pub struct MeshStream {
     io: TokioIo<Transport>,
-    address: SocketAddr,
+    endpoint: Endpoint,
     /// An open stream keeps its service's instances watched.
-    upstream: Upstream,
+    _upstream: Option<Arc<Upstream>>,
 }
 
 impl fmt::Debug for MeshStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MeshStream").field("address", &self.address).finish_non_exhaustive()
+        f.debug_struct("MeshStream").field("address", &self.endpoint.address).finish_non_exhaustive()
     }
 }
 
 impl MeshStream {
-    /// Returns the address of the instance, or of its sidecar.
+    /// Returns the address of the instance, or of its sidecar or gateway.
     pub fn peer_address(&self) -> SocketAddr {
-        self.address
+        self.endpoint.address
     }
 
     fn tls(self: Pin<&mut Self>) -> Pin<&mut TlsStream<TcpStream>> {

@@ -58,11 +58,6 @@ pub use directory::{
 pub use error_chain::ErrorChain;
 pub use no_route::NoRoute;
 pub use peer::{Peer, ServerId};
-#[doc(hidden)]
-pub use split_headers::SplitHeaders;
-#[cfg(feature = "grpc")]
-#[doc(hidden)]
-pub use split_headers::HeaderChanges;
 pub use picker::{Balance, Balancer, Candidate, Order, Priority, Split, key_of};
 #[cfg(feature = "driver")]
 pub use policy::Policy;
@@ -85,4 +80,9 @@ pub use router::{
 #[cfg(feature = "driver")]
 #[doc(hidden)]
 pub use server_picker::{PickedAttempt, PickedRequest, ServerPicker};
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub use split_headers::HeaderChanges;
+#[doc(hidden)]
+pub use split_headers::SplitHeaders;
 pub use status::{Code, FinalStatus, is_server_fault};

@@ -33,7 +33,8 @@ def main(options: NativeOptions) -> int:
 def envoy_judges(options: NativeOptions) -> int:
     """Seeded intentions, extensions, resolvers, splitters, health and requests, on proconsul-mesh and on a real Envoy.
 
-    The crate must admit nothing that Envoy denies, and must call the same instances.
+    The crate must admit nothing that Envoy denies, and must call the same instances. While entries and instances
+    change under load, its HTTP client must give each subset Envoy's share of the calls, and fail no more of them.
     """
     is_passed = passes(options, ["envoy_judges::"], PROCONSUL_MESH_SEEDS=options.seeds)
     return verdict(is_passed, f"proconsul-mesh agrees with Envoy on the seeds {options.seeds}")

@@ -23,7 +23,7 @@ use rustls::{
 use super::{Identity, Roots, ServiceId};
 
 /// A service in a datacenter, as its certificates name it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ServiceName {
     pub(crate) name: String,
     pub(crate) datacenter: String,
@@ -45,8 +45,6 @@ impl ClientTls {
             .with_custom_certificate_verifier(Arc::new(ExpectedService { own: Arc::clone(own), one_of: Vec::new() }))
             .with_client_cert_resolver(own.clone());
         base.resumption = Resumption::disabled();
-        // The name of a handshake is an IP address or a placeholder.
-        base.enable_sni = false;
         Ok(Self { own: Arc::clone(own), base })
     }
 

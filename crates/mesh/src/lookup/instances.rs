@@ -41,6 +41,8 @@ const MEMBER_CHECK: &str = "serfHealth";
 /// The lists that change when an instance comes, goes, or changes its health. They are short, unlike the list of all checks.
 const SIGNALS: [&str; 3] = ["catalog/services", "health/state/critical", "health/state/warning"];
 
+const TERMINATING_GATEWAY: &str = "terminating-gateway";
+
 const HIDDEN: &str = "the token may not read some instances, or their nodes";
 
 pub(super) type Weighted = Vec<(SocketAddr, u32)>;
@@ -89,6 +91,10 @@ pub(super) struct Instances {
     /// The last healthy instances, if their agent has left. An agent that restarts gracefully takes its instances out of the catalog,
     /// although they go on serving.
     pub(super) departed: Weighted,
+    /// A terminating gateway is listed in place of the instances.
+    pub(super) is_behind_gateway: bool,
+    /// One of the reasons for which this client leaves out instances that may be healthy.
+    pub(super) omission: Option<&'static str>,
 }
 
 #[derive(Deserialize)]
@@ -232,6 +238,7 @@ struct Follower {
 struct Last {
     /// The addresses of the last healthy instances.
     addresses: Weighted,
+    was_behind_gateway: bool,
     /// The nodes of those instances that had an agent.
     agents: BTreeSet<String>,
     /// The time at which their agent was found to have left.
@@ -276,7 +283,8 @@ impl Follower {
         let is_remote = query.other_datacenter.is_some();
         last.look_up(weighed.iter().map(|(entry, _)| entry.place(is_remote).0.to_owned()).collect()).await;
 
-        let mut instances = Instances { listed: tagged.count(), ..Instances::default() };
+        let is_behind_gateway = tagged.clone().any(|entry| entry.service.kind == TERMINATING_GATEWAY);
+        let mut instances = Instances { listed: tagged.count(), is_behind_gateway, ..Instances::default() };
         let mut omissions = BTreeSet::from_iter(listing.is_filtered.then_some(HIDDEN));
         for &(entry, weight) in &weighed {
             match last.addresses_of(entry, query) {
@@ -290,6 +298,7 @@ impl Follower {
         for reason in omissions.difference(&last.omissions) {
             tracing::warn!(service = query.service, reason, "instances of a service are left out");
         }
+        instances.omission = omissions.first().copied();
         last.omissions = omissions;
 
         if instances.addresses.is_empty() {
@@ -304,11 +313,13 @@ impl Follower {
             }
             if last.departure.is_some_and(|departure| departure.elapsed() < AGENT_RESTART_GRACE) {
                 instances.departed.clone_from(&last.addresses);
+                instances.is_behind_gateway = last.was_behind_gateway;
             }
         } else {
             let with_agent = weighed.iter().filter(|(entry, _)| entry.checks.iter().any(|it| it.id == MEMBER_CHECK));
             last.agents = with_agent.map(|(entry, _)| entry.node.name.clone()).collect();
             last.addresses.clone_from(&instances.addresses);
+            last.was_behind_gateway = is_behind_gateway;
             last.departure = None;
         }
         instances
@@ -329,11 +340,7 @@ impl Last {
 
     /// Returns the addresses of an instance, or the reason for which it cannot be called.
     fn addresses_of(&self, entry: &Entry, query: &Query) -> Result<Vec<SocketAddr>, &'static str> {
-        let Service { kind, connect, .. } = &entry.service;
-        if query.is_in_mesh && kind.ends_with("gateway") {
-            return Err("they are behind a gateway, which only a sidecar can call");
-        }
-        if !query.is_in_mesh && connect.as_ref().is_some_and(|connect| connect.native) {
+        if !query.is_in_mesh && entry.service.connect.as_ref().is_some_and(|connect| connect.native) {
             return Err("they accept only callers in the mesh: use `Mesh::client`");
         }
         let (host, port) = entry.place(query.other_datacenter.is_some());

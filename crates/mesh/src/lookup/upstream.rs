@@ -13,12 +13,12 @@ use serde_json::Value;
 
 use super::{
     instances::{self, Instances, Query},
-    shares::{Servers, servers},
+    routing::{Known, Routing},
 };
 use crate::{
     Agent, Error,
     agent::{Request, Retries, Watch, check_name},
-    chain::{Chain, Split, Target},
+    chain::{Chain, ChainSplit, Target},
     identity::ServiceName,
 };
 
@@ -48,7 +48,7 @@ pub(crate) async fn follow(
     agent: &Agent,
     selection: Selection,
     mesh_datacenter: Option<String>,
-) -> Result<BoxStream<'static, Servers>, Error> {
+) -> Result<BoxStream<'static, Routing>, Error> {
     check_name("the name of a service", &selection.service)?;
     let mut upstream = Upstream {
         agent: agent.clone(),
@@ -57,6 +57,7 @@ pub(crate) async fn follow(
         chains: None,
         ignored: BTreeSet::new(),
         splits: Vec::new(),
+        is_http2: false,
         targets: BTreeMap::new(),
     };
     if mesh_datacenter.is_some() {
@@ -71,8 +72,8 @@ pub(crate) async fn follow(
         return Err(error);
     }
     let later = stream::unfold((upstream, first.clone()), |(mut upstream, last)| async move {
-        let servers = upstream.next(Some(&last)).await;
-        Some((servers.clone(), (upstream, servers)))
+        let routing = upstream.next(Some(&last)).await;
+        Some((routing.clone(), (upstream, routing)))
     });
     Ok(stream::iter([first]).chain(later).boxed())
 }
@@ -86,7 +87,8 @@ struct Upstream {
     chains: Option<Watch>,
     /// The kinds of settings that the last warning has named.
     ignored: BTreeSet<&'static str>,
-    splits: Vec<Split>,
+    splits: Vec<ChainSplit>,
+    is_http2: bool,
     targets: BTreeMap<Target, WatchedTarget>,
 }
 
@@ -115,8 +117,8 @@ impl Upstream {
         }
         let Selection { service, datacenter, .. } = &self.selection;
         let service = ServiceName { name: service.clone(), datacenter: datacenter.clone().unwrap_or_default() };
-        let targets = vec![Target { service, filter: String::new(), only_passing: false }];
-        self.set_splits(vec![Split { weight: 100.0, targets }]);
+        let targets = vec![Target { service, sni: "".into(), filter: String::new(), only_passing: false }];
+        self.set_splits(vec![ChainSplit { weight: 1, targets, ..ChainSplit::default() }]);
         Ok(())
     }
 
@@ -131,11 +133,12 @@ impl Upstream {
         }
         self.ignored = ignored;
         self.set_splits(chain.splits()?);
+        self.is_http2 = chain.is_http2();
         Ok(())
     }
 
     /// Watches the targets of `splits`, and no others. A target that stays keeps its instances.
-    fn set_splits(&mut self, splits: Vec<Split>) {
+    fn set_splits(&mut self, splits: Vec<ChainSplit>) {
         let mut old = std::mem::take(&mut self.targets);
         for target in splits.iter().flat_map(|split| &split.targets).collect::<BTreeSet<_>>() {
             let watched = old.remove(target).unwrap_or_else(|| WatchedTarget {
@@ -160,14 +163,18 @@ impl Upstream {
         }
     }
 
-    /// Waits for a list of servers that differs from `last`.
-    async fn next(&mut self, last: Option<&Servers>) -> Servers {
-        let none = Instances::default();
+    /// Waits for a routing that differs from `last`.
+    async fn next(&mut self, last: Option<&Routing>) -> Routing {
         loop {
-            let latest = |target: &Target| Some(self.targets.get(target)?.latest.as_ref()?.as_ref().unwrap_or(&none));
-            if let Some(servers) = servers(&self.splits, latest).filter(|servers| Some(servers) != last) {
-                tracing::debug!(service = self.selection.service, servers = servers.len(), "the servers have changed");
-                return servers;
+            let known = |target: &Target| match self.targets.get(target).and_then(|target| target.latest.as_ref()) {
+                None => Known::Unread,
+                Some(Err(error)) => Known::Unreadable(error),
+                Some(Ok(instances)) => Known::Listed(instances),
+            };
+            if let Some(routing) = Routing::of(&self.splits, self.is_http2, known).filter(|it| Some(it) != last) {
+                let servers = routing.endpoints().count();
+                tracing::debug!(service = self.selection.service, servers, "the servers have changed");
+                return routing;
             }
             let Self { chains, targets, .. } = self;
             let next_chain = async {

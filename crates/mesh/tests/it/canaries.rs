@@ -118,10 +118,13 @@ impl TwoVersions {
         self.datacenter.put(&path, Value::Null).await;
     }
 
-    /// Returns the callers that pick an instance for each connection.
-    fn with_connector(&self) -> Vec<Caller> {
+    /// Returns hyper's and tonic's clients with the connector, and the HTTP client.
+    fn callers(&self) -> Vec<Caller> {
         let tonic = Endpoint::from_static("http://billing").connect_with_connector_lazy(self.shop.clone());
-        Caller::with_connector(&self.shop).into_iter().chain([Caller::of(tonic)]).collect()
+        Caller::with_connector(&self.shop)
+            .into_iter()
+            .chain([Caller::of(tonic), Caller::of(self.shop.http_client())])
+            .collect()
     }
 }
 
@@ -132,7 +135,7 @@ pub(crate) async fn serve_version(mesh: &Mesh, label: &str, version: &str) -> In
 #[tokio::test]
 async fn pooled_connections_follow_a_rollback_maintenance_and_a_recovery() {
     let world = TwoVersions::start("http").await;
-    let callers = world.with_connector();
+    let callers = world.callers();
     let all_reach = async |label| {
         for caller in &callers {
             caller.reaches(&[label]).await;
@@ -151,7 +154,7 @@ async fn pooled_connections_follow_a_rollback_maintenance_and_a_recovery() {
 #[tokio::test]
 async fn a_request_in_flight_finishes_at_an_instance_that_has_left() {
     let world = TwoVersions::start("http").await;
-    let callers = world.with_connector();
+    let callers = world.callers();
     let mut open = Vec::new();
     for caller in &callers {
         let (end, ended) = tokio::sync::oneshot::channel::<()>();
@@ -174,7 +177,9 @@ async fn a_rolling_restart_fails_no_request() {
         TwoVersions::start("http").await;
     let mut tasks = JoinSet::new();
     let mut latest = Vec::new();
-    for caller in Caller::with_connector(&shop).map(std::sync::Arc::new) {
+    for caller in
+        Caller::with_connector(&shop).into_iter().chain([Caller::of(shop.http_client())]).map(std::sync::Arc::new)
+    {
         for _ in 0..3 {
             let (caller, label) = (caller.clone(), watch::Sender::new(String::new()));
             latest.push(label.subscribe());

@@ -4,6 +4,7 @@
 //! All seeds of one default policy share an agent and an Envoy. `PROCONSUL_MESH_SEEDS` is their number, or a range such as `17..18`.
 mod inbound; // intentions, extensions and requests
 mod outbound; // resolvers, splitters and health
+mod under_load; // the HTTP client, while entries and instances change
 
 use std::{env, ops::Range, time::Duration};
 

@@ -16,6 +16,8 @@ mod guide; // the code of the guide
 mod intentions; // every way into a server
 mod neighbour; // the load on the agent, and its log
 mod outages; // tokens, the ACL system, the leader and the CA
+mod rest; // the HTTP client
 mod routing; // resolvers and splitters
 mod service; // the service of the tests, and its callers
 mod sidecars; // both directions through a real Envoy
+mod splits; // keys, errors, gateways, peers and header changes

@@ -30,15 +30,13 @@ pub(crate) fn has_envoy() -> bool {
 }
 
 pub(crate) struct Sidecar {
-    _process: Process,
-    _admin: ReservedPort,
+    _envoy: Envoy,
     pub(crate) public: ReservedPort,
 }
 
 impl Sidecar {
     /// Registers the service `name` at `application`, and starts its Envoy.
     pub(crate) async fn start(datacenter: &Datacenter, name: &str, application: SocketAddr, upstreams: Value) -> Self {
-        let admin = ReservedPort::new();
         let public = ReservedPort::new();
         let sidecar = json!({
             "Port": public.address.port(),
@@ -47,8 +45,28 @@ impl Sidecar {
         });
         let service = json!({"Name": name, "Address": "127.0.0.1", "Port": application.port(), "Connect": {"SidecarService": sidecar}});
         datacenter.put("agent/service/register", service).await;
+        Self { _envoy: Envoy::start(datacenter, &[&format!("-sidecar-for={name}")]), public }
+    }
+
+    /// Registers the terminating gateway `name` at `address`, and starts its Envoy.
+    pub(crate) async fn terminating_gateway(datacenter: &Datacenter, name: &str, address: SocketAddr) -> Envoy {
+        let gateway =
+            json!({"Kind": "terminating-gateway", "Name": name, "Address": address.ip(), "Port": address.port()});
+        datacenter.put("agent/service/register", gateway).await;
+        Envoy::start(datacenter, &["-gateway=terminating", &format!("-proxy-id={name}")])
+    }
+}
+
+pub(crate) struct Envoy {
+    _process: Process,
+    _admin: ReservedPort,
+}
+
+impl Envoy {
+    fn start(datacenter: &Datacenter, role: &[&str]) -> Self {
+        let admin = ReservedPort::new();
         let mut command = datacenter.local.command();
-        command.args(["connect", "envoy", &format!("-sidecar-for={name}"), "-ignore-envoy-compatibility"]);
+        command.args(["connect", "envoy", "-ignore-envoy-compatibility"]).args(role);
         command.arg(format!("-admin-bind={}", admin.address)).args([
             "--",
             "--concurrency",
@@ -59,7 +77,7 @@ impl Sidecar {
             "--drain-time-s",
             "1",
         ]);
-        Self { _process: Process::start(&mut command), _admin: admin, public }
+        Self { _process: Process::start(&mut command), _admin: admin }
     }
 }
 

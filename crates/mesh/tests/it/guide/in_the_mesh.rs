@@ -1,4 +1,4 @@
-//! The section "Serve and call in the mesh".
+//! The section "Serve and call a service trait".
 use proconsul_mesh::{Agent, Instance};
 use proconsul_rpc::{Context, Result, Server};
 
