@@ -40,7 +40,7 @@ impl Default for ClusterOptions {
 
 /// A client of a cluster whose servers come and go. It has all methods of [`Client`]. Clones are the same cluster.
 ///
-/// It starts with a few addresses, and learns of all other servers from these. Reads go to the better of two servers picked at random, and
+/// It starts with a few addresses, and learns of all other servers from these. Reads are spread by latency and load, and go
 /// to another one at once when a server fails. Stale reads stay with one server. A write is made again only if no server can have applied it.
 #[derive(Clone)]
 pub struct Cluster {
