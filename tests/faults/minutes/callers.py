@@ -1,7 +1,7 @@
 """The applications of a bad minute. They use the client agents, and note each call with its outcome.
 
 A call is named after its caller and the second at which it is due, so that it can be found in the other program's run.
-It is made at that second, whether or not the caller's earlier calls have ended.
+It is made at that second, whether or not the caller's earlier calls have ended. Only a lock's calls are sequential.
 """
 
 import contextlib

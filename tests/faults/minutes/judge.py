@@ -38,6 +38,8 @@ class Run(TypedDict):
     """The error of each call that was made, or "" if it was served."""
     waits: dict[str, tuple[float, bool]]
     """For each scheduled call, the seconds from its due time to its end, and whether it was served."""
+    queued: list[str]
+    """Those of `waits` that fell due behind an earlier call of their caller, and stand for the rest of its wait."""
     views: dict[str, int]
     """For each check of a view in `calls`, the second of the latest change that the view has."""
     anomalies: dict[str, str]
@@ -55,6 +57,8 @@ def differences(run: Run, references: Sequence[Run]) -> Iterator[tuple[str, str]
     if not references:
         return
     for name, (seconds, is_served) in run["waits"].items():
+        if name in run["queued"]:
+            continue  # the call before it is judged, with its whole time
         waits = [reference["waits"][name] for reference in references if name in reference["waits"]]
         # A response that comes late is no worse than an error.
         if waits and not (is_served and not all(served for _, served in waits)):

@@ -87,6 +87,7 @@ def run(binary: Path, history: History, plants: Sequence[str]) -> Run:
     return {
         "calls": outcomes,
         "waits": latencies,
+        "queued": list(journal.queued),
         "views": dict(journal.views),
         "anomalies": {each.kind: each.evidence for each in reversed(findings) if not each.exemption},
         "exempt": {each.kind: f"{each.evidence}; {each.exemption}" for each in reversed(findings) if each.exemption},

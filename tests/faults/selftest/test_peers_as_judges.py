@@ -19,6 +19,7 @@ def run(calls: dict[str, str] | None = None, anomaly: str = "", load: tuple[int,
     return {
         "calls": calls or {},
         "waits": {},
+        "queued": [],
         "views": {},
         "anomalies": {anomaly: "seen"} if anomaly else {},
         "exempt": {},
@@ -94,6 +95,12 @@ class BadMinutes(unittest.TestCase):
             ours, consuls = run(), run()
             ours["waits"], consuls["waits"] = {"write at 4": own}, {"write at 4": other}
             self.assertEqual(differences(ours, consuls), ["write is slow at 4"] * is_slow, (own, other))
+
+    def test_a_wait_is_judged_once_at_its_call_even_if_consul_was_waiting_then(self) -> None:
+        ours, consuls = run(), run()
+        ours["waits"], ours["queued"] = {"lock at 4": (20, True), "lock at 6": (18, True)}, ["lock at 6"]
+        consuls["waits"], consuls["queued"] = {"lock at 4": (1, True), "lock at 6": (0, True)}, ["lock at 4"]
+        self.assertEqual(differences(ours, consuls), ["lock is slow at 4"])
 
     def test_a_failed_call_counts_only_if_consul_made_it_and_always_served_it(self) -> None:
         failed, served = run({"write at 4": "EOF"}), run({"write at 4": ""})
