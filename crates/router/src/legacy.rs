@@ -96,7 +96,7 @@ struct UntilCutOff {
 
 impl UntilCutOff {
     fn new(io: Box<dyn Io>, inner: Arc<Inner>, server: Arc<Peer>) -> Self {
-        let cut_off = async move { drop(inner.until_stream_moves(&server).await) };
+        let cut_off = async move { drop(inner.until_stream_moves(&server, None).await) };
         Self { io, cut_off: Some(cut_off.boxed()) }
     }
 }

@@ -158,6 +158,8 @@ pub(crate) struct Hold {
     pub(crate) includes_attempt: bool,
     /// Takes the place of the call's backoff.
     pub(crate) backoff: Option<Backoff>,
+    /// The backoff alone limits the load, so a retry after a pause takes nothing from the retry budget.
+    pub(crate) is_limited_by_backoff: bool,
     /// Number of servers that a [paced](Meaning::is_paced) call asks before it pauses or fails.
     pub(crate) refusals_before_pause: u32,
     /// The last pause is cut short, so that a server which returns late in the hold time still gets the call. Otherwise it is left out.
@@ -175,6 +177,7 @@ impl Hold {
             from_beginning: Duration::ZERO,
             includes_attempt: cause.fact() != Fact::Lost || matches!(cause, Cause::Frozen(_)),
             backoff: None,
+            is_limited_by_backoff: false,
             refusals_before_pause: 3,
             shortens_last_pause: true,
             reports_last_error: false,

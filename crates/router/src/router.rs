@@ -289,12 +289,17 @@ impl Router {
     }
 
     /// Takes a member event of an area's pool. A server that has left, or that has failed in the LAN pool, is [removed](Self::remove).
+    /// The blocking queries and streams of a failed server stay with it while their connection responds.
     /// A server that has failed in the WAN pool [moves to the end of its list](Self::failed).
     pub fn member_changed(&self, area: Area, change: MemberChange, member: &Member) {
         if removes_server(area, change)
             && let Some(server) = ServerMeta::of(member)
         {
-            self.remove(area, &server.datacenter, &server.name);
+            // A server that gossip has lost may still work, so only a server that has left gives up its blocking queries and streams.
+            let ids = self.unlist(area, &server.datacenter, &server.name);
+            if change != MemberChange::Failed {
+                self.move_waiters(ids);
+            }
             return;
         }
         let misfit = self.0.directory.lock().member_changed(area, change, member, now());
@@ -342,13 +347,22 @@ impl Router {
     /// Removes a server. It gets no new call, and its connections close after their last calls. Its blocking queries move to another
     /// server, if there is one.
     pub fn remove(&self, area: Area, datacenter: &str, name: &str) {
+        self.move_waiters(self.unlist(area, datacenter, name));
+    }
+
+    /// Takes a server out of the directory and the pools, and returns the IDs of its records. Its calls in flight go on.
+    fn unlist(&self, area: Area, datacenter: &str, name: &str) -> Vec<ServerId> {
         let mut directory = self.0.directory.lock();
         let records = directory.servers(area, datacenter).filter(|(listed, _)| *listed == name);
         let ids: Vec<_> = records.map(|(_, id)| id).collect();
         let removed = directory.remove(area, datacenter, name);
         drop(directory);
         removed.into_iter().for_each(|server| self.drain(&server));
-        ids.into_iter().for_each(|id| _ = self.0.cut_offs.signal(id));
+        ids
+    }
+
+    fn move_waiters(&self, servers: Vec<ServerId>) {
+        servers.into_iter().for_each(|id| _ = self.0.cut_offs.signal(id));
     }
 
     fn drain(&self, server: &Peer) {

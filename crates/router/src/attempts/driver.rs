@@ -286,7 +286,8 @@ impl<'p> Driver<'p> {
                 return Err(self.error(failure, true));
             }
             let mut attempts = self.attempts();
-            if is_new_server || attempts.budget_owed_for.is_none_or(|fact| self.withdraw(picker, fact)) {
+            let is_free = is_new_server || held.is_limited_by_backoff && !pause.is_zero();
+            if is_free || attempts.budget_owed_for.is_none_or(|fact| self.withdraw(picker, fact)) {
                 tracing::debug!(cause = %failure.cause, attempts = attempts.made, "retrying a call");
                 attempts.budget_owed_for = None;
                 attempts.last_cause = Some(failure.cause);

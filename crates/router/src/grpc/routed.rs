@@ -148,7 +148,9 @@ impl Exchange for GrpcCall<'_> {
         // The reader of a subscription starts it again on another server.
         if self.repeatable && self.routed.policy.protocol() == Protocol::Consul {
             let (router, server) = (Arc::clone(router), Arc::clone(attempt.server()));
-            response.body_mut().fail_with(async move { router.until_stream_moves(&server).await }.boxed());
+            let connection = attempt.liveness();
+            let moves = async move { router.until_stream_moves(&server, connection.as_deref()).await };
+            response.body_mut().fail_with(moves.boxed());
         }
         Ok(response)
     }

@@ -124,6 +124,8 @@ impl CallerRules for Consul {
             // As in Consul's agent, the pauses of a call that servers refuse begin at a sixteenth of the hold time.
             backoff: (!is_follower && self.interpret(cause).is_paced)
                 .then_some(Backoff { first: hold / 16, most: hold }),
+            // Consul's agent has these pauses and no budget. With a budget, calls would fail while a limited server has room again.
+            is_limited_by_backoff: *self == Self::Agent && self.interpret(cause).is_paced,
             refusals_before_pause: 2,
             shortens_last_pause: holds_as_consul,
             reports_last_error: true,

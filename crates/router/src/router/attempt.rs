@@ -100,6 +100,12 @@ impl<'c> Attempt<'c> {
         &self.pick.server
     }
 
+    /// Returns the liveness of the connection on which the request was sent.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn liveness(&self) -> Option<Arc<Liveness>> {
+        self.stage.lock().liveness().cloned()
+    }
+
     pub(crate) fn time_left(&self) -> Option<Duration> {
         let now = if self.has_waited.load(Relaxed) { now() } else { self.pick.began };
         self.deadline.map(|deadline| deadline.saturating_duration_since(now))

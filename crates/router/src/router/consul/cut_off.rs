@@ -12,7 +12,7 @@ use tokio::{
 use crate::{
     Call, Cause, Outcome, Peer, Pick, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME,
     directory::Choice,
-    liveness::now,
+    liveness::{Liveness, Standing, now},
     picker::Fitness,
     router::{Inner, NetRpcCall, record::outcome_of},
 };
@@ -84,19 +84,32 @@ impl Drop for InUse<'_> {
 }
 
 impl Inner {
-    /// Resolves when a stream that its reader can start again should leave its server, because that server is cut off, or is removed
-    /// and another one is listed.
-    pub(crate) async fn until_stream_moves(&self, server: &Peer) -> Cause {
+    /// Resolves when a stream that its reader can start again should leave its server: that server is cut off or has left, or gossip has
+    /// lost it and the stream's connection is silent. A stream stays while no other server is listed.
+    pub(crate) async fn until_stream_moves(&self, server: &Peer, connection: Option<&Liveness>) -> Cause {
         let picked = self.directory.lock().pick_at(&server.datacenter, server.address, now());
         // A server that has left closes its connections itself.
         let Ok(mut pick) = picked else { return pending().await };
         self.directory.lock().waits(&mut pick);
         let in_use = InUse(self, pick);
-        self.cut_offs.wait(in_use.1.id).await;
-        if self.directory.lock().listed(&in_use.1).is_some() {
-            return Cause::CutOff;
+        let is_listed = || self.directory.lock().listed(&in_use.1).is_some();
+        let is_lost = async {
+            let Some(connection) = connection else { return pending().await };
+            loop {
+                connection.until(|standing| (standing != Standing::Responsive).then_some(())).await;
+                if !is_listed() {
+                    return;
+                }
+                sleep(TRIAL_PAUSE_MIN).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.cut_offs.wait(in_use.1.id) => if is_listed() {
+                return Cause::CutOff;
+            },
+            () = is_lost => {}
         }
-        // Gossip may lose every server while their ports still work, and the stream is then the caller's only source of changes.
         while self.directory.lock().alternative(&server.datacenter, Choice::default(), now()) == Fitness::Down {
             sleep(TRIAL_PAUSE_MIN).await;
         }

@@ -301,9 +301,39 @@ async fn without_a_live_server_new_calls_fail_at_once_and_calls_in_flight_go_on(
     };
     tokio::join!(call(&run.router, "dc1", Some(1)), lose_all).0.unwrap();
     assert!(watch.await.unwrap() && !stream.is_finished());
+}
 
-    run.report(1, MemberChange::Joined);
-    assert!(timeout(SEC * 2, stream).await.expect("the stream moves to a live server").unwrap());
+#[tokio::test(start_paused = true)]
+async fn blocking_queries_and_streams_stay_with_a_server_that_has_failed_and_move_from_one_that_has_left() {
+    for (change, moves) in [(MemberChange::Failed, false), (MemberChange::Left, true)] {
+        let run = Run::agent();
+        let _watch = run.watch();
+        let (_, stream) = run.stream().await;
+        sleep(SEC * 5).await;
+        run.report(0, change);
+        sleep(SEC * 5).await;
+        assert_eq!((run.total(|machine| machine.watches) > 1, stream.is_finished()), (moves, moves), "{change:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_limited_calls_succeeds_once_the_servers_have_room() {
+    let run = Run::agent();
+    let limit = |refusal: Option<WireText>| {
+        (0..NODES.len())
+            .for_each(|node| with_machine(&run.network, address(0, node), |it| it.refusal = refusal.clone()))
+    };
+    limit(Some(WireText::RATE_LIMITED));
+    let calls = join_all((0..200).map(|_| call(&run.router, "dc1", None)));
+    let attempts_while_limited = async {
+        sleep(SEC * 5).await;
+        limit(None);
+        run.total(|machine| machine.attempts)
+    };
+    let (results, attempts) = tokio::join!(calls, attempts_while_limited);
+    assert!(results.iter().all(Result::is_ok));
+    // Consul's agent makes four or five attempts of each call in that time.
+    assert!((200 * 4..=200 * 7).contains(&attempts), "{attempts} attempts");
 }
 
 #[tokio::test(start_paused = true)]
