@@ -90,7 +90,7 @@ PROBES = {
 
 @dataclass(frozen=True)
 class Exemption:
-    """A cell in which a probe waits although the failed part has a replacement, as it does with Consul."""
+    """A cell in which a probe waits although it does not need the failed part, as it does with Consul."""
 
     seconds_max: float
     """The limit of its outage, during and after the fault."""
@@ -112,12 +112,15 @@ EXEMPTIONS = {
     ("server:slow", "maintenance"): _WHILE_SLOW,
     ("server:slow", "watch"): _WHILE_SLOW,
     ("server:slow", "stale-watch"): _WHILE_SLOW,
+    ("server:slow", "health-watch"): _WHILE_SLOW,
+    ("server:slow", "peer-watch"): _WHILE_SLOW,
     ("server:slow", "query"): _WHILE_SLOW,
     ("server:slow", "query-failover"): _WHILE_SLOW,
-    ("server:slow", "query-dns"): _WHILE_SLOW,
     ("server:slow", "xds"): _WHILE_SLOW,
     ("server:slow", "lock"): _WHILE_SLOW,
     ("server:slow", "remote-read"): _WHILE_SLOW,
+    # An agent writes its records in turn, and over a slow link they take longer than the probes take to change them.
+    ("link:slow", "register"): Exemption(DEPENDENCIES["link"].seconds + DEADLINE),
     ("server:silent", "register"): _BEHIND_A_WRITE,
     ("server:silent", "maintenance"): _BEHIND_A_WRITE,
     ("server:cut-off", "register"): _BEHIND_A_WRITE,

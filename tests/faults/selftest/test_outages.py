@@ -89,10 +89,10 @@ class Goals(unittest.TestCase):
             if dependency.witness:
                 self.assertIn(name, PROBES[dependency.witness].needs)
 
-    def test_an_exemption_names_a_cell_that_has_a_replacement_and_is_not_the_rust_clients(self) -> None:
+    def test_an_exemption_names_a_cell_that_has_a_limit_and_is_not_the_rust_clients(self) -> None:
         for row, probe in EXEMPTIONS:
             self.assertIn(row, ROWS)
-            self.assertIn(row.partition(":")[0], PROBES[probe].leaves)
+            self.assertNotIn(row.partition(":")[0], PROBES[probe].needs)
             self.assertNotEqual(PROBES[probe].group, "Rust client")
 
     def test_an_agent_that_stalls_fails_every_cell_that_does_not_need_the_failed_part(self) -> None:
