@@ -1,4 +1,4 @@
-//! 1,000 open uploads into storage that pauses, beside tonic. `docs/develop/reference.md` has the command and the figures.
+//! Open uploads into storage that pauses, beside tonic. `docs/develop/reference.md` has the command and the figures.
 //!
 //! Each server is a process of its own, so that its peak memory can be read from `/proc`. It is this test again, with [`SERVER_KEY`] set.
 #![cfg(target_os = "linux")]
@@ -19,7 +19,6 @@ use tokio::{
 
 use super::*;
 
-const UPLOADS: usize = 1000;
 /// Messages of 64 KiB that each upload sends when the pause has begun: 1 MiB.
 const MESSAGES: usize = 16;
 const LIMIT: usize = 128 * MIB;
@@ -27,8 +26,12 @@ const STACKS: [Stack; 3] = [Stack::Tonic, Stack::OurServer, Stack::ServiceTrait]
 /// Has the place in [`STACKS`] of the server that this process is.
 const SERVER_KEY: &str = "OVERLOAD_SERVER";
 
+/// Returns `OVERLOAD_UPLOADS`, a multiple of 10. The benchmark's 1,000 need 3 GB of memory and 4,000 descriptors, so the default is small.
+fn uploads_at_once() -> usize {
+    env::var("OVERLOAD_UPLOADS").map_or(20, |count| count.parse().expect("OVERLOAD_UPLOADS is a number"))
+}
+
 #[test]
-#[ignore = "a benchmark, which needs 3 GB of memory and 4,000 descriptors"]
 fn open_uploads_into_storage_that_pauses() {
     let runtime = Runtime::new().unwrap();
     if let Ok(place) = env::var(SERVER_KEY) {
@@ -37,7 +40,7 @@ fn open_uploads_into_storage_that_pauses() {
     println!(
         "\n| server | connections | failed calls | peak memory, MiB | formula, MiB | small call in the pause, median ms |"
     );
-    for connections in [10, UPLOADS] {
+    for connections in [10, uploads_at_once()] {
         (0..STACKS.len()).for_each(|place| measure(place, connections, &runtime));
     }
 }
@@ -47,7 +50,7 @@ fn serve(stack: Stack, runtime: &Runtime) {
     let (paused, storage) = (watch::Sender::new(0), watch::Sender::new(false));
     let (_server, address) = runtime.block_on(stack.serve(storing(&paused, &storage), Some(LIMIT)));
     println!("\n> {address}");
-    drop(runtime.block_on(paused.subscribe().wait_for(|count| *count == UPLOADS)));
+    drop(runtime.block_on(paused.subscribe().wait_for(|count| *count == uploads_at_once())));
     println!("> open");
     stdin().lines().for_each(|_| _ = storage.send_replace(true));
 }
@@ -55,7 +58,7 @@ fn serve(stack: Stack, runtime: &Runtime) {
 fn measure(place: usize, connections: usize, runtime: &Runtime) {
     let stack = STACKS[place];
     let mut server = Command::new(env::current_exe().unwrap())
-        .args(["--ignored", "--nocapture", "open_uploads_into_storage_that_pauses"])
+        .args(["--nocapture", "open_uploads_into_storage_that_pauses"])
         .env(SERVER_KEY, place.to_string())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -69,7 +72,7 @@ fn measure(place: usize, connections: usize, runtime: &Runtime) {
         for _ in 0..connections {
             let stub = stack.connect(&address).await;
             uploads.extend(
-                (0..UPLOADS / connections)
+                (0..uploads_at_once() / connections)
                     .map(|_| tokio::spawn(upload_batch(stub.clone(), MESSAGES, is_due.subscribe()))),
             );
             // The listener's backlog is short.
@@ -83,7 +86,7 @@ fn measure(place: usize, connections: usize, runtime: &Runtime) {
     is_due.send_replace(true);
     runtime.block_on(async {
         let bystander = stack.connect(&address).await;
-        for _ in 0..100 {
+        for _ in 0..uploads_at_once() / 10 {
             sleep(SECOND / 5).await;
             let began = Instant::now();
             reply(bystander.clone().call(Kind::Unary, vec![text(100)])).await.unwrap();
@@ -99,7 +102,7 @@ fn measure(place: usize, connections: usize, runtime: &Runtime) {
     assert!(server.wait().unwrap().success());
 
     // Each handler that runs also has a message.
-    let formula = bound(stack, LIMIT, connections, UPLOADS / connections) + UPLOADS * 64 * KIB;
+    let formula = bound(stack, LIMIT, connections, uploads_at_once() / connections) + uploads_at_once() * 64 * KIB;
     let shown = if stack == Stack::Tonic { String::new() } else { (formula / MIB).to_string() };
     let median = latencies[latencies.len() / 2].as_secs_f64() * 1000.0;
     println!("| {stack:?} | {connections} | {failed} | {} | {shown} | {median:.1} |", peak / MIB);
