@@ -118,8 +118,11 @@ struct Version {
     /// Returns the JSON of a value, and its messages from a sender that reads it back and from one that cannot.
     send: fn(&mut Rng) -> (String, [Vec<u8>; 2]),
     /// Returns what `serde_json` reads, and what is decoded.
-    receive: fn(&str, &[u8]) -> [Result<String, String>; 2],
+    receive: fn(&str, &[u8]) -> [Received; 2],
 }
+
+/// The text of a value that was read, or of the error.
+type Received = Result<String, String>;
 
 fn version<T: Sample>() -> Version {
     Version {

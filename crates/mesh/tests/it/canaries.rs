@@ -29,7 +29,9 @@ pub(crate) fn labelled(label: &str) -> ServerBuilder {
 }
 
 /// Any client of plain HTTP.
-pub(crate) struct Caller(Box<dyn Fn(Request<Body>) -> BoxFuture<'static, Result<Response<Body>>> + Send + Sync>);
+pub(crate) struct Caller(Box<dyn Fn(Request<Body>) -> Responding + Send + Sync>);
+
+type Responding = BoxFuture<'static, Result<Response<Body>>>;
 
 impl Caller {
     pub(crate) fn of<S, B>(client: S) -> Self

@@ -194,13 +194,13 @@ async fn a_full_connection_is_refused_calls_until_its_cancellations_have_freed_m
 #[tokio::test(start_paused = true)]
 async fn a_sender_that_freezes_within_a_message_fails_alone() {
     for stack in OUR_SERVERS {
-        let (keep, mut kept) = mpsc::unbounded_channel();
+        let (keep, mut kept) = mpsc::channel(1);
         let handlers = Handlers::new(move |mut requests| {
             let keep = keep.clone();
             async move {
                 if requests.try_next().await?.unwrap() == "frozen" {
                     timeout(SECOND, requests.next()).await.expect_err("the message stays unfinished");
-                    keep.send(requests).unwrap();
+                    keep.try_send(requests).unwrap();
                     return pending().await;
                 }
                 Ok(one(requests.count().await.to_string()))

@@ -41,13 +41,13 @@ pub(super) enum Link {
 pub(super) struct Rig {
     stack: Stack,
     _server: Server,
-    arrivals: mpsc::UnboundedSender<DuplexStream>,
+    arrivals: mpsc::Sender<DuplexStream>,
     sent: Arc<AtomicUsize>,
 }
 
 impl Rig {
     pub(super) async fn start(stack: Stack, memory_max: usize, handlers: Handlers) -> Self {
-        let (arrivals, mut queue) = mpsc::unbounded_channel();
+        let (arrivals, mut queue) = mpsc::channel(4096);
         let listener = Listener::incoming(stream::poll_fn(move |cx| queue.poll_recv(cx)).map(io::Result::Ok));
         let builder = Server::builder().grpc(EchoServer::new(handlers.clone())).service(PlannedServer::new(handlers));
         let server = builder.request_memory_max(memory_max).listen(listener).await.unwrap();
@@ -83,7 +83,7 @@ impl Rig {
     fn open(&self, link: Link) -> DuplexStream {
         let buffer_bytes = if matches!(link, Link::Narrow) { 4 << 20 } else { PIPE_BYTES };
         let ((client, near), (far, server)) = (duplex(buffer_bytes), duplex(PIPE_BYTES));
-        self.arrivals.send(server).unwrap();
+        self.arrivals.try_send(server).unwrap();
         let ((mut from_client, mut to_client), (mut from_server, mut to_server)) = (split(near), split(far));
         tokio::spawn(async move { copy(&mut from_server, &mut to_client).await });
         let sent = Arc::clone(&self.sent);
