@@ -6,14 +6,14 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::{Request, Response, body::Frame};
 use hyper_util::{client::legacy::Client as Hyper, rt::TokioExecutor};
 use proconsul_mesh::{Instance, Mesh};
-use proconsul_rpc::{Result, Server, ServerBuilder};
+use proconsul_rpc::{Result, Server, ServerBuilder, ServingStatus};
 use serde_json::{Value, json};
 use tokio::{sync::watch, task::JoinSet};
 use tonic::{body::Body, transport::Endpoint};
 use tower::{Service, ServiceExt};
 
 use crate::{
-    datacenter::{Datacenter, PATIENCE, soon, until},
+    datacenter::{Datacenter, PATIENCE, is_scenario, soon, until},
     service::ANY_PORT,
 };
 
@@ -195,10 +195,20 @@ async fn a_rolling_restart_fails_no_request() {
     }
     for label in ["a", "b", "c"] {
         let new = serve_version(&billing, label, "v1").await;
-        std::mem::replace(&mut old, new).stop(PATIENCE).await;
+        let mut leaving = Some(std::mem::replace(&mut old, new));
+        // A stop gives its callers half a second to move, which a starved machine may miss. So only the scenario relies on that time.
+        if let Some(instance) = leaving.take_if(|_| is_scenario()) {
+            instance.stop(PATIENCE).await;
+        } else if let Some(instance) = &leaving {
+            instance.server().health().set_service_status("", ServingStatus::NotServing).await;
+        }
         for latest in &mut latest {
             let seen = soon(latest.wait_for(|it| it == label || it.starts_with("failed"))).await.unwrap();
             assert_eq!(*seen, label);
+        }
+        if let Some(instance) = leaving {
+            until("its connections close", async || instance.server().connections().is_empty()).await;
+            instance.stop(PATIENCE).await;
         }
     }
 }

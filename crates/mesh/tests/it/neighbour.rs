@@ -127,8 +127,12 @@ async fn an_agent_at_its_limit_of_connections_is_named_with_the_setting() {
     tokio::spawn(async move { while closing.accept().await.is_ok() {} });
     for address in [http, https] {
         let agent = Agent::from_vars([("CONSUL_HTTP_ADDR", &*address), ("CONSUL_HTTP_SSL_VERIFY", "false")]).unwrap();
-        let error = agent.join("shop").await.unwrap_err().to_string();
-        assert!(error.contains("limits.http_max_conns_per_client"), "{error}");
+        until("the error names the limit", async || {
+            // A connection that has closed may still have counted when the last of the others arrived.
+            others.push(TcpStream::connect(&datacenter.local.variables(ROOT)[0].1).await.unwrap());
+            agent.join("shop").await.unwrap_err().to_string().contains("limits.http_max_conns_per_client")
+        })
+        .await;
     }
 }
 
