@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, Response, Version, request::Parts};
-use hyper::body::Body;
+use http_body::Body;
 use hyper_util::client::legacy::Error as HyperError;
 use proconsul_rpc::{BoxError, Code};
 use tokio::time::timeout;
