@@ -125,9 +125,9 @@ impl<'a, 'de> Entries<'a, 'de> {
     }
 
     /// Reads the next key if it is a string.
-    fn name(&mut self) -> Result<Option<Name<'de>>> {
+    fn name(&mut self) -> Result<Option<Name<'_, 'de>>> {
         let is_readable = self.names.is_some() || !self.decoder.is_in_binary();
-        let Decoder { reader, budget, key_at, .. } = &mut *self.decoder;
+        let Decoder { reader, budget, key_at, has_asked, .. } = &mut *self.decoder;
         let name = match (&mut self.names, reader.rest.first()) {
             (Some(names), _) => {
                 let name = reader::name(names)?;
@@ -140,17 +140,19 @@ impl<'a, 'de> Entries<'a, 'de> {
                 return Ok(None);
             }
         };
-        text(name).map(|text| Some(Name { text, is_readable }))
+        text(name).map(|text| Some(Name { text, is_readable, has_asked: Some(has_asked) }))
     }
 
     #[inline]
     fn key<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<K::Value> {
-        match self.name()? {
-            Some(name) => seed.deserialize(name),
-            None if self.is_open => seed.deserialize(&mut *self.decoder),
-            // serde would take a number for the position of a field or a variant.
-            None => seed.deserialize(self.decoder.key_as_text()?.into_deserializer()),
+        if let Some(name) = self.name()? {
+            return seed.deserialize(name);
         }
+        if self.is_open {
+            return seed.deserialize(&mut *self.decoder);
+        }
+        // serde would take a number for the position of a field or a variant.
+        seed.deserialize(self.decoder.key_as_text()?.into_deserializer())
     }
 }
 

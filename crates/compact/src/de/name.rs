@@ -1,5 +1,6 @@
 //! A key that is a string. As in JSON, a type that wants a number or a bool gets the string parsed.
 use std::{
+    cell::Cell,
     fmt::{Debug, Display},
     str::FromStr,
 };
@@ -13,16 +14,18 @@ use serde::{
 use super::Result;
 use crate::DecodeError;
 
-pub(super) struct Name<'de> {
+pub(super) struct Name<'a, 'de> {
     pub(super) text: &'de str,
     /// False within a binary representation.
     pub(super) is_readable: bool,
+    /// Where the decoder notes that a type has asked for that. A field's name has no second representation, and needs none.
+    pub(super) has_asked: Option<&'a Cell<bool>>,
 }
 
-impl<'de> Name<'de> {
+impl<'de> Name<'_, 'de> {
     #[inline]
     pub(super) fn readable(text: &'de str) -> Self {
-        Self { text, is_readable: true }
+        Self { text, is_readable: true, has_asked: None }
     }
 
     /// Parses the key if it is spelt as a serializer would. Otherwise `"1"`, `"01"` and `"+1"` would become one key.
@@ -43,10 +46,11 @@ macro_rules! parsed {
     )*};
 }
 
-impl<'de> Deserializer<'de> for Name<'de> {
+impl<'de> Deserializer<'de> for Name<'_, 'de> {
     type Error = DecodeError;
 
     fn is_human_readable(&self) -> bool {
+        self.has_asked.inspect(|has_asked| has_asked.set(true));
         self.is_readable
     }
 

@@ -36,6 +36,14 @@ enum Tagged<T> {
 }
 
 #[test]
+fn a_type_that_occurs_only_as_a_key_keeps_its_value() {
+    let map = BTreeMap::from([(SIZE, 1), (ByteSize(SIZE.0 + 1), 2)]);
+    assert_arrives(&map);
+    // Neither side of a call by name can check its value.
+    assert_eq!(decode::<BTreeMap<ByteSize, i32>>(&encoded(&map), BUDGET).unwrap(), map);
+}
+
+#[test]
 fn each_part_takes_the_representation_that_keeps_it() {
     let scoped = SocketAddrV6::new(Ipv6Addr::LOCALHOST, 80, 0, 7);
     assert_arrives(&(SIZE, scoped, Some(SIZE), BTreeMap::from([(SIZE, 1), (ByteSize(SIZE.0 + 1), 2)])));
