@@ -99,7 +99,6 @@ async fn update(request: &Request) -> Result<Response> {
 
 async fn update_ttl_check(request: &Request, status: Status, output: GoStr) -> Result<Response> {
     request.reject_enterprise()?;
-    proconsul_audit::CallRecord::note_target("update-check", request.argument());
     request.agent().update_ttl_check(request.argument(), status, &output, &request.token()).await?;
     Ok(Response::empty())
 }
