@@ -39,7 +39,7 @@ enum Caller {
     ServiceConfig(service_config::ServiceConfig),
 }
 
-/// What a caller makes of a failed attempt. The defaults are those of a user's service.
+/// What a caller makes of a failed attempt. The defaults apply to a user's service.
 ///
 /// No implementation can make a call run twice against its declaration: `Attempts` checks that before it takes a remedy.
 pub(crate) trait CallerRules {

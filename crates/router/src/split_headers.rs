@@ -23,9 +23,9 @@ pub struct SplitHeaders {
 pub struct HeaderChanges {
     /// Headers that lose all their values.
     pub removed: Vec<HeaderName>,
-    /// Values that replace those of their header.
+    /// Values that replace their header's existing values.
     pub set: Vec<(HeaderName, HeaderValue)>,
-    /// Values that follow those of their header.
+    /// Values that are appended to their header's existing values.
     pub added: Vec<(HeaderName, HeaderValue)>,
 }
 

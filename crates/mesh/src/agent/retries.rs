@@ -16,7 +16,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for which a first read is repeated while it meets a rate limit. By default, the CA signs 15,000 certificates in this time.
 const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Time for which a first read is repeated while the host has used up its connections. Those of a deployment's old processes close soon.
+/// Time for which a first read is repeated while the host has used up its connections. A deployment's old processes soon close theirs.
 const CONNECTION_LIMIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Longest pause after a rate limit.

@@ -1,4 +1,4 @@
-//! The rules for a user's own services, which are those of gRPC: no error text means anything, and only the transport proves a refusal.
+//! The rules for a user's own services, which follow gRPC: no error text means anything, and only the transport proves a refusal.
 use proconsul_types::Operation;
 
 use super::{CallerRules, Protocol, Remedy, Upkeep};

@@ -50,7 +50,7 @@ pub(super) struct Discovery {
 }
 
 struct Found {
-    /// The addresses of each name, and then those of the servers in memory.
+    /// The addresses of each name, and then the addresses of the servers in memory.
     by_source: Vec<Vec<SocketAddr>>,
     /// The latest item of the stream.
     splits: Vec<Split<NamedAddress>>,
