@@ -12,18 +12,21 @@ use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 pub(crate) use self::loaded::{ClientTls, ServerTls};
 use crate::BuildError;
 
-/// The CAs, the certificate and the key of a server or a client, for both RPC systems. The feature `tls`.
+/// The TLS configuration of a server or a client, for both gRPC and net/rpc. Requires the feature `tls`.
 ///
-/// | constructor | a server | a client |
+/// | constructor | on a server | on a client, the server's certificate must name |
 /// |---|---|---|
-/// | [`from_files`](Self::from_files), [`from_pem`](Self::from_pem) | requires a client certificate of the CAs | requires the name `server.dc1.consul`, or the host of an `https://` URL |
-/// | [`server_files`](Self::server_files), [`server_pem`](Self::server_pem) | asks for no client certificate | |
-/// | [`ca_file`](Self::ca_file), [`ca_pem`](Self::ca_pem), [`system_roots`](Self::system_roots) | | requires the host of the server's address |
+/// | [`from_files`](Self::from_files), [`from_pem`](Self::from_pem) | requires a client certificate that one of the CAs has signed | `server.dc1.consul`, or the host of an `https://` URL |
+/// | [`server_files`](Self::server_files), [`server_pem`](Self::server_pem) | does not request a client certificate | |
+/// | [`ca_file`](Self::ca_file), [`ca_pem`](Self::ca_pem), [`system_roots`](Self::system_roots) | | the host that the client connects to |
 /// | [`rustls_server`](Self::rustls_server), [`rustls_client`](Self::rustls_client) | as configured | as configured |
 ///
-/// The name `server.dc1.consul` keeps a client's certificate from posing as a server's. `proconsul tls cert create` writes such files.
-/// Files are PEM. They are read when the server or client is built, and again about 5 s after they change. A peer is verified once, in the
-/// handshake, so after removing a CA, end the open connections through [`Server::connections`](crate::Server::connections).
+/// `server.dc1.consul` is the name that Consul gives only to servers, so that a client with a certificate from the same CA cannot pose as a
+/// server. `proconsul tls cert create` writes such certificates. Use [`domain_name`](Self::domain_name) to require another name.
+///
+/// All files are in PEM format. They are read when the server or client is built, and reloaded about 5 s after they change. A peer is
+/// verified only in the handshake. So after you remove a CA, close the open connections through
+/// [`Server::connections`](crate::Server::connections).
 ///
 /// ```
 /// use proconsul_rpc::Certificates;
@@ -78,42 +81,46 @@ enum RequiredName {
 }
 
 impl Certificates {
-    /// Names three files, for mTLS.
+    /// Configures mTLS on a server or a client, from the files of the trusted CAs, the certificate and its private key.
+    ///
+    /// A client then requires the name `server.dc1.consul` in the server's certificate, unless it connects to an `https://` URL or you set
+    /// [`domain_name`](Self::domain_name).
     pub fn from_files(ca: impl Into<PathBuf>, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         Self { server_name: RequiredName::Default, ..Self::ca_file(ca).identity_files(certificate, key) }
     }
 
-    /// Takes three PEM texts, for mTLS.
+    /// Like [`from_files`](Self::from_files), but takes PEM data instead of paths.
     pub fn from_pem(ca: impl Into<String>, certificate: impl Into<String>, key: impl Into<String>) -> Self {
         Self { server_name: RequiredName::Default, ..Self::ca_pem(ca).identity_pem(certificate, key) }
     }
 
-    /// Names the files of a server that asks for no client certificate.
+    /// Configures a server that presents this certificate, and does not request client certificates.
     pub fn server_files(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         Self::new(Source::NoCas).identity_files(certificate, key)
     }
 
-    /// As [`server_files`](Self::server_files), with PEM texts.
+    /// Like [`server_files`](Self::server_files), but takes PEM data instead of paths.
     pub fn server_pem(certificate: impl Into<String>, key: impl Into<String>) -> Self {
         Self::new(Source::NoCas).identity_pem(certificate, key)
     }
 
-    /// Names the file of the CAs that a client trusts.
+    /// Configures a client that trusts the CAs in this file. For mTLS, add [`identity_files`](Self::identity_files).
     pub fn ca_file(ca: impl Into<PathBuf>) -> Self {
         Self { files: Policy { ca_file: Some(ca.into()), ..Policy::default() }, ..Self::new(Source::GivenCas) }
     }
 
-    /// As [`ca_file`](Self::ca_file), with a PEM text.
+    /// Like [`ca_file`](Self::ca_file), but takes PEM data instead of a path.
     pub fn ca_pem(ca: impl Into<String>) -> Self {
         Self { in_memory: Automatic { pair: None, cas: vec![ca.into()] }, ..Self::new(Source::GivenCas) }
     }
 
-    /// Lets a client trust the CAs of the operating system, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`. They are read once.
+    /// Configures a client that trusts the operating system's CAs. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace those CAs if they are set.
+    /// The CAs are not reloaded.
     pub fn system_roots() -> Self {
         Self::new(Source::SystemRoots)
     }
 
-    /// Takes a server's configuration. The port replaces its ALPN names, and accepts no early data.
+    /// Configures a server with your own rustls configuration. The server overrides its ALPN protocols, and disables early data.
     ///
     /// ```
     /// # use proconsul_rpc::{Certificates, Server, ServerBuilder, rustls::{ServerConfig, server::ResolvesServerCert}};
@@ -126,14 +133,16 @@ impl Certificates {
         Self::new(Source::RustlsServer(Arc::new(AssertUnwindSafe(Arc::unwrap_or_clone(config.into())))))
     }
 
-    /// Takes a client's configuration, and replaces its ALPN names. Its verifier gets the host of the server's address, or the
-    /// [`domain_name`](Self::domain_name).
+    /// Configures a client with your own rustls configuration. The client overrides its ALPN protocols.
+    ///
+    /// The server name that rustls verifies is the [`domain_name`](Self::domain_name) if you set one, and otherwise the host that the
+    /// client connects to.
     pub fn rustls_client(config: impl Into<Arc<ClientConfig>>) -> Self {
         Self::new(Source::RustlsClient(Arc::new(AssertUnwindSafe(Arc::unwrap_or_clone(config.into())))))
     }
 
-    /// As [`rustls_client`](Self::rustls_client), for servers with different identities. `config_for` is called before each handshake,
-    /// with the server's address.
+    /// Like [`rustls_client`](Self::rustls_client), but with a separate configuration for each server. `config_for` is called with the
+    /// server's address before each handshake.
     ///
     /// ```
     /// # use proconsul_rpc::{Certificates, rustls::ClientConfig};
@@ -164,7 +173,7 @@ impl Certificates {
         }
     }
 
-    /// Names the files of the certificate that this side shows, and of its key.
+    /// Sets the files of the certificate that this side presents, and of its private key.
     ///
     /// ```
     /// let certificates = proconsul_rpc::Certificates::ca_file("ca.pem").identity_files("shop.pem", "shop.key");
@@ -177,7 +186,7 @@ impl Certificates {
         self
     }
 
-    /// As [`identity_files`](Self::identity_files), with PEM texts.
+    /// Like [`identity_files`](Self::identity_files), but takes PEM data instead of paths.
     ///
     /// ```
     /// # let [certificate, key] = [""; 2];
@@ -201,7 +210,7 @@ impl Certificates {
         Self { server_name: RequiredName::Given(name.into()), ..self }
     }
 
-    /// Changes the name of the servers to `server.<datacenter>.<domain>`.
+    /// Sets the [`domain_name`](Self::domain_name) to `server.<datacenter>.<domain>`, which is how Consul names its servers.
     ///
     /// ```
     /// let certificates = proconsul_rpc::Certificates::ca_file("ca.pem").server_name("dc2", "consul");
@@ -211,8 +220,10 @@ impl Certificates {
         self.domain_name(proconsul_tls::names::server_name(&datacenter.into(), &domain.into()))
     }
 
-    /// Lets clients of all listeners connect without a certificate. One that is shown must still be of the CAs. A layer then has to check
-    /// [`Context::certificate`](crate::Context::certificate) or a token.
+    /// Lets clients connect to any listener without a certificate. If a client does present a certificate, one of the CAs must have signed
+    /// it.
+    ///
+    /// Authenticate callers in a layer instead, by [`Context::certificate`](crate::Context::certificate) or by a token.
     ///
     /// ```
     /// let certificates = proconsul_rpc::Certificates::from_files("ca.pem", "shop.pem", "shop.key").optional_client_certificates();
@@ -222,7 +233,9 @@ impl Certificates {
         Self { has_optional_clients: true, ..self }
     }
 
-    /// Lets clients of the external gRPC listener connect without a certificate. A layer then has to check their tokens.
+    /// Lets clients connect to the external gRPC listener without a certificate. The main listener is not affected.
+    ///
+    /// Authenticate those callers in a layer instead, for example by a token.
     ///
     /// ```
     /// let certificates = proconsul_rpc::Certificates::from_files("ca.pem", "shop.pem", "shop.key").anonymous_external_clients();
@@ -241,7 +254,7 @@ pub(crate) async fn follow_files(tls: Option<Tls>) {
     }
 }
 
-/// A certificate authority in memory, for tests and examples. The feature `tls`.
+/// An in-memory certificate authority for tests and examples. Requires the feature `tls`.
 #[derive(Debug)]
 pub struct TestCa(Pair);
 
@@ -249,23 +262,23 @@ impl TestCa {
     /// Creates a CA with a new key.
     ///
     /// # Errors
-    /// The cryptographic provider fails.
+    /// Fails if the crypto provider cannot generate the key or sign the certificate.
     pub fn new() -> Result<Self, BuildError> {
         create::ca(&CaRequest::default()).map(Self).map_err(|error| BuildError::Certificates(error.into()))
     }
 
-    /// Issues the certificate of a server, with the names `server.dc1.consul` and `localhost`.
+    /// Issues a server certificate for `server.dc1.consul` and `localhost`, and returns an mTLS configuration with it.
     ///
     /// # Errors
-    /// The cryptographic provider fails.
+    /// Fails if the crypto provider cannot generate the key or sign the certificate.
     pub fn server(&self) -> Result<Certificates, BuildError> {
         self.issue(&CertRequest { kind: Kind::Server { node: None }, ..CertRequest::default() })
     }
 
-    /// Issues the certificate of a client, which has the DNS name `name` among its names.
+    /// Issues a client certificate that includes the DNS name `name`, and returns an mTLS configuration with it.
     ///
     /// # Errors
-    /// `name` is not a DNS name.
+    /// Fails if `name` is not a valid DNS name.
     pub fn client(&self, name: &str) -> Result<Certificates, BuildError> {
         self.issue(&CertRequest { dns_names: vec![name.to_owned()], ..CertRequest::default() })
     }

@@ -45,10 +45,17 @@ pub use self::{channel::Channel, grpc_settings::GrpcClientSettings};
 use self::{method_config::MethodConfigs, netrpc::Head, options::ClientTimeout};
 use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, error_texts};
 
-/// A client of a group of equivalent servers. Clones share their connections, which close with the last clone.
+/// A load-balancing client for a group of servers that offer the same services.
 ///
-/// It keeps one connection to each server that it calls, and makes that connection at the first call. Repeatable calls are spread over the
-/// servers by their latency and load. All other calls go to one server, until that server fails, refuses or leaves. See [`Balance`](crate::Balance).
+/// To call a service trait, pass the client to the generated constructor, as in `GreeterClient::new(&client)`. For gRPC, pass
+/// `client.channel()` to the client that tonic has generated.
+///
+/// The client connects lazily, and multiplexes calls over its connections. Cloning it is cheap. Clones share the connections, which close
+/// when the last clone is dropped.
+///
+/// By default, only calls that you declare idempotent (*repeatable*) are balanced over the servers. All other calls go to one server for as
+/// long as that server is available. [`Balance`](crate::Balance) has the other policies, and [the guide to calls](crate::guide::calls) has
+/// the rules.
 #[derive(Clone)]
 pub struct Client(Arc<Shared>, Option<Arc<CallOptions>>);
 
@@ -92,24 +99,28 @@ struct Servers {
 }
 
 impl Client {
-    /// Starts to build a client.
+    /// Returns a builder with the default settings and no servers.
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
     }
 
-    /// Builds a client of the servers at one `host:port`, with the default settings.
+    /// Builds a client with the default settings for one address, such as `host:port`. If the host resolves to several IP addresses, each
+    /// of them is a server.
+    ///
+    /// Like tonic's `connect_lazy`, this opens no connection, so it succeeds even if the server is down.
     ///
     /// # Errors
-    /// [`BuildError::Lookup`]: the name has no address. A server that is down is no error here, because no connection is made yet.
+    /// Returns [`BuildError::Lookup`] if the address is malformed or cannot be resolved.
     pub fn connect(server: impl Display) -> impl Future<Output = Result<Self, BuildError>> {
         Self::builder().servers([server]).build()
     }
 
-    /// Calls a method by its name, `Service.Method`. The call is sent again only if no server can have received it.
-    /// Dropping the future cancels the call.
+    /// Calls a unary net/rpc method by its name, `Service.Method`, without a generated client. Dropping the future cancels the call.
+    ///
+    /// The client does not resend a call whose handler may have run, unless a [`MethodConfig`] allows that.
     ///
     /// # Errors
-    /// [`CallError`].
+    /// Returns a [`CallError`], whose variant says whether the handler has run.
     pub fn call<'c, R: DeserializeOwned>(
         &'c self,
         method: &'static str,
@@ -118,11 +129,11 @@ impl Client {
         self.call_by_name(Head::plain(method, false), argument)
     }
 
-    /// Calls a method that may run twice. The call also goes to another server if its connection fails, or its server is
-    /// [suspected](crate::guide::calls#slow-is-not-dead).
+    /// Like [`call`](Self::call), but for an idempotent method. The call is resent if its connection is lost, and hedged if its server
+    /// [stops responding to pings](crate::guide::calls#slow-is-not-dead). So it may run more than once.
     ///
     /// # Errors
-    /// [`CallError`].
+    /// Returns a [`CallError`], whose variant says whether the handler has run.
     pub fn call_repeatable<'c, R: DeserializeOwned>(
         &'c self,
         method: &'static str,
@@ -131,17 +142,18 @@ impl Client {
         self.call_by_name(Head::plain(method, true), argument)
     }
 
-    /// Follows the value that a method with `#[rpc(watch)]` returns for this argument.
+    /// Watches a `#[rpc(watch)]` method by its name, without a generated client. The stream yields the current value, and then its changes.
     pub fn watch<A: Message, V: Message>(&self, method: &'static str, argument: A) -> Changes<V> {
         Changes::new(self.clone(), Head::plain(method, true), Default::default(), argument)
     }
 
-    /// Returns the known servers with their health. [`ServerView::remark`] says why a server gets no calls or few, and since when.
+    /// Returns the known servers with their health. If the client avoids a server, [`ServerView::remark`] says why and since when.
     pub fn servers(&self) -> Vec<ServerView> {
         self.0.servers.router.view()
     }
 
-    /// Returns a client whose calls go to `service` in memory, for tests. Its server ends with the last clone of the client.
+    /// Starts an in-memory server for `service`, and returns a client of it, for tests. The server stops when the last clone of the client
+    /// is dropped.
     ///
     /// ```
     /// # use proconsul_rpc::{Client, Method, Result};
@@ -152,7 +164,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`BuildError`]: the name of a method is invalid, or is used twice.
+    /// Fails if a method's name is invalid, or if two methods have the same name.
     pub async fn mock(service: impl crate::Service) -> Result<Self, BuildError> {
         let server = crate::Server::builder().service(service).in_memory().await?;
         let client = server.client().await?;

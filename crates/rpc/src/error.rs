@@ -16,32 +16,36 @@ pub use self::{
 };
 use crate::OwnProtocol;
 
-/// Any error. `?` and `"text".into()` convert to it.
+/// A boxed error of any type. Both `?` and `"text".into()` convert to it.
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
-/// The result of a handler. Its client gets the text of the error, as [`CallError::Failed`].
+/// The usual return type of a handler. By default, the client gets only the text of an error, as [`CallError::Failed`].
 pub type Result<T, E = BoxError> = std::result::Result<T, E>;
 
-/// A call without a reply. The variant says whether its handler may have run.
+/// The error of a call. The variant says whether the handler has run, and so whether it is safe to call again.
 ///
-/// With the feature `grpc`, the `Status` of a call on a `Channel` converts to this type.
+/// For a gRPC call on this crate's `Channel`, get it with `CallError::from(status)`.
 #[non_exhaustive]
 pub enum CallError {
-    /// No handler has run, so it is safe to call again: no server was reached, or a layer, a limit or a wrong argument refused the call.
+    /// No handler has run, so it is safe to call again. For example, no server was reachable, a layer or a limit rejected the call, or the
+    /// server could not decode the argument.
     NotRun(BoxError),
-    /// The handler has run, and has returned this error. A Go server reports an argument of the wrong type in this way too.
+    /// The handler has returned an error with this text.
+    ///
+    /// Servers of other libraries do not mark the calls that they reject before the handler, so such a rejection can be `Failed` too.
     Failed(String),
-    /// The outcome is unknown: the connection was lost, the time ran out, the handler panicked, or its reply cannot be decoded.
+    /// The handler may or may not have run. For example, the connection was lost, the deadline passed, the handler panicked, or the reply
+    /// could not be decoded.
     MayHaveRun(BoxError),
 }
 
 impl CallError {
-    /// Returns false only if the call is known to have had no effect.
+    /// Returns false for [`NotRun`](Self::NotRun), and true for every other variant, including [`Failed`](Self::Failed).
     pub fn may_have_run(&self) -> bool {
         !matches!(self, Self::NotRun(_))
     }
 
-    /// Returns true if the call's deadline has passed, and false for a lost connection and every other error.
+    /// Returns true if the call has timed out. Both `NotRun` and `MayHaveRun` can be timeouts.
     ///
     /// ```
     /// # fn example(error: proconsul_rpc::CallError) {
@@ -136,46 +140,50 @@ pub(crate) struct Expired(#[source] pub(crate) Cause);
 #[error("the deadline has passed")]
 pub(crate) struct DeadlinePassed;
 
-/// The error with which a layer refuses a caller. gRPC clients get `PERMISSION_DENIED`.
+/// The error that a server's layer returns to deny a caller, for example because its token is invalid.
+///
+/// The client gets [`CallError::NotRun`], or `PERMISSION_DENIED` on gRPC, and does not try another server.
 #[derive(Debug, thiserror::Error)]
 #[error("permission denied: {0}")]
 pub struct Denied(String);
 
 impl Denied {
-    /// Refuses a caller for this reason, which the caller gets to see.
+    /// Creates a denial. The reason is sent to the caller, so put no secrets into it.
     pub fn new(reason: impl Into<String>) -> Self {
         Self(reason.into())
     }
 }
 
-/// A server or a client cannot be built. Each text names what to change; `Debug` prints the same text, for a `main` that returns it.
+/// An error from building a server or a client. Its message says what to change.
+///
+/// `Debug` prints the same message as `Display`, so the error is readable when `main` returns it.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum BuildError {
-    /// Two net/rpc methods have one name.
+    /// Two net/rpc methods have the same name.
     #[error("two methods are named {0}: add each service once, or rename one with `#[service(name = \"…\")]`")]
     DuplicateMethod(&'static str),
-    /// The name of a net/rpc method has no dot.
+    /// The name of a net/rpc method does not have the form `Service.Method`.
     #[error("{0:?} is not the name of a method: write it as Service.Method")]
     MethodName(&'static str),
-    /// Two gRPC services of one listener have one name.
+    /// Two gRPC services on the same listener have the same name.
     #[error("two gRPC services of one listener are named {0}: add each service once")]
     DuplicateService(&'static str),
-    /// An argument of [`ServerBuilder::inline`](crate::ServerBuilder::inline) names nothing that the server has.
+    /// A name that was passed to [`ServerBuilder::inline`](crate::ServerBuilder::inline) matches no service or method of the server.
     #[error(
         "`inline` names {0:?}, which the server does not have: write Service, Service.Method or package.Service/Method"
     )]
     UnknownInline(&'static str),
-    /// The port needs this type byte or ALPN name itself.
+    /// A [custom protocol](crate::ServerBuilder::protocol) uses a reserved type byte or ALPN name.
     #[error(
         "{0:?} is reserved: choose a type byte from 10 on, except 22 (TLS) and 80 (HTTP/2), or an ALPN name of 1 to 255 bytes other than \
          h2 and Consul's"
     )]
     ReservedProtocol(OwnProtocol),
-    /// Two protocols have one type byte or ALPN name.
+    /// Two custom protocols have the same type byte or ALPN name.
     #[error("{0:?} has two handlers: choose another type byte or ALPN name for one")]
     DuplicateProtocol(OwnProtocol),
-    /// A protocol has an ALPN name, but the server has no certificates.
+    /// A custom protocol is selected by ALPN, but the server does not use TLS.
     #[error("the ALPN name {0:?} needs TLS: call `tls`, or choose a type byte")]
     AlpnWithoutTls(&'static str),
     /// There are external gRPC services, but no listener for them.
@@ -197,7 +205,7 @@ pub enum BuildError {
         "the client has no server: name one with `servers`, let the stream of `discover` begin with a list, or use `start_empty`"
     )]
     NoServers,
-    /// A server's name is not `host:port`, or no name has an address.
+    /// A server's address is malformed, or none of the servers' names can be resolved.
     #[error(
         "the server {name:?} has no address: {error}; write it as `host:port`, with a host that exists, or as `unix://PATH`"
     )]
@@ -207,13 +215,13 @@ pub enum BuildError {
         /// The error of the operating system.
         error: io::Error,
     },
-    /// A token cannot be put into a header.
+    /// A token is empty, is too long, is not printable ASCII, or has leading or trailing spaces.
     #[error(
         "the token cannot be sent: use 1 to {} visible ASCII characters, and spaces between them",
         crate::TOKEN_BYTES_MAX
     )]
     Token,
-    /// A client has two ways to connect.
+    /// A client has conflicting ways to connect, such as both `in_memory` and `connect_with`.
     #[error(
         "`connect_with`, `connect_with_name`, `in_memory` and unix:// each make the connections: use only one of them, no TLS with `in_memory`, and neither servers nor TLS with `build_on`"
     )]

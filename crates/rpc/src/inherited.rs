@@ -58,10 +58,12 @@ pub(crate) fn deadline() -> Option<Instant> {
     CURRENT.with_borrow(|current| current.as_ref()?.deadline)
 }
 
-/// Ties a future that a handler spawns to the handler's call.
+/// Propagates the current call's deadline, cancellation and trace to a future that the handler spawns.
 ///
-/// The calls that a handler awaits inherit its deadline, and are cancelled with it. A spawned task is on its own, unless it is wrapped
-/// in this function. It then has the call's deadline and trace, and is dropped when the call ends, with the result `None`.
+/// The calls that a handler awaits inherit these automatically, but a spawned task does not. Call this function in the handler, and spawn
+/// its result. The task returns `Some(output)`, or drops `future` and returns `None` if the handler's call ends first.
+///
+/// Outside a handler, `future` simply runs to completion.
 ///
 /// ```
 /// use proconsul_rpc::{Client, Result, within_call};

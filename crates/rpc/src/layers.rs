@@ -24,7 +24,9 @@ use crate::{BoxError, watched::Subscription};
 
 pub(crate) type Calling = BoxFuture<'static, Result<Response, BoxError>>;
 
-/// The result of a call, as layers see it. For gRPC it is the head of the response, which may carry an error status.
+/// The response type of a server's and a client's layers.
+///
+/// A net/rpc response is opaque. A gRPC response reaches the layers as soon as it has its headers, and may carry an error status.
 pub struct Response(pub(crate) Reply);
 
 pub(crate) enum Reply {
@@ -39,7 +41,8 @@ pub(crate) enum Reply {
 /// The error for a layer that has responded with the [`Response`] of another kind of call.
 pub(crate) const FOREIGN_RESPONSE: &str = "a layer has returned the response of another kind of call";
 
-/// The service that a layer wraps: the later layers, and then the handler or the router.
+/// The inner service that a layer wraps. It runs the remaining layers, and then calls the handler (on a server) or sends the call (on a
+/// client).
 pub struct Next<R>(Box<dyn Erased<R>>);
 
 trait Erased<R>: Service<R, Response = Response, Error = BoxError, Future = Calling> + Send + Sync {

@@ -13,16 +13,18 @@ use tower_service::Service;
 
 use crate::{BoxError, Context, Incoming, Next, Response};
 
-/// The error of a call beyond its caller's rate. The client gets [`CallError::NotRun`](crate::CallError::NotRun), or for gRPC the status
-/// `RESOURCE_EXHAUSTED`.
+/// The error with which [`LimitCallers`] rejects a call. The client gets [`CallError::NotRun`](crate::CallError::NotRun), or
+/// `RESOURCE_EXHAUSTED` on gRPC.
 #[derive(Clone, Copy, Debug, Default, thiserror::Error)]
 #[error("the caller's rate limit is exceeded: try again later")]
 #[non_exhaustive]
 pub struct RateLimited;
 
-/// A [layer](crate::ServerBuilder::layer) that limits the reads and the writes of each caller. Clones share their rates and counts.
+/// A [server layer](crate::ServerBuilder::layer) that rate-limits each caller separately. Clones share their rates and their state.
 ///
-/// A [repeatable](Context::is_repeatable) method is a read, and any other is a write. A burst of ten seconds' worth may come at once.
+/// Each caller has two rates, in calls per second. The read rate applies to [repeatable](Context::is_repeatable) net/rpc methods and to
+/// watches. The write rate applies to all other methods, including every gRPC method. A caller can use ten seconds' worth of its rate in
+/// one burst.
 ///
 /// ```
 /// use proconsul_rpc::{CallerRates, LimitCallers, Server};
@@ -41,8 +43,8 @@ struct Shared {
 }
 
 impl LimitCallers {
-    /// Creates a layer that tells callers apart by `name_of`. Name them by something that they cannot choose freely: their address, their
-    /// certificate, or a token that an earlier layer has checked.
+    /// Creates a layer that identifies each caller by the result of `name_of`. Use something that a caller cannot choose freely, such as
+    /// its IP address, its certificate, or a token that an earlier layer has verified.
     pub fn by(rates: CallerRates, name_of: impl Fn(&Context) -> String + Send + Sync + 'static) -> Self {
         Self(Arc::new(Shared { limits: CallerLimits::new(rates), name_of: Box::new(name_of) }))
     }
@@ -82,7 +84,7 @@ impl Layer<Next<Incoming>> for LimitCallers {
     }
 }
 
-/// The service of [`LimitCallers`].
+/// The tower service that the layer [`LimitCallers`] creates.
 #[derive(Clone, Debug)]
 pub struct LimitedCallers {
     limits: LimitCallers,

@@ -29,7 +29,8 @@ use crate::{
     codec::{Codec, MESSAGE_BYTES},
 };
 
-/// A type that can be an argument or a reply. Every type with serde's two traits is one.
+/// A type that can be an argument or a reply of a service trait. It is implemented for every type that meets its bounds, so you only need
+/// to derive `Serialize` and `Deserialize`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the argument or the reply of a method",
     label = "this needs serde's `Serialize` and `Deserialize`, and `Send`",
@@ -41,7 +42,8 @@ pub trait Message: Serialize + DeserializeOwned + Send + 'static {}
 #[diagnostic::do_not_recommend]
 impl<T: Serialize + DeserializeOwned + Send + 'static> Message for T {}
 
-/// A net/rpc service, for [`ServerBuilder::service`](crate::ServerBuilder::service). [`service`](crate::service) implements it.
+/// A net/rpc service, for [`ServerBuilder::service`](crate::ServerBuilder::service). The servers that [`service`](crate::service) generates
+/// implement this trait. It is unrelated to tower's `Service`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a net/rpc service",
     note = "wrap the implementation of a trait `Greeter` in `GreeterServer::new(…)`; a server of tonic goes to `grpc(…)`"
@@ -51,14 +53,15 @@ pub trait Service {
     fn methods(self) -> Vec<Method>;
 }
 
-/// A method is a service by itself, for a handler without a trait.
+/// Lets a server take a single method, without a service trait.
 impl Service for Method {
     fn methods(self) -> Vec<Method> {
         vec![self]
     }
 }
 
-/// A net/rpc method and its handler.
+/// A net/rpc method with its handler. Use it to serve a closure without declaring a service trait, and call it with
+/// [`Client::call`](crate::Client::call).
 pub struct Method {
     pub(crate) signature: Signature,
     /// Of the signature. Every call needs it.
@@ -78,7 +81,7 @@ type Settle = fn(&[u8], usize) -> Result<Option<Vec<u8>>, EncodeError>;
 type Fits = fn(Codec, &[u8], usize) -> bool;
 
 impl Method {
-    /// Makes a method that must not run twice. `name` is `Service.Method`.
+    /// Creates a unary method that is not idempotent. `name` has the form `Service.Method`.
     pub fn once<A: Message, R: Message, F>(
         name: &'static str,
         handler: impl Fn(Context, A) -> F + Send + Sync + 'static,
@@ -90,7 +93,10 @@ impl Method {
         Self { fits: None, ..replying(signature, move |context, argument, _| handler(context, argument)) }
     }
 
-    /// Makes a method that may run twice.
+    /// Creates a unary method that is idempotent. `name` has the form `Service.Method`.
+    ///
+    /// This sets only what the server's layers see in [`Context::is_repeatable`]. For hedging and resending, call the method with
+    /// [`Client::call_repeatable`](crate::Client::call_repeatable).
     pub fn repeatable<A: Message, R: Message, F>(
         name: &'static str,
         handler: impl Fn(Context, A) -> F + Send + Sync + 'static,
@@ -102,7 +108,8 @@ impl Method {
         Self { fits: None, ..replying(signature, move |context, argument, _| handler(context, argument)) }
     }
 
-    /// Makes a blocking query. Its handler chooses the value to watch, and runs again before a change is sent.
+    /// Creates a method for [`Client::watch`](crate::Client::watch). The handler returns the value to watch. It runs for each long poll,
+    /// and again before a change is sent, so it should have no side effects.
     pub fn watch<A: Message, V: Message, F>(
         name: &'static str,
         handler: impl Fn(Context, A) -> F + Send + Sync + 'static,
@@ -114,8 +121,10 @@ impl Method {
         Self { fits: None, ..watching(signature, move |context, argument, _| handler(context, argument)) }
     }
 
-    /// Runs the calls in their connection's task, which saves a task for each. While such a call decodes, computes or blocks, the other calls
-    /// and the pings of its connection wait. A call with a [`Streaming`](crate::Streaming) always has a task.
+    /// Runs this method's calls in their connection's task, instead of spawning a task for each call.
+    ///
+    /// While such a call decodes, computes or blocks, the connection's other calls and its pings wait. A streaming call always gets its own
+    /// task.
     ///
     /// ```
     /// let price = proconsul_rpc::Method::once("Shop.Price", async |_, _item: String| Ok(3)).inline();
@@ -165,13 +174,14 @@ impl<'de> Deserialize<'de> for NoArgument {
     }
 }
 
-/// An implementation of a service, or an `Arc` of one, for the generated server `S`.
+/// Lets the constructor of the generated server `S` accept either an implementation of its trait or an `Arc` of one. You do not need to
+/// implement it.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` does not implement this service",
     label = "pass an implementation of the trait, or an `Arc` of one"
 )]
 pub trait IntoShared<Implementation, S> {
-    /// Returns the implementation.
+    /// Wraps the implementation in an `Arc`, unless it is already in one.
     fn into_shared(self) -> Arc<Implementation>;
 }
 

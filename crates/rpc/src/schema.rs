@@ -24,12 +24,12 @@ pub const SCHEMA_METHOD: &str = "Rpc.Schema";
 /// The variable that lets [`Schema::assert_compatible`] write its file.
 const UPDATE: &str = "UPDATE_SCHEMA";
 
-/// The methods of a service, with the names and types of their arguments, replies and errors. `Display` and `FromStr` use a text with one
-/// line for each of them.
+/// A description of a service trait's methods and types, like a protobuf descriptor. Use it to
+/// [find breaking changes](crate::guide::versions) in a test. `Display` and `FromStr` convert it to and from text.
 ///
-/// The types come from their `Deserialize` and `Serialize`, which are run with samples, and need no other derive. A type that hides its
-/// content fails the comparison until it is [allowed](Self::allow_unchecked): enums with `tag` or `untagged`, structs with `flatten`,
-/// `serde_json::Value`, and enums or flags that travel as numbers or strings.
+/// The library discovers the types by running their `Deserialize` and `Serialize` on sample values, so they need no other derive. That does
+/// not reveal the structure of enums with `tag` or `untagged`, structs with `flatten`, `serde_json::Value`, or enums and flags that are
+/// encoded as numbers or strings. A comparison reports such a type until you exempt it with [`allow_unchecked`](Self::allow_unchecked).
 ///
 /// ```
 /// use proconsul_rpc::{Result, Schema};
@@ -57,7 +57,7 @@ pub struct Schema {
     notes: Notes,
 }
 
-/// A client that [`service`](crate::service) has written.
+/// A client that [`service`](crate::service) has generated, such as `GreeterClient`. It identifies the service in [`Schema::of`].
 #[diagnostic::on_unimplemented(note = "for a trait `Greeter`, write `Schema::of::<GreeterClient>()`")]
 pub trait ServiceClient {
     /// The methods.
@@ -66,7 +66,7 @@ pub trait ServiceClient {
 }
 
 impl Schema {
-    /// Returns the schema of the service that `C` is the client of.
+    /// Returns the schema of a service, given its generated client: `Schema::of::<GreeterClient>()`.
     pub fn of<C: ServiceClient>() -> Self {
         Self::of_methods(C::SIGNATURES)
     }
@@ -77,8 +77,8 @@ impl Schema {
         Self { definitions, is_format_2: true, unchecked: Vec::new(), notes }
     }
 
-    /// Accepts that changes are not found at one place, such as `"Order.price"`, or in one Rust type wherever it occurs, such as
-    /// `"Decimal"`. The failed comparison names both.
+    /// Stops the comparison from reporting something that it cannot check. `place` is one field, argument or reply, such as
+    /// `"Order.price"`, or a Rust type wherever it occurs, such as `"Decimal"`. The comparison's message gives both names.
     ///
     /// ```
     /// let schema: proconsul_rpc::Schema = "method Shop.Note\n  argument event any\n  reply unit".parse()?;
@@ -92,13 +92,14 @@ impl Schema {
         self
     }
 
-    /// Names each change since `earlier` that would break a client or a server that still has `earlier`. It also names each place
-    /// where such a change would not be found.
+    /// Lists the changes since `earlier` that would break a client or a server of that version. The list also has each place whose
+    /// compatibility cannot be checked.
     pub fn breaking_changes(&self, earlier: &Self) -> Vec<String> {
         compare::breaking_changes(earlier, self)
     }
 
-    /// Compares the schema with a committed copy, in a test. With the variable `UPDATE_SCHEMA=1` it writes the file instead.
+    /// Asserts that this schema is compatible with the schema in `file`. With the environment variable `UPDATE_SCHEMA=1`, it writes the
+    /// file instead.
     ///
     /// ```no_run
     /// # #[proconsul_rpc::service] trait Shop { async fn open(&self) -> proconsul_rpc::Result<()>; }
@@ -106,7 +107,7 @@ impl Schema {
     /// ```
     ///
     /// # Panics
-    /// There are [breaking changes](Self::breaking_changes), or the file cannot be used.
+    /// Panics if there are [breaking changes](Self::breaking_changes), or if the file cannot be read, parsed or written.
     #[track_caller]
     pub fn assert_compatible(&self, file: impl AsRef<Path>) {
         let file = file.as_ref();

@@ -36,7 +36,9 @@ use crate::{BuildError, Client};
 /// Time for which a stop waits until cancelled handlers have been dropped. One that blocks cannot be cancelled.
 const CANCELLATION_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A running server. Dropping it closes its listeners and connections at once; [`stop`](Self::stop) lets calls finish first.
+/// A handle to a running server, which serves in background tasks.
+///
+/// Keep the handle, because dropping it closes all listeners and connections at once. Use [`stop`](Self::stop) for a graceful shutdown.
 ///
 /// Each call has its own task, unless it is [inline](ServerBuilder::inline).
 #[must_use = "a server stops when it is dropped"]
@@ -49,13 +51,13 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts to build a server.
+    /// Returns a builder with the default settings.
     pub fn builder() -> ServerBuilder {
         ServerBuilder::default()
     }
 
-    /// Returns the address of the port, with the number that the operating system has chosen for port 0. A server without a TCP
-    /// listener has `0.0.0.0:0`.
+    /// Returns the local address of the main listener. If you have bound port 0, it has the port that the operating system chose. Without a
+    /// TCP listener, it is `0.0.0.0:0`.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -65,29 +67,32 @@ impl Server {
         self.external_address
     }
 
-    /// Returns the open connections of the listeners, and the reasons for which the last ones were closed.
+    /// Returns the registry of connections. It lists the open connections, can close them, and says why recent connections were closed.
     pub fn connections(&self) -> &Registry {
         &self.registry
     }
 
-    /// Returns the state of the gRPC health service. The server and each of its gRPC services start as `SERVING`, and a stop
-    /// makes them all `NOT_SERVING`.
+    /// Returns the reporter that sets the statuses of the built-in gRPC health service. By default, the server and each gRPC service start
+    /// as `SERVING`. They all report `NOT_SERVING` once the server begins to stop.
     #[cfg(feature = "grpc")]
     pub fn health(&self) -> &tonic_health::server::HealthReporter {
         &self.port.grpc.health
     }
 
-    /// Returns a client that is [joined to this server in memory](crate::ClientBuilder::in_memory).
+    /// Returns a client with the default settings that is [connected to this server in memory](crate::ClientBuilder::in_memory), for tests.
     ///
     /// # Errors
-    /// None at present.
+    /// This method does not currently fail.
     pub fn client(&self) -> impl Future<Output = Result<Client, BuildError>> + use<> {
         Client::builder().in_memory(self).build()
     }
 
-    /// Stops accepting, tells clients to go to other servers, and waits for the calls in progress. Streams may finish too, and
-    /// their handlers [can see the stop](crate::Context::stopping). Blocking queries end at once.
-    /// Whatever still runs after `grace` is cancelled.
+    /// Shuts the server down gracefully. It stops accepting connections, tells clients to use other servers, and waits up to `grace` for
+    /// the calls and streams in flight. It then cancels the remaining calls, and waits up to one more second for their handlers to be
+    /// dropped.
+    ///
+    /// Watches do not delay the shutdown. An endless stream takes the whole grace period, unless it ends at
+    /// [`Context::stopping`](crate::Context::stopping).
     pub async fn stop(self, grace: Duration) {
         self.port.stop(Stop::Drain);
         self.listeners.iter().for_each(listener::SharedArrivals::close);

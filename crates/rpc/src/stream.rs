@@ -25,11 +25,14 @@ use tokio::sync::mpsc;
 
 use crate::BoxError;
 
-/// The requests or the replies of one call. An error is its last item, so a stream that ends without one is complete.
+/// A stream of requests or replies of a service trait. An error is always its last item, so a stream that ends without an error is
+/// complete.
 ///
-/// In a [`service`](crate::service), an argument `Streaming<T>` is a stream of requests, and a result `Streaming<T>` is a stream of
-/// replies. The sender's stream is polled only as fast as the receiver reads. Dropping a stream of replies cancels its call, once
-/// that call has sent all its requests.
+/// In a [`service`](crate::service), an argument `Streaming<T>` makes a method client-streaming, and a reply `Streaming<T>` makes it
+/// server-streaming. Flow control stops polling the sender's stream when the receiver falls behind.
+///
+/// Dropping the replies cancels the call. By default, a bidirectional call first sends its remaining requests. See
+/// [the guide to streams](crate::guide::streams).
 #[must_use = "a stream does nothing until it is read"]
 pub struct Streaming<T, E = BoxError>(
     /// `None` after the end. The lock is never taken: it only makes the type `Sync`.
@@ -48,7 +51,7 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
         Self(Mutex::new(Some(items.boxed())))
     }
 
-    /// Makes a stream of the items of an iterator.
+    /// Creates a stream from the items of an iterator.
     ///
     /// ```
     /// let digits: proconsul_rpc::Streaming<u8> = proconsul_rpc::Streaming::of(0..10);
@@ -57,10 +60,12 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
         Self::new(stream::iter(items).map(Ok))
     }
 
-    /// Makes a stream of the items that a future sends. The future runs while the stream is read, and its error ends the stream.
+    /// Creates a stream from a future that sends the items, like a generator. The future runs only while the stream is polled. If it
+    /// returns an error, that error is the stream's last item.
     ///
-    /// The future may move the sender into a task or a thread. The stream is complete once the future has succeeded and the sender is
-    /// dropped. If a panic drops the sender, the stream panics too, so that it does not look complete.
+    /// The future may move the sender into a task or a thread. The stream is complete once the future has returned `Ok` and the sender is
+    /// dropped. If the task that holds the sender panics, the stream panics too, so that the receiver does not mistake it for a complete
+    /// stream.
     ///
     /// ```
     /// # use proconsul_rpc::Streaming;
@@ -94,7 +99,7 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
         }))
     }
 
-    /// Converts the error, for example to pass on the stream of another call.
+    /// Converts the error type, for example so that a handler can return the replies of another call.
     ///
     /// ```
     /// # use proconsul_rpc::{CallError, Streaming};
@@ -106,18 +111,19 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
         Streaming::new(self.map_err(convert))
     }
 
-    /// Waits for the next item, or for `None` at the end. Dropping the future loses nothing.
+    /// Returns the next item, or `None` at the end of the stream. This method is cancel safe, so you can use it in `select!`.
     ///
     /// # Errors
-    /// The sender has ended the stream with an error, the stream was cut, or an item is too large or cannot be decoded.
+    /// Fails if the sender has ended the stream with an error, if the call was cancelled or has lost its connection, or if an item is too
+    /// large or cannot be decoded.
     pub async fn message(&mut self) -> Result<Option<T>, E> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await.transpose()
     }
 }
 
 impl<T: Send + 'static> Streaming<T> {
-    /// Ends the stream with an error when the server begins to [stop](crate::Server::stop), for a stream without an end of its own. The client
-    /// gets `MayHaveRun`, and so can tell this from a complete stream.
+    /// Ends the stream with an error as soon as the server begins to [stop](crate::Server::stop), so that an endless stream does not delay
+    /// the shutdown. The client gets `MayHaveRun`.
     ///
     /// ```
     /// # use proconsul_rpc::{Context, Streaming};
@@ -169,7 +175,7 @@ impl<T, E> fmt::Debug for Streaming<T, E> {
     }
 }
 
-/// Sends the items of [`Streaming::produce`].
+/// The sending half of a stream that [`Streaming::produce`] has created.
 #[derive(Debug)]
 pub struct ItemSender<T> {
     /// It is dropped first, so that the stream has the note when it sees the end of the items.
@@ -178,15 +184,16 @@ pub struct ItemSender<T> {
 }
 
 impl<T> ItemSender<T> {
-    /// Sends an item, and waits until it has been taken. The item is dropped if the stream [is closed](Self::is_closed).
+    /// Sends an item, and waits until the stream has yielded it. That does not mean that the peer has received it. If the stream
+    /// [is closed](Self::is_closed), the item is discarded.
     pub async fn send(&self, item: T) {
         let _closed = self.items.send(item).await;
         // Otherwise a producer that goes on to compute, or panics, would hold back or lose this item.
         let _taken = self.items.reserve().await;
     }
 
-    /// Returns true once nobody reads the stream: its receiver has gone, or its producer has failed. A task or a thread that holds the sender
-    /// is not cancelled with the stream, so it should check this.
+    /// Returns true if the stream was dropped, or if its producing future has failed. A task or a thread that holds the sender is not
+    /// cancelled with the call, so it should check this.
     ///
     /// ```
     /// # use proconsul_rpc::Streaming;

@@ -4,8 +4,10 @@ use std::any::Any;
 use opentelemetry::trace::{SpanContext, TraceContextExt, TraceFlags};
 use proconsul_trace::{Bridge, Context, TraceParent};
 
-/// Makes one trace of this process's calls and its OpenTelemetry spans, such as those of `tracing-opentelemetry`. The feature
-/// `opentelemetry`, for `opentelemetry` 0.33 and `tracing-opentelemetry` 0.34.
+/// Puts calls and your OpenTelemetry spans, such as those of `tracing-opentelemetry`, into the same trace. Call it once, at the start of
+/// `main`.
+///
+/// Requires the feature `opentelemetry`, and works with `opentelemetry` 0.33 and `tracing-opentelemetry` 0.34.
 ///
 /// A span that a handler opens becomes a child of its call, and a call that is made inside a span becomes a child of that span. This
 /// holds for both RPC systems, and needs neither an interceptor nor a propagator.

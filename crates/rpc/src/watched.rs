@@ -13,12 +13,13 @@ use crate::{
     codec::{Codec, MESSAGE_BYTES},
 };
 
-/// A value whose changes clients can follow. Return a clone of it from a method with `#[rpc(watch)]`. Clones are the same value.
+/// A value that clients can watch, like a `tokio::sync::watch` channel across the network. Return a clone of it from a `#[rpc(watch)]`
+/// method. All clones share the same value.
 ///
-/// A change is encoded once in each form, however many clients wait. A client gets the latest value, and may miss the values in between.
+/// A client gets the latest value, and may skip intermediate values. Waiting clients share the work of encoding a change.
 ///
-/// A client that moves to another server gets that server's value if it differs. If the servers replicate their state, number its
-/// versions with [`set_at`](Self::set_at): the client then waits for a server that is behind, and never goes back in time.
+/// After a failover, a client gets the new server's value if that differs, even if it is older. If your servers replicate their state,
+/// publish it with [`set_at`](Self::set_at). A client then waits for a lagging server to catch up, and never sees an older version.
 pub struct Watched<T>(Arc<Shared<T>>);
 
 struct Shared<T> {
@@ -136,14 +137,17 @@ impl<T: Serialize> Watched<T> {
         self.0.value.lock().clone()
     }
 
-    /// Replaces the value. Clients hear of it unless it serializes exactly as theirs did. A `HashMap` that was built anew has another
-    /// order, so it wakes them although it is equal; [`set_if_changed`](Self::set_if_changed) avoids that.
+    /// Replaces the value, and notifies the clients unless it serializes exactly as before.
+    ///
+    /// A rebuilt `HashMap` with the same entries usually has another order, and so counts as a change.
+    /// [`set_if_changed`](Self::set_if_changed) avoids that.
     pub fn set(&self, value: T) {
         self.update(|current| *current = value);
     }
 
-    /// Replaces the value and returns true, unless it is equal to the current one. The type's `PartialEq` decides: an `IndexMap` ignores
-    /// its order there, so publish a new order with [`set`](Self::set).
+    /// Replaces the value only if it differs by `PartialEq`, and returns whether it did.
+    ///
+    /// An `IndexMap` ignores its order in that comparison, so use [`set`](Self::set) to publish a new order.
     ///
     /// ```
     /// use std::collections::HashMap;
@@ -165,7 +169,8 @@ impl<T: Serialize> Watched<T> {
         is_changed
     }
 
-    /// Changes the value in place, and returns what `change` returns. `change` must not use this value through another clone.
+    /// Modifies the value in place, notifies the clients as [`set`](Self::set) does, and returns the result of `change`. The value is
+    /// locked meanwhile, so using a clone of it inside `change` deadlocks.
     pub fn update<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
         let mut value = self.0.value.lock();
         let result = change(&mut value);
@@ -173,8 +178,10 @@ impl<T: Serialize> Watched<T> {
         result
     }
 
-    /// Replaces the value with the version number `index` of replicated state, such as the position in a log. Returns false, and changes
-    /// nothing, if the value has a higher index already.
+    /// Replaces the value, and sets its version to `index`, such as a position in a replicated log. A client never gets a lower index than
+    /// it has already seen, from any server.
+    ///
+    /// Returns false, and changes nothing, if the current index is higher.
     pub fn set_at(&self, index: u64, value: T) -> bool {
         let mut current = self.0.value.lock();
         let is_newer = index >= self.index();

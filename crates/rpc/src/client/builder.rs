@@ -31,10 +31,10 @@ use super::{
 };
 use crate::{BoxError, BuildError, Next, Response, Server, layers::Layers, server::Port};
 
-/// Default time limit of a net/rpc call with all its attempts, as in Consul's agents.
+/// The default timeout of a net/rpc call, including all its attempts. See [`ClientBuilder::timeout`].
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Length of the longest token. It has to fit into the header of each request.
+/// The maximum length of a [token](ClientBuilder::token), in bytes.
 pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
 
 /// Most connections of a client, for both RPC systems and up to 256 servers.
@@ -49,7 +49,7 @@ const DATACENTER: &str = "dc1";
 /// The user's replacement of [`is_server_fault`](crate::is_server_fault).
 type FaultTest = Box<dyn Fn(&FinalStatus<'_>) -> bool + Send + Sync>;
 
-/// The servers and the settings of a client.
+/// Configures and builds a [`Client`]. It is the counterpart of tonic's `Endpoint`, but takes any number of servers.
 #[must_use = "call `build` to get the client"]
 pub struct ClientBuilder {
     names: Vec<String>,
@@ -119,9 +119,10 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Adds servers as `host:port`, `http://host:port`, `https://host:port` or `unix://PATH`. An `https://` URL turns on TLS for the whole
-    /// client, by default with the system's roots.
-    /// Each address of a DNS name is a server, and names are [looked up again](crate::LOOKUP_INTERVAL).
+    /// Adds servers, each as `host:port`, `http://host:port`, `https://host:port` or `unix://PATH`.
+    ///
+    /// Each IP address of a DNS name counts as a server, and names are [resolved periodically](crate::LOOKUP_INTERVAL). An `https://` URL
+    /// enables TLS for all servers of the client, by default with the system's root certificates.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().servers(["billing.internal:7000", "10.0.0.7:7000"]);
@@ -131,9 +132,11 @@ impl ClientBuilder {
         self
     }
 
-    /// Takes servers from a stream, whose each item replaces the item before it. A server that is no longer listed finishes its calls,
-    /// and loses its watches. While the list is empty, also at the start, calls are [held](Self::hold).
-    /// Without other servers, [`build`](Self::build) waits up to 10 s for the first item, unless the client [starts empty](Self::start_empty).
+    /// Takes the servers from your own service discovery. Each item of the stream is a complete list, which replaces the previous list.
+    ///
+    /// When a server is removed, its calls in flight finish, and its watches move to another server. While the list is empty, calls
+    /// [wait for a server](Self::hold). If the client has no other servers, [`build`](Self::build) waits up to 10 s for the first list,
+    /// unless you set [`start_empty`](Self::start_empty).
     ///
     /// ```
     /// let (lists, mut received) = tokio::sync::mpsc::channel(1);
@@ -144,11 +147,11 @@ impl ClientBuilder {
         Self { lists: Some(lists.map(|list| unnamed(one_split(unweighted(list)))).boxed()), ..self }
     }
 
-    /// As [`discover`](Self::discover), with a weight for each server. The default policy becomes [`Balance::RoundRobin`], which spreads all
-    /// calls in proportion to the weights. A server of weight 0 gets calls only if no other server is healthy.
+    /// Like [`discover`](Self::discover), but with a weight for each server. The default policy becomes [`Balance::RoundRobin`], which
+    /// balances all calls in proportion to the weights. A server of weight 0 gets calls only if no other server is healthy.
     ///
-    /// An address that is listed twice has its first weight. Of more than 256 servers, each client uses a random 256 for its calls
-    /// without a key; a heavy server is among them, and keeps its share.
+    /// If an address is listed twice, its first weight applies. If there are more than 256 servers, each client picks a weighted random
+    /// subset of 256. Calls that have a key still use the whole list.
     ///
     /// ```
     /// let stable = ([10, 0, 0, 7], 7000).into();
@@ -160,8 +163,8 @@ impl ClientBuilder {
         self.discover_splits(lists.map(one_split))
     }
 
-    /// Lets [`build`](Self::build) return without the first list of [`discover`](Self::discover), and although no name has an address yet.
-    /// Calls are [held](Self::hold) until there is a server.
+    /// Lets [`build`](Self::build) succeed before any server is known: it does not wait for the first list of [`discover`](Self::discover),
+    /// and accepts DNS names that do not resolve yet. Meanwhile, calls [wait for a server](Self::hold).
     ///
     /// ```
     /// # let lists = futures_util::stream::pending();
@@ -171,8 +174,8 @@ impl ClientBuilder {
         Self { starts_empty: true, ..self }
     }
 
-    /// Names the service in the error of a call that finds the list empty: `no server of "billing" is known`.
-    /// The name is also the label `grpc.target` of the client's [metrics](crate::guide::metrics).
+    /// Sets the name of the called service. It is the label `grpc.target` of the client's [metrics](crate::guide::metrics), and appears in
+    /// errors such as `no server of "billing" is known`.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().service_name("billing");
@@ -181,7 +184,8 @@ impl ClientBuilder {
         Self { service_name: Some(name.into().into()), ..self }
     }
 
-    /// Adds a server of this process, which is reached without a socket and without TLS. Call it again for a test with several servers.
+    /// Adds a server in the same process, which the client reaches without a socket or TLS. To test failover, call this once for each
+    /// server.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -204,8 +208,8 @@ impl ClientBuilder {
         Self { certificates: Some(certificates), ..self }
     }
 
-    /// Sets the time limit of a connection with its TLS handshake, and of the wait for the server's first frame. The defaults are 10 s and
-    /// 15 s, and the most is an hour.
+    /// Sets the timeout for opening a connection, up to an hour. By default, connecting and the TLS handshake may take 10 s, and the
+    /// server's first frame must arrive within 15 s. This setting replaces both times.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().connect_timeout(std::time::Duration::from_secs(2));
@@ -216,8 +220,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Connects from this local address to the servers that it can reach: those of its IP version and, for a loopback address, on this
-    /// machine.
+    /// Sets the source IP address of connections. It is ignored for a server of the other IP version. A loopback address is also ignored
+    /// for a server on another machine.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().local_address([10, 0, 0, 7]);
@@ -227,7 +231,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the keepalive, the windows and the limits of gRPC connections.
+    /// Sets the keepalive, the flow-control windows and the limits of gRPC connections.
     ///
     /// ```
     /// use proconsul_rpc::{Client, GrpcClientSettings};
@@ -239,10 +243,12 @@ impl ClientBuilder {
         Self { grpc: settings, ..self }
     }
 
-    /// Lets `open` make the connections, for tunnels and for servers with other type bytes. It returns a stream on which the server
-    /// expects yamux for [`Route::RpcMulti`], or HTTP/2 for [`Route::InternalGrpc`]. The client writes no type byte, so for a server of this
-    /// crate or of Consul, `open` must write the byte 4 before yamux. That does not hold for a client with TLS, which sends the type
-    /// bytes and makes the handshake on that stream as it does over TCP.
+    /// Sets a custom connector, for example for a tunnel. `open` gets the server's address and the protocol: [`Route::RpcMulti`] for
+    /// net/rpc, or [`Route::InternalGrpc`] for gRPC.
+    ///
+    /// **Without TLS, `open` must write the *type byte***, the first byte of a connection, which selects the protocol. Servers of
+    /// `proconsul-rpc` and of Consul expect the byte 4 for net/rpc. Ordinary gRPC servers expect none. With TLS, `open` writes nothing: the
+    /// client sends the type bytes and performs the handshake on the returned stream.
     ///
     /// ```
     /// use proconsul_rpc::{Client, Route};
@@ -268,8 +274,8 @@ impl ClientBuilder {
         Self { open: Some(open), ..self }
     }
 
-    /// Lets `open` make the connections by name, for a proxy or a tunnel that resolves names itself. No name is looked up here, so each is
-    /// one server. `open` gets `host:port`, and returns a stream that the client uses as it would a TCP connection, also for TLS.
+    /// Sets a custom connector that resolves names itself, such as a proxy. `open` gets `host:port`, and the client uses the returned
+    /// stream like a TCP connection, with TLS on top if that is enabled. The client makes no DNS lookup, so each name counts as one server.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().servers(["shop.internal:7000"]).connect_with_name(tokio::net::TcpStream::connect);
@@ -285,7 +291,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sends a token with every call of both RPC systems, for [`Context::token`](crate::Context::token).
+    /// Sends an authentication token with every call, which the server reads with [`Context::token`](crate::Context::token). On gRPC, it is
+    /// the metadata `x-consul-token`. [`Client::set_token`] replaces it later.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().token("s3cret");
@@ -294,10 +301,10 @@ impl ClientBuilder {
         Self { token: Some(Arc::new(Secret::new(token))), ..self }
     }
 
-    /// Sets the time limit of a net/rpc call with all its attempts; `None` is no limit. It includes the time in the layers. If the call has a
-    /// deadline too, the shorter limit counts.
+    /// Sets the timeout of net/rpc calls, or disables it with `None`. It covers all attempts and the time in the client's layers, but only
+    /// the opening of a stream. If a call also has its own deadline, the shorter limit applies.
     ///
-    /// Without this setting, a call that has no deadline gets [`CALL_TIMEOUT`]. The server learns the limit. gRPC calls have `grpc_timeout`.
+    /// Without this setting, only calls that have no deadline of their own get [`CALL_TIMEOUT`]. For gRPC, use `grpc_timeout`.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().timeout(std::time::Duration::from_secs(5));
@@ -306,10 +313,10 @@ impl ClientBuilder {
         Self { timeout: ClientTimeout { limit: timeout.into(), is_default: false }, ..self }
     }
 
-    /// Sets the time limit of a gRPC call with all its attempts. By default there is none. If the call has a deadline too, the shorter
-    /// limit counts.
+    /// Sets the timeout of gRPC calls, including all attempts. By default there is none. If a call also has its own deadline, the shorter
+    /// limit applies.
     ///
-    /// The limit ends with the response's headers, as tonic's does. So it includes an upload, and cuts no stream of responses.
+    /// As in tonic, the timeout covers the time until the response's headers arrive. So it does not limit a stream of responses.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().grpc_timeout(std::time::Duration::from_secs(5));
@@ -319,8 +326,9 @@ impl ClientBuilder {
         Self { grpc_timeout: timeout.into(), ..self }
     }
 
-    /// Lets a call's own time limit replace the client's [`timeout`](Self::timeout) and `grpc_timeout`, and a later
-    /// [`CallOptions::timeout`](crate::CallOptions::timeout) an earlier one, even if it is longer.
+    /// Lets a call's own timeout override the client's [`timeout`](Self::timeout), `grpc_timeout` and `MethodConfig::timeout`, even if it
+    /// is longer. Likewise, a later [`CallOptions::timeout`](crate::CallOptions::timeout) overrides an earlier one. By default, the
+    /// shortest timeout applies.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().timeout(std::time::Duration::from_secs(5)).timeouts_as_defaults();
@@ -329,7 +337,7 @@ impl ClientBuilder {
         Self { replaces_timeouts: true, ..self }
     }
 
-    /// Sets what the deadline of a handler means for the calls that it makes with this client.
+    /// Sets how a handler's deadline propagates to the calls that the handler makes with this client.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().inherit_deadlines(proconsul_rpc::DeadlineInheritance::Off);
@@ -338,7 +346,7 @@ impl ClientBuilder {
         Self { inheritance, ..self }
     }
 
-    /// Closes a connection that has had no call for this time. By default it stays for as long as its server is listed.
+    /// Closes a connection that has had no calls for this time. By default, an idle connection stays open while its server is listed.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().idle_timeout(std::time::Duration::from_secs(120));
@@ -348,8 +356,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Limits the encoded size of a net/rpc request, and of each item of a stream, as
-    /// [on the server](crate::ServerBuilder::netrpc_message_bytes_max).
+    /// Limits the encoded size of a net/rpc request, and of each item of a stream. The default is 16 MiB, and the maximum is 128 MiB. If
+    /// you raise it, raise [the server's limit](crate::ServerBuilder::netrpc_message_bytes_max) too.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().netrpc_message_bytes_max(64 << 20);
@@ -358,7 +366,7 @@ impl ClientBuilder {
         Self { message_bytes_max: bytes.min(crate::codec::MESSAGE_BYTES_CEILING), ..self }
     }
 
-    /// Cancels a net/rpc call as soon as its stream of replies is dropped. By default its requests go on until they end.
+    /// Cancels a bidirectional net/rpc call as soon as you drop its replies. By default, the client first sends the remaining requests.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().netrpc_cancel_upload_with_replies();
@@ -367,8 +375,8 @@ impl ClientBuilder {
         Self { cancels_upload_with_replies: true, ..self }
     }
 
-    /// Sets how long a call keeps trying after its first failure, such as while all servers restart. The default is 7 s. With zero, a
-    /// call has further attempts only by its [`RetryPolicy`](crate::RetryPolicy).
+    /// Sets how long a call waits for a usable server after its first failure, like gRPC's wait-for-ready. The default is 7 s. Raise it if
+    /// all servers can be down for longer during a restart. With zero, only a [`RetryPolicy`](crate::RetryPolicy) retries a failed call.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().hold(std::time::Duration::from_secs(30));
@@ -378,7 +386,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the policy that chooses a server for each call of both RPC systems.
+    /// Sets the load-balancing policy for gRPC and net/rpc. The default, [`Balance::StickyWrites`], balances only repeatable calls.
     ///
     /// ```
     /// use proconsul_rpc::{Balance, Client};
@@ -389,8 +397,10 @@ impl ClientBuilder {
         Self { balance: Some(balance), balancer: None, ..self }
     }
 
-    /// Adds a tower layer to the calls of both RPC systems. The first layer is the outermost one. A layer sees a call once, with all the
-    /// attempts of the router behind it. Streams and watches pass the layers, but do not wait inside them.
+    /// Adds a tower layer around gRPC and net/rpc calls. The first layer is the outermost one.
+    ///
+    /// Balancing and retries happen behind the layers, so a layer sees each call once. An open stream or a waiting watch has already left
+    /// the layers, and so does not occupy a concurrency limit.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().layer(tower::limit::ConcurrencyLimitLayer::new(100));
@@ -409,8 +419,9 @@ impl ClientBuilder {
         self
     }
 
-    /// Finds the first servers, and returns the client. It does not connect yet. Its connections will live on the current runtime, so the
-    /// client can be called from any thread or executor while this runtime runs.
+    /// Resolves the servers' addresses, and returns the client. It does not connect yet.
+    ///
+    /// The connections run on the current tokio runtime. While that runtime runs, you can call the client from any thread or executor.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -420,7 +431,7 @@ impl ClientBuilder {
     /// ```
     ///
     /// # Errors
-    /// [`BuildError`]: there is no server, or the certificates or the token cannot be used.
+    /// Fails if no server has an address, if the certificates or the token are invalid, or if two ways to connect are configured.
     pub async fn build(mut self) -> Result<Client, BuildError> {
         if self.token.as_ref().is_some_and(|token| !is_sendable(token.reveal())) {
             return Err(BuildError::Token);

@@ -28,10 +28,13 @@ use crate::{
 /// Pause after an unchanged reply, so that a server that never waits is not called in a tight loop.
 const UNCHANGED_REPLY_PAUSE: Duration = Duration::from_millis(250);
 
-/// The current value of a [`Watched`](crate::Watched), and then each change.
+/// The client's side of a watch: a stream that yields the current value of a [`Watched`](crate::Watched), and then its changes. A slow
+/// reader skips intermediate values.
 ///
-/// When its server is lost, the stream goes on with another one. It never ends: after an error it pauses, and tries again when it is
-/// polled. Dropping it frees the query on the server. Each query passes the client's layers, and then waits outside them.
+/// If its server is lost, the watch continues on another server. An error does not end the stream: the next poll retries after a backoff,
+/// and yields the current value even if that is unchanged. Dropping the stream cancels the watch.
+///
+/// A watch is a series of long polls. Each of them passes through the client's layers, but waits for a change outside them.
 #[must_use = "nothing is asked until the stream is polled"]
 pub struct Changes<V, E = CallError>(BoxStream<'static, Result<V, E>>);
 
@@ -64,10 +67,13 @@ impl<V: Message, E: From<CallError>> Changes<V, E> {
         Self(changes.fuse().boxed())
     }
 
-    /// Waits for the next value. If the future is dropped, the query goes on, and a later call gets its result.
+    /// Waits for the next value. The first call returns the current value.
+    ///
+    /// This method is cancel safe: if you drop the future, as `select!` does, the next call gets its result.
     ///
     /// # Errors
-    /// No server was reached, the handler or a layer has returned an error, or the server is behind the value that was seen last.
+    /// Fails if no server is reachable, if the handler or a layer returns an error, or if the server's [index](crate::Watched::set_at)
+    /// stays lower than the index of the last value. You can call the method again after an error.
     pub async fn changed(&mut self) -> Result<V, E> {
         self.0
             .next()

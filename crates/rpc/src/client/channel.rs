@@ -33,12 +33,14 @@ use crate::{
 /// Metadata key with which a server says that a status is not the handler's, although the handler has begun.
 const ABORTED_KEY: &str = "proconsul-aborted";
 
-/// A channel for a client that tonic has generated: `GreeterClient::new(client.channel())`. The feature `grpc`.
+/// A replacement for tonic's `Channel`, as in `GreeterClient::new(client.channel())`. Requires the feature `grpc`.
 ///
-/// Its calls are balanced, held and retried one by one, like net/rpc calls. A call whose connection is lost fails with `UNAVAILABLE`, unless
-/// the channel is [repeatable](Self::repeatable). `CallError::from(status)` tells whether a failed call may have run. A call's time limit
-/// is `Request::set_timeout`. Beside it, [`grpc_timeout`](crate::ClientBuilder::grpc_timeout), if set, limits the wait for the headers
-/// of the response.
+/// The channel picks a server for each call, by the same [rules](crate::guide::calls) as for net/rpc. If a call's connection is lost, the
+/// call fails with `UNAVAILABLE`, unless it is [repeatable](Self::repeatable) or has a retry policy. `CallError::from(status)` says whether
+/// the handler of a failed call may have run.
+///
+/// Calls have no timeout by default. tonic's `Request::set_timeout` limits a whole call, and
+/// [`ClientBuilder::grpc_timeout`](crate::ClientBuilder::grpc_timeout) limits the wait for the response's headers.
 #[derive(Clone, Debug)]
 pub struct Channel {
     client: Client,
@@ -47,16 +49,18 @@ pub struct Channel {
 }
 
 impl Client {
-    /// Returns a channel to the gRPC services on the servers' port.
+    /// Returns a channel for the clients that tonic generates. It shares this client's servers, connections and settings.
     pub fn channel(&self) -> Channel {
         Channel { client: self.clone(), is_repeatable: false, key: None }
     }
 }
 
 impl Channel {
-    /// Declares that every call on this channel may run twice. A call whose connection is lost before its response begins then goes to
-    /// another server, if its request is no larger than 16 MiB. A call to a server that is
-    /// [suspected](crate::guide::calls#slow-is-not-dead) is hedged too.
+    /// Declares that every call on this channel is idempotent. For single methods, use
+    /// [`MethodConfig::repeatable`](crate::MethodConfig::repeatable).
+    ///
+    /// Such a call is resent if its connection is lost before the response begins, and hedged if its server
+    /// [stops responding to pings](crate::guide::calls#slow-is-not-dead). A request of more than 16 MiB is neither resent nor hedged.
     ///
     /// ```
     /// # fn example(client: proconsul_rpc::Client) {
@@ -68,8 +72,9 @@ impl Channel {
         Self { is_repeatable: true, ..self }
     }
 
-    /// Sends every call of this channel to the server of a key. A key stays with its server for as long as that server is listed and healthy,
-    /// and all clients with the same list agree on it.
+    /// Routes this channel's calls by consistent hashing of `key`. Clients with the same list of servers choose the same server.
+    ///
+    /// A key moves if its server is removed or unhealthy, and may move when a server is added.
     ///
     /// ```
     /// # fn example(client: proconsul_rpc::Client) {
@@ -159,7 +164,8 @@ impl HealthClient {
     }
 }
 
-/// Judges the status of a call on a [`Channel`], by the facts that the channel has attached to it.
+/// Determines whether a failed call on a [`Channel`] has run. Pass the status as the call returned it, because a status that you rebuild
+/// from its code and message lacks that information.
 impl From<Status> for CallError {
     fn from(status: Status) -> Self {
         let is_aborted = status.metadata().contains_key(ABORTED_KEY) || reports_timeout(&status);

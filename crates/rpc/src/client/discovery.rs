@@ -24,7 +24,7 @@ use tokio::{
 use super::target::{Scheme, Target};
 use crate::BuildError;
 
-/// Time after which the names of the servers are looked up again. They are looked up sooner if a server cannot be reached.
+/// The interval at which a client resolves its servers' DNS names. It resolves them sooner while a server is unreachable.
 pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Least time between two look-ups while servers cannot be reached.

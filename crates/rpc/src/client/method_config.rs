@@ -5,8 +5,9 @@ use proconsul_router::RetryPolicy;
 
 use super::{CallOptions, Servers};
 
-/// Whether the calls of a method are repeatable, their timeout, and their retries. Give it to
-/// [`ClientBuilder::method_config`](crate::ClientBuilder::method_config). It does not apply to watches.
+/// The idempotency, the timeout and the retry policy of a method or a service, like `methodConfig` in gRPC's service config.
+///
+/// Pass it to [`ClientBuilder::method_config`](crate::ClientBuilder::method_config). It does not apply to watches.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 #[must_use = "pass the settings to `ClientBuilder::method_config`"]
 pub struct MethodConfig {
@@ -16,13 +17,13 @@ pub struct MethodConfig {
 }
 
 impl MethodConfig {
-    /// Returns settings that change nothing.
+    /// Returns an empty configuration, which leaves the client's behaviour unchanged.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Declares that the method is idempotent. Its calls are then spread by load, hedged when their server is suspected, and sent again
-    /// after a lost connection. A stream is repeated only until its response has begun.
+    /// Declares that the method is idempotent. Its calls are then balanced under the default policy, resent after a lost connection, and
+    /// hedged if their server stops responding to pings. A call is not resent once its response has begun.
     ///
     /// ```
     /// let config = proconsul_rpc::MethodConfig::new().repeatable();
@@ -31,8 +32,8 @@ impl MethodConfig {
         Self { is_repeatable: true, ..self }
     }
 
-    /// Limits the time of each call, with all its attempts and its streams. The server learns the limit. If the call or the client has a
-    /// limit too, the shortest counts.
+    /// Sets the timeout of each call, including all its attempts and its streams. The deadline is sent to the server. If you also set a
+    /// timeout on the call or on the client, the shortest one applies.
     ///
     /// ```
     /// let config = proconsul_rpc::MethodConfig::new().timeout(std::time::Duration::from_secs(2));
@@ -41,7 +42,9 @@ impl MethodConfig {
         Self { timeout: Some(timeout), ..self }
     }
 
-    /// Makes a call again after the statuses of this policy, until its response has begun.
+    /// Retries a call that fails with one of the policy's statuses before its response has begun.
+    ///
+    /// The policy applies even if the method is not repeatable, so the handler may run more than once.
     ///
     /// ```
     /// use proconsul_rpc::{Code, MethodConfig, RetryPolicy};

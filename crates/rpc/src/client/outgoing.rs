@@ -29,8 +29,10 @@ use crate::{
 /// The router gets this much time after a deadline, to report whether the call was sent.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(5);
 
-/// A call on its way through the [layers of a client](crate::ClientBuilder::layer). Behind them, a net/rpc call fails with a [`CallError`],
-/// and a gRPC call with a `Status`.
+/// The request type of a [client's layers](crate::ClientBuilder::layer): one gRPC or net/rpc call.
+///
+/// The innermost service's error is a boxed [`CallError`] for net/rpc, and a boxed `Status` for gRPC. A gRPC handler's status arrives in
+/// the [`Response`] instead.
 pub struct Outgoing {
     pub(super) request: Request,
     pub(super) is_repeatable: bool,
@@ -79,12 +81,12 @@ impl Outgoing {
         }
     }
 
-    /// Returns true if the call may run twice.
+    /// Returns true if the call is declared idempotent.
     pub fn is_repeatable(&self) -> bool {
         self.is_repeatable
     }
 
-    /// Copies a net/rpc call, for a layer that retries. A gRPC request is a stream, and has no copy.
+    /// Clones a net/rpc call, for a layer that retries. Returns `None` for gRPC, whose request body can be read only once.
     pub fn try_clone(&self) -> Option<Self> {
         let request = match &self.request {
             Request::NetRpc(head, body, held_back) => Request::NetRpc(*head, body.clone(), Arc::clone(held_back)),

@@ -7,7 +7,7 @@ use crate::{
     method::ErrorBody,
 };
 
-/// The error of a method with `#[rpc(typed_error)]`.
+/// The error that a client gets from a `#[rpc(typed_error)]` method, whose declared error type is `E`.
 ///
 /// ```
 /// use proconsul_rpc::TypedError;
@@ -25,21 +25,22 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TypedError<E> {
-    /// The handler has returned this value.
+    /// The handler has returned this error.
     #[error("{0}")]
     Declared(E),
-    /// Any other error. A handler's error that this program cannot decode, such as a newer variant, is [`CallError::Failed`] with its text.
+    /// Any other error, such as a timeout. If the client cannot decode the handler's error, for example a variant from a newer version,
+    /// this is [`CallError::Failed`] with the error's text.
     #[error(transparent)]
     Call(#[from] CallError),
 }
 
 impl<E> TypedError<E> {
-    /// Returns the value that the handler has returned.
+    /// Returns the handler's declared error, or `None` if the call has failed in another way.
     pub fn declared(&self) -> Option<&E> {
         if let Self::Declared(error) = self { Some(error) } else { None }
     }
 
-    /// Returns false only if the call is known to have had no effect.
+    /// Returns false only for [`CallError::NotRun`], after which it is safe to call again.
     pub fn may_have_run(&self) -> bool {
         !matches!(self, Self::Call(CallError::NotRun(_)))
     }

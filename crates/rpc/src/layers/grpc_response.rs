@@ -6,24 +6,28 @@ use tonic::{Status, body::Body};
 use super::{Reply, Response};
 
 impl Response {
-    /// Returns the status of a gRPC call that has ended without a message, as a failed unary call does. It is `None` while messages
-    /// follow, and for net/rpc, whose errors reach a layer as errors.
+    /// Returns the status of a trailers-only gRPC response, which is how a unary call usually fails.
+    ///
+    /// Returns `None` if the status is still to come in the trailers; use [`on_status`](Self::on_status) for that. It is also `None` for
+    /// net/rpc, whose errors reach a layer as `Err`.
     pub fn status(&self) -> Option<Status> {
         Status::from_header_map(self.metadata()?)
     }
 
-    /// Returns the metadata in the head of a gRPC response, and `None` for net/rpc.
+    /// Returns the headers (the initial metadata) of a gRPC response, or `None` for net/rpc.
     pub fn metadata(&self) -> Option<&HeaderMap> {
         if let Reply::Grpc(response) = &self.0 { Some(response.headers()) } else { None }
     }
 
-    /// As [`metadata`](Self::metadata), for a layer that adds to it.
+    /// Like [`metadata`](Self::metadata), but lets a layer change the headers.
     pub fn metadata_mut(&mut self) -> Option<&mut HeaderMap> {
         if let Reply::Grpc(response) = &mut self.0 { Some(response.headers_mut()) } else { None }
     }
 
-    /// Calls `inspect` with the final status of a gRPC call, and the trailers that carry it. `inspect` is only dropped if the call is
-    /// cancelled first, as at its deadline, and for net/rpc.
+    /// Calls `inspect` with the final status and the trailers of a gRPC call.
+    ///
+    /// `inspect` is dropped without being called if the call is cancelled first, for example at its deadline. It is never called for
+    /// net/rpc.
     ///
     /// ```
     /// use proconsul_rpc::{Response, Server};

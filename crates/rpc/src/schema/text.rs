@@ -270,7 +270,7 @@ fn unescape(word: &str) -> Option<String> {
     String::from_utf8(bytes).ok().filter(|name| !name.is_empty())
 }
 
-/// A text is not a [`Schema`](crate::Schema).
+/// An error from parsing the text of a [`Schema`](crate::Schema).
 #[derive(Debug, thiserror::Error)]
 #[error("line {line} is not a part of a schema, such as `method Shop.Price` or, below it, `argument item string`")]
 pub struct SchemaError {

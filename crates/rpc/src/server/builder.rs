@@ -27,9 +27,10 @@ use super::{
 };
 use crate::{BoxError, BuildError, Limits, Method, Next, Response, Service, layers::Layers};
 
-/// The services and the settings of a server.
+/// Configures and starts a [`Server`]. One listener serves service traits (net/rpc) and, with the feature `grpc`, gRPC and plain HTTP.
 ///
-/// Every server responds to `Status.Ping`. With the feature `grpc` it also has gRPC's health and reflection services.
+/// Every server has the net/rpc method `Status.Ping`, which clients use as a health check. With the feature `grpc`, gRPC's health and
+/// reflection services are built in too.
 #[derive(Default)]
 #[must_use = "call `bind` or `in_memory` to start the server"]
 pub struct ServerBuilder {
@@ -60,12 +61,13 @@ impl ServerBuilder {
         self
     }
 
-    /// Adds a tower layer in front of the handlers of both RPC systems, on all listeners. The first layer is the outermost one.
+    /// Adds a tower layer around all gRPC and net/rpc handlers, on all listeners. The first layer is the outermost one.
     ///
-    /// A layer's service is created once and cloned for each call, so a concurrency limit holds for the whole server. Its error goes to the
-    /// caller, who learns whether the handler had begun. The built-in ping and health services do not pass the layers. They see a
-    /// gRPC method as the client has named it, before any `grpc_layer` changes the path. A blocking query
-    /// passes them when it arrives and again before it returns a change, but does not wait inside them.
+    /// - The layer's service is created once and cloned for each call, so a concurrency limit applies to the whole server.
+    /// - A layer's error is sent to the caller. Return [`Denied`](crate::Denied) to deny a caller.
+    /// - **Plain HTTP, custom protocols, and the built-in ping and health services bypass the layers.**
+    /// - A layer sees the gRPC path that the client has sent, even if a `grpc_layer` rewrites it later.
+    /// - A watch passes through the layers when its long poll arrives, and again before it returns a change. It waits outside them.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().layer(tower::limit::ConcurrencyLimitLayer::new(100));
@@ -84,7 +86,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Requires TLS on every connection of the listeners. The certificates say whether clients need one too.
+    /// Requires TLS on all listeners. Whether clients must present a certificate depends on the constructor of `certificates`.
     ///
     /// ```
     /// let certificates = proconsul_rpc::Certificates::from_files("ca.pem", "server.pem", "server.key");
@@ -95,7 +97,8 @@ impl ServerBuilder {
         Self { certificates: Some(certificates), ..self }
     }
 
-    /// Puts a [guard](crate::guard) in front of the layers, and of all that does not pass them. The server needs mTLS.
+    /// Installs a [guard](crate::guard), which authorizes each call before the layers. It also covers plain HTTP, gRPC health checks and
+    /// custom protocols, which bypass the layers. The server must use mTLS, or every call is denied.
     ///
     /// ```
     /// # use proconsul_rpc::{Certificates, Server, ServerBuilder, guard::Guard};
@@ -109,8 +112,10 @@ impl ServerBuilder {
         Self { guard: Some(guard), ..self }
     }
 
-    /// Serves a protocol of your own on the port, for clients that choose it by a type byte or an ALPN name. Its connections have the
-    /// port's TLS policy and limits, but do not pass the layers, which see calls.
+    /// Serves a custom protocol on the main listener. A client selects it by an ALPN name, or by a *type byte*, the first byte of its
+    /// connection.
+    ///
+    /// `handler` is called for each such connection. The server's TLS settings and connection limits apply, but its layers do not.
     ///
     /// ```
     /// use proconsul_rpc::{OwnProtocol, Server};
@@ -130,8 +135,8 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets the number of connections that one IP address may have on each listener. The default is 0, no limit: all clients
-    /// behind a proxy have one address.
+    /// Limits the connections from one IP address to each listener. The default is 0, which means no limit. Note that all clients behind a
+    /// proxy share one address.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().connections_per_client(1000);
@@ -141,8 +146,11 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets the number of connections of all listeners; 0 is no limit. By default they may take all but a sixteenth of the process's
-    /// descriptors. At the limit, a new connection takes the place of the oldest one that has sent no request, or else is refused.
+    /// Limits the total number of connections on all listeners, where 0 means no limit. The default is 15/16 of the process's limit on open
+    /// files.
+    ///
+    /// At the limit, a new connection replaces the oldest connection that has not sent a request. If there is none, the new connection is
+    /// rejected.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().connections_max(10_000);
@@ -151,10 +159,11 @@ impl ServerBuilder {
         Self { connections_max: Some(connections), ..self }
     }
 
-    /// Runs the calls of a service or method in their connection's task, which saves a task for each call. `name` is `Service`,
-    /// `Service.Method`, gRPC's `package.Service` or `package.Service/Method`, or `*` for all.
+    /// Runs the calls of a service or a method in their connection's task, instead of spawning a task for each call.
     ///
-    /// Use it only for handlers that are short and never block: while one runs, with its layers, its connection serves nobody else.
+    /// `name` is `Service` or `Service.Method` for net/rpc, `package.Service` or `package.Service/Method` for gRPC, or `*` for all methods.
+    ///
+    /// Use it only for short handlers that never block. While such a handler or its layers compute, the connection's other calls wait.
     ///
     /// ```
     /// let price = proconsul_rpc::Method::once("Shop.Price", async |_, _item: String| Ok(3));
@@ -165,15 +174,17 @@ impl ServerBuilder {
         self
     }
 
-    /// Limits the bytes of requests, with their headers, that the whole server holds for its handlers. The default is 512 MiB, and the
-    /// least 1 MiB.
+    /// Limits the memory of requests that handlers have not read yet, in bytes, across the whole server. The default is 512 MiB, and the
+    /// minimum is 1 MiB.
     ///
-    /// From half of the limit on, flow control slows senders: large messages take turns, and one whose sender stalls for 5 s fails. At the
-    /// limit, a connection that holds more than 256 KiB has its new calls refused as `NotRun`. Calls that have begun only wait, and may
-    /// still fill the windows that they were granted, so the server can hold more than the limit. `docs/develop/reference.md` has the formula.
+    /// - From half of the limit, flow control slows senders down. A call fails if its sender stalls for 5 s in the middle of a message.
+    /// - At the limit, new calls fail with `NotRun` on each connection that holds more than 256 KiB. Calls in flight wait.
     ///
-    /// Running handlers, the messages that they have asked for, and waiting watches do not count. Unread net/rpc responses do, and at the
-    /// limit they make the further calls of their connection wait.
+    /// This is not a hard limit, because open calls can still fill their flow-control windows.
+    /// [The reference](crate::guide::reference#memory-under-overload) has the worst case.
+    ///
+    /// The limit does not count what running handlers hold or have begun to read, or waiting watches. So set a concurrency limit too. It
+    /// does count net/rpc responses that a client has not read. At the limit, those delay the further calls on their connection.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().request_memory_max(2 << 30);
@@ -183,7 +194,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets the timeouts and the yamux settings of net/rpc connections.
+    /// Sets the read and write timeouts of net/rpc connections, and the settings of yamux, the protocol that multiplexes their calls.
     ///
     /// ```
     /// let limits = proconsul_rpc::Limits { write_timeout: std::time::Duration::from_secs(30), ..Default::default() };
@@ -193,8 +204,8 @@ impl ServerBuilder {
         Self { limits, ..self }
     }
 
-    /// Limits the encoded size of a net/rpc request, and of each item of a stream. The default is
-    /// [16 MiB](crate::MESSAGE_BYTES_MAX), and a value above 128 MiB counts as 128 MiB. Clients have the same setting.
+    /// Limits the encoded size of a net/rpc request, and of each item of a stream. The default is [16 MiB](crate::MESSAGE_BYTES_MAX), and a
+    /// value above 128 MiB is clamped. If you raise it, raise [the client's limit](crate::ClientBuilder::netrpc_message_bytes_max) too.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().netrpc_message_bytes_max(64 << 20);
@@ -204,8 +215,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Limits the calls with a [`Streaming`](crate::Streaming) that one connection has open. A further one is refused, and has not run.
-    /// The default is 1,024.
+    /// Limits the open streaming calls on each net/rpc connection. The default is 1,024. A call beyond the limit is rejected with `NotRun`.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().netrpc_streams_max(100);
@@ -215,8 +225,8 @@ impl ServerBuilder {
         self
     }
 
-    /// Leaves out the method `Rpc.Schema`, which gives the [`Schema`](crate::Schema) of the net/rpc services to every caller that the layers
-    /// admit. `proconsul rpc` cannot call these services then.
+    /// Disables the built-in method `Rpc.Schema`, which is net/rpc's counterpart of gRPC reflection. By default, it returns the
+    /// [`Schema`](crate::Schema) to every caller that the layers admit. The command `proconsul rpc` needs it to call your services.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().without_schema();
@@ -226,8 +236,10 @@ impl ServerBuilder {
         self
     }
 
-    /// Listens on `address`, which is `host:port` or `unix://PATH`, and starts to serve. Port 0 is any free port. The file of a Unix
-    /// socket must not exist, and is removed at the stop.
+    /// Listens on `host:port` or `unix://PATH`, and returns the running server. Unlike tonic's `serve`, it returns as soon as the listener
+    /// is open.
+    ///
+    /// Port 0 selects a free port. The file of a Unix socket must not exist yet, and is removed when the server stops.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -237,12 +249,13 @@ impl ServerBuilder {
     /// ```
     ///
     /// # Errors
-    /// [`BuildError`]: two things have one name, a protocol is reserved, the certificates cannot be used, or an address is not free.
+    /// Fails if the address cannot be bound, if the certificates are invalid, or if the configuration is inconsistent, for example because
+    /// two services have the same name.
     pub async fn bind(self, address: impl Display) -> Result<Server, BuildError> {
         self.start_on(Listener::bind(address.to_string())).await
     }
 
-    /// Starts to serve on a listener of your own: a TCP listener, a Unix socket, or a [stream of connections](Listener::incoming).
+    /// Like [`bind`](Self::bind), but with your own TCP listener, Unix listener or [stream of connections](Listener::incoming).
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -252,7 +265,7 @@ impl ServerBuilder {
     /// ```
     ///
     /// # Errors
-    /// As [`bind`](Self::bind).
+    /// Fails in the same cases as [`bind`](Self::bind).
     pub async fn listen(self, listener: impl Into<Listener>) -> Result<Server, BuildError> {
         self.start_on(std::future::ready(Ok(listener.into()))).await
     }
@@ -290,7 +303,8 @@ impl ServerBuilder {
         Ok(server)
     }
 
-    /// Starts a server without a socket, for tests. [`Server::client`] joins a client to it. Both work under tokio's paused clock.
+    /// Starts a server without a listener and without TLS. Connect to it with [`Server::client`] in a test, which also works under tokio's
+    /// paused clock, or pass it connections with [`Server::serve_connection`].
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -300,7 +314,7 @@ impl ServerBuilder {
     /// ```
     ///
     /// # Errors
-    /// [`BuildError`]: two things have one name, or a protocol is reserved.
+    /// Fails if the configuration is inconsistent, for example because two services have the same name.
     pub async fn in_memory(self) -> Result<Server, BuildError> {
         self.start(true, None).await
     }

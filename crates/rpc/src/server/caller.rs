@@ -94,7 +94,8 @@ impl Caller {
 }
 
 impl Context {
-    /// Returns the effective user ID that the caller had when it connected, if the connection is a Unix socket. The kernel vouches for it.
+    /// Returns the effective user ID that the caller had when it connected, or `None` unless the connection is a Unix socket. The ID comes
+    /// from the kernel, so the caller cannot forge it.
     ///
     /// ```
     /// fn is_root(context: &proconsul_rpc::Context) -> bool {
@@ -105,8 +106,8 @@ impl Context {
         Some(self.caller.origin()?.unix_peer?.user_id)
     }
 
-    /// Returns the ID of the process that has connected, if the connection is a Unix socket and the system reports it. That process may
-    /// have ended since, and another one may have its ID, so authorize by [`peer_user_id`](Self::peer_user_id).
+    /// Returns the caller's process ID, if the connection is a Unix socket and the operating system reports the ID. Process IDs are reused,
+    /// so authorize callers by [`peer_user_id`](Self::peer_user_id) instead.
     pub fn peer_process_id(&self) -> Option<u32> {
         self.caller.origin()?.unix_peer?.process_id
     }
@@ -116,9 +117,10 @@ impl Context {
         self.caller.0.as_ref().is_some_and(|facts| *facts.stop.borrow() != Stop::No)
     }
 
-    /// Returns a future that is ready when the server begins to [stop](crate::Server::stop). A stream without an end of its own should end
-    /// then, or the stop takes its whole grace period. End it with an error, as [`Streaming::until_stop`](crate::Streaming::until_stop) does,
-    /// because a client takes every other end for a complete stream.
+    /// Waits until the server begins to [stop](crate::Server::stop).
+    ///
+    /// Use it to end an endless stream, which would otherwise take the whole grace period. End the stream with an error, as
+    /// [`Streaming::until_stop`](crate::Streaming::until_stop) does, so that the client does not mistake it for a complete stream.
     ///
     /// ```
     /// async fn next_event(context: &proconsul_rpc::Context, event: impl Future<Output = u8>) -> proconsul_rpc::Result<u8> {

@@ -32,12 +32,12 @@ pub(crate) fn without_timers(config: &Config) -> Arc<Config> {
 }
 
 impl Server {
-    /// Serves net/rpc calls on `connection`: the standard input and output of a plugin, a Unix socket, or a socket that this program has
-    /// dialled. The other end is given to [`ClientBuilder::build_on`](crate::ClientBuilder::build_on). A server may have many such
-    /// connections, and needs [no listener](crate::ServerBuilder::in_memory).
+    /// Serves net/rpc on a connection that you already have, such as a plugin's standard input and output, or an outgoing socket. Pass the
+    /// other end to [`ClientBuilder::build_on`](crate::ClientBuilder::build_on). A server can have many such connections, and needs
+    /// [no listener](crate::ServerBuilder::in_memory) for them.
     ///
-    /// Serving begins at once, in a task of the current runtime. The future only waits for the connection's end, so it may be dropped.
-    /// No timer closes the connection. It ends when the peer closes it, or when the server stops or is dropped.
+    /// Serving begins at once, in a task on the current runtime. The returned future only waits for the connection to close, so you may
+    /// drop it. The connection has no keepalive and no idle timeout. It stays open until the peer closes it, or the server stops.
     ///
     /// ```no_run
     /// # use proconsul_rpc::{Method, Result, Server};
@@ -49,10 +49,11 @@ impl Server {
     /// # Ok(()) }
     /// ```
     ///
-    /// `tokio::io::join` makes a connection of two pipes, as in the example `plugin`.
+    /// `tokio::io::join` combines two pipes into one connection, as the example `plugin` shows.
     ///
     /// # Errors
-    /// The connection has failed, the peer speaks another protocol, or the server requires TLS, which only its listeners provide.
+    /// Fails if the connection breaks, or if the peer speaks another protocol. It also fails on a server with TLS, because only listeners
+    /// perform the handshake.
     pub fn serve_connection<IO>(&self, connection: IO) -> impl Future<Output = io::Result<()>> + Send + use<IO>
     where
         IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,

@@ -1,11 +1,14 @@
-//! A permission check in front of every way into a server, which also ends the calls that lose their permission.
+//! Authorization that covers all of a server's traffic, and closes open streams when their permission is revoked.
 //!
-//! Layers cannot do this: plain HTTP, health and the user's own protocols do not pass them, and they see a stream only when it opens.
-//! Only `Status.Ping` is exempt, as the pings of yamux and HTTP/2 are. `proconsul-mesh` enforces intentions with a guard.
+//! A layer cannot do this. Plain HTTP, health checks and custom protocols bypass the layers, and a layer sees a stream only when it opens.
+//! A guard checks everything except `Status.Ping` and the transport's own pings. `proconsul-mesh` uses a guard to enforce intentions.
 //!
-//! `ServerBuilder::guard` installs a [`Guard`], and needs the features `grpc` and `tls`. A guarded server denies every connection without
-//! a client certificate, upgrades no HTTP/1 connection, and removes the header `x-forwarded-client-cert`, in which a caller could claim
-//! another identity.
+//! Install a [`Guard`] with `ServerBuilder::guard`, which requires the features `grpc` and `tls`. A server with a guard also does the
+//! following:
+//!
+//! - It denies every caller that has no client certificate.
+//! - It does not upgrade HTTP/1 connections, so WebSocket does not work.
+//! - It removes the header `x-forwarded-client-cert`, in which a caller could claim another identity.
 //!
 //! ```
 //! use proconsul_rpc::{Denied, guard::{CallHead, Guard}};
@@ -52,24 +55,27 @@ use tokio::sync::watch;
 pub(super) use self::http::guarded_if;
 use crate::{Context, Denied};
 
-/// Decides which service may make which call. Its methods run in the tasks of connections, so they must not block.
+/// Decides which calling service may make which call. Its methods run in the connections' tasks, so they must not block.
 pub trait Guard: Send + Sync {
-    /// Returns the service that owns a certificate, given as DER, which the handshake has verified. It is called once for each
-    /// connection, and `None` denies all its calls.
+    /// Returns the name of the calling service, given its verified client certificate in DER format. It is called once for each connection.
+    /// `None` denies all calls on that connection.
     fn identify(&self, certificate: &[u8]) -> Option<String>;
 
-    /// Decides on one call of `service` or, without a call, on all that it may send on a connection of a protocol of your own. It is
-    /// called before the layers, and again for each open call after a [change](Self::changes).
+    /// Authorizes a call from `service`, the name that [`identify`](Self::identify) has returned. For a custom protocol, `call` is `None`,
+    /// and the decision covers the whole connection.
+    ///
+    /// It is called before the layers, and again for open streams and watches after each [change](Self::changes).
     ///
     /// # Errors
-    /// [`Denied`]: the caller gets its text, with `NotRun`, `PERMISSION_DENIED` or status 403.
+    /// Return [`Denied`] to deny the call. The caller gets its text, with `NotRun`, `PERMISSION_DENIED` or the HTTP status 403.
     fn check(&self, service: &str, call: Option<&dyn CallHead>) -> Result<(), Denied>;
 
-    /// Returns a receiver that is notified after every later change of the decisions.
+    /// Returns a receiver that is notified whenever the results of [`check`](Self::check) may have changed.
     fn changes(&self) -> watch::Receiver<()>;
 }
 
-/// A call as an HTTP request. The net/rpc method `Service.Method` is a `POST` to `/Service/Method`, with its metadata as headers.
+/// The method, path and headers of a call, as a [`Guard`] sees them. A net/rpc call to `Service.Method` appears as a `POST` to
+/// `/Service/Method`, with its metadata as headers.
 pub trait CallHead: Sync {
     /// Returns the HTTP method.
     fn verb(&self) -> &str;
@@ -77,7 +83,7 @@ pub trait CallHead: Sync {
     /// Returns the path as it was sent, without the query.
     fn path(&self) -> Cow<'_, str>;
 
-    /// Returns all values of a header or a pseudo-header, whose name is in lower case.
+    /// Returns all values of a header or a pseudo-header. `name` must be in lower case.
     fn header(&self, name: &str) -> Vec<Cow<'_, [u8]>>;
 }
 
@@ -123,8 +129,9 @@ fn unidentified() -> Denied {
 }
 
 impl Context {
-    /// Returns the name of the calling service, from its verified certificate. It is always known on a server that `proconsul-mesh` has
-    /// registered with a mesh identity. With another [`Guard`], it is the result of [`Guard::identify`], and without a guard it is `None`.
+    /// Returns the name of the calling service, as [`Guard::identify`] has derived it from the client certificate.
+    ///
+    /// It is always `Some` on a server that has joined the mesh with `proconsul-mesh`, and `None` on a server without a [`Guard`].
     ///
     /// ```
     /// fn greeting(context: &proconsul_rpc::Context) -> String {

@@ -10,7 +10,7 @@ use crate::{
     layers::{Calling, Passes, Stopped},
 };
 
-/// A call on its way through the [layers of a server](crate::ServerBuilder::layer). Its argument is not decoded yet.
+/// The request type of a [server's layers](crate::ServerBuilder::layer): one gRPC or net/rpc call, whose argument is not decoded yet.
 pub struct Incoming {
     context: Context,
     request: Request,
@@ -25,7 +25,7 @@ pub(super) enum Request {
 }
 
 impl Incoming {
-    /// Returns the method, the caller and the deadline.
+    /// Returns the call's context, with its method, caller, deadline, token and metadata.
     pub fn context(&self) -> &Context {
         &self.context
     }
@@ -35,11 +35,11 @@ impl Incoming {
         &mut self.context
     }
 
-    /// Decodes the argument of a net/rpc call, or some of its fields. Go clients have their token there, because they cannot add to the
-    /// header. Returns `None` for gRPC, and for an argument of another type.
+    /// Decodes the argument of a net/rpc call. `T` may be a struct with only the fields that you need, such as the token of a Go client,
+    /// which cannot send metadata. Returns `None` for gRPC, and if the argument does not decode as `T`.
     ///
-    /// A layer could forward the call with its argument. So if the layers read it and also wait, only [`Denied`] and the errors of limits
-    /// tell the caller that the call has not run.
+    /// A layer that has the argument could forward the call to another server. So if the layers read the argument, wait for something and
+    /// then fail, the caller gets `MayHaveRun`. To report `NotRun` there, return [`Denied`] or [`RateLimited`].
     pub fn argument<T: DeserializeOwned>(&self) -> Option<T> {
         match &self.request {
             Request::NetRpc(request, _) => request.argument().inspect(|_| self.passes.note_read()),

@@ -32,16 +32,19 @@ type Arrival = (Transport, SocketAddr);
 /// The source of a server's connections, for [`ServerBuilder::listen`](crate::ServerBuilder::listen). tokio's `TcpListener` and
 /// `UnixListener` convert to it.
 ///
-/// Every kind has both RPC systems, the server's TLS and its limits. Peers without an IP address appear as `0.0.0.0:0`, and count as
-/// 100 clients for [`connections_per_client`](crate::ServerBuilder::connections_per_client).
+/// The server's protocols, TLS settings and limits are the same on every kind of listener. Peers without an IP address appear as
+/// `0.0.0.0:0`. Together, they may open 100 times the limit of [`connections_per_client`](crate::ServerBuilder::connections_per_client).
 pub struct Listener {
     pub(super) address: SocketAddr,
     arrivals: BoxStream<'static, io::Result<Arrival>>,
 }
 
 impl Listener {
-    /// Takes a stream of connections. An error of the stream is logged, and pauses accepting for up to a second. After its end, the open
-    /// connections are still served. Only a `TcpStream` and a `UnixStream` have a known peer.
+    /// Creates a listener from a stream of connections. The server can identify a peer only if the connection is a `TcpStream` or a
+    /// `UnixStream`.
+    ///
+    /// If the stream yields an error, the server logs it, and pauses accepting for up to a second. If the stream ends, the server keeps
+    /// serving the open connections.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -68,8 +71,8 @@ impl Listener {
         }))
     }
 
-    /// As [`incoming`](Self::incoming), for a stream that tonic's `serve_with_incoming` takes. Each gRPC request has the `ConnectInfo` of
-    /// its connection as an extension.
+    /// Like [`incoming`](Self::incoming), but for the streams that tonic's `serve_with_incoming` takes. Each gRPC request has its
+    /// connection's `ConnectInfo` as an extension.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -158,7 +161,7 @@ impl SharedArrivals {
     }
 }
 
-/// Turns on `TCP_NODELAY`, and TCP's keepalive unless the listener has its own.
+/// Enables `TCP_NODELAY`. It also enables TCP keepalive, unless you have configured that on the listener.
 impl From<TcpListener> for Listener {
     fn from(listener: TcpListener) -> Self {
         if let Err(error) = configure_tcp(&listener) {

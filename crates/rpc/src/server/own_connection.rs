@@ -13,7 +13,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::context::Caller;
 
-/// A connection of a [protocol of your own](crate::ServerBuilder::protocol), after its type byte and its TLS handshake.
+/// A connection of a [custom protocol](crate::ServerBuilder::protocol). The server has already read its type byte and completed any TLS
+/// handshake.
 pub struct OwnConnection {
     pub(super) io: Stream,
     pub(super) caller: Caller,
@@ -25,13 +26,13 @@ impl OwnConnection {
         self.caller.address()
     }
 
-    /// Returns the client's certificate, which the handshake has verified. A connection in clear has none.
+    /// Returns the client certificate that the TLS handshake has verified, or `None` if the client has presented no certificate.
     #[cfg(feature = "tls")]
     pub fn certificate(&self) -> Option<&proconsul_tls::PeerCertificate> {
         self.caller.certificate()
     }
 
-    /// Returns a future that is ready when the server begins to stop. The handler is cancelled when the grace period ends.
+    /// Waits until the server begins to stop. The connection's handler is cancelled when the grace period ends.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         self.caller.stopping()
     }

@@ -11,8 +11,8 @@ use crate::client::{
 };
 
 impl ClientBuilder {
-    /// As [`discover_weighted`](Self::discover_weighted), with the servers divided into [splits](Split) that share the calls by weight
-    /// alone. Each split has its servers in [priorities](crate::Priority), for failover.
+    /// Like [`discover_weighted`](Self::discover_weighted), but with traffic splitting, as for a canary. Each [`Split`] gets a share of the
+    /// calls by its weight. Within a split, the servers are grouped into [priorities](crate::Priority) for failover.
     ///
     /// Servers from [`servers`](Self::servers) join the first priority of the first split.
     ///
@@ -45,7 +45,7 @@ impl ClientBuilder {
         Self { lists: Some(lists.boxed()), balance: self.balance.or(Some(Balance::RoundRobin)), ..self }
     }
 
-    /// Lets a balancer of your own choose among the healthy servers, in place of a [`Balance`].
+    /// Sets a custom load-balancing policy instead of a [`Balance`]. The balancer chooses among the healthy servers.
     ///
     /// ```
     /// use proconsul_rpc::{Balancer, Candidate, Client};
@@ -64,8 +64,9 @@ impl ClientBuilder {
         Self { balancer: Some(Arc::new(balancer)), ..self }
     }
 
-    /// Lets `is_fault` decide which finished calls count against their server, in place of [`is_server_fault`](crate::is_server_fault).
-    /// The client's list is locked meanwhile, so it must be quick, and must not call the client.
+    /// Sets which statuses count against a server in outlier detection. The default is [`is_server_fault`](crate::is_server_fault).
+    ///
+    /// `is_fault` runs while the client's list of servers is locked. So it must be quick, and must not call the client.
     ///
     /// ```
     /// use proconsul_rpc::{Client, Code, is_server_fault};
@@ -77,7 +78,7 @@ impl ClientBuilder {
         Self { fault_test: Some(Box::new(is_fault)), ..self }
     }
 
-    /// Sets whether the calls of a method or a service are repeatable, their timeout, and their retries.
+    /// Sets the idempotency, the timeout and the retry policy of a method or a service, like gRPC's service config.
     ///
     /// | `name` | gRPC | net/rpc |
     /// |---|---|---|
@@ -85,7 +86,8 @@ impl ClientBuilder {
     /// | a service | `shop.Shop` | `Shop` |
     /// | all methods | empty | empty |
     ///
-    /// A call gets the settings of the most specific name, and nothing of the others.
+    /// A call uses only the configuration with the most specific name. Configurations are not merged, so in this example `Buy` is not
+    /// repeatable, and has no timeout and no retry policy.
     ///
     /// ```
     /// use std::time::Duration;

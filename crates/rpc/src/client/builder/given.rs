@@ -19,9 +19,11 @@ use crate::{
 const KEEPALIVE_MIN: Duration = Duration::from_millis(100);
 
 impl ClientBuilder {
-    /// Sets the keepalive of net/rpc connections. A server that has been silent for `interval` is pinged. If it then stays silent for
-    /// `timeout`, or reads nothing for that long, the connection is closed and its calls fail. The defaults are 30 s and 10 s, the least
-    /// is 100 ms, and an interval of `None` sends no such pings. gRPC has `grpc_settings`.
+    /// Sets the keepalive of net/rpc connections. For gRPC, use `grpc_settings`.
+    ///
+    /// The client pings a server that has been silent for `interval`. If the server then stays silent for `timeout`, or reads nothing for
+    /// that long, the client closes the connection. The defaults are 30 s and 10 s, and the minimum of both is 100 ms. An interval of
+    /// `None` disables these pings.
     ///
     /// Raise the timeout for a server whose only thread may compute for a long time.
     ///
@@ -41,12 +43,14 @@ impl ClientBuilder {
         self
     }
 
-    /// Returns a client whose net/rpc calls use `connection`: the pipes of a child process, a Unix socket, or a socket that a worker has
-    /// dialled. The other end is [served](crate::Server::serve_connection) by a server, or has been accepted by its listener.
+    /// Builds a net/rpc client on a connection that you already have, such as the pipes of a child process or an accepted socket. The other
+    /// end must be passed to [`Server::serve_connection`](crate::Server::serve_connection), or be accepted by a server's listener.
     ///
-    /// No timer of the client closes the connection, however long it is idle or the server is busy. Each call still has its
-    /// [`timeout`](Self::timeout). When the connection ends, all calls fail at once and [`Client::closed`] is ready. Dropping the last
-    /// clone of the client closes it. gRPC calls fail, because they would need a second connection.
+    /// The client has no keepalive and no idle timeout on this connection, but each call still has its [`timeout`](Self::timeout). It
+    /// cannot reconnect: when the connection closes, all calls fail at once and [`Client::closed`] completes. Dropping the last clone of
+    /// the client closes the connection.
+    ///
+    /// gRPC calls fail, because they would need a second connection.
     ///
     /// ```
     /// # use proconsul_rpc::{Client, Method, Result, Server};
@@ -60,8 +64,8 @@ impl ClientBuilder {
     /// ```
     ///
     /// # Errors
-    /// [`BuildError`]: the builder also has servers, TLS or another way to connect, or the token cannot be used. A connection that has
-    /// ended already is no error here.
+    /// Fails if the builder also has servers, TLS or a connector, or if the token is invalid. It succeeds even if the connection is already
+    /// closed.
     pub async fn build_on(
         mut self,
         connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -100,8 +104,8 @@ impl Servers {
 }
 
 impl Client {
-    /// Returns a future that is ready when the connection of [`build_on`](ClientBuilder::build_on) has ended. The future does not keep the
-    /// connection open. Any other client connects again, so its future is never ready.
+    /// Waits until the connection that was passed to [`build_on`](ClientBuilder::build_on) has closed. The future does not keep the
+    /// connection open. For any other client it never completes, because such a client reconnects.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {

@@ -37,12 +37,14 @@ const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 20;
 
 impl Channel {
-    /// Returns this channel as tonic's own type, for libraries and structs that accept no other. The feature `tonic-channel`.
+    /// Wraps this channel in a `tonic::transport::Channel`, for libraries that accept only that type. Requires the feature `tonic-channel`.
     ///
-    /// Its calls have the client's balancing, failover, layers, token and certificates. In addition, each call passes tonic's client and
-    /// an `h2` server in memory, so it takes more CPU time than on tonic alone, and buffers up to 256 KiB more in each direction.
-    /// What does not cross a connection is lost: a request's extensions, the deadline and the trace of a calling handler, and `NotRun`,
-    /// which becomes `MayHaveRun`.
+    /// Calls keep the client's balancing, failover, layers, token and certificates. But each call also crosses an in-memory HTTP/2
+    /// connection, which has these costs:
+    ///
+    /// - A call takes more CPU time than with tonic alone, and buffers up to 256 KiB more in each direction.
+    /// - A request loses its extensions, and does not inherit the deadline or the trace of a calling handler.
+    /// - The outcome `NotRun` is reported as `MayHaveRun`.
     ///
     /// ```
     /// # fn example(client: proconsul_rpc::Client) {

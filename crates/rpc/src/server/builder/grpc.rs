@@ -11,8 +11,8 @@ use super::ServerBuilder;
 use crate::{BoxError, GrpcRoutes, GrpcServerSettings, HealthReporter};
 
 impl ServerBuilder {
-    /// Adds a server that tonic has generated to the port, also inside interceptors and layers.
-    /// Clients reach it by type byte 8, by ALPN, or with plain HTTP/2.
+    /// Adds a gRPC service to the main listener, like tonic's `add_service`. It takes a server that tonic has generated, which may be
+    /// wrapped in interceptors and layers. Any gRPC client can call it.
     ///
     /// ```
     /// let (_, generated_server) = tonic_health::server::health_reporter();
@@ -23,7 +23,8 @@ impl ServerBuilder {
         self
     }
 
-    /// Sends the port's calls of unknown gRPC services to a tower service, such as a proxy. They pass the layers.
+    /// Sets a tower service, such as a proxy, that handles calls to unknown gRPC services on the main listener. Those calls pass through
+    /// the layers.
     ///
     /// ```
     /// let gone = tower::service_fn(|_: http::Request<tonic::body::Body>| async {
@@ -37,8 +38,10 @@ impl ServerBuilder {
         self
     }
 
-    /// Serves tonic's `Routes` on the port, as tonic's `add_routes` does, in place of a [fallback](Self::grpc_fallback). The port then has
-    /// only the health and reflection services that you add. Without [`http`](Self::http), the routes get plain HTTP too, behind the layers.
+    /// Serves tonic's `Routes` on the main listener, like tonic's `add_routes`.
+    ///
+    /// This replaces the [fallback](Self::grpc_fallback), and the built-in health and reflection services. Unless you set
+    /// [`http`](Self::http), the routes also get plain HTTP requests, which then pass through the layers.
     ///
     /// ```
     /// fn serving(routes: impl proconsul_rpc::GrpcHandler + 'static) -> proconsul_rpc::ServerBuilder {
@@ -51,7 +54,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Leaves out the built-in reflection service, which lists the gRPC services for every caller that the layers admit.
+    /// Disables the built-in gRPC reflection service. By default, every caller that the layers admit can use it.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().without_reflection();
@@ -61,8 +64,8 @@ impl ServerBuilder {
         self
     }
 
-    /// Leaves tonic's `Request::peer_certs` empty, which saves a key exchange for each new client certificate.
-    /// [`Context::certificate`](crate::Context::certificate) still has the certificate.
+    /// Makes tonic's `Request::peer_certs` return `None`. Supporting that method costs an extra key exchange for each new client
+    /// certificate. [`Context::certificate`](crate::Context::certificate) still returns the certificate.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().without_peer_certs();
@@ -73,7 +76,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Adds a server that tonic has generated to the [external listener](Self::external_listener), and not to the port.
+    /// Adds a gRPC service to the [external listener](Self::external_listener) only.
     ///
     /// ```
     /// let (_, generated_server) = tonic_health::server::health_reporter();
@@ -84,7 +87,8 @@ impl ServerBuilder {
         self
     }
 
-    /// Opens a second listener at `host:port`, which has only the [external gRPC services](Self::external_grpc).
+    /// Opens a second listener on `host:port`, for example for clients outside your cluster. It serves the services of
+    /// [`external_grpc`](Self::external_grpc), with health and reflection, and none of the main listener's services.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().external_listener("0.0.0.0:7001");
@@ -103,12 +107,15 @@ impl ServerBuilder {
         self
     }
 
-    /// Adds a layer that sees gRPC calls as HTTP requests and responses, as tonic's `Server::layer` does: tower-http's layers, an
-    /// `InterceptorLayer`, or `GrpcWebLayer`. The first one is the outermost, and all come after those of [`layer`](Self::layer).
+    /// Adds a layer that sees gRPC calls as HTTP requests and responses, like tonic's `Server::layer`. Use it for tower-http's layers,
+    /// `InterceptorLayer` or `GrpcWebLayer`. The first layer is the outermost one. All of them run inside the layers that you add with
+    /// [`layer`](Self::layer).
     ///
-    /// They see gRPC-Web too, also over HTTP/1. The service is chosen by the path that they leave, and by the request's extensions, which
-    /// a layer must keep. The built-in health service does not pass them. A layer's error is a refusal only if the layer has dropped the
-    /// request unread, because otherwise it may have forwarded the call.
+    /// - The layer must preserve the request's extensions.
+    /// - It also sees gRPC-Web calls, including those over HTTP/1. The built-in health service bypasses it.
+    /// - If it rewrites the path, the new path selects the service.
+    /// - If it rejects a call and drops the request unread, the caller gets `NotRun`. If it has read the request, it could have forwarded
+    ///   the call, so the caller gets `MayHaveRun`.
     ///
     /// ```
     /// use tonic::{Request, Status, service::InterceptorLayer};
@@ -128,7 +135,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets the keepalive, the windows and the limits of gRPC connections, on all listeners.
+    /// Sets the keepalive, the flow-control windows and the limits of gRPC connections, on all listeners.
     ///
     /// ```
     /// use proconsul_rpc::{GrpcServerSettings, Server};
@@ -140,7 +147,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Takes the state of the health service from `reporter`, so that the program can set it before the first call, and from its
+    /// Makes the built-in health service report the statuses of `reporter`. Keep a clone to set statuses before the server starts, or from
     /// handlers. A service without a status starts as `SERVING`.
     ///
     /// ```
@@ -157,10 +164,14 @@ impl ServerBuilder {
         self
     }
 
-    /// Serves plain HTTP on the port with a tower service, such as an axum router. Its requests have the port's TLS policy and a
-    /// [`Context`](crate::Context) among their extensions. **They pass no layer of the server**, so the service has to check permissions
-    /// itself. It also gets the gRPC and gRPC-Web calls of services that the port does not have, and those do pass the layers. So that
-    /// no other request reaches a gRPC service in the router, a server with layers gives them an invalid `grpc-encoding` header.
+    /// Serves plain HTTP on the main listener with a tower service, such as an axum router. The server's TLS settings apply, and each
+    /// request has a [`Context`](crate::Context) in its extensions.
+    ///
+    /// **Plain HTTP bypasses the server's layers**, so the service must authenticate its callers itself.
+    ///
+    /// The service also gets gRPC and gRPC-Web calls to services that the server does not know, and those calls do pass through the layers.
+    /// A server with layers adds an invalid `grpc-encoding` header to plain HTTP requests. That keeps a caller from bypassing the layers by
+    /// calling a gRPC service in your router with another content type.
     ///
     /// ```
     /// let page = tower::service_fn(|_: http::Request<tonic::body::Body>| async { Ok(http::Response::new("ok".to_owned())) });
@@ -171,11 +182,11 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets how long an HTTP/1 connection waits for its next request; `None` is no limit. The head of a request always has 30 s from
-    /// its first byte.
+    /// Sets how long an idle HTTP/1 connection stays open, where `None` means no limit. Once a request begins, its headers must always
+    /// arrive within 30 s.
     ///
-    /// A request that crosses the close of its connection fails, so this time should be longer than that of the callers' pools. The
-    /// default is 65 minutes, because an Envoy sidecar keeps an idle connection for an hour.
+    /// A request fails if it is sent just as the server closes the connection. So choose a longer time than the idle timeout of your
+    /// callers' connection pools. The default is 65 minutes, because Envoy keeps an idle connection for an hour.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().http1_idle_timeout(std::time::Duration::from_secs(120));
