@@ -18,8 +18,10 @@ pub(crate) use self::{
 };
 use crate::{Error, Lookup, Mesh, Registration};
 
-/// The local agent, proconsul's or Consul's. It registers servers and finds services, **without mTLS or intentions**;
-/// [`join`](Self::join) adds both.
+/// A client of the local *agent*: the proconsul or Consul process on this host, through which services register and find each other.
+///
+/// Its [`register`](Self::register) and [`client`](Self::client) provide service discovery alone, **without mTLS or authorization**. Use
+/// [`join`](Self::join) to get both.
 ///
 /// ```no_run
 /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -34,8 +36,8 @@ pub struct Agent(Arc<Settings>);
 impl Agent {
     /// Reads the settings from the environment, as Consul's commands do. It does not connect yet.
     ///
-    /// The token file is read again for each request, and the TLS files for each connection. Agents with equal settings share their
-    /// connections and watches.
+    /// The token file is reread for each request, and the TLS files for each connection. `Agent`s with the same settings share their
+    /// connections within one runtime.
     ///
     /// | variable | meaning |
     /// |---|---|
@@ -47,13 +49,14 @@ impl Agent {
     /// | `CONSUL_HTTP_AUTH` | `USER:PASSWORD`, for a proxy in front of the agent |
     ///
     /// # Errors
-    /// [`Error::Setting`]: a value or a file cannot be used, or a namespace or a partition of Consul Enterprise is set.
+    /// Returns [`Error::Setting`] if a variable is invalid or a file cannot be read. That includes a `CONSUL_NAMESPACE` or
+    /// `CONSUL_PARTITION` other than `default`.
     pub fn from_env() -> Result<Self, Error> {
         let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
         Ok(Self(Settings::read(variable)?))
     }
 
-    /// Takes the variables of [`from_env`](Self::from_env) from a list, and ignores the environment.
+    /// Like [`from_env`](Self::from_env), but takes the variables from a list instead of the environment.
     ///
     /// ```
     /// let agent = proconsul_mesh::Agent::from_vars([("CONSUL_HTTP_ADDR", "unix:///run/consul.sock")])?;
@@ -61,7 +64,7 @@ impl Agent {
     /// ```
     ///
     /// # Errors
-    /// As [`from_env`](Self::from_env).
+    /// Fails in the same cases as [`from_env`](Self::from_env).
     pub fn from_vars(
         variables: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
     ) -> Result<Self, Error> {
@@ -70,21 +73,24 @@ impl Agent {
         Ok(Self(Settings::read(|name| variables.get(name).cloned())?))
     }
 
-    /// Begins to register `server` as an instance of `service`. The token needs `service:write` on that service.
+    /// Prepares to register `server` as an instance of `service`, outside the mesh. [`Registration::bind`] starts and registers it. The ACL
+    /// token needs `service:write` on that service.
     pub fn register(&self, service: impl Into<String>, server: ServerBuilder) -> Registration {
         Registration::new(self.clone(), None, service.into(), server)
     }
 
-    /// Returns a client of the healthy instances of `service`, when it is awaited. They may be any gRPC servers, or servers of
-    /// `proconsul-rpc`. The token needs `service:read` on the service, and `node:read`.
+    /// Looks up `service` outside the mesh. Await the result to get a client that balances calls over the healthy instances.
+    ///
+    /// The instances may be `proconsul-rpc` servers or any other gRPC servers. The ACL token needs `service:read` on the service, and
+    /// `node:read` on its nodes.
     pub fn client(&self, service: impl Into<String>) -> Lookup {
         Lookup::new(self.clone(), None, service.into())
     }
 
-    /// Joins the mesh as `service`, like [`Mesh::join`] through this agent.
+    /// Like [`Mesh::join`], but uses this agent instead of reading the environment.
     ///
     /// # Errors
-    /// As [`Mesh::join`].
+    /// Fails in the same cases as [`Mesh::join`].
     pub async fn join(&self, service: impl Into<String>) -> Result<Mesh, Error> {
         Box::pin(Mesh::through(self.clone(), service.into())).await
     }

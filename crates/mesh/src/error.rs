@@ -3,14 +3,16 @@ use std::fmt;
 
 use proconsul_rpc::BuildError;
 
-/// A service cannot join the mesh, register, or find another. `Debug` prints the same text as `Display`, for a `main` that returns it.
+/// An error from joining the mesh, registering a server, or finding or reaching another service.
+///
+/// `Debug` prints the same message as `Display`, so the error is readable when `main` returns it.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A `CONSUL_*` variable, a name or another setting cannot be used.
+    /// A `CONSUL_*` variable, a name or another setting is invalid.
     #[error("{0}")]
     Setting(String),
-    /// The agent cannot be reached, or what responds is no agent.
+    /// The agent is unreachable, or something other than an agent listens at its address.
     #[error(
         "no agent responds at {address}: {cause}; start one, such as `proconsul server --dev`, or name its HTTP API in CONSUL_HTTP_ADDR"
     )]
@@ -18,10 +20,10 @@ pub enum Error {
     NoAgent {
         /// The address of the HTTP API.
         address: String,
-        /// The failure of the connection.
+        /// Why the connection has failed.
         cause: String,
     },
-    /// The token is unknown, or lacks a permission.
+    /// The ACL token is unknown, or lacks a permission.
     #[error("the token may not {action}: {cause}; set CONSUL_HTTP_TOKEN to a token with {rules}")]
     #[non_exhaustive]
     Permission {
@@ -32,13 +34,13 @@ pub enum Error {
         /// The ACL rules that would allow it.
         rules: String,
     },
-    /// The service mesh is turned off.
+    /// The service mesh is disabled in the cluster's configuration.
     #[error(
         "the service mesh is turned off: set `connect {{ enabled = true }}` on the servers and the agent, or use `Agent::register` and \
          `Agent::client`, which need no mesh"
     )]
     MeshOff,
-    /// The agent has responded with another error, such as for an invalid filter or without a leader.
+    /// The agent has returned any other error, for example because a filter is invalid or the cluster has no leader.
     #[error("the agent cannot {action}: {cause} (HTTP status {status})")]
     #[non_exhaustive]
     Agent {
@@ -49,23 +51,25 @@ pub enum Error {
         /// The agent's message.
         cause: String,
     },
-    /// The agent's response cannot be used.
+    /// The agent's response is malformed or incomplete.
     #[error("the agent's response cannot be used: {0}; check that CONSUL_HTTP_ADDR names the HTTP API of an agent")]
     Response(String),
-    /// [`Mesh::connect`](crate::Mesh::connect) or an [`HttpClient`](crate::HttpClient) has reached no instance. Nothing was sent.
+    /// [`Mesh::connect`](crate::Mesh::connect) or an [`HttpClient`](crate::HttpClient) could not reach any instance. No instance has
+    /// processed a request, so it is safe to try again.
     #[error("no instance of {service:?} can be reached: {cause}")]
     #[non_exhaustive]
     Unreachable {
-        /// The service that was asked for.
+        /// The name of the called service.
         service: String,
         /// The failure of the last attempt.
         cause: String,
     },
-    /// A request of an [`HttpClient`](crate::HttpClient) has failed before its response, as by a lost connection. It may have run.
+    /// An [`HttpClient`](crate::HttpClient) has sent a request but got no response, for example because the connection was lost. The
+    /// instance may have processed the request.
     #[error("a request to {service:?} has no response, and may have run: {cause}")]
     #[non_exhaustive]
     NoResponse {
-        /// The service that was asked for.
+        /// The name of the called service.
         service: String,
         /// The instance's address, and the failure.
         cause: String,

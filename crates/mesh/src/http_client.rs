@@ -24,15 +24,19 @@ use crate::{
     upstreams::{Attempt, Attempts, Upstream},
 };
 
-/// A client for plain HTTP in the mesh, from [`Mesh::http_client`]. It is a tower service, and its clones share their connections.
+/// A load-balancing HTTP client for services in the mesh, created by [`Mesh::http_client`]. It is a tower service, and its clones share
+/// their connections.
 ///
-/// The host of a request's URL names the service. Each request gets its own split, failover target and instance, as behind a sidecar, and
-/// the header changes of its split. An instance that responds with many more 5xx statuses than its siblings gets few requests.
+/// The host in a request's URL is the name of the service. Use the scheme `http://`, because the client adds mTLS itself.
 ///
-/// A request goes to another instance only if it was never sent, as when the connection is refused. So no request runs twice. Any status
-/// is a response, and not an error.
+/// The client picks an instance for each request. It follows the service's traffic splits, with their header changes, and its failover
+/// targets. An instance that returns far more 5xx statuses than the others gets few requests.
 ///
-/// The client speaks HTTP/2 if the service's protocol is `http2` or `grpc`, or if the request has that version. Otherwise it speaks HTTP/1.1.
+/// A request is retried only if no instance has processed it, for example because the connection was refused. So no request runs twice. A
+/// response is `Ok` whatever its HTTP status is.
+///
+/// The client uses HTTP/2 if the service's protocol in Consul is `http2` or `grpc`, or if the request has that version. Otherwise it uses
+/// HTTP/1.1.
 ///
 /// ```
 /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {
@@ -50,7 +54,7 @@ pub struct HttpClient {
 }
 
 impl Mesh {
-    /// Returns a client for plain HTTP, which reaches every service of the mesh by URLs such as `http://stock/items`.
+    /// Returns an HTTP client that calls services in the mesh by name, with URLs such as `http://stock/items`.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {
@@ -63,9 +67,10 @@ impl Mesh {
 }
 
 impl HttpClient {
-    /// Limits the time from handing a request to an instance until the head of its response. By default there is no limit.
+    /// Sets how long the client waits for the response's headers, once it has picked an instance. By default there is no timeout.
     ///
-    /// Unlike a timeout around the client, this one counts as a fault of the instance, so an instance that hangs soon gets few requests.
+    /// Prefer this to a timeout layer around the client. It counts against the instance in outlier detection, so an instance that hangs
+    /// soon gets few requests.
     ///
     /// ```
     /// # fn example(mesh: proconsul_mesh::Mesh) {
@@ -77,7 +82,7 @@ impl HttpClient {
         Self { timeout: timeout.into(), ..self }
     }
 
-    /// Sends a request, and returns the response as soon as its head has arrived. Dropping the future cancels the request.
+    /// Sends a request, and returns the response as soon as its headers have arrived. Dropping the future cancels the request.
     ///
     /// # Errors
     /// - [`Error::NoResponse`]: the request was sent, and may have run.

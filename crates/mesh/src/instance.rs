@@ -29,9 +29,11 @@ const PROPAGATION_PAUSE: Duration = Duration::from_millis(500);
 /// Time that [`Instance::run_until_signal`] gives the calls in flight.
 const SIGNAL_GRACE: Duration = Duration::from_secs(10);
 
-/// A running, registered server. Its check passes while the [server's health](Server::health) for the service `""` is `SERVING`.
+/// A running server that is registered in Consul. Its health check passes while the [server's overall health](Server::health), the status
+/// of the service `""`, is `SERVING`.
 ///
-/// Dropping it closes the server at once, and deregisters it in the background; [`stop`](Self::stop) fails no call.
+/// Keep this handle. Dropping it closes the server at once, and deregisters it in the background. Use [`stop`](Self::stop) for a graceful
+/// shutdown.
 #[must_use = "a server stops when it is dropped"]
 pub struct Instance {
     server: Arc<Server>,
@@ -66,8 +68,8 @@ impl Instance {
         Self { server, id, stay, registrar, closers, watches }
     }
 
-    /// Returns the ID under which the agent has this instance. It is empty if
-    /// [another program has registered it](crate::Registration::already_registered).
+    /// Returns the instance's service ID in Consul. It is empty if
+    /// [another program has registered the instance](crate::Registration::already_registered).
     pub fn id(&self) -> &str {
         &self.id
     }
@@ -77,7 +79,7 @@ impl Instance {
         self.server.address()
     }
 
-    /// Returns the server, for its health and its connections.
+    /// Returns the server, for example to set its health or to list its connections.
     ///
     /// ```
     /// # async fn example(instance: proconsul_mesh::Instance) {
@@ -88,8 +90,10 @@ impl Instance {
         &self.server
     }
 
-    /// Leaves the catalog, gives clients half a second to learn of that, and then [drains](Server::stop) for up to `grace`. If the agent
-    /// does not respond within 5 s, the server stops all the same, and its check expires.
+    /// Deregisters the instance, gives clients half a second to notice, and then [stops the server](Server::stop) with the grace period
+    /// `grace`.
+    ///
+    /// If the agent does not respond within 5 s, the server stops anyway, and its health check turns critical when the TTL expires.
     ///
     /// ```
     /// # async fn example(instance: proconsul_mesh::Instance) {
@@ -120,7 +124,7 @@ impl Instance {
     /// ```
     ///
     /// # Errors
-    /// The signal handlers cannot be installed.
+    /// Fails if the signal handlers cannot be installed.
     pub async fn run_until_signal(self) -> io::Result<()> {
         #[cfg(unix)]
         {

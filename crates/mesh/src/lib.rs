@@ -1,6 +1,6 @@
 #![doc = include_str!("../README.md")]
 //!
-//! Start at [`Mesh`], at [`Agent`] for discovery without the mesh, or with the [`guide`].
+//! Start with [`Mesh`] or with the [`guide`]. For service discovery without mTLS, use [`Agent`].
 mod agent; // the local agent's HTTP API
 mod chain; // a service's compiled discovery chain
 mod error; // errors with their remedies

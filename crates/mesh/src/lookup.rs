@@ -16,16 +16,20 @@ use crate::{
     identity::{ClientTls, Identity},
 };
 
-/// The choice of a service's instances. Awaiting it gives a [`Client`], for generated clients and for tonic's
-/// [channel](Client::channel).
+/// A builder for a client that finds a service's instances in Consul. Await it to get the [`Client`], which works with service traits and,
+/// through its [channel](Client::channel), with tonic's generated clients.
 ///
-/// In the mesh, the service's resolver and splitter choose the instances, and tags and filters narrow that choice.
+/// In the mesh, the service's `service-resolver` and `service-splitter` config entries select the instances. Tags and filters narrow that
+/// selection.
 ///
-/// The client spreads all calls by weight over the instances without a critical check, and keeps its last list while the agent or the servers are
-/// down. A service without instances is no error: calls are [held](ClientBuilder::hold), and then fail as not run.
+/// By default, the client balances all calls, repeatable or not, by weighted round robin. It skips instances with a critical health check.
+/// While the agent or Consul's servers are down, it keeps using the last known instances.
+///
+/// The lookup succeeds even if the service has no instances. Calls then [wait for one](ClientBuilder::hold), and fail with `NotRun` if none
+/// appears.
 ///
 /// # Errors
-/// There is no agent, the token may not read the service, or the filter or the datacenter is invalid.
+/// Awaiting it fails if the agent is unreachable, if the ACL token may not read the service, or if the filter or the datacenter is invalid.
 #[derive(Debug)]
 #[must_use = "await it to get the client"]
 pub struct Lookup {
@@ -44,7 +48,7 @@ impl Lookup {
         Self { agent, identity, selection: Selection::of(service), client }
     }
 
-    /// Selects the instances that have this tag, and all earlier tags.
+    /// Selects only the instances that have this tag. If you add several tags, an instance must have all of them.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {
@@ -56,7 +60,8 @@ impl Lookup {
         self
     }
 
-    /// Selects the instances that match this filter expression of `/v1/health/service`, and all earlier filters.
+    /// Selects only the instances that match this expression, in the filter syntax of Consul's `/v1/health/service`. If you add several
+    /// filters, an instance must match all of them.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {
@@ -68,7 +73,7 @@ impl Lookup {
         self
     }
 
-    /// Selects the instances of another datacenter. They are dialled at their `wan` addresses, without a mesh gateway.
+    /// Selects the instances in another datacenter. The client connects directly to their `wan` addresses, without a mesh gateway.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {
@@ -80,7 +85,8 @@ impl Lookup {
         self
     }
 
-    /// Changes other settings of the client, such as its timeout, layers or balancing. In the mesh, its certificates are always the mesh's.
+    /// Changes other settings of the client, such as its timeout, layers or balancing. In the mesh, the mesh's certificates replace any TLS
+    /// configuration that you set here.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {

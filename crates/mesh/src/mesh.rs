@@ -8,9 +8,12 @@ use crate::{
     upstreams::Upstreams,
 };
 
-/// A service in the mesh. Its servers and clients use mTLS with the service's certificate, and its servers enforce intentions.
+/// Your service's identity in Consul's service mesh, from which you create its servers and clients.
 ///
-/// The certificate and the roots are kept current for as long as a clone, a server or a client exists.
+/// They use mTLS with the service's certificate. The servers also enforce *intentions*, Consul's rules for which service may call which.
+///
+/// The certificate and the CA's roots are renewed in the background, for as long as a clone of the `Mesh` or one of its servers or clients
+/// exists.
 ///
 /// ```no_run
 /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -27,11 +30,13 @@ pub struct Mesh {
 }
 
 impl Mesh {
-    /// Gets the certificate of `service` and the roots from the [agent that the environment names](Agent::from_env). The token needs
-    /// `service:write` on that service. Nothing is registered yet. It waits up to five minutes for the CA's rate limit.
+    /// Joins the mesh as `service`, by fetching its certificate and the CA's roots from [the local agent](Agent::from_env). This does not
+    /// register an instance, so a program that only makes calls uses it too.
+    ///
+    /// The ACL token needs `service:write` on the service. If the CA is rate-limited, this waits for up to five minutes.
     ///
     /// # Errors
-    /// There is no agent, the token lacks the permission, or the mesh is turned off.
+    /// Fails if the agent is unreachable, if the ACL token lacks the permission, or if the mesh is disabled.
     pub async fn join(service: impl Into<String>) -> Result<Self, Error> {
         Agent::from_env()?.join(service).await
     }
@@ -51,13 +56,16 @@ impl Mesh {
         &self.identity.service
     }
 
-    /// Begins to register `server` as an instance of this service. The mesh's certificates replace any that `server` has.
+    /// Prepares to register `server` as an instance of this service. [`Registration::bind`] starts and registers it. The mesh's
+    /// certificates and intentions replace any TLS configuration and guard that `server` has.
     pub fn register(&self, server: ServerBuilder) -> Registration {
         Registration::new(self.agent.clone(), Some(Arc::clone(&self.identity)), self.service().to_owned(), server)
     }
 
-    /// Returns a client of `service`, when it is awaited. It follows the service's resolver and splitter, and calls the healthy instances
-    /// that are in the mesh, natively or behind a sidecar. From each it accepts only the certificate of the service that lists it.
+    /// Looks up `service` in the mesh. Await the result to get a client that balances calls over the healthy instances, and verifies the
+    /// service's identity in each instance's certificate.
+    ///
+    /// gRPC calls reach instances with or without an Envoy sidecar. net/rpc calls reach only instances that use this crate.
     pub fn client(&self, service: impl Into<String>) -> Lookup {
         Lookup::new(self.agent.clone(), Some(Arc::clone(&self.identity)), service.into())
     }

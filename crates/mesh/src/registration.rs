@@ -22,7 +22,7 @@ const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
 /// Longest time that a setting can have. Go's durations overflow at 292 years.
 const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// A server, and the settings with which it is registered. [`Mesh::register`](crate::Mesh::register) and [`Agent::register`] return it.
+/// A builder that starts a server and registers it in Consul. [`Mesh::register`](crate::Mesh::register) and [`Agent::register`] create it.
 #[derive(Debug)]
 #[must_use = "call `bind` to start and register the server"]
 pub struct Registration {
@@ -93,8 +93,9 @@ impl Registration {
         Self { weight, ..self }
     }
 
-    /// Sets the ID, which has to be unique on the agent. The default consists of the service's name, the host and the port. A later
-    /// process takes an ID over, and the earlier one then leaves that registration alone.
+    /// Sets the instance's ID, which must be unique on its agent. The default consists of the service's name, the host and the port.
+    ///
+    /// If a new process registers the same ID, it takes the registration over. The old process then neither updates nor removes it.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
@@ -105,8 +106,8 @@ impl Registration {
         Self { id: Some(id.into()), ..self }
     }
 
-    /// Registers another address than the listener's, as in a container. An empty host is the address of the agent's node, and port 0 is
-    /// the listener's port.
+    /// Sets the address that clients connect to, if it differs from the listener's address, as in a container. An empty host means the
+    /// address of the agent's node, and port 0 means the listener's port.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
@@ -117,8 +118,10 @@ impl Registration {
         Self { advertised: Some((host.to_string(), port)), ..self }
     }
 
-    /// Sets the time after which a killed or frozen process turns critical. The default is 10 s, and the least is 1 s. The check is
-    /// updated five times in that time, and whenever the [server's health](Server::health) changes.
+    /// Sets the TTL of the health check: the time after which a killed or frozen instance turns critical, and gets no more calls. The
+    /// default is 10 s, and the minimum is 1 s.
+    ///
+    /// The instance renews the check in the background, and updates it whenever the [server's health](Server::health) changes.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
@@ -129,7 +132,7 @@ impl Registration {
         Self { check_ttl: ttl.clamp(CHECK_TTL_MIN, DURATION_MAX), ..self }
     }
 
-    /// Sets the time after which the agent removes a critical instance. The default and the least is one minute.
+    /// Sets how long an instance may stay critical before the agent deregisters it. One minute is both the default and the minimum.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
@@ -140,8 +143,8 @@ impl Registration {
         Self { deregister_after: time.clamp(DEREGISTER_AFTER_MIN, DURATION_MAX), ..self }
     }
 
-    /// Leaves the registration and its checks to another program, such as Nomad with `connect { native = true }`. The server only gets
-    /// its certificates and enforces its intentions. The other settings of the registration have no effect.
+    /// Skips the registration and the health check, because another program manages them, such as Nomad with `connect { native = true }`.
+    /// In the mesh, the server still uses mTLS and enforces intentions. The other settings of this builder have no effect.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
@@ -152,8 +155,10 @@ impl Registration {
         Self { is_registered_elsewhere: true, ..self }
     }
 
-    /// Starts the server on `host:port`, and registers it. Port 0 is any free port. For the host `0.0.0.0` or `[::]`, clients get the
-    /// address of the agent's node. In the mesh, the port opens only after the intentions have been read.
+    /// Starts the server on `host:port`, and registers it. Port 0 selects a free port. If the host is `0.0.0.0` or `[::]`, the instance is
+    /// registered with the address of the agent's node.
+    ///
+    /// In the mesh, the server reads its intentions before it opens the port.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
@@ -162,12 +167,13 @@ impl Registration {
     /// ```
     ///
     /// # Errors
-    /// There is no agent, the token may not register the service, the agent rejects a setting, or the server cannot be built.
+    /// Fails if the agent is unreachable or rejects a setting, if the ACL token may not register the service, or if the server cannot be
+    /// built.
     pub async fn bind(self, address: impl Display) -> Result<Instance, Error> {
         Box::pin(self.start(|server| server.bind(address))).await
     }
 
-    /// As [`bind`](Self::bind), with a listener of your own.
+    /// Like [`bind`](Self::bind), but with your own listener.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh, server: proconsul_rpc::ServerBuilder) -> proconsul_rpc::Result<()> {
@@ -177,7 +183,8 @@ impl Registration {
     /// ```
     ///
     /// # Errors
-    /// As [`bind`](Self::bind). A listener without a TCP port needs [`advertise`](Self::advertise).
+    /// Fails in the same cases as [`bind`](Self::bind). It also fails if the listener has no TCP port, unless you set one with
+    /// [`advertise`](Self::advertise).
     pub async fn listen(self, listener: impl Into<Listener>) -> Result<Instance, Error> {
         Box::pin(self.start(|server| server.listen(listener))).await
     }

@@ -43,10 +43,11 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 const NEXT_ATTEMPT_DELAY: Duration = Duration::from_secs(1);
 
 impl Mesh {
-    /// Opens an mTLS stream to an instance of `service`, for any protocol. The instance is chosen as by a [client](Self::client), and
-    /// has shown the certificate of its service. If it fails, or does not respond within a second, another one is dialled.
+    /// Opens an mTLS stream to an instance of `service`, for any protocol. It picks and verifies the instance as [`client`](Self::client)
+    /// does. If that instance fails, or does not respond within a second, it tries another one.
     ///
-    /// The instance enforces its intentions after the handshake, so a denial closes the stream, or is a response of the protocol.
+    /// The instance enforces its intentions after the handshake. So this method can succeed for a denied caller, which then sees a closed
+    /// stream or an error response.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {
@@ -58,8 +59,8 @@ impl Mesh {
     /// # Ok(()) }
     /// ```
     ///
-    /// A `Mesh` is also a connector for hyper's client and tonic's endpoint, which takes the host of a URL as the service. It picks an
-    /// instance for each connection, whereas the [HTTP client](Self::http_client) picks for each request.
+    /// A `Mesh` is also a connector for hyper's client and tonic's `Endpoint`, where the host in the URL is the name of the service. The
+    /// connector picks an instance for each connection, whereas the [HTTP client](Self::http_client) picks one for each request.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {
@@ -71,7 +72,7 @@ impl Mesh {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Unreachable`] after 7 s without an instance that accepts, or the errors of a [`Lookup`](crate::Lookup).
+    /// Returns [`Error::Unreachable`] if no instance accepts a connection within 7 s. It can also fail like a [`Lookup`](crate::Lookup).
     pub async fn connect(&self, service: &str) -> Result<MeshStream, Error> {
         connect_to(self.upstream(service).await?).instrument(tracing::debug_span!("connect", service)).await
     }
@@ -127,9 +128,9 @@ pub(crate) async fn dial(tls: &ClientTls, endpoint: Endpoint, alpn: Option<&str>
     Ok(MeshStream { io: TokioIo::new(Transport { tls, pooled: None }), endpoint, _upstream: None })
 }
 
-/// Connects to the service that the URL's host names. The scheme and the port play no part.
+/// Connects to the service whose name is the URL's host. The scheme and the port are ignored.
 ///
-/// Once its instance no longer gets calls, a connection finishes its requests and leaves its client's pool.
+/// When its instance should no longer get calls, a pooled connection finishes its requests, and is not used again.
 impl tower_service::Service<Uri> for Mesh {
     type Response = MeshStream;
     type Error = Error;
@@ -165,7 +166,7 @@ impl tower_service::Service<Uri> for Mesh {
     }
 }
 
-/// An mTLS stream to an instance of a service, from [`Mesh::connect`]. It has the I/O traits of both tokio and hyper.
+/// An mTLS stream to an instance of a service, opened by [`Mesh::connect`]. It implements the I/O traits of both tokio and hyper.
 pub struct MeshStream {
     io: TokioIo<Transport>,
     endpoint: Endpoint,

@@ -79,7 +79,7 @@ impl Body for AttemptBody {
     }
 }
 
-/// The body of a response of an [`HttpClient`](crate::HttpClient). It streams, and has the response's trailers.
+/// The streaming body of an [`HttpClient`](crate::HttpClient)'s response, including its trailers.
 ///
 /// Reading it fails if the connection is lost before its end.
 pub struct ResponseBody {
