@@ -131,7 +131,7 @@ class Relays:
     def _admit(self, link: Link, back: Address) -> None:
         self.links.append(link)
         if self._is_refused(link):
-            link.ends[0].close()
+            background(lambda: _close_in_order(link.ends[0]))
         else:
             background(lambda: self._serve(link, back))
 
@@ -174,6 +174,18 @@ class Relays:
                 time.sleep(delay(size))
         while any(choice(link) for choice in tuple(self._stalls)):
             time.sleep(0.05)
+
+
+def _close_in_order(end: socket.socket) -> None:
+    """Lets the client see the end of the stream, and never a reset.
+
+    A plain close races with the client's first bytes. Consul retries a read after an end of stream but not after a
+    reset, so that race would decide how long each of its calls takes.
+    """
+    with contextlib.suppress(OSError), end:
+        end.shutdown(socket.SHUT_WR)
+        while end.recv(_PIECE_BYTES):
+            pass
 
 
 @contextlib.contextmanager
