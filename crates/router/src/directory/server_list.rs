@@ -149,6 +149,13 @@ impl ServerList {
         }
     }
 
+    /// Lets the next tick ping the servers that are left out because they refused connections. A caller that has to change its server
+    /// needs to know whether they are back, and Consul's agent would simply dial the next of them.
+    pub(crate) fn hasten_trials_of_refusing(&mut self, now: Instant) {
+        let refusing = self.servers.iter_mut().filter(|listed| listed.health.refuses());
+        refusing.for_each(|listed| listed.health.hasten_trial(now));
+    }
+
     /// Marks the servers that lack the leader which another server has. Such a server loses the first place, so that callers do not
     /// return to it all at once when it recovers.
     pub(crate) fn mark_behind(&mut self) {

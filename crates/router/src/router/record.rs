@@ -78,6 +78,7 @@ impl Attempt<'_> {
         if let Some(list) = directory.list_of(&self.pick) {
             if matches!(effect, ServerEffect::LosesPlace | ServerEffect::CannotServe) {
                 list.cycle(self.pick.id);
+                list.hasten_trials_of_refusing(now);
             }
             self.record_cause(list, cause, outcome, now);
         }

@@ -264,6 +264,23 @@ async fn an_agent_changes_its_server_only_after_an_error_that_another_server_may
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_agent_whose_server_is_limited_soon_finds_the_servers_that_have_returned_from_an_outage() {
+    let run = Run::agent();
+    let set_all = |condition| (0..NODES.len()).for_each(|node| run.network.world().set(address(0, node), condition));
+    set_all(Condition::Down);
+    for _ in 0..10 {
+        call(&run.router, "dc1", None).await.unwrap_err();
+        sleep(SEC).await;
+    }
+    run.network.world().set(address(0, 0), Condition::Up);
+    run.succeeds("dc1", None, SEC * 2).await.unwrap();
+
+    with_machine(&run.network, address(0, 0), |machine| machine.refusal = Some(WireText::RATE_LIMITED));
+    set_all(Condition::Up);
+    run.succeeds("dc1", None, SEC * 4).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_agent_neither_calls_nor_dials_a_server_that_gossip_has_lost_until_it_returns() {
     let run = Run::agent();
     run.succeeds("dc1", None, SEC).await.unwrap();
