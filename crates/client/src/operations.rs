@@ -37,11 +37,15 @@ pub fn is_repeatable(row: &MethodRow, body: &[u8]) -> bool {
 /// Returns the attempts that a call of this method has by default.
 ///
 /// Two methods write to the log although their requests count as reads, so Consul sends them again after a lost connection. They are
-/// not hedged: a second ACL bootstrap would be refused while the first one still has the token to deliver.
+/// not hedged: a second ACL bootstrap would be refused while the first one still has the token to deliver. Events and changes of the
+/// keyring count as reads too. They wait for a server as long as with Consul, but are sent only once.
 #[doc(hidden)]
 pub fn persistence_of(row: &MethodRow) -> Persistence {
-    let is_resent = row.forwarded_as == Some(Operation::Read) && !row.raft.is_empty();
-    if is_resent { Persistence::HoldAndResend } else { Persistence::Hold }
+    match row.forwarded_as {
+        Some(Operation::Read) if row.raft.is_empty() => Persistence::HoldAsRead,
+        Some(Operation::Read) => Persistence::HoldAndResend,
+        _ => Persistence::Hold,
+    }
 }
 
 #[cfg(test)]

@@ -42,6 +42,9 @@ pub enum Persistence {
     /// run twice, but it is never hedged. Consul's agent treats a few of its writes like this.
     #[doc(hidden)]
     HoldAndResend,
+    /// As [`Hold`](Self::Hold), and a call that is not repeatable waits for a server as long as a read does. It is still sent only once.
+    #[doc(hidden)]
+    HoldAsRead,
 }
 
 /// Rules for the attempts of a call.
@@ -149,7 +152,7 @@ impl CallRules<'_> {
 
     /// Returns true if a round of failed attempts may be followed by a pause and another round.
     fn holds(&self) -> bool {
-        matches!(self.persistence, Persistence::Hold | Persistence::HoldAndResend)
+        matches!(self.persistence, Persistence::Hold | Persistence::HoldAndResend | Persistence::HoldAsRead)
     }
 
     /// Returns true if the call may be made again after this failure although a handler may have run.
@@ -344,6 +347,7 @@ impl Attempts {
             query_timeout: rules.timeout.filter(|_| rules.waits),
             attempt_time: self.attempt_time,
             has_silent_server: self.waits_out_silence,
+            counts_as_read: rules.is_repeatable || rules.persistence != Persistence::Hold,
         };
         rules.policy.rules().hold(cause, call)
     }
@@ -385,6 +389,11 @@ mod tests {
 
     fn refused() -> Cause {
         let cause = DialCause::Io(io::ErrorKind::ConnectionRefused.into());
+        Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }))
+    }
+
+    fn closed() -> Cause {
+        let cause = DialCause::Io(io::ErrorKind::UnexpectedEof.into());
         Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }))
     }
 
@@ -440,12 +449,10 @@ mod tests {
 
     #[test]
     fn an_agent_holds_a_call_for_as_long_as_consuls_agent_retries_it() {
-        let cause = DialCause::Io(io::ErrorKind::UnexpectedEof.into());
-        let closed = Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }));
         let (longer, wait) = (HOLD * 3 / 2, SEC * 300);
         for (cause, expected) in [
             (refused(), [Duration::ZERO; 2]),
-            (closed, [longer, wait]),
+            (closed(), [longer, wait]),
             (Cause::ClosedByPeer, [longer, wait]),
             (Cause::Answered(WireText::other("rpc error making call: EOF")), [longer, wait]),
             (Cause::Answered(WireText::RATE_LIMITED), [longer, wait]),
@@ -474,6 +481,13 @@ mod tests {
     }
 
     #[test]
+    fn a_read_that_has_outlasted_its_hold_time_on_a_stalled_connection_only_tries_the_other_servers() {
+        let (began, rules) = (Instant::now(), read(&Policy::CONSUL_AGENT));
+        let next = |left| Attempts::new(began).next(&rules, &Cause::ClosedByPeer, left, began + HOLD * 2, 0);
+        assert_eq!([Remaining::Healthy, Remaining::Tried].map(next), [NOW, None]);
+    }
+
+    #[test]
     fn a_write_that_consul_resends_is_made_again_only_after_its_connection_has_closed() {
         let now = Instant::now();
         let persistence = Persistence::HoldAndResend;
@@ -496,10 +510,24 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_takes_a_call_that_the_leader_limits_to_one_follower_and_does_not_hold_it() {
-        let (now, limited) = (Instant::now(), Cause::Answered(WireText::RATE_LIMITED_AT_LEADER));
-        let next = |left| Attempts::new(now).next(&read(&Policy::CONSUL_AGENT), &limited, left, now, 0);
-        assert_eq!([Remaining::Healthy, Remaining::Tried].map(next), [NOW, None]);
+    fn an_agent_reports_the_limit_of_the_leader_at_once() {
+        assert_eq!(next(&Policy::CONSUL_AGENT, &Cause::Answered(WireText::RATE_LIMITED_AT_LEADER)), [None; 2]);
+    }
+
+    #[test]
+    fn an_agent_holds_a_write_only_briefly_while_all_servers_close_its_connections() {
+        for cause in [closed(), Cause::Open(OpenError::Over)] {
+            let held = [Persistence::Hold, Persistence::HoldAsRead].map(|persistence| {
+                let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
+                let began = Instant::now();
+                let (mut attempts, mut now) = (Attempts::new(began), began);
+                while let Some(pause) = attempts.next(&rules, &cause, Remaining::Tried, now, 0) {
+                    now += pause;
+                }
+                now - began
+            });
+            assert_eq!(held, [SEC, HOLD * 3 / 2], "{cause}");
+        }
     }
 
     #[test]

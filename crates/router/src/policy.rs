@@ -145,6 +145,8 @@ pub(crate) struct HeldCall {
     pub(crate) attempt_time: Duration,
     /// A server is silent, and the caller [waits that out](Upkeep::waits_out_silence).
     pub(crate) has_silent_server: bool,
+    /// Consul would retry the call after a closed connection.
+    pub(crate) counts_as_read: bool,
 }
 
 /// How a call waits for a server.

@@ -20,6 +20,10 @@ pub(crate) const SILENCE_WAIT: Duration = Duration::from_secs(40);
 /// Least pause after a refused dial while a server is silent. It is shorter than the hold time, so a held call finds a server that returns.
 pub(crate) const SILENCE_DIAL_PAUSE: Duration = Duration::from_secs(5);
 
+/// Time for which an agent holds an unsent write while all servers close its connections. Consul's agent fails such a write at once, so
+/// that the holder of a lock learns of the outage early. This time lets the write outlast one pause between dials.
+const CLOSED_WRITE_HOLD: Duration = Duration::from_secs(1);
+
 /// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
 const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
 
@@ -60,9 +64,9 @@ impl CallerRules for Consul {
             // A follower waits for the next leader. The peers of the other callers expect this error at once.
             (Self::Follower, Cause::NoRoute(_)) => Remedy::Pause,
             (_, Cause::NoRoute(_)) => Remedy::Report,
-            // A follower holds a call that the leader's own limit has refused. Consul's agent gets to one because it leaves its server.
-            (Self::Agent, Cause::Answered(text)) if *text == WireText::RATE_LIMITED_AT_LEADER => {
-                Remedy::OtherServerOrReport
+            // Every server would forward the call to the same leader, and a follower has already held it.
+            (Self::Agent, _) if cause.original_text() == Some(WireText::RATE_LIMITED_AT_LEADER.as_str()) => {
+                Remedy::Report
             }
             // This limit asks for another server. A follower has no other leader, and its caller repeats the call.
             (Self::Follower, _) if cause.original_text() == Some(WireText::RATE_LIMITED.as_str()) => Remedy::Report,
@@ -102,7 +106,8 @@ impl CallerRules for Consul {
     ///
     /// A server that has itself waited for a leader for the whole hold time would wait as long again, so that call gets no further
     /// attempt, as with Consul.
-    fn hold(&self, cause: &Cause, HeldCall { hold, query_timeout, attempt_time, has_silent_server }: HeldCall) -> Hold {
+    fn hold(&self, cause: &Cause, call: HeldCall) -> Hold {
+        let HeldCall { hold, query_timeout, attempt_time, has_silent_server, counts_as_read } = call;
         let is_follower = *self == Self::Follower;
         // Only these two have a counterpart in Consul that retries.
         let holds_as_consul = is_follower || *self == Self::Agent;
@@ -117,10 +122,17 @@ impl CallerRules for Consul {
         // Consul's callers wait on their old connection for as long as two dials to a paused server take, so the first does not count.
         let is_paused = matches!(cause, Cause::Dial(_)) && (!cause.is_refused() || cause.is_closed());
         let plain = Hold::plain(cause, hold);
+        // Consul's agent counts from the call's beginning, so the time that a call has waited on a stalled connection is not added.
+        let is_closed_at_agent = *self == Self::Agent && cause.is_closed();
+        let from_failure = if is_closed_at_agent && !counts_as_read {
+            hold.min(CLOSED_WRITE_HOLD)
+        } else {
+            hold.saturating_add(if is_extended { hold / 2 } else { Duration::ZERO })
+        };
         Hold {
-            from_failure: hold.saturating_add(if is_extended { hold / 2 } else { Duration::ZERO }),
+            from_failure,
             from_beginning: query_wait.max(silence_wait).unwrap_or_default(),
-            includes_attempt: plain.includes_attempt && !is_follower && !is_paused,
+            includes_attempt: (plain.includes_attempt || is_closed_at_agent) && !is_follower && !is_paused,
             // As in Consul's agent, the pauses of a call that servers refuse begin at a sixteenth of the hold time.
             backoff: (!is_follower && self.interpret(cause).is_paced)
                 .then_some(Backoff { first: hold / 16, most: hold }),
