@@ -105,7 +105,7 @@ impl Request {
         Self { signals: routes.iter().copied().map(signal).collect(), ..self }
     }
 
-    pub(super) fn stale(&self) -> Self {
+    pub(crate) fn stale(&self) -> Self {
         Self { is_consistent: false, ..self.clone().parameter("stale", "") }
     }
 

@@ -45,6 +45,8 @@ const TERMINATING_GATEWAY: &str = "terminating-gateway";
 
 const HIDDEN: &str = "the token may not read some instances, or their nodes";
 
+const OUTSIDE_MESH: &str = "they have neither a sidecar nor a registered terminating gateway";
+
 pub(super) type Weighted = Vec<(SocketAddr, u32)>;
 
 /// The choice of the instances of one target.
@@ -65,8 +67,11 @@ impl Query {
     }
 
     fn request(&self) -> Request {
-        let request = self.to(if self.is_in_mesh { "health/connect/" } else { "health/service/" }, &self.service);
-        self.filter.iter().fold(request, |request, filter| request.parameter("filter", filter)).signalled_by(&SIGNALS)
+        self.filtered(if self.is_in_mesh { "health/connect/" } else { "health/service/" }).signalled_by(&SIGNALS)
+    }
+
+    fn filtered(&self, route: &str) -> Request {
+        self.filter.iter().fold(self.to(route, &self.service), |request, filter| request.parameter("filter", filter))
     }
 
     /// Tags are compared here, because the servers ignore them in a query for the mesh. Like the servers, it ignores their case.
@@ -172,6 +177,10 @@ impl Entry {
         (if host.is_empty() { of_node } else { host }, port)
     }
 
+    fn is_native(&self) -> bool {
+        self.service.connect.as_ref().is_some_and(|connect| connect.native)
+    }
+
     /// Returns the weight by the instance's health; `None`: it gets no calls.
     fn weight(&self, only_passing: bool) -> Option<u32> {
         let has = |status| self.checks.iter().any(|check| check.status == status);
@@ -203,8 +212,11 @@ pub(super) fn follow(agent: Agent, query: Query) -> BoxStream<'static, Result<In
             Err(error) => (Err(error), agent.watch_later(&query.request()), Listing::default()),
         };
         let mut follower = Follower { agent, query, watch, listing, last: Last::default() };
-        let instances = follower.evaluate().await;
-        stream::iter([first.map(|()| instances)]).chain(stream::unfold(follower, |mut follower| async move {
+        let first = match first {
+            Ok(()) => Ok(follower.evaluate().await),
+            Err(error) => Err(error),
+        };
+        stream::iter([first]).chain(stream::unfold(follower, |mut follower| async move {
             follower.await_listing().await;
             Some((Ok(follower.evaluate().await), follower))
         }))
@@ -295,6 +307,10 @@ impl Follower {
                 Err(reason) => drop(omissions.insert(reason)),
             }
         }
+        if query.is_in_mesh && listing.entries.is_empty() {
+            let was_outside = last.was_behind_gateway || last.omissions.contains(OUTSIDE_MESH);
+            omissions.extend(serves_outside_mesh(agent, query).await.unwrap_or(was_outside).then_some(OUTSIDE_MESH));
+        }
         for reason in omissions.difference(&last.omissions) {
             tracing::warn!(service = query.service, reason, "instances of a service are left out");
         }
@@ -340,7 +356,7 @@ impl Last {
 
     /// Returns the addresses of an instance, or the reason for which it cannot be called.
     fn addresses_of(&self, entry: &Entry, query: &Query) -> Result<Vec<SocketAddr>, &'static str> {
-        if !query.is_in_mesh && entry.service.connect.as_ref().is_some_and(|connect| connect.native) {
+        if !query.is_in_mesh && entry.is_native() {
             return Err("they accept only callers in the mesh: use `Mesh::client`");
         }
         let (host, port) = entry.place(query.other_datacenter.is_some());
@@ -348,6 +364,14 @@ impl Last {
         let addresses = self.hosts.get(host).ok_or("their host names cannot be found")?;
         Ok(addresses.iter().map(|ip| SocketAddr::new(*ip, port)).collect())
     }
+}
+
+/// Returns true if a target has a healthy instance that needs a proxy. Once a terminating gateway has deregistered, the mesh lists nothing for
+/// its services, just as for a service that is down.
+async fn serves_outside_mesh(agent: &Agent, query: &Query) -> Result<bool, Error> {
+    let listing = Listing::read(&agent.send(&query.filtered("health/service/").stale()).await?)?;
+    let mut outside = listing.entries.iter().filter(|entry| query.has_tags(entry) && !entry.is_native());
+    Ok(outside.any(|entry| entry.weight(query.only_passing).is_some()))
 }
 
 /// Returns true if the agent of one of `nodes` has left its cluster, or the local agent has just gone.

@@ -123,6 +123,14 @@ async fn services_behind_one_terminating_gateway_get_their_shares_and_keep_them_
     for caller in &callers {
         assert!(caller.tally(100).await["new"].abs_diff(10) <= 1);
     }
+
+    // A client that starts now has never seen the gateway.
+    datacenter.put("agent/service/deregister/egress", json!(null)).await;
+    let newcomer = Caller::of(datacenter.join("shop").await.http_client());
+    for caller in callers.iter().chain([&newcomer]) {
+        until("the gateway is gone", async || caller.label().await.contains("nor a registered terminating")).await;
+        assert!(caller.tally(100).await["new"].abs_diff(10) <= 1);
+    }
 }
 
 #[tokio::test]
