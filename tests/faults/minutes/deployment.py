@@ -26,6 +26,8 @@ _LOSS = 0.25
 _RETRANSMISSION_SECONDS = 0.2
 _PUSH_SECONDS = 2
 """For how long a server refuses the agent in order to move it: long enough for one call of each caller."""
+_FIRST_PUSH_SECONDS = 14
+"""From a server's death to the first refusal of a takeover. By then gossip has nearly always lost the server."""
 _QUICK_GOSSIP = {"probe_interval": "500ms", "probe_timeout": "250ms", "suspicion_mult": 2}
 """At default timing, an isolated agent needs most of the minute to lose all servers."""
 
@@ -173,10 +175,17 @@ class Deployment:
             return all(server.name in agent.failed_members() for agent in self.agents)
 
         def rotate() -> None:
-            """Refuses the agent at both live servers, and then at each of them, so that it goes through its list."""
+            """Refuses the agent at both live servers, and then at each of them, so that it goes through its list.
+
+            The times follow from the history alone. Each program's gossip takes another time to lose the server, and
+            refusals that began after that time would hit different calls in the two programs.
+            """
             live = [other for other in self.near.servers if other is not server]
-            for refusing in itertools.cycle([live, live[:1], live[1:]]):
-                if over.wait(BEAT):
+            times = itertools.count(fault.start + _FIRST_PUSH_SECONDS, BEAT + _PUSH_SECONDS)
+            for due, refusing in zip(times, itertools.cycle([live, live[:1], live[1:]])):
+                if due < self._now():
+                    continue
+                if over.wait(due - self._now()):
                     return
                 began = self._now()
                 with self.bed.relays.refusing(dialled_by([self.agent], refusing)):
