@@ -261,7 +261,7 @@ impl<'c> Attempt<'c> {
             }
             Stage::Sent(liveness) => {
                 let can_leave =
-                    || rules.policy.holds_empty_list() || self.call.alternative_to(&[self.pick.id]) < Fitness::Down;
+                    || rules.policy.holds_empty_list() || self.call.alternative_to(&[self.pick.id]).is_usable();
                 if rules.waits && rules.is_repeatable && !self.is_listed() && can_leave() {
                     return Err(Cause::Unlisted);
                 }

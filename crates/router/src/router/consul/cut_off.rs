@@ -13,7 +13,6 @@ use crate::{
     Call, Cause, Outcome, Peer, Pick, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME,
     directory::Choice,
     liveness::{Liveness, Standing, now},
-    picker::Fitness,
     router::{Inner, NetRpcCall, record::outcome_of},
 };
 
@@ -85,7 +84,8 @@ impl Drop for InUse<'_> {
 
 impl Inner {
     /// Resolves when a stream that its reader can start again should leave its server: that server is cut off or has left, or gossip has
-    /// lost it and the stream's connection is silent. A stream stays while no other server is listed.
+    /// lost it and the stream's connection is silent. A stream stays while no other server responds. Otherwise an isolated agent would
+    /// move it from server to server as gossip loses them, and would fail a watch that outlasts the isolation with Consul.
     pub(crate) async fn until_stream_moves(&self, server: &Peer, connection: Option<&Liveness>) -> Cause {
         let picked = self.directory.lock().pick_at(&server.datacenter, server.address, now());
         // A server that has left closes its connections itself.
@@ -110,7 +110,7 @@ impl Inner {
             },
             () = is_lost => {}
         }
-        while self.directory.lock().alternative(&server.datacenter, Choice::default(), now()) == Fitness::Down {
+        while !self.directory.lock().alternative(&server.datacenter, Choice::default(), now()).is_usable() {
             sleep(TRIAL_PAUSE_MIN).await;
         }
         Cause::Unlisted

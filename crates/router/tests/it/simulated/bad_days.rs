@@ -334,6 +334,21 @@ async fn blocking_queries_and_streams_stay_with_a_server_that_has_failed_and_mov
 }
 
 #[tokio::test(start_paused = true)]
+async fn blocking_queries_and_streams_do_not_move_to_servers_that_do_not_respond() {
+    let run = Run::agent();
+    let watch = run.watch();
+    let (_, stream) = run.stream().await;
+    sleep(SEC).await;
+    (0..NODES.len()).for_each(|node| run.network.world().set(address(0, node), Condition::Frozen));
+    timeout(SEC * 5, call(&run.router, "dc1", None)).await.expect_err("no server responds");
+    for node in 0..NODES.len() {
+        run.report(node, if node == 0 { MemberChange::Left } else { MemberChange::Failed });
+        sleep(SEC * 2).await;
+    }
+    assert!(!watch.is_finished() && !stream.is_finished());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_burst_of_limited_calls_succeeds_once_the_servers_have_room() {
     let run = Run::agent();
     let limit = |refusal: Option<WireText>| {
