@@ -1,6 +1,7 @@
 //! How long a server keeps the connections of its callers.
 use std::{
     net::SocketAddr,
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -83,6 +84,20 @@ async fn an_expired_caller_is_drained_at_the_next_renewal_and_its_streams_finish
     assert!(is_served(&mut lasting_http).await);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_pooled_connection_is_also_kept_before_its_first_request() {
+    let identity = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap();
+    let (certificate, key) = (identity.cert.pem(), identity.signing_key.serialize_pem());
+    let (near, far) = tokio::io::duplex(16 * 1024);
+    let arrivals = futures_util::stream::iter([Ok::<DuplexStream, std::io::Error>(far)]);
+    let server = server("a").tls(Certificates::from_pem(&*certificate, &*certificate, &*key));
+    let _server = server.listen(Listener::incoming(arrivals)).await.unwrap();
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(RawCaller::with_certificate(&certificate, &key).0));
+    let mut near = BufReader::new(connector.connect("a".try_into().unwrap(), near).await.unwrap());
+    sleep(Duration::from_secs(3600)).await;
+    assert!(is_served(&mut near).await);
+}
+
 /// Returns the time after which a server closes an HTTP/1 connection, which sends `then` a minute after its first response.
 async fn time_until_close(server: ServerBuilder, then: &str) -> Duration {
     let (near, far) = tokio::io::duplex(4096);
@@ -103,4 +118,15 @@ async fn an_idle_http1_connection_outlasts_a_sidecars_pool_but_a_begun_head_has_
     assert_eq!(time_until_close(server("a"), "").await, seconds(65 * 60));
     assert_eq!(time_until_close(server("a").http1_idle_timeout(seconds(120)), "").await, seconds(120));
     assert_eq!(time_until_close(server("a").http1_idle_timeout(None), "GET / HT").await, seconds(90));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_head_of_a_connection_has_30_seconds_too() {
+    let (mut near, far) = tokio::io::duplex(4096);
+    let arrivals = futures_util::stream::iter([Ok::<DuplexStream, std::io::Error>(far)]);
+    let _server = server("a").listen(Listener::incoming(arrivals)).await.unwrap();
+    let began = Instant::now();
+    near.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
+    near.read_to_end(&mut Vec::new()).await.unwrap();
+    assert_eq!(began.elapsed().as_secs(), 30);
 }

@@ -23,6 +23,12 @@ pub trait Application: Send + Sync {
     /// Returns the bound on the connections of all listeners.
     fn admission(&self) -> &Admission;
 
+    /// Returns true if the application has a service for plain HTTP. A client that stays silent after its TLS handshake is then an idle
+    /// client of HTTP/1.
+    fn serves_plain_http(&self) -> bool {
+        false
+    }
+
     /// Serves a connection that speaks HTTP/1.
     fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_>;
 

@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant as Deadline, timeout_at},
 };
 
-use super::{Printable, Serve, own};
+use super::{Application, Printable, Serve, own};
 use crate::{
     FOREIGN_PROTOCOL_BYTES, ForeignProtocol, HTTP2_PREFACE, Posture, Reason, Verdict, by_first_byte, by_first_bytes,
 };
@@ -46,6 +46,7 @@ pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
     handler: &impl Serve,
     deadline: Deadline,
 ) -> Result<(Choice, Bytes), Failed> {
+    let serves_plain_http = handler.application().is_some_and(Application::serves_plain_http);
     let mut ahead = Bytes::new();
     loop {
         let more = match timeout_at(deadline, read_ahead(io)).await {
@@ -53,6 +54,9 @@ pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
             // The connection ended without TLS's close_notify, as probes do.
             Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(cut_off(&ahead, on)),
             Ok(Err(error)) => return Err(Failed { reason: Reason::Reset, detail: Some(error.to_string()) }),
+            // The pools of hyper and Envoy keep a new connection unused if another one has become free for its request. To close such a
+            // connection early would lose the request that is just being sent on it. Clients of the other protocols speak at once.
+            Err(_) if ahead.is_empty() && on.inside_tls && serves_plain_http => return Ok((Choice::Http1, ahead)),
             Err(_) => return Err(timed_out(&ahead, on)),
         };
         if more.is_empty() {

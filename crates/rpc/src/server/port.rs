@@ -225,6 +225,11 @@ impl Application for Port {
     }
 
     #[cfg(feature = "grpc")]
+    fn serves_plain_http(&self) -> bool {
+        self.grpc.plain_http.is_some()
+    }
+
+    #[cfg(feature = "grpc")]
     fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         Box::pin(super::grpc::serve_http1(self, io, entry))
     }

@@ -4,10 +4,7 @@
 //! hour, whereas a head that has begun has to arrive soon. This timer gives hyper both limits.
 use std::{
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -23,22 +20,19 @@ pub(super) const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct HeadTimer {
     entry: Arc<Entry>,
     idle_timeout: Duration,
-    /// The first head has begun before hyper gets the connection, because the port has recognised the protocol by it.
-    is_first: AtomicBool,
 }
 
 impl HeadTimer {
     pub(super) fn new(entry: Arc<Entry>, idle_timeout: Duration) -> Self {
-        Self { entry, idle_timeout, is_first: AtomicBool::new(true) }
+        Self { entry, idle_timeout }
     }
 }
 
 impl Timer for HeadTimer {
-    fn sleep(&self, head_timeout: Duration) -> Pin<Box<dyn Sleep>> {
-        let is_idle = !self.is_first.swap(false, Relaxed);
+    fn sleep(&self, _: Duration) -> Pin<Box<dyn Sleep>> {
         Box::pin(HeadWait {
-            timer: Box::pin(sleep(if is_idle { self.idle_timeout } else { head_timeout })),
-            idle_at: is_idle.then(|| (Arc::clone(&self.entry), self.entry.bytes_in())),
+            timer: Box::pin(sleep(self.idle_timeout)),
+            idle_at: Some((Arc::clone(&self.entry), self.entry.bytes_in())),
         })
     }
 
