@@ -14,6 +14,7 @@ use self::settings::Settings;
 pub(crate) use self::{
     request::{Reply, Request, Session, check_name, or_default},
     retries::Retries,
+    settings::CONNECTION_LIMIT,
     watch::Watch,
 };
 use crate::{Error, Lookup, Mesh, Registration};

@@ -13,9 +13,7 @@ pub enum Error {
     #[error("{0}")]
     Setting(String),
     /// The agent is unreachable, or something other than an agent listens at its address.
-    #[error(
-        "no agent responds at {address}: {cause}; start one, such as `proconsul server --dev`, or name its HTTP API in CONSUL_HTTP_ADDR"
-    )]
+    #[error("no agent responds at {address}: {cause}; {}", remedy_without_agent(cause))]
     #[non_exhaustive]
     NoAgent {
         /// The address of the HTTP API.
@@ -82,5 +80,13 @@ pub enum Error {
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+fn remedy_without_agent(cause: &str) -> &'static str {
+    if cause.contains(crate::agent::CONNECTION_LIMIT) {
+        "if an agent runs there, raise that setting"
+    } else {
+        "start one, such as `proconsul server --dev`, or name its HTTP API in CONSUL_HTTP_ADDR"
     }
 }

@@ -23,7 +23,7 @@ use crate::{DEFAULT_TENANT, Error};
 const TOKEN_HEADER: &str = "x-consul-token";
 
 /// The agent's setting that limits the connections of one host.
-pub(super) const CONNECTION_LIMIT: &str = "limits.http_max_conns_per_client";
+pub(crate) const CONNECTION_LIMIT: &str = "limits.http_max_conns_per_client";
 
 /// The settings that this process uses. Equal settings are one value, so that their watches can be shared.
 static IN_USE: Mutex<Vec<Weak<Settings>>> = Mutex::new(Vec::new());

@@ -128,7 +128,7 @@ impl Upstream {
             tracing::warn!(
                 service = self.selection.service,
                 ?ignored,
-                "this client ignores a part of the service's routing, and calls instances directly: use a sidecar to follow it"
+                "this client ignores a part of the service's routing: use a sidecar to follow it"
             );
         }
         self.ignored = ignored;

@@ -130,7 +130,8 @@ async fn an_agent_at_its_limit_of_connections_is_named_with_the_setting() {
         until("the error names the limit", async || {
             // A connection that has closed may still have counted when the last of the others arrived.
             others.push(TcpStream::connect(&datacenter.local.variables(ROOT)[0].1).await.unwrap());
-            agent.join("shop").await.unwrap_err().to_string().contains("limits.http_max_conns_per_client")
+            let error = agent.join("shop").await.unwrap_err().to_string();
+            error.contains("limits.http_max_conns_per_client") && error.contains("raise that setting")
         })
         .await;
     }
