@@ -13,6 +13,7 @@
 //!
 //! The thread sleeps without a timer while it has no notes. Consul's handlers never block, so an agent does not [`start`] it.
 mod movable; // a future that a substitute task can take over
+mod turn; // a lone call's task polls its connection
 
 use std::{
     io,
@@ -28,6 +29,7 @@ use std::{
 use tokio::{runtime::Handle, task::JoinHandle};
 
 use self::movable::Movable;
+pub use self::turn::{HeldTurn, offer_turn};
 
 /// Time between two checks. A task is overdue at the second check that finds it waiting, so it waits for at most twice this time.
 pub const TICK: Duration = Duration::from_millis(5);

@@ -5,6 +5,8 @@
 //!
 //! A substitute is spawned only while the runner is scheduled. So the owner is sure to run again once its worker is free. It then takes the
 //! future back, and the substitute ends. A substitute that gets stuck is replaced in the same way.
+//!
+//! A *guest* is the task of a call that [takes one turn](super::turn). It never becomes the runner.
 use std::{
     future::poll_fn,
     mem::{forget, replace},
@@ -18,7 +20,7 @@ use tokio::{
     task::{JoinHandle, coop},
 };
 
-use super::{Note, ON_TAKEOVER, leave, lock};
+use super::{HeldTurn, Note, ON_TAKEOVER, leave, lock, turn::IS_OFFERED};
 
 type BoxedFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -39,6 +41,8 @@ struct State {
     wait: Wait,
     /// The standby thread has a note of this future.
     is_noted: bool,
+    /// The last poll has offered the next one to a guest.
+    is_offered: bool,
 }
 
 /// How long the future has waited for its next poll.
@@ -61,6 +65,7 @@ impl Movable {
             term: 0,
             wait: Wait::NotDue,
             is_noted: false,
+            is_offered: false,
         };
         let this = Arc::new(Self { runtime, state: Mutex::new(state) });
         // A new task goes to the LIFO slot too.
@@ -84,9 +89,36 @@ impl Movable {
         }
         drop(state);
         replaced.into_iter().for_each(Waker::wake);
-        // A substitute is in the middle of a poll. It wakes the new runner afterwards, if another poll is due.
-        let Some(mut future) = future else { return Poll::Pending };
+        // Without the future, a substitute or a guest is in the middle of a poll. It wakes the new runner afterwards, if another poll is due.
+        future.map_or(Poll::Pending, |future| self.run(future, waker))
+    }
 
+    /// Polls the future once, if a poll is due and the runner has not been woken for it.
+    pub(super) fn poll_as_guest(self: &Arc<Self>) {
+        if !coop::has_budget_remaining() {
+            return self.wake_runner_if_due();
+        }
+        let mut state = lock(&self.state);
+        if state.wait != Wait::NotDue
+            && state.runner.is_some()
+            && let Some(future) = state.future.take()
+        {
+            state.wait = Wait::NotDue;
+            drop(state);
+            let _the_end_wakes_the_runner = self.run(future, &Waker::from(Arc::clone(self)));
+        }
+    }
+
+    /// Delivers a wake-up that a guest has held back.
+    pub(super) fn wake_runner_if_due(&self) {
+        let mut state = lock(&self.state);
+        let runner = if state.wait != Wait::NotDue && state.future.is_some() { state.runner.take() } else { None };
+        drop(state);
+        runner.into_iter().for_each(Waker::wake);
+    }
+
+    fn run(self: &Arc<Self>, mut future: BoxedFuture, waker: &Waker) -> Poll<()> {
+        IS_OFFERED.set(false);
         let ending = EndUnlessForgotten(self);
         if future.as_mut().poll(&mut Context::from_waker(waker)).is_ready() {
             // The owner must not finish before the future's resources are released.
@@ -104,6 +136,7 @@ impl Movable {
             return Poll::Ready(());
         }
         state.future = Some(future);
+        state.is_offered = IS_OFFERED.get();
         if state.wait != Wait::NotDue {
             let runner = state.runner.take();
             drop(state);
@@ -174,7 +207,8 @@ impl Wake for Movable {
     fn wake_by_ref(self: &Arc<Self>) {
         let mut state = lock(&self.state);
         // During a poll, `put_back` wakes the runner.
-        let runner = if state.future.is_some() { state.runner.take() } else { None };
+        let is_deferred = state.future.is_none() || state.is_offered && HeldTurn::intercepts(self);
+        let runner = if is_deferred { None } else { state.runner.take() };
         self.mark_due(state);
         runner.into_iter().for_each(Waker::wake);
     }
