@@ -129,8 +129,10 @@ impl Inner {
     }
 
     pub(crate) fn in_runtime<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _entered =
-            self.runtime.get().filter(|(_, bound)| bound.strong_count() > 0).map(|(handle, _)| handle.enter());
+        let bound = self.runtime.get().filter(|(_, bound)| bound.strong_count() > 0).map(|(handle, _)| handle);
+        // Nearly all callers are on that runtime already.
+        let is_current = |handle: &Handle| Handle::try_current().is_ok_and(|current| current.id() == handle.id());
+        let _entered = bound.filter(|handle| !is_current(handle)).map(Handle::enter);
         work()
     }
 

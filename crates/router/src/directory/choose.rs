@@ -158,7 +158,7 @@ fn best_list<'l>(
 ) -> Option<(usize, Fitness)> {
     let mut rated = lists
         .filter(|(_, list)| choice.order == Order::Balanced || !list.is_offline)
-        .filter_map(|(at, list)| Some((at, list.rated(choice, now).map(|(_, fitness)| fitness).min()?)));
+        .filter_map(|(at, list)| Some((at, list.best_fitness(choice, now)?)));
     match choice.order {
         // Consul asks the areas in turn.
         Order::Consul => rated.next(),
@@ -211,6 +211,18 @@ impl ServerList {
         self.candidates(choice).iter().map(fitness_of).enumerate()
     }
 
+    /// Returns the fitness of the fittest server. While the first server is healthy, no other is rated.
+    fn best_fitness(&self, choice: Choice<'_>, now: Instant) -> Option<Fitness> {
+        let mut best = None;
+        for (_, fitness) in self.rated(choice, now) {
+            best = Some(fitness.min(best.unwrap_or(fitness)));
+            if fitness == Fitness::Fresh {
+                break;
+            }
+        }
+        best
+    }
+
     /// Stage 4: chooses among the servers of this fitness, and counts the attempt.
     fn choose(
         &mut self,
@@ -222,11 +234,12 @@ impl ServerList {
     ) -> Option<&mut Listed> {
         let balance = balance_for(self.balance, choice);
         let mut turn_of = None;
-        let at = {
+        let at = if self.servers.len() == 1 {
+            0
+        } else {
             let positions = self.rated(choice, now).filter(|(_, rated)| *rated == fitness).map(|(at, _)| at);
             let mut servers = positions.clone().map(|at| self.servers[at].as_candidate(at, now));
             match (choice.key, balance, own_balancer) {
-                _ if self.servers.len() == 1 => 0,
                 // The server whose last failure is the oldest.
                 _ if fitness >= Fitness::LeftOut => positions.min_by_key(|at| self.servers[*at].health.trial_at())?,
                 (Some(key), ..) => balancer::by_key(key, servers)?.position,

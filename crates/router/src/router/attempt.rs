@@ -165,7 +165,7 @@ impl<'c> Attempt<'c> {
             || rules.is_repeatable && !rules.policy.is_result(&cause)
             || self.call.driver.is_retryable(&cause, code);
         if let Some(response) = response.filter(|_| !may_go_on) {
-            self.call.finish(Some(status));
+            self.call.finish(Some(status), now());
             return Ok(response);
         }
         let server = Some((self.pick.id, Arc::clone(&self.pick.server)));

@@ -102,11 +102,10 @@ impl<'c> RoutedCall<'c> {
                 error.cause = Cause::NoInstance(Arc::clone(name));
             }
             let status = self.status_of(&error.cause);
-            self.finish(Some(if error.is_timeout {
-                FinalStatus::new(self.method, Code::DeadlineExceeded)
-            } else {
-                status
-            }));
+            self.finish(
+                Some(if error.is_timeout { FinalStatus::new(self.method, Code::DeadlineExceeded) } else { status }),
+                now(),
+            );
             error
         })
     }
@@ -125,12 +124,12 @@ impl<'c> RoutedCall<'c> {
     }
 
     /// Reports the call's final status, once. `None`: an [`OpenCall`](super::OpenCall) reports it.
-    pub(crate) fn finish(&self, status: Option<FinalStatus<'_>>) {
+    pub(crate) fn finish(&self, status: Option<FinalStatus<'_>>, now: Instant) {
         if !self.is_finished.swap(true, Relaxed)
             && let Some(status) = status
             && let Some(reporter) = self.reporter()
         {
-            reporter.call_finished(&status, now().saturating_duration_since(self.driver.began));
+            reporter.call_finished(&status, now.saturating_duration_since(self.driver.began));
         }
     }
 
@@ -142,8 +141,8 @@ impl<'c> RoutedCall<'c> {
     fn with_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
         let Self { request, key, is_sticky, stays, .. } = *self;
         let attempts = self.driver.attempts.get().map(|attempts| attempts.lock());
-        let excluded = attempts.iter().flat_map(|attempts| attempts.excluded.iter().chain(&attempts.busy));
-        let exclude: Vec<_> = excluded.chain(other_than).copied().collect();
+        let joined = attempts.as_ref().map(|attempts| [&attempts.excluded, &attempts.busy, other_than].concat());
+        let exclude = joined.as_deref().unwrap_or(other_than);
         choose(Choice {
             any_server: request.repeatable,
             is_sticky,
@@ -153,7 +152,7 @@ impl<'c> RoutedCall<'c> {
             split: self.split(),
             is_new: attempts.is_none(),
             avoid: attempts.as_ref().map_or(&[], |attempts| &attempts.tried),
-            exclude: &exclude,
+            exclude,
             ..Choice::default()
         })
     }
@@ -217,7 +216,9 @@ impl<'c> RoutedCall<'c> {
 
 impl Drop for RoutedCall<'_> {
     fn drop(&mut self) {
-        self.finish(Some(FinalStatus::new(self.method, Code::Cancelled)));
+        if !*self.is_finished.get_mut() {
+            self.finish(Some(FinalStatus::new(self.method, Code::Cancelled)), now());
+        }
     }
 }
 

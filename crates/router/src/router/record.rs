@@ -8,7 +8,7 @@ use proconsul_yamux::OpenError;
 
 use super::{Attempt, attempt::Stage};
 use crate::{
-    BreakerChange, Cause, Code, FinalStatus, Outcome,
+    BreakerChange, Cause, Code, FinalStatus, Outcome, ServerId,
     attempts::DialPause,
     cause::Fact,
     directory::{Directory, Finished, ServerList},
@@ -45,6 +45,7 @@ impl Attempt<'_> {
         let latency = now.saturating_duration_since(self.pick.began);
         let status = FinalStatus::new(self.call.method, Code::Ok);
         let is_judged_now = !self.call.is_probe && (!is_open || rules.policy.protocol() == Protocol::Consul);
+        let refusing = self.refusing_servers();
 
         let mut directory = router.directory.lock();
         self.count_in_metrics(&mut directory, Outcome::Answered(latency));
@@ -53,17 +54,18 @@ impl Attempt<'_> {
         } else {
             directory.attempt_ended(&self.pick, Outcome::Answered(latency), now)
         };
+        self.blame(&refusing, &mut directory, now);
+        let finished = Finished { status, latency: Some(latency).filter(|_| !rules.waits), says_unavailable: false };
+        let fault_change = if is_judged_now { directory.finished(&self.pick, finished, now).1 } else { None };
         drop(directory);
-        self.blame_refusing_servers(now);
-        if is_judged_now {
-            let latency = Some(latency).filter(|_| !rules.waits);
-            router.judge(&self.pick, Finished { status, latency, says_unavailable: false }, now);
+        if let Some(change) = fault_change {
+            change.log(&self.pick.server, &status);
         }
         self.record_connection(breaker_change, None, now);
         if !is_open {
             self.report(&status, now);
         }
-        self.call.finish(Some(status).filter(|_| !is_open));
+        self.call.finish(Some(status).filter(|_| !is_open), now);
     }
 
     /// Records a failure, and returns true if it is an answer: the server has responded, and the status is no fault.
@@ -95,7 +97,8 @@ impl Attempt<'_> {
             is_answer = has_response && !is_fault;
         }
         if is_answer && !status.is_refusal {
-            self.blame_refusing_servers(now);
+            let refusing = self.refusing_servers();
+            self.blame(&refusing, &mut router.directory.lock(), now);
         }
         let counted = if status.is_refusal && !is_answer { Outcome::Busy } else { outcome };
         self.count_in_metrics(&mut router.directory.lock(), counted);
@@ -125,12 +128,14 @@ impl Attempt<'_> {
         }
     }
 
+    fn refusing_servers(&self) -> Vec<ServerId> {
+        self.call.driver.attempts.get().map_or_else(Vec::new, |attempts| attempts.lock().refusing.clone())
+    }
+
     /// This server has accepted the call, so the refusals of other servers were about those servers, and not about the call.
-    fn blame_refusing_servers(&self, now: Instant) {
-        let Some(attempts) = self.call.driver.attempts.get() else { return };
-        let refusing = attempts.lock().refusing.clone();
-        if let Some(list) = self.call.router.directory.lock().list_of(&self.pick) {
-            refusing.into_iter().filter(|id| *id != self.pick.id).for_each(|id| list.refused_alone(id, now));
+    fn blame(&self, refusing: &[ServerId], directory: &mut Directory, now: Instant) {
+        for id in refusing.iter().filter(|id| **id != self.pick.id) {
+            directory.list_of(&self.pick).into_iter().for_each(|list| list.refused_alone(*id, now));
         }
     }
 
