@@ -89,5 +89,11 @@ pub(crate) fn is_of_grpc(key: &str) -> bool {
 #[cfg(feature = "grpc")]
 pub(crate) fn metadata_of(headers: &http::HeaderMap) -> Vec<(String, String)> {
     let own = headers.iter().filter(|(key, _)| !is_of_grpc(key.as_str()));
-    own.filter_map(|(key, value)| Some((key.as_str().to_owned(), value.to_str().ok()?.to_owned()))).collect()
+    own.filter_map(|(key, value)| Some((key.as_str().to_owned(), text_of(value)?.to_owned()))).collect()
+}
+
+/// As `HeaderValue::to_str`, which takes several instructions for each byte of a token. No value has a control character but the tab.
+#[cfg(feature = "grpc")]
+pub(crate) fn text_of(value: &http::HeaderValue) -> Option<&str> {
+    str::from_utf8(value.as_bytes()).ok().filter(|text| text.is_ascii())
 }

@@ -30,7 +30,7 @@ pub(super) use self::{
 };
 use self::{
     health::{ListenerHealth, ListingHealth},
-    routes::{HttpLayer, Routed},
+    routes::{HttpLayer, ResponseFuture, Routed},
     services::ListenerServices,
 };
 use super::{
@@ -204,7 +204,7 @@ fn context_of(request: &mut http::Request<Body>) -> Context {
         caller: request.extensions_mut().remove().unwrap_or(Caller(None)),
         is_repeatable: false,
         deadline: request.extensions().get::<Peer>().and_then(|peer| peer.deadline).map(Into::into),
-        token: request.headers().get(TOKEN_NAME).and_then(|token| token.to_str().ok()).map(Secret::new),
+        token: request.headers().get(TOKEN_NAME).and_then(crate::context::text_of).map(Secret::new),
         metadata: crate::context::metadata_of(request.headers()),
         values: Vec::new(),
     }
@@ -255,7 +255,7 @@ impl Handler for Preflights {
 }
 
 struct BehindLayers {
-    handler: Arc<dyn Handler>,
+    handler: Arc<Routed>,
     layers: Option<Next<Incoming>>,
 }
 
@@ -263,9 +263,9 @@ impl Handler for BehindLayers {
     fn call(&self, mut request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
         let context = context_of(&mut request);
         if self.layers.is_none() {
-            return Box::pin(start(&*self.handler, context, request));
+            return Box::pin(start(&|request| self.handler.respond(request), context, request));
         }
-        let request = Request::Grpc(Arc::clone(&self.handler), Box::new(request));
+        let request = Request::Grpc(Arc::clone(&self.handler) as Arc<dyn Handler>, Box::new(request));
         Box::pin(Incoming::run(self.layers.clone(), context, request).map(|result| {
             Ok(match result {
                 Ok(Response(Reply::Grpc(response))) => *response,
@@ -278,22 +278,23 @@ impl Handler for BehindLayers {
 }
 
 /// Starts a handler, which finds its context among the request's extensions.
-fn start(
-    handler: &dyn Handler,
+fn start<F: ResponseFuture>(
+    handler: &dyn Fn(http::Request<Body>) -> F,
     mut context: Context,
     mut request: http::Request<Body>,
-) -> impl Future<Output = Result<http::Response<Body>, Infallible>> + use<> {
+) -> impl Future<Output = Result<http::Response<Body>, Infallible>> + use<F> {
     let body_deadline = context.deadline;
     let deadline =
         crate::inherited::take_response_deadline(request.headers_mut()).into_iter().chain(body_deadline).min();
     context.deadline = deadline;
     request.extensions_mut().insert(context);
-    crate::inherited::around_grpc(deadline, body_deadline, handler.call(request))
+    crate::inherited::around_grpc(deadline, body_deadline, handler(request))
 }
 
 /// Starts a handler behind the last layer.
 pub(super) fn dispatch(handler: &dyn Handler, context: Context, request: http::Request<Body>) -> Calling {
-    Box::pin(start(handler, context, request).map(|Ok(response)| Ok(Response(Reply::Grpc(Box::new(response))))))
+    let responding = start(&|request| handler.call(request), context, request);
+    Box::pin(responding.map(|Ok(response)| Ok(Response(Reply::Grpc(Box::new(response))))))
 }
 
 /// Returns the status for the error of a layer.

@@ -20,6 +20,11 @@ use crate::{BoxError, layers::Passes};
 
 pub(super) type Responding = BoxFuture<Response<Body>, Infallible>;
 
+/// As [`Responding`], without a box of its own.
+pub(super) trait ResponseFuture: Future<Output = Result<Response<Body>, Infallible>> + Send + Unpin {}
+
+impl<F: Future<Output = Result<Response<Body>, Infallible>> + Send + Unpin> ResponseFuture for F {}
+
 pub(crate) type HttpLayer = Box<dyn FnOnce(GrpcRoutes) -> GrpcRoutes + Send>;
 
 /// The service that a [`grpc_layer`](crate::ServerBuilder::grpc_layer) wraps: the later layers, and then the called gRPC service. The error
@@ -91,12 +96,18 @@ pub(super) struct Routed {
 }
 
 impl Handler for Routed {
-    fn call(&self, mut request: Request<Body>) -> Responding {
-        let Some(layers) = &self.layers else { return self.services.call(request) };
+    fn call(&self, request: Request<Body>) -> Responding {
+        Box::pin(self.respond(request))
+    }
+}
+
+impl Routed {
+    pub(super) fn respond(&self, mut request: Request<Body>) -> impl ResponseFuture + use<> {
+        let Some(layers) = &self.layers else { return self.services.call(request).left_future() };
         let passes = Passes::default();
         request.extensions_mut().insert(Destination { services: Arc::clone(&self.services), passes: passes.clone() });
         let (request, unread) = Unread::observe(request);
-        Box::pin(layers.call_when_ready(request).map(move |Ok(mut response)| {
+        let responding = layers.call_when_ready(request).map(move |Ok(mut response)| {
             let is_error = !response.status().is_success() || code_of(&response).is_some_and(|code| code != Code::Ok);
             match is_error.then(|| passes.so_far()) {
                 // Only a refusal bars later passes. A layer that still holds the request may pass it on after its response.
@@ -109,7 +120,8 @@ impl Handler for Routed {
                 _ => _ = response.extensions_mut().remove::<Mark>(),
             }
             Ok(response)
-        }))
+        });
+        responding.right_future()
     }
 }
 

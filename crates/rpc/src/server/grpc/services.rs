@@ -2,12 +2,12 @@
 use std::{collections::BTreeMap, future::ready, sync::Arc};
 
 use futures_util::FutureExt;
-use http::{Request, Response, StatusCode, Version, header::CONTENT_TYPE};
+use http::{Request, Response, StatusCode, Version, header::CONTENT_TYPE, uri::PathAndQuery};
 use proconsul_grpc_server::{Handler, Mark, go_status::unknown_service, is_grpc_web};
 use tonic::{Code, Status, body::Body};
 
 use super::{
-    routes::{Responding, code_of},
+    routes::{Responding, ResponseFuture, code_of},
     unread::Unread,
 };
 
@@ -21,18 +21,19 @@ pub(super) struct ListenerServices {
 }
 
 impl ListenerServices {
-    pub(super) fn call(&self, request: Request<Body>) -> Responding {
+    pub(super) fn call(&self, request: Request<Body>) -> impl ResponseFuture + use<> {
         let service = self.named.get(service_of(request.uri().path())).or(self.fallback.as_ref());
         let is_web_over_http1 = request.version() < Version::HTTP_2 && is_grpc_web(request.headers());
-        match (service, &self.router) {
+        let responding: Responding = match (service, &self.router) {
             // No layer has translated this call. The router may have the service too, with its own translation.
             (Some(service), Some(router)) if is_web_over_http1 => {
                 call_router(&**router, request, Some(Arc::clone(service)))
             }
-            (Some(service), _) => call_service(&**service, request),
+            (Some(service), _) => return call_service(&**service, request).left_future(),
             (None, Some(router)) => call_router(&**router, request, None),
             (None, None) => Box::pin(ready(Ok(Mark::NotRun.on(unknown(request.uri().path()))))),
-        }
+        };
+        responding.right_future()
     }
 }
 
@@ -48,10 +49,10 @@ fn unknown(path: &str) -> Response<Body> {
 ///
 /// A generated server does not list its methods. For an unknown one it drops the request unread, and writes a bare `UNIMPLEMENTED` by
 /// hand. A handler cannot do that: tonic adds each `Status` that a handler returns to the extensions of its response.
-fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> Responding {
-    let uri = request.uri().clone();
+fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> impl ResponseFuture + use<> {
+    let target = request.uri().path_and_query().cloned();
     let (request, unread) = Unread::observe(request);
-    Box::pin(service.call_when_ready(request).map(move |Ok(mut response)| {
+    service.call_when_ready(request).map(move |Ok(mut response)| {
         let is_unknown_method = code_of(&response) == Some(Code::Unimplemented)
             && response.extensions().get::<Status>().is_none()
             && !response.headers().contains_key(Status::GRPC_MESSAGE)
@@ -59,10 +60,11 @@ fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> Re
         if !is_unknown_method {
             return Ok(response);
         }
+        let path = target.as_ref().map_or("", PathAndQuery::path);
         // Only invalid details could make this fail, and there are none.
-        let _ = Status::unimplemented(format!("unknown method {}", uri.path())).add_header(response.headers_mut());
+        let _ = Status::unimplemented(format!("unknown method {path}")).add_header(response.headers_mut());
         Ok(Mark::NotRun.on(response))
-    }))
+    })
 }
 
 /// Offers a call to the service for plain HTTP. If that responds with a page, the call goes to `otherwise`, or its service is unknown.
