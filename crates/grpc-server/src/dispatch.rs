@@ -1,22 +1,43 @@
 //! The service behind the layers.
 use std::{
+    convert::Infallible,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
+    time::Instant,
 };
 
+use http::Response;
 use proconsul_budget::Work;
 use proconsul_http2::fields;
 use proconsul_trace::Span;
-use tonic::Status;
+use proconsul_types::GrpcRow;
+use tonic::{Status, body::Body, codegen::BoxFuture};
 use tower_service::Service;
 
-use crate::{Answer, GrpcCall, Refusal, go_status::in_gos_words, long_status, own_task::in_own_task};
+use crate::{
+    Answer, GrpcCall, Refusal,
+    go_status::in_gos_words,
+    long_status,
+    own_task::{TaskResponse, in_own_task},
+    rules::Rules,
+};
 
 /// Innermost service: calls the method's handler.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Dispatch;
 
-type Dispatched = Pin<Box<dyn Future<Output = Result<Answer, Refusal>> + Send>>;
+/// The future of [`Dispatch`]. It adds no box to the handler's own.
+pub(crate) struct Dispatched {
+    handling: Handling,
+    row: &'static GrpcRow,
+    rules: &'static Rules,
+    deadline: Option<Instant>,
+}
+
+enum Handling {
+    InTask(TaskResponse),
+    Inline(BoxFuture<Response<Body>, Infallible>),
+}
 
 impl Service<GrpcCall> for Dispatch {
     type Response = Answer;
@@ -29,30 +50,41 @@ impl Service<GrpcCall> for Dispatch {
 
     fn call(&mut self, call: GrpcCall) -> Dispatched {
         let GrpcCall { info, row, request, handler, rules, own_task, .. } = call;
-        Box::pin(async move {
-            let Ok(mut response) = match own_task {
-                Some(ticket) => Ok(in_own_task(move || handler.call_when_ready(request), ticket).await),
-                // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
-                // large message, or before a scan.
-                None if rules.uses_pool => {
-                    let handling = Span::current().instrument(handler.call_when_ready(request));
-                    Work::write(info.method_index, 0).complete(handling).await
-                }
-                None => handler.call_when_ready(request).await,
-            };
-            long_status::shorten(response.headers_mut());
-            let head = response.headers();
-            match fields::find(head, "grpc-status").and_then(|_| Status::from_header_map(head)) {
-                Some(status) if status.code() != tonic::Code::Ok => {
-                    Err(match in_gos_words(&status, row).filter(|_| rules.has_go_texts) {
-                        Some(status) => Refusal::new(&status),
-                        None => Refusal(Box::new(response)),
-                    })
-                }
-                _ => {
-                    let trace = if rules.traces_streams { Span::current() } else { Span::default() };
-                    Ok(Answer::new(response, row.server_streaming, info.deadline, trace))
-                }
+        let handling = match own_task {
+            Some(ticket) => Handling::InTask(in_own_task(handler, Box::new(request), ticket)),
+            // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
+            // large message, or before a scan.
+            None if rules.uses_pool => {
+                let handling = Span::current().instrument(handler.call_when_ready(request));
+                Handling::Inline(Box::pin(async move { Work::write(info.method_index, 0).complete(handling).await }))
+            }
+            None => Handling::Inline(handler.call_when_ready(request)),
+        };
+        Dispatched { handling, row, rules, deadline: info.deadline }
+    }
+}
+
+impl Future for Dispatched {
+    type Output = Result<Answer, Refusal>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let Ok(mut response) = ready!(match &mut self.handling {
+            Handling::InTask(response) => Pin::new(response).poll(cx).map(Ok),
+            Handling::Inline(response) => response.as_mut().poll(cx),
+        });
+        let Self { row, rules, deadline, .. } = *self;
+        long_status::shorten(response.headers_mut());
+        let head = response.headers();
+        Poll::Ready(match fields::find(head, "grpc-status").and_then(|_| Status::from_header_map(head)) {
+            Some(status) if status.code() != tonic::Code::Ok => {
+                Err(match in_gos_words(&status, row).filter(|_| rules.has_go_texts) {
+                    Some(status) => Refusal::new(&status),
+                    None => Refusal(Box::new(response)),
+                })
+            }
+            _ => {
+                let trace = if rules.traces_streams { Span::current() } else { Span::default() };
+                Ok(Answer::new(response, row.server_streaming, deadline, trace))
             }
         })
     }

@@ -20,8 +20,8 @@ use std::{
     time::Duration,
 };
 
-use proconsul_budget::{Account, connection_turn_is_over};
-use proconsul_http2::socket::{Writer, with_read_buffer};
+use proconsul_budget::{Account, connection_turn_is_over, standby::offer_turn};
+use proconsul_http2::socket::{Input, Reader, Writer, with_read_buffer};
 use proconsul_layers::{MemoryCharge, RequestMemory};
 use proconsul_types::Stop;
 use tokio::{
@@ -72,6 +72,7 @@ pub(crate) struct Driver {
     read_ahead: usize,
     /// What the session holds of an application's memory.
     memory: Option<Box<SessionMemory>>,
+    reader: Reader,
     writer: Writer,
     /// The last write found the socket full.
     is_socket_full: bool,
@@ -112,6 +113,7 @@ impl Driver {
             account: Account::default(),
             unprocessed: Vec::new(),
             read_ahead: 0,
+            reader: Reader::default(),
             writer: Writer::default(),
             is_socket_full: false,
             timer: Timer::default(),
@@ -134,6 +136,9 @@ impl Driver {
         let serving = self.account.begin_turn();
         let polled = with_read_buffer(|input| self.turn(io, input, begun, cx));
         self.account = serving.end();
+        if self.calls.has_only_one() {
+            offer_turn();
+        }
         if let Some(memory) = &mut self.memory {
             memory.charge.set(self.session.held_bytes());
         }
@@ -299,15 +304,21 @@ impl Driver {
         input: &mut [u8],
         cx: &mut Context<'_>,
     ) -> Poll<Result<usize, ConnectionError>> {
-        let (unprocessed, mut buffer) = (take(&mut self.unprocessed), ReadBuf::new(input));
-        if unprocessed.is_empty() {
-            ready!(Pin::new(io).poll_read(cx, &mut buffer))?;
-        }
-        let bytes = if unprocessed.is_empty() { buffer.filled() } else { &unprocessed };
+        let unprocessed = take(&mut self.unprocessed);
+        let input = if unprocessed.is_empty() {
+            // An agent's large requests are rare, and it would keep the shared buffers.
+            let may_share = self.memory.is_some() && self.session.has_ample_memory();
+            ready!(self.reader.poll_read(io, input, may_share, cx))?
+        } else {
+            Input::Borrowed(&unprocessed)
+        };
+        let (bytes, buffer) = input.parts();
         let now = Instant::now().into_std();
         self.update_pressure(now);
-        let taken = self.session.receive(bytes, now, &mut |event| self.calls.handle(event))?;
-        self.unprocessed = bytes[taken..].to_vec();
+        self.session.share_input(buffer.cloned());
+        let taken = self.session.receive(bytes, now, &mut |event| self.calls.handle(event, buffer));
+        self.session.share_input(None);
+        self.unprocessed = bytes[taken?..].to_vec();
         Poll::Ready(Ok(bytes.len()))
     }
 

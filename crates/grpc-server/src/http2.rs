@@ -2,6 +2,7 @@
 //!
 //! Start at [`Session`]. It is public for the fuzz target only, and no stable interface. Not here: sockets, clocks, tasks and gRPC.
 //! Source: RFC 9113 and RFC 7541.
+mod field_cache; // parsed fields of earlier requests
 mod limits; // limits on what a client can order
 mod liveness; // keepalive pings, and acknowledgements of the client's pings
 mod pings; // limit on the pings of a client

@@ -9,22 +9,25 @@
 //!  the stand-in body    ◄── frames ─── Outbox ◄── polls the body while the outbox has room
 //!  drops the stand-in   ─── abort ────────►  drops the handler or the body
 //! ```
+//!
+//! The task of a connection's only call [takes the connection's turn](HeldTurn) at its end, so the head, the message and the trailers of
+//! a unary response leave in one write, and no other task is woken.
 use std::{
     any::Any,
     collections::VecDeque,
     convert::Infallible,
-    future::poll_fn,
-    mem::take,
+    mem::{replace, take},
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
-    pin::{Pin, pin},
+    pin::Pin,
     sync::Arc,
-    task::{Context, Poll, Waker},
+    task::{Context, Poll, Waker, ready},
 };
 
 use bytes::Bytes;
-use http::{Response, response::Parts};
+use http::{Request, Response, response::Parts};
 use http_body::{Body as _, Frame};
 use parking_lot::{Mutex, MutexGuard};
+use proconsul_budget::standby::HeldTurn;
 use proconsul_layers::Standby;
 use proconsul_trace::Span;
 use tokio::{
@@ -32,6 +35,8 @@ use tokio::{
     task::{AbortHandle, coop},
 };
 use tonic::{Status, body::Body, codegen::BoxFuture};
+
+use crate::Handler;
 
 /// Bytes of a response that the connection has not sent, from which on the body is not polled.
 const OUTBOX_BYTES: usize = 64 * 1024;
@@ -61,68 +66,113 @@ struct Outbox {
     task: Option<Waker>,
 }
 
-/// Runs the future from `start` and the body of its response in a new task. Dropping this future or
-/// the returned body cancels the task. A task that is cancelled before its first poll runs nothing.
-///
-/// # Panics
-/// The task has panicked. So does the returned body, and the panic is handled as if there were no task.
+/// Runs a handler and the body of its response in a new task. Dropping the returned future or its body cancels the task. A task that is
+/// cancelled before its first poll runs nothing.
 pub(crate) fn in_own_task(
-    start: impl FnOnce() -> BoxFuture<Response<Body>, Infallible> + Send + 'static,
+    handler: Arc<dyn Handler>,
+    request: Box<Request<Body>>,
     TaskTicket { running, standby }: TaskTicket,
-) -> impl Future<Output = Response<Body>> {
+) -> TaskResponse {
     let outbox = Arc::<Mutex<Outbox>>::default();
-    let mut sender = Sender { outbox: Arc::clone(&outbox), result: None, _running: running };
-    let task = tokio::spawn(standby.around(Span::current().instrument(async move {
-        let result = catching_panics(pin!(sender.respond(start))).await;
-        sender.finish(result);
-    })));
-    let receiver = Receiver { outbox, task: task.abort_handle(), sending_bytes: 0 };
-    async move {
-        let (head, is_whole) = poll_fn(|cx| receiver.poll_head(cx)).await;
-        Response::from_parts(head, if is_whole { Body::empty() } else { Body::new(receiver) })
+    let sender = Sender { outbox: Arc::clone(&outbox), has_ended: false, _running: running };
+    let task = CallTask { stage: Stage::New(handler, request), sender, span: Span::current() };
+    TaskResponse(Some(Receiver { outbox, task: tokio::spawn(standby.around(task)).abort_handle(), sending_bytes: 0 }))
+}
+
+/// The stand-in for a handler's future. It resumes a panic of the task, and so does its body, so the panic is handled as if there were
+/// no task.
+pub(crate) struct TaskResponse(Option<Receiver>);
+
+impl Future for TaskResponse {
+    type Output = Response<Body>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response<Body>> {
+        let (head, is_whole) = ready!(self.0.as_ref().map_or(Poll::Pending, |receiver| receiver.poll_head(cx)));
+        let body = self.0.take().filter(|_| !is_whole).map_or_else(Body::empty, Body::new);
+        Poll::Ready(Response::from_parts(head, body))
     }
 }
 
-fn catching_panics(mut work: Pin<&mut impl Future<Output = ()>>) -> impl Future<Output = Result<(), Panic>> {
-    poll_fn(move |cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
-        Ok(polled) => polled.map(Ok),
-        Err(panic) => Poll::Ready(Err(panic)),
-    })
+/// The future of a call's task. The runtime moves it several times, so it holds only pointers.
+struct CallTask {
+    stage: Stage,
+    sender: Sender,
+    span: Span,
+}
+
+enum Stage {
+    New(Arc<dyn Handler>, Box<Request<Body>>),
+    Handling(BoxFuture<Response<Body>, Infallible>),
+    Responding(Body),
+    Done,
+}
+
+impl Future for CallTask {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let Self { stage, sender, span } = self.get_mut();
+        let mut turn = HeldTurn::default();
+        let result = {
+            let _entered = span.enter();
+            match catch_unwind(AssertUnwindSafe(|| stage.advance(sender, &mut turn, cx))) {
+                Ok(Poll::Pending) => return Poll::Pending,
+                // The user's destructors run before the connection's turn, and may panic too.
+                polled => polled.and(catch_unwind(AssertUnwindSafe(|| drop(replace(stage, Stage::Done))))),
+            }
+        };
+        sender.end(&mut turn, result);
+        turn.take();
+        Poll::Ready(())
+    }
+}
+
+impl Stage {
+    /// Is ready at the end of the response. Each part is published before the user's code is polled again, because that code may block.
+    fn advance(&mut self, sender: &Sender, turn: &mut HeldTurn, cx: &mut Context<'_>) -> Poll<()> {
+        if matches!(self, Self::New(..))
+            && let Self::New(handler, request) = replace(self, Self::Done)
+        {
+            *self = Self::Handling(handler.call_when_ready(*request));
+        }
+        if let Self::Handling(handling) = self {
+            let Ok(response) = ready!(handling.as_mut().poll(cx));
+            let (head, body) = response.into_parts();
+            let is_whole = body.is_end_stream();
+            *self = Self::Responding(body);
+            sender.publish(turn, |outbox| outbox.head = Some((head, is_whole)));
+            if is_whole {
+                return Poll::Ready(());
+            }
+        }
+        while let Self::Responding(body) = self {
+            ready!(sender.poll_room(cx));
+            // A body that is always ready must let other tasks run, and the abort take effect.
+            ready!(coop::poll_proceed(cx)).made_progress();
+            let Some(frame) = ready!(Pin::new(body).poll_frame(cx)) else { break };
+            let is_last = !frame.as_ref().is_ok_and(Frame::is_data);
+            sender.publish(turn, |outbox| {
+                outbox.bytes += size_of_frame(&frame);
+                outbox.frames.push_back(frame);
+            });
+            if is_last {
+                break;
+            }
+        }
+        Poll::Ready(())
+    }
 }
 
 /// The task's end of the outbox.
 struct Sender {
     outbox: Arc<Mutex<Outbox>>,
-    /// `None` if the task is dropped early, as when its runtime shuts down.
-    result: Option<Result<(), Panic>>,
+    /// Stays false if the task is dropped early, as when its runtime shuts down.
+    has_ended: bool,
     _running: watch::Receiver<()>,
 }
 
 impl Sender {
-    /// Each part goes out before the user's code is polled again, because that code may block.
-    async fn respond(&mut self, start: impl FnOnce() -> BoxFuture<Response<Body>, Infallible>) {
-        let Ok(response) = start().await;
-        let (head, mut body) = response.into_parts();
-        let mut is_complete = body.is_end_stream();
-        self.publish(|outbox| outbox.head = Some((head, is_complete)));
-        while !is_complete {
-            poll_fn(|cx| self.poll_room(cx)).await;
-            // A body that is always ready must let other tasks run, and the abort take effect.
-            coop::consume_budget().await;
-            let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await else { return };
-            is_complete = !frame.as_ref().is_ok_and(Frame::is_data);
-            self.publish(|outbox| {
-                outbox.bytes += size_of_frame(&frame);
-                outbox.frames.push_back(frame);
-            });
-        }
-    }
-
-    fn finish(mut self, result: Result<(), Panic>) {
-        self.result = Some(result);
-    }
-
-    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_room(&self, cx: &mut Context<'_>) -> Poll<()> {
         let mut outbox = self.outbox.lock();
         if outbox.bytes < OUTBOX_BYTES {
             return Poll::Ready(());
@@ -131,18 +181,26 @@ impl Sender {
         Poll::Pending
     }
 
-    fn publish(&self, change: impl FnOnce(&mut Outbox)) {
+    fn publish(&self, turn: &mut HeldTurn, change: impl FnOnce(&mut Outbox)) {
         let mut outbox = self.outbox.lock();
         change(&mut outbox);
-        let connection = outbox.connection.take();
-        unlock_and_wake(outbox, connection);
+        if let Some(connection) = outbox.connection.take() {
+            drop(outbox);
+            turn.hold(|| connection.wake());
+        }
+    }
+
+    fn end(&mut self, turn: &mut HeldTurn, result: Result<(), Panic>) {
+        self.has_ended = true;
+        self.publish(turn, |outbox| outbox.end = Some(result));
     }
 }
 
 impl Drop for Sender {
     fn drop(&mut self) {
-        let result = self.result.take().unwrap_or_else(|| Err(Box::new("the task of the call was dropped")));
-        self.publish(|outbox| outbox.end = Some(result));
+        if !self.has_ended {
+            self.end(&mut HeldTurn::default(), Err(Box::new("the task of the call was dropped")));
+        }
     }
 }
 
@@ -179,7 +237,7 @@ impl http_body::Body for Receiver {
         let polled = if let Some(frame) = outbox.frames.pop_front() {
             *sending_bytes = size_of_frame(&frame);
             Poll::Ready(Some(frame))
-        } else if let Some(end) = outbox.end.as_mut().map(|end| std::mem::replace(end, Ok(()))) {
+        } else if let Some(end) = outbox.end.as_mut().map(|end| replace(end, Ok(()))) {
             end.unwrap_or_else(|panic| resume_unwind(panic));
             Poll::Ready(None)
         } else {

@@ -10,21 +10,26 @@ const FULL_BYTES: usize = 8 * 1024;
 /// they are not copied again as the queue grows.
 #[derive(Debug, Default)]
 pub struct Chunks {
-    full: VecDeque<Vec<u8>>,
+    full: VecDeque<Bytes>,
     last: Vec<u8>,
     len: usize,
 }
 
 impl Chunks {
-    /// Appends a copy of `bytes`.
+    /// Appends `bytes`. A large frame that lies within `buffer` shares that buffer, and any other is copied.
     #[inline]
-    pub fn push(&mut self, bytes: &[u8]) {
-        if self.last.len() >= FULL_BYTES && !bytes.is_empty() {
+    pub fn push(&mut self, bytes: &[u8], buffer: Option<&Bytes>) {
+        // A frame that spans two reads has been put together elsewhere.
+        let buffer = buffer.filter(|buffer| bytes.len() >= FULL_BYTES && is_within(bytes, buffer));
+        let ends_chunk = self.last.len() >= FULL_BYTES || buffer.is_some() && !self.last.is_empty();
+        if ends_chunk && !bytes.is_empty() {
             // Spare capacity would be memory beyond the stream's window.
-            self.last.shrink_to_fit();
-            self.full.push_back(take(&mut self.last));
+            self.full.push_back(take(&mut self.last).into_boxed_slice().into());
         }
-        self.last.extend_from_slice(bytes);
+        match buffer {
+            Some(buffer) => self.full.push_back(buffer.slice_ref(bytes)),
+            None => self.last.extend_from_slice(bytes),
+        }
         self.len += bytes.len();
     }
 
@@ -34,9 +39,9 @@ impl Chunks {
         if self.is_empty() {
             return None;
         }
-        let chunk = self.full.pop_front().unwrap_or_else(|| take(&mut self.last));
+        let chunk = self.full.pop_front().unwrap_or_else(|| take(&mut self.last).into());
         self.len -= chunk.len();
-        Some(chunk.into())
+        Some(chunk)
     }
 
     /// Returns the number of bytes in all chunks.
@@ -47,5 +52,28 @@ impl Chunks {
     /// Returns true if there is no byte.
     pub fn is_empty(&self) -> bool {
         self.len == 0
+    }
+}
+
+fn is_within(part: &[u8], whole: &[u8]) -> bool {
+    let (part, whole) = (part.as_ptr_range(), whole.as_ptr_range());
+    whole.start <= part.start && part.end <= whole.end
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_large_frames_within_the_buffer_share_it_and_the_order_stays() {
+        let buffer = Bytes::from(vec![1; 2 * FULL_BYTES]);
+        let frames = [&buffer[..3], &buffer[3..], &[2; FULL_BYTES], &buffer[..5]];
+        let mut chunks = Chunks::default();
+        for frame in frames {
+            chunks.push(frame, Some(&buffer));
+        }
+        let popped: Vec<_> = std::iter::from_fn(|| chunks.pop()).collect();
+        assert_eq!(popped, frames);
+        assert!(popped.iter().map(|chunk| is_within(chunk, &buffer)).eq([false, true, false, false]));
     }
 }

@@ -18,23 +18,30 @@ pub fn find<'f>(fields: &'f HeaderMap, name: &str) -> Option<&'f HeaderValue> {
 /// Converts a field, unless it makes its message malformed. Names and values that nearly every call has need no allocation.
 #[inline]
 pub fn parse(name: &[u8], value: &[u8]) -> Option<(HeaderName, HeaderValue)> {
+    let value = parse_value(name, value)?;
     let name = match name {
         b"content-type" => header::CONTENT_TYPE,
         b"user-agent" => header::USER_AGENT,
         b"authorization" => header::AUTHORIZATION,
-        b"te" if value == b"trailers" => header::TE,
+        b"te" => header::TE,
         b"grpc-status" => const { HeaderName::from_static("grpc-status") },
         b"grpc-timeout" => const { HeaderName::from_static("grpc-timeout") },
         b"grpc-accept-encoding" => const { HeaderName::from_static("grpc-accept-encoding") },
         b"x-consul-token" => const { HeaderName::from_static("x-consul-token") },
-        _ if name == b"te" || is_connection_specific(name) => return None,
+        _ if is_connection_specific(name) => return None,
         _ => HeaderName::from_lowercase(name).ok()?,
     };
-    let value = match value {
-        b"application/grpc" => const { HeaderValue::from_static("application/grpc") },
-        b"trailers" => const { HeaderValue::from_static("trailers") },
-        b"0" => const { HeaderValue::from_static("0") },
-        _ => HeaderValue::from_bytes(value).ok()?,
-    };
     Some((name, value))
+}
+
+/// Converts the value of a field, unless it makes its message malformed.
+#[inline]
+pub fn parse_value(name: &[u8], value: &[u8]) -> Option<HeaderValue> {
+    match value {
+        b"trailers" => Some(const { HeaderValue::from_static("trailers") }),
+        _ if name == b"te" => None,
+        b"application/grpc" => Some(const { HeaderValue::from_static("application/grpc") }),
+        b"0" => Some(const { HeaderValue::from_static("0") }),
+        _ => HeaderValue::from_bytes(value).ok(),
+    }
 }

@@ -180,13 +180,17 @@ pub fn put_field(block: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
         (b"content-type", b"application/grpc") => block.extend_from_slice(b"\x0f\x10\x10application/grpc"),
         (b"grpc-status", b"0") => block.extend_from_slice(b"\x00\x0bgrpc-status\x010"),
         (name, _) if name == b"te" || crate::fields::is_connection_specific(name) => {}
-        (name, text) => {
-            // A sensitive field is marked as never indexed, which binds proxies too.
-            block.push(if value.is_sensitive() { 0x10 } else { 0x00 });
-            put_string(block, name);
-            put_string(block, text);
-        }
+        (name, text) => put_literal(block, name, text, value.is_sensitive()),
     }
+}
+
+/// Appends a field whose name and value are valid.
+#[inline]
+pub fn put_literal(block: &mut Vec<u8>, name: &[u8], value: &[u8], is_sensitive: bool) {
+    // A sensitive field is marked as never indexed, which binds proxies too.
+    block.push(if is_sensitive { 0x10 } else { 0x00 });
+    put_string(block, name);
+    put_string(block, value);
 }
 
 /// Appends a string without Huffman coding.

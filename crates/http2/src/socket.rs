@@ -1,4 +1,6 @@
 //! Reads and writes of a connection's byte stream. The feature `tokio`.
+mod reader; // reads into buffers that bodies can share
+
 use std::{
     cell::Cell,
     future::poll_fn,
@@ -9,6 +11,7 @@ use std::{
 
 use tokio::{io::AsyncWrite, task::coop};
 
+pub use self::reader::{Input, Reader};
 use crate::Output;
 
 /// Size of a thread's read buffer.

@@ -144,6 +144,51 @@ fn timers_fire_beside_a_blocking_handler_while_the_blocking_pool_is_full() {
     });
 }
 
+/// Spawns a connection that reports the task of each poll. Returns its waker once it waits, and the reports.
+async fn waiting_connection(offers: bool) -> (std::task::Waker, mpsc::Receiver<task::Id>) {
+    let ((report, reports), (tell, told)) = (mpsc::channel(), oneshot::channel());
+    let mut tell = Some(tell);
+    spawn(poll_fn(move |cx| {
+        match tell.take() {
+            Some(tell) => tell.send(cx.waker().clone()).unwrap(),
+            None => drop(report.send(task::id())),
+        }
+        if offers {
+            offer_turn();
+        }
+        Poll::Pending
+    }));
+    (told.await.unwrap(), reports)
+}
+
+#[test]
+fn a_calls_task_takes_only_a_turn_that_was_offered() {
+    let is_polled_by_call = async |offers| {
+        let (waker, reports) = waiting_connection(offers).await;
+        let mut turn = HeldTurn::default();
+        turn.hold(|| waker.wake());
+        turn.take();
+        reports.recv_timeout(PATIENCE).unwrap() == task::id()
+    };
+    let runtime = runtime(2);
+    // On a busy machine, the standby thread may come first.
+    assert!((0..100).any(|_| on_worker(&runtime, async move { is_polled_by_call(true).await })));
+    assert!(!on_worker(&runtime, async move { is_polled_by_call(false).await }));
+}
+
+#[test]
+fn a_held_wake_up_arrives_although_its_task_blocks_or_drops_it() {
+    for is_dropped in [false, true] {
+        on_worker(&runtime(2), async move {
+            let (waker, reports) = waiting_connection(true).await;
+            let mut turn = HeldTurn::default();
+            turn.hold(|| waker.wake());
+            let _kept = (!is_dropped).then_some(turn);
+            assert_ne!(reports.recv_timeout(PATIENCE).unwrap(), task::id());
+        });
+    }
+}
+
 struct Tell(mpsc::Sender<()>);
 
 impl std::task::Wake for Tell {

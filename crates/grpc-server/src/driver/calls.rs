@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use foldhash::HashMap;
 use proconsul_layers::{ConnectionMemory, PartialMessages};
 use proconsul_types::GrpcRow;
@@ -127,13 +128,17 @@ impl Calls {
         &self.shared.wakeups
     }
 
+    pub(super) fn has_only_one(&self) -> bool {
+        self.pending.len() == 1
+    }
+
     /// Passes request bytes to a call, or drops a call that is cancelled. So a cancelled call ends before any later call begins; a
-    /// subscription may depend on there being no other.
-    pub(super) fn handle(&mut self, event: Event<'_>) {
+    /// subscription may depend on there being no other. A body may share the `buffer` of the read.
+    pub(super) fn handle(&mut self, event: Event<'_>, buffer: Option<&Bytes>) {
         match event {
             Event::Data { stream, bytes, is_last } => {
                 let Some(call) = self.pending.get_mut(&stream) else { return };
-                let is_read = call.request.as_ref().is_some_and(|request| request.write(bytes, is_last));
+                let is_read = call.request.as_ref().is_some_and(|request| request.write(bytes, buffer, is_last));
                 if !is_read && !bytes.is_empty() {
                     self.shared.wakeups.report_read(stream, bytes.len());
                 }

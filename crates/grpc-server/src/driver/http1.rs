@@ -62,12 +62,12 @@ impl Pump {
                 Poll::Ready(Some(Ok(frame))) => {
                     let bytes = frame.into_data().unwrap_or_default();
                     unread.set(unread.bytes() + bytes.len());
-                    if !writer.write(&bytes, false) {
+                    if !writer.write(&bytes, None, false) {
                         return Poll::Ready(());
                     }
                 }
                 Poll::Ready(None) => {
-                    writer.write(&[], true);
+                    writer.write(&[], None, true);
                     return Poll::Ready(());
                 }
                 // The writer's drop aborts the request.

@@ -93,9 +93,9 @@ pub(super) struct Grant {
 }
 
 impl BodyWriter {
-    /// Appends bytes. Returns false if they were dropped, because the reader is gone or the request has failed.
-    pub(super) fn write(&self, bytes: &[u8], is_last: bool) -> bool {
-        self.update(bytes, if is_last { State::Complete } else { State::Open })
+    /// Appends bytes, which may share `buffer`. Returns false if they were dropped, because the reader is gone or the request has failed.
+    pub(super) fn write(&self, bytes: &[u8], buffer: Option<&Bytes>, is_last: bool) -> bool {
+        self.update(bytes, buffer, if is_last { State::Complete } else { State::Open })
     }
 
     /// Is ready once the reader is gone.
@@ -135,12 +135,12 @@ impl BodyWriter {
         Some(Grant { credit, reserved: if pace == Pace::Reserved { missing } else { 0 } })
     }
 
-    fn update(&self, bytes: &[u8], state: State) -> bool {
+    fn update(&self, bytes: &[u8], buffer: Option<&Bytes>, state: State) -> bool {
         let mut pipe = self.0.lock();
         if !pipe.has_reader || pipe.state != State::Open {
             return false;
         }
-        pipe.bytes.push(bytes);
+        pipe.bytes.push(bytes, buffer);
         pipe.state = state;
         if pipe.asked.as_ref().is_some_and(|message| pipe.bytes.len() < message.rest) {
             match state {
@@ -158,7 +158,7 @@ impl BodyWriter {
 
 impl Drop for BodyWriter {
     fn drop(&mut self) {
-        self.update(&[], State::Aborted);
+        self.update(&[], None, State::Aborted);
     }
 }
 

@@ -10,6 +10,7 @@ use http::{
 };
 
 use super::{
+    field_cache::FieldCache,
     frame::Violation,
     hpack::FIELD_OVERHEAD_BYTES,
     limits::{FIELD_MEMORY_BYTES, HEADER_BLOCK_BYTES_MAX, HEADER_LIST_BYTES_MAX},
@@ -39,7 +40,7 @@ pub(super) struct HeaderList {
 
 impl HeaderList {
     /// Adds a field. After the first field that causes a rejection, fields are only counted.
-    pub(super) fn push(&mut self, name: &[u8], value: &[u8]) -> Result<(), Violation> {
+    pub(super) fn push(&mut self, name: &[u8], value: &[u8], cache: &mut FieldCache) -> Result<(), Violation> {
         self.bytes += name.len() + value.len() + FIELD_OVERHEAD_BYTES;
         if self.bytes > HEADER_BLOCK_BYTES_MAX {
             return Err(Violation::BLOCK_TOO_LARGE);
@@ -50,8 +51,8 @@ impl HeaderList {
             // The context of an application's call has a copy.
             self.memory_bytes += 2 * (name.len() + value.len()) + FIELD_MEMORY_BYTES;
             self.rejection = match name {
-                [b':', name @ ..] => self.push_pseudo(name, value).ok_or(Rejection::Malformed).err(),
-                _ => self.push_regular(name, value).err(),
+                [b':', name @ ..] => self.push_pseudo(name, value, cache).ok_or(Rejection::Malformed).err(),
+                _ => self.push_regular(name, value, cache).err(),
             };
         }
         Ok(())
@@ -105,27 +106,25 @@ impl HeaderList {
     }
 
     /// `None`: the field is unknown, invalid, repeated, or follows a regular field.
-    fn push_pseudo(&mut self, name: &[u8], value: &[u8]) -> Option<()> {
+    fn push_pseudo(&mut self, name: &[u8], value: &[u8], cache: &mut FieldCache) -> Option<()> {
         let is_repeated = match name {
             b"method" => self.method.replace(Method::from_bytes(value).ok()?).is_some(),
             b"scheme" => self.scheme.replace(Scheme::try_from(value).ok()?).is_some(),
-            b"authority" => self.authority.replace(Authority::try_from(value).ok()).is_some(),
-            b"path" if matches!(value, [b'/', ..] | b"*") => {
-                self.path.replace(PathAndQuery::try_from(value).ok()?).is_some()
-            }
+            b"authority" => self.authority.replace(cache.authority(value)).is_some(),
+            b"path" if matches!(value, [b'/', ..] | b"*") => self.path.replace(cache.path(value)?).is_some(),
             _ => return None,
         };
         (!is_repeated && self.headers.is_empty()).then_some(())
     }
 
-    fn push_regular(&mut self, name: &[u8], value: &[u8]) -> Result<(), Rejection> {
+    fn push_regular(&mut self, name: &[u8], value: &[u8], cache: &mut FieldCache) -> Result<(), Rejection> {
         if name == b"content-length" {
             let length = decimal(value).ok_or(Rejection::Malformed)?;
             if self.content_length.replace(length).is_some_and(|earlier| earlier != length) {
                 return Err(Rejection::Malformed);
             }
         }
-        let (name, value) = proconsul_http2::fields::parse(name, value).ok_or(Rejection::Malformed)?;
+        let (name, value) = cache.regular(self.headers.len(), name, value).ok_or(Rejection::Malformed)?;
         self.headers.try_append(name, value).map(drop).map_err(|_| Rejection::TooLarge)
     }
 }
@@ -146,7 +145,7 @@ mod tests {
     fn uri(fields: &[(&str, &str)]) -> Result<String, Rejection> {
         let mut list = HeaderList::default();
         for (name, value) in fields {
-            list.push(name.as_bytes(), value.as_bytes()).expect("a small list");
+            list.push(name.as_bytes(), value.as_bytes(), &mut FieldCache::default()).expect("a small list");
         }
         list.into_head().map(|head| head.uri.to_string())
     }

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use foldhash::HashMap;
 use http::request::Parts;
 use proconsul_http2::{
@@ -18,6 +19,7 @@ use proconsul_http2::{
 use proconsul_types::GrpcListener;
 
 use super::{
+    field_cache::FieldCache,
     frame::{self, BlockStart, ErrorCode, PREFACE, U31_MAX, kind, setting},
     hpack,
     limits::{BACKLOG_BYTES_STOP_SERVING, FloodMeter, INITIAL_WINDOW_BYTES, REMEMBERED_RESETS_MAX},
@@ -46,6 +48,10 @@ pub struct Session {
     reader: frame::Reader,
     partial_block: Option<Box<PartialBlock>>,
     decoder: hpack::Decoder,
+    /// `None` while requests are rare.
+    field_cache: Option<Box<FieldCache>>,
+    /// See [`share_input`](Self::share_input).
+    shared_input: Option<Bytes>,
     encoder_table: hpack::EncoderTable,
     /// Streams that are open or half-closed by the client. The end of a response closes its stream in both directions, unless the
     /// rules let the request go on.
@@ -178,6 +184,8 @@ impl Session {
             reader: frame::Reader::default(),
             partial_block: None,
             decoder: hpack::Decoder::default(),
+            field_cache: None,
+            shared_input: None,
             encoder_table: hpack::EncoderTable::default(),
             streams: HashMap::default(),
             last_stream: 0,
@@ -293,6 +301,7 @@ impl Session {
     /// # Errors
     /// The client is unresponsive. The output has a `GOAWAY`, and the session must not be used further.
     pub fn handle_timeout(&mut self, now: Instant) -> Result<(), KeepaliveTimeout> {
+        self.field_cache = None;
         self.streams.shrink_to_fit();
         self.new_requests.shrink_to_fit();
         self.send_flow.senders.shrink_to_fit();

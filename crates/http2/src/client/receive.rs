@@ -4,6 +4,7 @@
 //! Source: RFC 9113, 5, 6 and 8.1.
 use std::{mem::take, sync::Arc};
 
+use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
 use super::{
@@ -25,11 +26,17 @@ impl Session {
     /// Handles bytes of the server, which may end anywhere, and returns how many it has taken. That is fewer than all only after much
     /// work; the caller lets others run, and passes the rest again. A connection error [closes](Self::is_closed) the session.
     pub fn receive(&mut self, bytes: &[u8]) -> usize {
+        self.receive_from(bytes, None)
+    }
+
+    /// As [`receive`](Self::receive). Responses may share the `buffer` in which the bytes lie.
+    pub fn receive_from(&mut self, bytes: &[u8], buffer: Option<&Bytes>) -> usize {
         let mut reader = take(&mut self.reader);
         let mut rest = bytes;
         self.work_bytes = 0;
         while !rest.is_empty() && !self.is_closed && self.work_bytes < WORK_BYTES_PER_RECEIVE {
-            let handled = reader.next(&mut rest, self.config.frame_bytes_max as usize, |frame| self.metered(frame));
+            let handled =
+                reader.next(&mut rest, self.config.frame_bytes_max as usize, |frame| self.metered(frame, buffer));
             if let Err(Violation { code, reason }) = handled {
                 self.abort(&Failure::Violation(reason));
                 frame::put_go_away(&mut self.output.frames, 0, code, reason);
@@ -40,9 +47,9 @@ impl Session {
     }
 
     /// Handles a frame, and counts the replies that it causes.
-    fn metered(&mut self, frame: Frame<'_>) -> Result<(), Violation> {
+    fn metered(&mut self, frame: Frame<'_>, buffer: Option<&Bytes>) -> Result<(), Violation> {
         let before = self.output.frames.len();
-        self.frame(frame)?;
+        self.frame(frame, buffer)?;
         self.reply_bytes += self.output.frames.len() - before;
         if self.reply_bytes > REPLY_BYTES_MAX {
             return Err(Violation::new(ErrorCode::EnhanceYourCalm, "too many acknowledgements are unread"));
@@ -50,7 +57,7 @@ impl Session {
         Ok(())
     }
 
-    fn frame(&mut self, frame: Frame<'_>) -> Result<(), Violation> {
+    fn frame(&mut self, frame: Frame<'_>, buffer: Option<&Bytes>) -> Result<(), Violation> {
         if let Some(block) = self.partial_block.take() {
             return self.continuation(block, frame);
         }
@@ -75,7 +82,7 @@ impl Session {
                 // The frame counts for the connection's window whatever becomes of its stream.
                 let available = self.receive_window.available.checked_sub(flow_bytes);
                 self.receive_window.available = available.ok_or(Violation::WINDOW_EXCEEDED)?;
-                self.data(stream, bytes, flow_bytes, ends_stream);
+                self.data(stream, bytes, buffer, flow_bytes, ends_stream);
                 let Config { connection_window, .. } = self.config;
                 self.receive_window.reopen(0, connection_window, connection_window, &mut self.output.frames);
             }
@@ -191,7 +198,7 @@ impl Session {
         Ok(())
     }
 
-    fn data(&mut self, id: u32, bytes: &[u8], flow_bytes: u32, ends_stream: bool) {
+    fn data(&mut self, id: u32, bytes: &[u8], buffer: Option<&Bytes>, flow_bytes: u32, ends_stream: bool) {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state == State::Open) else { return };
         if !matches!(stream.response, Receiving::Body) {
             return self.reset(id, ErrorCode::Protocol, Failure::Malformed("data is outside of a response's body"));
@@ -201,7 +208,7 @@ impl Session {
         };
         stream.receive_window.available = available;
         if stream.has_reader {
-            stream.data.push(bytes);
+            stream.data.push(bytes, buffer);
             stream.receive_window.unread += bytes.len() as u32;
             self.receive_window.unread += self.config.shared_part(bytes.len());
         }

@@ -50,6 +50,11 @@ impl Session {
         }
     }
 
+    /// Returns true if the whole response has arrived.
+    pub fn has_arrived(&self, id: u32) -> bool {
+        self.streams.get(&id).is_none_or(|stream| matches!(stream.response, Receiving::Complete))
+    }
+
     /// Returns true if the response is complete, and has no data or trailers left.
     pub fn is_read(&self, id: u32) -> bool {
         self.streams.get(&id).is_none_or(|stream| {

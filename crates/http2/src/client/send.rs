@@ -25,6 +25,8 @@ const SMALL_REQUEST_BYTES: usize = 512;
 const MEDIUM_BYTES_MAX: usize = 65 * 1024;
 /// Unwritten output up to which a medium request goes whole with its headers, unless another stream waits for its turn.
 const BACKLOG_BYTES_STOP_WHOLE: usize = BACKLOG_BYTES_STOP_OPENING / 2;
+/// Size of a large batch of output: as many full frames as one vectored write takes, with room for other frames.
+const LARGE_BATCH_BYTES: usize = 30 * PAYLOAD_BYTES_MAX;
 
 impl Session {
     /// Opens a stream with a header block, and returns its identifier. The encoder has no state, so the block may never be sent.
@@ -136,6 +138,15 @@ impl Session {
 
     /// Takes the bytes for the server. The driver writes all of them before it takes more.
     pub fn take_output(&mut self) -> Output {
+        self.take_batch(BACKLOG_BYTES_STOP_DATA)
+    }
+
+    /// As [`take_output`](Self::take_output), with more data, for a socket that keeps up. On a slow link, a new call would wait behind it.
+    pub fn take_large_output(&mut self) -> Output {
+        self.take_batch(LARGE_BATCH_BYTES)
+    }
+
+    fn take_batch(&mut self, batch_bytes: usize) -> Output {
         while self.can_open()
             && let Some(id) = self.queued.pop_front()
         {
@@ -148,7 +159,7 @@ impl Session {
                 self.send_first_piece(id);
             }
         }
-        self.give_turns(BACKLOG_BYTES_STOP_DATA);
+        self.give_turns(batch_bytes);
         if self.is_drained() {
             self.is_closed = true;
             frame::put_go_away(&mut self.output.frames, 0, ErrorCode::NoError, "");
@@ -170,7 +181,11 @@ impl Session {
     fn put_headers(&mut self, id: u32, fields: &[u8]) {
         self.open_streams += 1;
         self.last_taken = id;
-        self.output.frames.reserve(fields.len() + SMALL_REQUEST_BYTES);
+        if self.output.frames.capacity() < fields.len() + SMALL_REQUEST_BYTES {
+            // The other queued requests are probably alike.
+            let expected = (fields.len() + SMALL_REQUEST_BYTES).saturating_mul(1 + self.queued.len());
+            self.output.frames.reserve(expected.min(MEDIUM_BYTES_MAX));
+        }
         frame::put_block(&mut self.output.frames, id, false, |block| {
             self.encoder_table.begin_block(block);
             block.extend_from_slice(fields);

@@ -105,6 +105,17 @@ fn a_unary_call_is_two_frames_and_leaves_nothing() {
 }
 
 #[test]
+fn a_socket_that_keeps_up_gets_a_mebibyte_in_three_batches() {
+    let mut session = Session::with_calls(&[(INITIAL_WINDOW_SIZE, 1 << 24)], 0);
+    session.feed(&frame(WINDOW_UPDATE, 0, 0, &[1, 0, 0, 0]));
+    session.call(1 << 20);
+    assert!(session.take_output().len() < 2 * BACKLOG_BYTES_STOP_DATA);
+    session.take_large_output();
+    session.take_large_output();
+    assert!(!session.has_output());
+}
+
+#[test]
 fn a_request_is_unprocessed_only_if_that_is_proven() {
     let reset = |code| frame(RST_STREAM, 0, 3, &[0, 0, 0, code]);
     for (frames, expected) in [

@@ -237,23 +237,22 @@ impl GrpcChannel {
                 return Box::pin(call_direct(next, &self.0.options, budget, request)).await;
             }
         };
-        let (mut parts, body) = request.into_parts();
-        let span = span::begin(&mut parts, routed.policy.protocol() == Protocol::Consul);
-        let request = GrpcRequest::new(parts, body);
-        let sent = async {
-            let permit = match request.deadline {
-                None => self.permit().await,
-                Some(at) => routed
-                    .router
-                    .in_runtime(|| timeout_at(at, self.permit()))
-                    .await
-                    .map_err(|_| answer::deadline_exceeded(true))?,
-            };
-            let mut response = routed.send(&self.0.server, &request, timeout).await?;
-            response.body_mut().permit = permit;
-            Ok(response)
+        let (span, request) = {
+            let (mut parts, body) = request.into_parts();
+            (span::begin(&mut parts, routed.policy.protocol() == Protocol::Consul), GrpcRequest::new(parts, body))
         };
-        let mut result = sent.await;
+        let permit = match (Arc::clone(&self.0.permits).try_acquire_owned(), request.deadline) {
+            (Ok(permit), _) => Ok(Some(permit)),
+            (Err(_), None) => Ok(self.permit().await),
+            (Err(_), Some(at)) => routed.router.in_runtime(|| timeout_at(at, self.permit())).await,
+        };
+        let mut result = match permit {
+            Ok(_) => routed.send(&self.0.server, &request, timeout).await,
+            Err(_) => Err(answer::deadline_exceeded(true)),
+        };
+        if let (Ok(response), Ok(permit)) = (&mut result, permit) {
+            response.body_mut().permit = permit;
+        }
         request.body.settle();
         span::end(span, &mut result);
         result

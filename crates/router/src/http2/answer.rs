@@ -104,7 +104,8 @@ impl AnswerBody {
         call: Option<(Arc<Connection>, InFlight)>,
         deadline: Option<Instant>,
     ) -> Self {
-        let timer = deadline.filter(|_| !stream.is_read()).map(|at| Box::pin(sleep_until(at)));
+        let deadline = deadline.filter(|_| !stream.is_read());
+        let timer = deadline.filter(|_| !stream.has_arrived()).map(|at| Box::pin(sleep_until(at)));
         let open = OpenStream {
             stream,
             read_ahead: VecDeque::new(),
@@ -180,7 +181,11 @@ impl AnswerBody {
 impl OpenStream {
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         // The deadline comes first, because a busy stream always has a frame ready.
-        if self.timer.as_mut().is_some_and(|timer| timer.poll_unpin(cx).is_ready()) {
+        let has_expired = match &mut self.timer {
+            Some(timer) => timer.poll_unpin(cx).is_ready(),
+            None => self.deadline.is_some_and(|deadline| deadline <= Instant::now()),
+        };
+        if has_expired {
             return Poll::Ready(Some(Err(deadline_exceeded(false))));
         }
         let piece =
@@ -195,9 +200,7 @@ impl OpenStream {
                 Some(Ok(Frame::data(data)))
             }
             // A proxy may end the stream at the deadline without a status, also in the middle of a message.
-            Poll::Ready(Ok(Piece::End(None))) if self.timer.is_some() && is_due(self.deadline) => {
-                Some(Err(deadline_exceeded(false)))
-            }
+            Poll::Ready(Ok(Piece::End(None))) if is_due(self.deadline) => Some(Err(deadline_exceeded(false))),
             Poll::Ready(Ok(Piece::End(trailers))) => trailers.map(|mut trailers| {
                 take_not_run_mark(&mut trailers);
                 Ok(Frame::trailers(trailers))

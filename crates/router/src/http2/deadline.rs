@@ -2,12 +2,14 @@
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use proconsul_http2::fields;
+use proconsul_http2::{fields, hpack};
 
 pub(crate) const TIMEOUT_KEY: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// Largest number that the header has room for: 8 digits.
 const DIGITS_MAX: u64 = 99_999_999;
+/// Length of those digits with their unit.
+const TEXT_BYTES_MAX: usize = 9;
 
 /// Reads the header; `None` where it is absent or invalid.
 pub(crate) fn read(headers: &HeaderMap) -> Option<Duration> {
@@ -34,14 +36,36 @@ pub fn limit_time(headers: &mut HeaderMap, limit: Duration) {
     }
 }
 
-/// Formats a time limit for the header, in the finest unit in which it has room.
-pub(crate) fn to_header(limit: Duration) -> HeaderValue {
-    let units =
-        [(limit.as_nanos(), 'n'), (limit.as_micros(), 'u'), (limit.as_millis(), 'm'), (limit.as_secs().into(), 'S')];
-    let fits = units.into_iter().find(|(count, _)| *count <= u128::from(DIGITS_MAX));
-    let (count, unit) = fits.unwrap_or((u128::from(DIGITS_MAX), 'S'));
+fn to_header(limit: Duration) -> HeaderValue {
     // Digits and a letter are a header's value.
-    HeaderValue::from_str(&format!("{count}{unit}")).unwrap_or_else(|_| HeaderValue::from_static("0n"))
+    HeaderValue::from_bytes(format(limit, &mut [0; TEXT_BYTES_MAX])).unwrap_or_else(|_| HeaderValue::from_static("0n"))
+}
+
+/// Appends the header to a header block.
+pub(crate) fn put_field(block: &mut Vec<u8>, limit: Duration) {
+    hpack::put_literal(block, b"grpc-timeout", format(limit, &mut [0; TEXT_BYTES_MAX]), false);
+}
+
+/// Formats a time limit, in the finest unit in which it has room.
+fn format(limit: Duration, text: &mut [u8; TEXT_BYTES_MAX]) -> &[u8] {
+    let units = [
+        (limit.as_nanos(), b'n'),
+        (limit.as_micros(), b'u'),
+        (limit.as_millis(), b'm'),
+        (limit.as_secs().into(), b'S'),
+    ];
+    let fits = units.into_iter().find(|(count, _)| *count <= u128::from(DIGITS_MAX));
+    let (mut count, unit) = fits.map_or((DIGITS_MAX, b'S'), |(count, unit)| (count as u64, unit));
+    let mut start = TEXT_BYTES_MAX - 1;
+    text[start] = unit;
+    loop {
+        start -= 1;
+        text[start] = b'0' + (count % 10) as u8;
+        count /= 10;
+        if count == 0 {
+            return &text[start..];
+        }
+    }
 }
 
 #[cfg(test)]

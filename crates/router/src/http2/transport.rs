@@ -190,8 +190,7 @@ impl GrpcRequest {
             hpack::put_field(block, &PREVIOUS_KEY, &attempts_before.into());
         }
         if let Some(at) = self.deadline {
-            let left = deadline::to_header(at.saturating_duration_since(Instant::now()));
-            hpack::put_field(block, &deadline::TIMEOUT_KEY, &left);
+            deadline::put_field(block, at.saturating_duration_since(Instant::now()));
         }
     }
 }

@@ -62,6 +62,11 @@ impl Session {
         self.withheld == self.settings.stream_window
     }
 
+    /// Returns true unless the server's memory is tight, or this connection has many unread bytes.
+    pub(crate) fn has_ample_memory(&self) -> bool {
+        self.pressure == Pressure::None && self.withheld == 0
+    }
+
     /// Takes the state of the server's memory, and narrows or widens the windows of the streams.
     pub(crate) fn set_pressure(&mut self, pressure: Pressure, now: Instant) {
         self.pressure = pressure;

@@ -3,6 +3,7 @@
 //! Source: RFC 9113, 3.4, 5 and 6.
 use std::{mem::take, time::Instant};
 
+use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use proconsul_http2::{Chunks, PeerSettings};
 use proconsul_layers::RequestMemory;
@@ -39,6 +40,11 @@ impl Session {
         }
         let rest = self.frames(bytes, now, events).inspect_err(|error| self.go_away(error.code, error.reason))?;
         Ok(bytes.len() - rest.len())
+    }
+
+    /// Sets the buffer in which the bytes for [`receive`](Self::receive) lie, so that bodies can share it. The caller unsets it afterwards.
+    pub(crate) fn share_input(&mut self, buffer: Option<Bytes>) {
+        self.shared_input = buffer;
     }
 
     fn frames<'b>(&mut self, bytes: &'b [u8], now: Instant, events: &mut Events<'_>) -> Result<&'b [u8], Violation> {
@@ -135,7 +141,12 @@ impl Session {
             return Err(Violation::protocol("a client's stream has an even identifier"));
         }
         let mut list = HeaderList::default();
-        self.decoder.decode(block, &mut |name, value| list.push(name, value))?;
+        let cache = self.field_cache.get_or_insert_default();
+        self.decoder.decode(block, &mut |name, value| list.push(name, value, cache))?;
+        if self.last_stream == 0 {
+            // Many connections have only one call, such as a subscription.
+            self.field_cache = None;
+        }
         self.decoded_bytes += list.bytes();
         if id > self.last_stream {
             self.last_stream = id;
@@ -228,7 +239,7 @@ impl Session {
                     self.receive_window.unread += bytes.len() as u32;
                     match &mut stream.request {
                         Some(request) => {
-                            request.body.push(bytes);
+                            request.body.push(bytes, self.shared_input.as_ref());
                             request.is_complete = is_last;
                         }
                         None => events(Event::Data { stream: id, bytes, is_last }),

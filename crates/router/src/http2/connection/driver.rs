@@ -16,11 +16,11 @@ use futures_util::FutureExt;
 use parking_lot::MutexGuard;
 use proconsul_http2::{
     Output,
-    client::{Failure, Session},
-    socket::{Writer, with_read_buffer},
+    client::{BACKLOG_BYTES_STOP_DATA, Failure, Session},
+    socket::{Input, Reader, Writer, with_read_buffer},
 };
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::AsyncWrite,
     runtime::{Handle, RuntimeFlavor},
     task::yield_now,
     time::{sleep, timeout},
@@ -47,7 +47,12 @@ pub(super) struct Driver {
     /// Bytes that were read, and that the session has left for the next turn.
     unprocessed: Vec<u8>,
     unwritten: Output,
+    reader: Reader,
+    /// Responses may share the buffers of reads. An agent's large responses are rare, and it would keep those buffers.
+    may_share: bool,
     writer: Writer,
+    /// The last batch of output was full, and the socket took it without waiting.
+    keeps_up: bool,
     /// Changes places with the session's list, so that neither is allocated again.
     woken: Vec<Waker>,
     /// The last write has left bytes in `unwritten`.
@@ -63,14 +68,17 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(io: Box<dyn Io>, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(io: Box<dyn Io>, shared: Arc<Shared>, may_share: bool) -> Self {
         let unwritten = shared.state.lock().session.take_output();
         Self {
             io,
             shared,
             unprocessed: Vec::new(),
             unwritten,
+            reader: Reader::default(),
+            may_share,
             writer: Writer::default(),
+            keeps_up: false,
             woken: Vec::new(),
             is_socket_full: false,
             last_turn: None,
@@ -162,18 +170,18 @@ impl Driver {
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
         with_read_buffer(|input| {
             let unprocessed = take(&mut self.unprocessed);
-            let mut buffer = ReadBuf::new(input);
-            if unprocessed.is_empty() {
-                let error = ready!(Pin::new(&mut self.io).poll_read(cx, &mut buffer)).err();
-                if error.is_some() || buffer.filled().is_empty() {
-                    self.disconnect(error);
-                    return Poll::Ready(0);
-                }
-            }
-            let bytes = if unprocessed.is_empty() { buffer.filled() } else { &unprocessed };
+            let input = if unprocessed.is_empty() {
+                ready!(self.reader.poll_read(&mut self.io, input, self.may_share, cx))
+            } else {
+                Ok(Input::Borrowed(&unprocessed))
+            };
+            let Ok((bytes @ [_, ..], buffer)) = input.as_ref().map(Input::parts) else {
+                self.disconnect(input.err());
+                return Poll::Ready(0);
+            };
             let mut state = self.shared.state.lock();
             state.last_input = now();
-            self.unprocessed = bytes[state.session.receive(bytes)..].to_vec();
+            self.unprocessed = bytes[state.session.receive_from(bytes, buffer)..].to_vec();
             self.shared.streams_max.store(state.session.streams_max(), Relaxed);
             self.shared.request_header_bytes_max.store(state.session.request_header_bytes_max(), Relaxed);
             Poll::Ready(wake_callers(&self.shared, state, &mut self.woken))
@@ -184,7 +192,8 @@ impl Driver {
     fn send(&mut self, cx: &mut Context<'_>) -> bool {
         let mut state = self.shared.state.lock();
         if self.unwritten.is_empty() && state.session.has_output() {
-            self.unwritten = state.session.take_output();
+            self.unwritten =
+                if self.keeps_up { state.session.take_large_output() } else { state.session.take_output() };
         }
         let has_more = state.session.has_output();
         self.is_closing = state.session.is_closed() || state.is_abandoned;
@@ -194,6 +203,9 @@ impl Driver {
         wake_callers(&self.shared, state, &mut self.woken);
         let unwritten = self.unwritten.len();
         let written = self.writer.poll_write(&mut self.io, &mut self.unwritten, cx);
+        if unwritten > 0 {
+            self.keeps_up = unwritten >= BACKLOG_BYTES_STOP_DATA && written.is_ready() && !self.is_socket_full;
+        }
         if replace(&mut self.is_socket_full, written.is_pending()) && self.unwritten.len() < unwritten {
             self.shared.liveness.draining();
         }

@@ -72,6 +72,10 @@ impl ResponseReader {
         self.shared.update(|session| session.poll_body(self.id, cx))
     }
 
+    pub(crate) fn has_arrived(&self) -> bool {
+        self.shared.state.lock().session.has_arrived(self.id)
+    }
+
     pub(crate) fn is_read(&self) -> bool {
         self.shared.state.lock().session.is_read(self.id)
     }

@@ -1,13 +1,18 @@
 //! Handlers that block, panic or keep their requests, and the other calls of their connection.
-use std::sync::{Arc, Barrier, Mutex};
+use std::{
+    io,
+    pin::Pin,
+    sync::{Arc, Barrier, Mutex},
+    task::{Context, Poll},
+};
 
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
-use proconsul_rpc::Server;
+use proconsul_rpc::{Listener, Server};
 use tokio::{
-    io::AsyncWriteExt,
+    io::{AsyncWrite, AsyncWriteExt},
     runtime::Handle,
     sync::{mpsc, watch},
-    task::block_in_place,
+    task::{self, block_in_place},
     time::{sleep, timeout},
 };
 use tower::limit::ConcurrencyLimitLayer;
@@ -171,7 +176,7 @@ async fn only_a_call_that_is_named_inline_shares_the_task_of_its_connection() {
         let tasks = Arc::new(Mutex::new(std::collections::HashSet::new()));
         let seen = Arc::clone(&tasks);
         let service = Handlers::say(move |_| {
-            seen.lock().unwrap().insert(tokio::task::id());
+            seen.lock().unwrap().insert(task::id());
             async {}
         });
         let piped = Piped::start(Server::builder().grpc(service).inline(name)).await;
@@ -238,4 +243,51 @@ async fn an_unread_stream_is_one_message_ahead_and_is_dropped_before_a_stop_retu
     assert_eq!(*made.borrow(), 1);
     server.stop(SECOND).await;
     assert_eq!(alive.receiver_count(), 0);
+}
+
+/// Reports each write, with the task that makes it.
+struct ReportedWrites<W>(W, std::sync::mpsc::Sender<(task::Id, Vec<u8>)>);
+
+impl<W: AsyncWrite + Unpin> AsyncWrite for ReportedWrites<W> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let _test_has_ended = self.1.send((task::id(), bytes.to_vec()));
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_task_of_a_lone_call_writes_its_whole_response_at_once() {
+    let (note_task, handlers_task) = watch::channel(None);
+    let service = Handlers::say(move |_| {
+        note_task.send_replace(Some(task::id()));
+        async {}
+    });
+    let socket = tokio::net::TcpListener::bind(ANY_PORT).await.unwrap();
+    let address = socket.local_addr().unwrap();
+    let (report, writes) = std::sync::mpsc::channel();
+    let connections = tonic::transport::server::TcpIncoming::from(socket).map_ok(move |connection| {
+        let (reader, writer) = connection.into_split();
+        tokio::io::join(reader, ReportedWrites(writer, report.clone()))
+    });
+    let _server = Server::builder().grpc(service).listen(Listener::incoming(connections)).await.unwrap();
+    let client = proconsul_rpc::Client::connect(address).await.unwrap();
+    // The connection's own task writes the response if something else has just woken it.
+    for _ in 0..100 {
+        say(client.channel(), "").await.unwrap();
+        if let Some((_, bytes)) = writes.try_iter().find(|(writer, _)| Some(*writer) == *handlers_task.borrow()) {
+            let text = String::from_utf8_lossy(&bytes);
+            if ["application/grpc", "served", "grpc-status"].iter().all(|part| text.contains(part)) {
+                return;
+            }
+        }
+    }
+    panic!("no call has written its response");
 }
