@@ -51,7 +51,7 @@ fn encode(step: &Step, last: &mut u32) -> Vec<u8> {
 
 /// Sends the steps in pieces of `cut` bytes. After each group of steps the server sends all that its windows allow.
 fn run(groups: &[Vec<Step>], cut: usize) -> (Vec<Sent>, Vec<String>, Result<(), Violation>) {
-    let (mut peer, mut last, endless) = (Peer::new(&[]), 1, bytes::Bytes::from(vec![0; 20_000]));
+    let (mut peer, mut last, endless) = (Peer::new(&[]), 1, Bytes::from(vec![0; 20_000]));
     peer.open(1);
     let mut sent = Vec::new();
     let result = groups.iter().try_for_each(|group| {
