@@ -27,7 +27,7 @@ use crate::{
     DecodeError,
     error::Cause,
     marker as m,
-    reader::{self, Head, PRECISE_NUMBER, RAW_JSON, Reader},
+    reader::{Head, PRECISE_NUMBER, RAW_JSON, Reader},
 };
 
 type Result<T> = std::result::Result<T, DecodeError>;
@@ -80,13 +80,15 @@ impl<'de> Decoder<'de> {
 
     #[inline]
     fn integer<T: Integer>(&mut self) -> Result<T> {
-        if let [small @ ..=m::FIXINT_MAX, rest @ ..] = self.reader.rest
-            && let Ok(number) = T::try_from(u64::from(*small))
-        {
-            self.reader.rest = rest;
-            return Ok(number);
-        }
-        self.other_integer()
+        let (number, rest) = match *self.reader.rest {
+            [small @ ..=m::FIXINT_MAX, ref rest @ ..] => (u64::from(small), rest),
+            [m::U16, a, b, ref rest @ ..] => (u16::from_be_bytes([a, b]).into(), rest),
+            [m::U32, a, b, c, d, ref rest @ ..] => (u32::from_be_bytes([a, b, c, d]).into(), rest),
+            _ => return self.other_integer(),
+        };
+        let Ok(number) = T::try_from(number) else { return self.other_integer() };
+        self.reader.rest = rest;
+        Ok(number)
     }
 
     #[inline(never)]
@@ -121,8 +123,19 @@ impl<'de> Decoder<'de> {
         Err(self.reader.head()?.unexpected("a bool"))
     }
 
-    #[inline(never)]
+    #[inline]
     fn string(&mut self) -> Result<&'de str> {
+        if let [head @ m::FIXSTR..=m::FIXSTR_LAST, rest @ ..] = self.reader.rest
+            && let Some((bytes, rest)) = rest.split_at_checked(usize::from(head - m::FIXSTR))
+        {
+            self.reader.rest = rest;
+            return text(bytes);
+        }
+        self.other_string()
+    }
+
+    #[inline(never)]
+    fn other_string(&mut self) -> Result<&'de str> {
         match Head::read(&mut self.reader.rest)? {
             Head::Str(bytes) => text(bytes),
             other => Err(other.unexpected("a string")),
@@ -185,20 +198,6 @@ impl<'de> Decoder<'de> {
             return Err(Error::custom("expected a map or a structure, found a `Number` or a `RawValue` of serde_json"));
         }
         self.map(head, is_open, visitor)
-    }
-
-    /// Returns true if a shape has exactly these names. serde lists aliases among them, so they say nothing about positions in a struct.
-    #[inline]
-    fn has_names(&mut self, number: usize, fields: &'static [&'static str]) -> bool {
-        let Some(shape) = self.reader.shapes.get_mut(number) else { return false };
-        let identity = (fields.as_ptr().addr(), fields.len());
-        if shape.compared_with != identity {
-            let mut names = shape.names;
-            shape.compared_with = identity;
-            shape.is_equal = shape.count == fields.len()
-                && fields.iter().all(|field| reader::name(&mut names).is_ok_and(|name| name == field.as_bytes()));
-        }
-        shape.is_equal
     }
 
     /// Visits a record that has exactly these fields.
@@ -384,7 +383,13 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let count = match self.reader.head()? {
+        let head = if let [short @ m::FIXLIST..m::FIXSTR, rest @ ..] = self.reader.rest {
+            self.reader.rest = rest;
+            Head::List(usize::from(short - m::FIXLIST))
+        } else {
+            self.reader.head()?
+        };
+        let count = match head {
             Head::List(count) => count,
             Head::Bytes(bytes) => return self.byte_list(bytes, visitor),
             other => return Err(other.unexpected("a list")),
@@ -424,7 +429,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
             self.reader.head()?
         };
         match head {
-            Head::Record(number) if self.has_names(number, fields) => self.record(fields, visitor),
+            Head::Record(number) if self.reader.shapes.has_names(number, fields) => self.record(fields, visitor),
             Head::List(count) => {
                 self.budget.charge_elements(count).and_then(|()| self.list::<V, false>(count, visitor))
             }

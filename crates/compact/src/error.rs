@@ -1,10 +1,34 @@
-//! Why a message cannot be decoded.
+//! Why a message cannot be decoded or encoded.
 use std::fmt::Display;
 
-use proconsul_msgpack::DEPTH_MAX;
+use proconsul_msgpack::{DEPTH_MAX, EncodeError};
 
 /// What serde says when its buffer is given, or asked for, a 128-bit number.
 const WIDE_IN_BUFFER: [&str; 2] = ["128 is not supported", "128, expected any value"];
+
+/// An [`EncodeError`] within the encoder. It is one pointer, so that the result of each field stays in a register.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub(crate) struct BoxedError(Box<EncodeError>);
+
+impl From<EncodeError> for BoxedError {
+    #[cold]
+    fn from(error: EncodeError) -> Self {
+        Self(Box::new(error))
+    }
+}
+
+impl From<BoxedError> for EncodeError {
+    fn from(error: BoxedError) -> Self {
+        *error.0
+    }
+}
+
+impl serde::ser::Error for BoxedError {
+    fn custom<T: Display>(text: T) -> Self {
+        <EncodeError as serde::ser::Error>::custom(text).into()
+    }
+}
 
 /// A message is not a value of the wanted type. It is one pointer, so that the results of small values stay in registers.
 #[derive(Debug, thiserror::Error)]

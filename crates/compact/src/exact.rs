@@ -17,7 +17,7 @@ use proconsul_msgpack::EncodeError;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Budget, DecodeError, ENVELOPE_BYTES, Outcome,
+    Budget, DecodeError, ENVELOPE_BYTES, Gaps, Outcome,
     appendix::{self, Alternative, Opened, Status},
     de::{Decoded, Inspect, read},
     encode_into,
@@ -35,8 +35,22 @@ pub fn encode_verified<T: Serialize + DeserializeOwned>(
     out: &mut Vec<u8>,
     value: &(impl Serialize + ?Sized),
 ) -> Result<Outcome, EncodeError> {
+    encode_with_gaps::<T>(out, None, value)
+}
+
+/// As [`encode_verified`]. If there are `gaps`, which must be empty, they get the byte strings that the value [lends](crate::lending).
+///
+/// # Errors
+/// As [`encode_into`].
+#[inline]
+pub fn encode_with_gaps<T: Serialize + DeserializeOwned>(
+    out: &mut Vec<u8>,
+    gaps: Option<&mut Gaps>,
+    value: &(impl Serialize + ?Sized),
+) -> Result<Outcome, EncodeError> {
     let start = out.len();
-    let outcome = encode_into(out, value)?;
+    let outcome = crate::ser::encode(out, gaps, value)?;
+    // A message with gaps is shorter than its envelope says, and does not open. It has no alternatives.
     if Opened::of(&out[start..]).is_ok_and(|message| !message.alternatives.is_empty()) {
         keep_needed::<T>(out, start).inspect_err(|_| out.truncate(start))?;
     }

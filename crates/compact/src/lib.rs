@@ -18,13 +18,16 @@ mod error; // why a message cannot be decoded
 mod exact; // chooses the representation that brings a value back unchanged
 mod marker; // the first byte of each kind of value
 mod message; // the envelope, and the parts of a message that is not decoded
-mod reader; // reads the heads of values, and the table of shapes
+mod reader; // reads the heads of values
 mod ser; // encodes a message
+mod sharing; // large byte strings that are not copied
 mod survey; // the digest and the byte strings of a value
+mod table; // reads the table of shapes, and remembers recent ones
 
 pub use de::{Budget, ELEMENT_BYTES};
 pub use error::DecodeError;
-pub use exact::{decode, decode_verified, encode_verified, have_same_contents, settle};
-pub use message::{ENVELOPE_BYTES, Parts, counted_bytes, is_compact, number_field};
+pub use exact::{decode, decode_verified, encode_verified, encode_with_gaps, have_same_contents, settle};
+pub use message::{ENVELOPE_BYTES, Parts, counted_bytes, is_compact, number_field, whole_length};
 pub use ser::{Outcome, encode_into};
+pub use sharing::{Gaps, SHARED_BYTES_MIN, lending, shared};
 pub use survey::{ByteStrings, byte_strings, digest, has_two_forms};

@@ -31,6 +31,13 @@ pub fn is_compact(bytes: &[u8]) -> bool {
     matches!(bytes, [EXTENSION32, _, _, _, _, TYPE, ..])
 }
 
+/// Returns the length of the message in the compact form with which `bytes` begin, if all of it is there.
+#[inline]
+pub fn whole_length(bytes: &[u8]) -> Option<usize> {
+    let [EXTENSION32, a, b, c, d, TYPE, ref rest @ ..] = *bytes else { return None };
+    Some(EXTENSION_HEAD_BYTES + rest.get(..u32::from_be_bytes([a, b, c, d]) as usize)?.len())
+}
+
 /// Returns what a message of `length` bytes that begins with `start` counts towards a limit on its size. The envelope is free, so that a
 /// value that fits as MessagePack fits in this form too.
 #[inline]

@@ -1,7 +1,10 @@
-//! Reads the heads of values, and the table of shapes.
-//!
-//! A shape is the list of the names of a record's fields. The table has the shapes one after the other, each as a list of strings.
-use crate::{Budget, DecodeError, error::Cause, marker as m};
+//! Reads the heads of values.
+use crate::{
+    Budget, DecodeError,
+    error::Cause,
+    marker as m,
+    table::{Shape, Table},
+};
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
@@ -121,38 +124,17 @@ pub(crate) fn name<'de>(names: &mut &'de [u8]) -> Result<&'de [u8]> {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Shape<'de> {
-    /// The encoded names.
-    pub(crate) names: &'de [u8],
-    pub(crate) count: usize,
-    /// The address and the number of the fields that this shape was last compared with.
-    pub(crate) compared_with: (usize, usize),
-    /// The shape has exactly these names, in their order.
-    pub(crate) is_equal: bool,
-}
-
 #[derive(Debug)]
 pub(crate) struct Reader<'de> {
     /// What is left of the value.
     pub(crate) rest: &'de [u8],
-    pub(crate) shapes: Vec<Shape<'de>>,
+    pub(crate) shapes: Table<'de>,
 }
 
 impl<'de> Reader<'de> {
-    pub(crate) fn new(value: &'de [u8], mut table: &'de [u8], budget: &mut Budget) -> Result<Self> {
-        let mut shapes = Vec::new();
-        while !table.is_empty() {
-            let Head::List(count) = Head::read(&mut table)? else { return Err(Cause::Table.into()) };
-            let from_names = table;
-            for _ in 0..count {
-                name(&mut table)?;
-            }
-            budget.charge(size_of::<Shape<'_>>())?;
-            let names = &from_names[..from_names.len() - table.len()];
-            shapes.push(Shape { names, count, compared_with: (0, 0), is_equal: false });
-        }
-        Ok(Self { rest: value, shapes })
+    #[inline]
+    pub(crate) fn new(value: &'de [u8], table: &'de [u8], budget: &mut Budget) -> Result<Self> {
+        Ok(Self { rest: value, shapes: Table::read(table, budget)? })
     }
 
     /// Reads the next head. It is not inlined, so that generic callers stay small.
@@ -162,7 +144,7 @@ impl<'de> Reader<'de> {
     }
 
     #[inline]
-    pub(crate) fn shape(&self, number: usize) -> Result<&Shape<'de>> {
+    pub(crate) fn shape(&self, number: usize) -> Result<Shape<'de>> {
         self.shapes.get(number).ok_or_else(|| Cause::NoShape(number).into())
     }
 
@@ -170,7 +152,7 @@ impl<'de> Reader<'de> {
     #[inline]
     pub(crate) fn is_record_of(&self, head: Head<'_>, field: &str) -> bool {
         let Head::Record(number) = head else { return false };
-        let is_it = |shape: &Shape<'_>| name(&mut { shape.names }).is_ok_and(|name| name == field.as_bytes());
+        let is_it = |shape: Shape<'_>| name(&mut { shape.names }).is_ok_and(|name| name == field.as_bytes());
         self.shapes.get(number).is_some_and(|shape| shape.count == 1 && is_it(shape))
     }
 

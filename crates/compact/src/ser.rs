@@ -16,9 +16,9 @@ use self::{
     shapes::{Node, Shapes},
     two_forms::TwoForms,
 };
-use crate::{ENVELOPE_BYTES, appendix::seal, marker as m};
+use crate::{ENVELOPE_BYTES, Gaps, error::BoxedError, marker as m, message::envelope, shared};
 
-type Result<T = ()> = std::result::Result<T, EncodeError>;
+type Result<T = (), E = BoxedError> = std::result::Result<T, E>;
 
 /// What [`encode_into`] has done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,10 +36,19 @@ pub enum Outcome {
 ///
 /// # Errors
 /// The value is nested deeper than a decoder allows, is longer than 4 GiB, or its `Serialize` fails.
-pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<Outcome> {
-    let mut encoder = Encoder::begin(out);
+pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<Outcome, EncodeError> {
+    encode(out, None, value)
+}
+
+/// As [`encode_into`]. With `gaps`, which must be empty, lent byte strings are left out unless the message has alternatives.
+pub(crate) fn encode<T: Serialize + ?Sized>(
+    out: &mut Vec<u8>,
+    gaps: Option<&mut Gaps>,
+    value: &T,
+) -> Result<Outcome, EncodeError> {
+    let mut encoder = Encoder::begin(out, gaps);
     let result = encoder.value(value);
-    encoder.finish(result)
+    Ok(encoder.finish(result)?)
 }
 
 /// Returns true for a type of `proconsul-msgpack`, also behind a pointer. These write their JSON form to a human-readable format, and
@@ -58,25 +67,35 @@ struct Encoder<'o> {
     current: &'static str,
     needs_dialect: Cell<bool>,
     two_forms: TwoForms,
+    gaps: Option<&'o mut Gaps>,
 }
 
 impl<'o> Encoder<'o> {
-    fn begin(out: &'o mut Vec<u8>) -> Self {
+    fn begin(out: &'o mut Vec<u8>, gaps: Option<&'o mut Gaps>) -> Self {
         let start = out.len();
         out.extend_from_slice(&[0; ENVELOPE_BYTES]);
         let (needs_dialect, two_forms) = Default::default();
-        Self { out, start, shapes: Shapes::borrow(), depth: 0, current: "", needs_dialect, two_forms }
+        Self { out, start, shapes: Shapes::borrow(), depth: 0, current: "", needs_dialect, two_forms, gaps }
     }
 
     fn finish(self, result: Result) -> Result<Outcome> {
-        let Self { out, start, shapes, needs_dialect, two_forms, .. } = self;
+        let Self { out, start, shapes, needs_dialect, mut two_forms, mut gaps, .. } = self;
+        // Alternatives are chosen by decoding the message, which has to be whole for that.
+        if let Some(gaps) = gaps.take_if(|_| two_forms.has_alternatives() || needs_dialect.get() || result.is_err()) {
+            std::mem::take(gaps).fill(out, |position, bytes| two_forms.shift(position, bytes.cast_signed()));
+        }
         let value_bytes = out.len() - start - ENVELOPE_BYTES;
         shapes.give_back(out);
         if needs_dialect.get() {
             out.truncate(start);
             return Ok(Outcome::NeedsDialect);
         }
-        let result = result.and_then(|()| two_forms.append_to(out, start)).and_then(|()| seal(out, start, value_bytes));
+        let result = result.and_then(|()| two_forms.append_to(out, start)).and_then(|()| {
+            let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;
+            let envelope = envelope(value_bytes + gaps.map_or(0, |gaps| gaps.bytes()), table_bytes)?;
+            out[start..][..ENVELOPE_BYTES].copy_from_slice(&envelope);
+            Ok(())
+        });
         result.map(|()| Outcome::Written).inspect_err(|_| out.truncate(start))
     }
 
@@ -85,22 +104,43 @@ impl<'o> Encoder<'o> {
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
         self.current = type_name::<T>();
         let is_nested = self.two_forms.is_asked.get();
+        let result = value.serialize(&mut *self);
+        if is_nested || !self.two_forms.is_asked.get() { result } else { self.value_again(value, result) }
+    }
+
+    #[cold]
+    fn value_again<T: Serialize + ?Sized>(&mut self, value: &T, mut result: Result) -> Result {
         loop {
-            let result = value.serialize(&mut *self);
-            if is_nested || !self.two_forms.is_asked.get() {
-                return result;
-            }
             if let Some(result) = self.after_asking(result) {
                 return result;
             }
+            result = value.serialize(&mut *self);
         }
+    }
+
+    /// Ends a record whose shape is new to the message, or has a long number, or that has no shape.
+    #[inline(never)]
+    fn end_other_record(&mut self, start: usize, node: Node, entries: usize) -> Result {
+        if node == Node::ROOT {
+            return self.replace_head(start..start + 2, Counted::Map, entries);
+        }
+        let number = self.shapes.number(node)?;
+        match u8::try_from(number) {
+            Ok(number) => self.out[start + 1] = number,
+            Err(_) => self.replace_head(start..start + 2, Counted::Record, number)?,
+        }
+        Ok(())
     }
 
     /// Replaces the head of a container whose content is written.
     fn replace_head(&mut self, place: Range<usize>, kind: Counted, number: usize) -> Result {
         let before = self.out.len();
         put::replace_head(self.out, place.clone(), kind, number)?;
-        self.two_forms.shift(place.end, self.out.len().wrapping_sub(before).cast_signed());
+        let distance = self.out.len().wrapping_sub(before).cast_signed();
+        self.two_forms.shift(place.end, distance);
+        if let Some(gaps) = &mut self.gaps {
+            gaps.shift(place.end, distance);
+        }
         Ok(())
     }
 
@@ -142,7 +182,7 @@ impl<'o> Encoder<'o> {
 }
 
 #[cold]
-fn too_deep() -> EncodeError {
+fn too_deep() -> BoxedError {
     Error::custom(format_args!("it is nested deeper than {DEPTH_MAX} levels: send a deep tree as a list of its nodes"))
 }
 
@@ -158,7 +198,7 @@ macro_rules! integers {
 
 impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     type Ok = ();
-    type Error = EncodeError;
+    type Error = BoxedError;
     type SerializeSeq = Items<'a, 'o>;
     type SerializeTuple = Items<'a, 'o>;
     type SerializeTupleStruct = Items<'a, 'o>;
@@ -221,7 +261,7 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     fn collect_str<T: Display + ?Sized>(self, value: &T) -> Result {
         let start = self.out.len();
         self.out.extend_from_slice(&[m::STR8, 0]);
-        write!(self.out, "{value}").map_err(EncodeError::custom)?;
+        write!(self.out, "{value}").map_err(BoxedError::custom)?;
         let length = self.out.len() - start - 2;
         match u8::try_from(length) {
             Ok(length) => self.out[start + 1] = length,
@@ -231,6 +271,16 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     }
 
     fn serialize_bytes(self, bytes: &[u8]) -> Result {
+        // The output of a type with two representations is compared and moved, so it has no gaps.
+        if let Some(gaps) = &mut self.gaps
+            && !self.two_forms.is_asked.get()
+            && let Some(content) = shared(bytes)
+        {
+            put::head(self.out, Counted::Bytes, bytes.len())?;
+            gaps.places.push(self.out.len());
+            gaps.contents.push(content);
+            return Ok(());
+        }
         put::string(self.out, Counted::Bytes, bytes)
     }
 
@@ -358,7 +408,7 @@ macro_rules! lists {
     ($($trait:ident $method:ident,)*) => {$(
         impl ser::$trait for Items<'_, '_> {
             type Ok = ();
-            type Error = EncodeError;
+            type Error = BoxedError;
 
             #[inline]
             fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
@@ -382,7 +432,7 @@ lists! {
 
 impl ser::SerializeMap for Items<'_, '_> {
     type Ok = ();
-    type Error = EncodeError;
+    type Error = BoxedError;
 
     #[inline]
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
@@ -416,14 +466,10 @@ impl Fields<'_, '_> {
     fn finish(self) -> Result {
         let Self { encoder, start, node, entries, levels } = self;
         encoder.depth -= levels;
-        if node == Node::ROOT {
-            return encoder.replace_head(start..start + 2, Counted::Map, entries);
-        }
-        let number = encoder.shapes.number(node)?;
-        match u8::try_from(number) {
-            Ok(number) => encoder.out[start + 1] = number,
-            Err(_) => encoder.replace_head(start..start + 2, Counted::Record, number)?,
-        }
+        let Some(number) = encoder.shapes.short_number(node) else {
+            return encoder.end_other_record(start, node, entries);
+        };
+        encoder.out[start + 1] = number;
         Ok(())
     }
 }
@@ -432,9 +478,9 @@ macro_rules! records {
     ($($trait:ident,)*) => {$(
         impl ser::$trait for Fields<'_, '_> {
             type Ok = ();
-            type Error = EncodeError;
+            type Error = BoxedError;
 
-            #[inline]
+            #[cfg_attr(not(debug_assertions), inline(always))]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result {
                 if self.encoder.two_forms.is_binary {
                     self.entries += 1;

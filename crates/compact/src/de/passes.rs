@@ -95,7 +95,11 @@ pub(crate) fn read<T: DeserializeOwned>(
 
 fn pass<T: DeserializeOwned>(input: Input<'_>, hints: Hints) -> (Result<T>, Seen) {
     match Decoder::new(input, hints) {
-        Ok(mut decoder) => (decoder.whole(), Seen { has_asked: decoder.has_asked.get(), ..decoder.seen }),
+        Ok(mut decoder) => {
+            let result = decoder.whole();
+            decoder.reader.shapes.give_back();
+            (result, Seen { has_asked: decoder.has_asked.get(), ..decoder.seen })
+        }
         Err(error) => (Err(error), Seen::default()),
     }
 }

@@ -32,6 +32,8 @@ struct Links {
     parent: Node,
     /// The child that was used last.
     child: Node,
+    /// The name of that child, which saves a second lookup for each field.
+    child_name: Option<&'static str>,
     sibling: Node,
     /// Its number in the current message.
     number: Option<usize>,
@@ -41,7 +43,7 @@ struct Links {
 
 impl Links {
     fn new(name: &'static str, parent: Node, sibling: Node) -> Self {
-        Self { name, parent, child: Node::ROOT, sibling, number: None, row: Vec::new() }
+        Self { name, parent, child: Node::ROOT, child_name: None, sibling, number: None, row: Vec::new() }
     }
 }
 
@@ -72,8 +74,8 @@ impl Shapes {
     /// Returns the list of `parent`'s names and then `name`.
     #[inline]
     pub(super) fn then(&mut self, parent: Node, name: &'static str) -> Node {
-        let child = self.nodes[parent.0].child;
-        if child != Node::ROOT && ptr::eq(self.nodes[child.0].name, name) { child } else { self.find(parent, name) }
+        let Links { child, child_name, .. } = self.nodes[parent.0];
+        if child_name.is_some_and(|known| ptr::eq(known, name)) { child } else { self.find(parent, name) }
     }
 
     /// Finds or adds a child, and makes it the first one.
@@ -91,7 +93,14 @@ impl Shapes {
             self.nodes[before.0].sibling = std::mem::replace(&mut self.nodes[found.0].sibling, first);
         }
         self.nodes[parent.0].child = found;
+        self.nodes[parent.0].child_name = Some(name);
         found
+    }
+
+    /// Returns the number of a shape that the current message has used already, if that number fits one byte.
+    #[inline]
+    pub(super) fn short_number(&self, node: Node) -> Option<u8> {
+        self.nodes.get(node.0)?.number?.try_into().ok()
     }
 
     /// Returns the number of a shape in the current message.

@@ -27,6 +27,10 @@ pub(super) struct TwoForms {
 }
 
 impl TwoForms {
+    pub(super) fn has_alternatives(&self) -> bool {
+        !self.places.is_empty()
+    }
+
     /// Follows the output, whose bytes from `position` on have moved by `distance`.
     pub(super) fn shift(&mut self, position: usize, distance: isize) {
         for (place, _) in self.places.iter_mut().rev().take_while(|(place, _)| place.start >= position) {
@@ -42,7 +46,7 @@ impl TwoForms {
             place: place.start - value..place.end - value,
             binary: &self.binary[binary.clone()],
         });
-        appendix::write(out, alternatives, Status::Unchecked)
+        Ok(appendix::write(out, alternatives, Status::Unchecked)?)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The compact form by itself, and beside other formats.
 #![allow(clippy::unwrap_used)]
 mod digests; // any change gives another digest
+mod gaps; // byte strings that are left out of the output
 mod limits; // depth, memory and malformed messages
 mod other_types; // a receiver whose type differs gets what serde_json gives it
 mod records; // shapes, and other versions of a struct

@@ -1,0 +1,76 @@
+//! Large byte strings that are not copied into their message, nor out of it.
+//!
+//! serde passes only slices between a type and a format. So the owner of the bytes leaves its [`Bytes`] in a thread-local variable, and
+//! the other side takes a reference to it if the slice lies within it. Any other slice is copied, so the value is the same either way.
+use std::cell::RefCell;
+
+use bytes::Bytes;
+use proconsul_budget::Scoped;
+
+/// Size from which sharing a buffer is cheaper than copying it.
+pub const SHARED_BYTES_MIN: usize = 16 * 1024;
+
+thread_local! {
+    static LENT: RefCell<Option<Bytes>> = const { RefCell::new(None) };
+}
+
+/// Runs `work`, during which [`shared`] finds the slices of `buffer`.
+#[inline]
+pub fn lending<T>(buffer: &Bytes, work: impl FnOnce() -> T) -> T {
+    let can_lend = buffer.len() >= SHARED_BYTES_MIN && LENT.try_with(|_| ()).is_ok();
+    let _loan = can_lend.then(|| Scoped::set(&LENT, buffer.clone()));
+    work()
+}
+
+/// Returns a large slice of the buffer that is being [lent](lending), without a copy.
+#[inline]
+pub fn shared(slice: &[u8]) -> Option<Bytes> {
+    if slice.len() < SHARED_BYTES_MIN {
+        return None;
+    }
+    let share = |buffer: &Bytes| {
+        let (whole, part) = (buffer.as_ptr_range(), slice.as_ptr_range());
+        (whole.start <= part.start && part.end <= whole.end).then(|| buffer.slice_ref(slice))
+    };
+    LENT.try_with(|lent| lent.borrow().as_ref().and_then(share)).ok()?
+}
+
+/// The contents of the byte strings that an encoder has left out of its output. The envelope counts them.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Gaps {
+    /// The offsets in the output at which the contents belong, in ascending order.
+    pub places: Vec<usize>,
+    /// One for each place.
+    pub contents: Vec<Bytes>,
+}
+
+impl Gaps {
+    /// Returns the number of bytes that are left out.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.contents.iter().map(Bytes::len).sum()
+    }
+
+    /// Follows the output, whose bytes from `position` on have moved by `distance`.
+    pub(crate) fn shift(&mut self, position: usize, distance: isize) {
+        for place in self.places.iter_mut().rev().take_while(|place| **place >= position) {
+            *place = place.wrapping_add_signed(distance);
+        }
+    }
+
+    /// Copies the contents into their places, and reports the position and the length of each insertion.
+    pub(crate) fn fill(self, out: &mut Vec<u8>, mut inserted: impl FnMut(usize, usize)) {
+        let Some(&first) = self.places.first() else { return };
+        out.reserve(self.bytes());
+        let rest = out.split_off(first);
+        let mut copied = 0;
+        for (place, content) in self.places.into_iter().zip(self.contents) {
+            out.extend_from_slice(&rest[copied..place - first]);
+            copied = place - first;
+            inserted(out.len(), content.len());
+            out.extend_from_slice(&content);
+        }
+        out.extend_from_slice(&rest[copied..]);
+    }
+}
