@@ -48,7 +48,7 @@ impl Default for SendWindow {
 
 /// Bytes that the peer may still send, and received bytes that the reader still holds.
 ///
-/// `granted + held` never exceeds the stream's full window.
+/// `granted + held` exceeds the stream's full window only by what was granted ahead, until the peer has used that up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecvWindow {
     granted: u32,
@@ -74,6 +74,15 @@ impl RecvWindow {
     /// Records that the reader has used up `bytes` received bytes.
     pub fn consumed(&mut self, bytes: usize) {
         self.held = self.held.saturating_sub(u32::try_from(bytes).unwrap_or(u32::MAX));
+    }
+
+    /// Adds `bytes` to the window once. Returns false, and adds nothing, if the window would exceed 4 GiB.
+    pub(crate) fn grant_ahead(&mut self, bytes: u32) -> bool {
+        let fits = (self.granted + self.held).checked_add(bytes).is_some();
+        if fits {
+            self.granted += bytes;
+        }
+        fits
     }
 
     /// Returns the window update to send, if it is at least half of the `full` window. Smaller updates are not worth a frame.
@@ -111,6 +120,15 @@ mod tests {
         window.consumed(usize::MAX);
         assert_eq!(window.update_due(1000), Some(600));
         assert_eq!(window.take(1001), Err(WindowExceeded { granted: 1000 }));
+    }
+
+    #[test]
+    fn what_is_granted_ahead_is_not_granted_again() {
+        let mut window = RecvWindow::new(1000);
+        assert!(window.grant_ahead(5000) && !window.grant_ahead(u32::MAX));
+        window.take(5800).expect("granted");
+        window.consumed(5800);
+        assert_eq!(window.update_due(1000), Some(800));
     }
 
     #[test]

@@ -106,7 +106,8 @@ struct Cell {
     /// For a paced stream, the bytes that it may write even if other streams have taken all room.
     paced_share: Option<u32>,
     /// See [`super::Stream::lend`].
-    lent: Option<Box<Bytes>>,
+    #[expect(clippy::box_collection, reason = "few streams have a loan, and the others pay for one pointer")]
+    lent: Option<Box<Vec<Bytes>>>,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }

@@ -63,8 +63,8 @@ impl Stream {
         polled
     }
 
-    /// Lets the next writes share `bytes` instead of copying them, if their last part is the rest of `bytes`. The loan ends with the first
-    /// write that takes all its parts.
+    /// Lets the next writes share `bytes` instead of copying them, if their last part is the rest of `bytes`. The loan ends when such a
+    /// write takes all its parts. A stream may have several loans.
     #[doc(hidden)]
     pub fn lend(&mut self, bytes: &Bytes) {
         self.shared.lock().lend(self.cell, bytes);

@@ -168,6 +168,16 @@ impl<T> Session<T> {
         }
     }
 
+    /// Lets the peer send `bytes` beyond the stream's window, once. The window has its configured size again when they have arrived.
+    #[doc(hidden)]
+    pub fn grant_ahead(&mut self, stream: StreamKey, bytes: u32) {
+        let Some(entry) = self.stream_mut(stream).filter(|entry| entry.state.can_receive()) else { return };
+        if entry.recv.grant_ahead(bytes) {
+            let id = entry.id;
+            self.control(Kind::WindowUpdate, Flags::NONE, id.0, bytes);
+        }
+    }
+
     #[inline]
     fn next_pending(&mut self) -> Option<Event<'static>> {
         let event = self.pending.next(self.body.remaining == 0)?;

@@ -11,6 +11,24 @@ use std::time::Instant;
 use tokio::io::ReadBuf;
 
 impl Cell {
+    /// Returns the position of the loan whose rest is the last of `parts`, and the lent bytes.
+    fn loan_of(&self, parts: &[IoSlice<'_>]) -> Option<(usize, &Bytes)> {
+        let (loans, last) = (self.lent.as_ref()?, parts.last()?);
+        loans
+            .iter()
+            .enumerate()
+            .find(|(_, lent)| last.as_ptr_range().end == lent.as_ptr_range().end && last.len() <= lent.len())
+    }
+
+    fn end_loan(&mut self, written: &[IoSlice<'_>]) {
+        if let Some((position, _)) = self.loan_of(written) {
+            self.lent.take_if(|loans| {
+                loans.remove(position);
+                loans.is_empty()
+            });
+        }
+    }
+
     /// Returns the error of a stream that was reset, or whose session is over.
     fn error(&self, is_over: bool) -> io::Error {
         match self.exchange.unread {
@@ -123,7 +141,7 @@ impl Inner {
         let cell = &mut self.cells[id];
         self.exchanges.note_write(&mut cell.exchange);
         if count == length {
-            cell.lent = None;
+            cell.end_loan(parts);
         }
         if let Some(share) = &mut cell.paced_share {
             *share = share.saturating_sub((HEADER_BYTES + count) as u32);
@@ -149,17 +167,16 @@ impl Inner {
             && bytes.len() <= LENT_BYTES_MAX
             && let Some(cell) = self.cells.get_mut(id)
         {
-            cell.lent = Some(Box::new(bytes.clone()));
+            cell.lent.get_or_insert_default().push(bytes.clone());
         }
     }
 
     /// Returns what a write of `count` bytes takes of the last of `parts`, if that is large and has been lent.
     fn lent_part(&self, id: CellId, parts: &[IoSlice<'_>], count: usize) -> Option<Bytes> {
-        let lent = self.cells.get(id)?.lent.as_ref()?;
+        let (_, lent) = self.cells.get(id)?.loan_of(parts)?;
         let (last, earlier) = parts.split_last()?;
         let taken = last.get(..count.checked_sub(earlier.iter().map(|part| part.len()).sum())?)?;
-        let is_lent = last.as_ptr_range().end == lent.as_ptr_range().end && last.len() <= lent.len();
-        (is_lent && taken.len() >= LARGE_WRITE_BYTES).then(|| lent.slice_ref(taken))
+        (taken.len() >= LARGE_WRITE_BYTES).then(|| lent.slice_ref(taken))
     }
 
     /// Makes one frame of `copied` and `lent`. The stream's window has room for them.
