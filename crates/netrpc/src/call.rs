@@ -2,7 +2,7 @@
 use std::{cell::RefCell, net::SocketAddr};
 
 use proconsul_msgpack::GoStr;
-use proconsul_types::CallInfo;
+use proconsul_types::{CallInfo, Secret};
 
 use crate::{Form, header::Additions};
 
@@ -52,7 +52,20 @@ impl Call<'_> {
     /// service's `call`: its future no longer has it.
     #[inline]
     pub fn token(&self) -> Option<GoStr> {
-        with_context(|context| context.additions.as_ref()?.token.clone())
+        with_context(|context| {
+            let Additions { token, kept_token, .. } = context.additions.as_deref()?;
+            token.clone().or_else(|| Some(kept_token.as_ref()?.reveal().into()))
+        })
+    }
+
+    /// As [`token`](Self::token), if the token is UTF-8. A token that the connection keeps is not validated again.
+    #[doc(hidden)]
+    #[inline]
+    pub fn token_text(&self) -> Option<Secret> {
+        with_context(|context| {
+            let Additions { token, kept_token, .. } = context.additions.as_deref()?;
+            kept_token.as_deref().cloned().or_else(|| str::from_utf8(token.as_ref()?.as_bytes()).ok().map(Secret::new))
+        })
     }
 
     /// Returns the address of the connection, if the header says that the call is forwarded. [`CallInfo::peer`] is then only what that

@@ -18,7 +18,11 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::{
     Extras, Form, HEADER_BYTES_MAX, Payload, ResponseHeader,
-    header::{ExtendedResponse, Written, read_usual_response, write_header_with_additions},
+    header::{
+        ExtendedResponse, ResponseFlags, TokenUse, Written, read_confirming_response, read_usual_response,
+        write_header_with_additions,
+    },
+    kept_token::Support,
 };
 
 /// Largest reply that a client accepts.
@@ -48,6 +52,9 @@ pub struct Client<IO> {
     /// A call was begun and not ended, so the position in the stream is unknown.
     broken: bool,
     token: Option<Arc<Secret>>,
+    /// The token of the previous request, if the server has confirmed that it keeps it.
+    kept_token: Option<Arc<Secret>>,
+    support: Support,
 }
 
 /// A whole response.
@@ -68,16 +75,36 @@ pub struct Responded {
 pub enum RequestBody<'a> {
     /// One encoded value, whose form is in the [`Extras`].
     Plain(&'a [u8]),
-    /// The same in two parts.
+    /// The same in several parts.
     Payload(&'a Payload),
 }
 
 impl<'a> RequestBody<'a> {
-    fn parts(self, extras: Option<&Extras>) -> (&'a [u8], &'a [u8], Form) {
+    fn form(self, extras: Option<&Extras>) -> Form {
         match self {
-            Self::Plain(body) => (body, &[], extras.map(|extras| extras.form).unwrap_or_default()),
-            Self::Payload(Payload { start, tail, form }) => (start, tail.as_deref().unwrap_or_default(), *form),
+            Self::Plain(_) => extras.map(|extras| extras.form).unwrap_or_default(),
+            Self::Payload(payload) => payload.form,
         }
+    }
+
+    /// Returns the body if it is in one piece.
+    fn whole(self) -> Option<&'a [u8]> {
+        match self {
+            Self::Plain(body) => Some(body),
+            Self::Payload(payload) => payload.tail.is_empty().then_some(&payload.start),
+        }
+    }
+
+    /// Writes `header`, and then the body from where it is. Each shared part ends a write, so that a yamux stream can borrow it.
+    async fn write_behind(self, mut header: &[u8], io: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+        let payload = match self {
+            Self::Plain(body) => return io.write_all_buf(&mut Buf::chain(header, body)).await,
+            Self::Payload(payload) => payload,
+        };
+        for [own, shared] in payload.parts() {
+            io.write_all_buf(&mut Buf::chain(std::mem::take(&mut header), own).chain(shared)).await?;
+        }
+        Ok(())
     }
 }
 
@@ -119,7 +146,16 @@ pub enum CallError {
 impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     /// Creates a client of the server at the other end of `io`. The type byte, if there is one, has been written.
     pub fn new(io: IO) -> Self {
-        Self { io, read: poll_copy, seq: 0, input: BytesMut::new(), broken: false, token: None }
+        Self {
+            io,
+            read: poll_copy,
+            seq: 0,
+            input: BytesMut::new(),
+            broken: false,
+            token: None,
+            kept_token: None,
+            support: Support::Unknown,
+        }
     }
 
     /// Puts a token into the header of every request, for [`Call::token`](crate::Call::token). Consul's methods do not read it.
@@ -204,44 +240,49 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         self.seq += 1;
         let seq = RequestSeq(self.seq);
         self.broken = true;
+        let token_use = self.support.plan(&mut self.kept_token, extras.and_then(|extras| extras.token.as_ref()));
         {
-            let (body, tail, form) = body.parts(extras);
-            let length = body.len() + tail.len();
-            let is_copied = length <= COPY_BYTES_MAX || !self.io.is_write_vectored();
+            let copied = body.whole().filter(|body| body.len() <= COPY_BYTES_MAX || !self.io.is_write_vectored());
             let token = extras.and_then(|extras| extras.token.as_ref()).or(self.token.as_ref());
-            let token = token.map(|token| token.reveal().as_bytes());
+            let token = token.filter(|_| token_use != TokenUse::Same).map(|token| token.reveal().as_bytes());
             let header_bytes = HEADER_ROOM_BYTES + token.map_or(0, <[u8]>::len);
-            let mut request = Vec::with_capacity(header_bytes + if is_copied { length } else { 0 });
+            let mut request = Vec::with_capacity(header_bytes + copied.map_or(0, <[u8]>::len));
             write_header_with_additions(
                 &mut request,
                 method,
                 seq,
                 timeout,
-                additions(caller, token, extras, form, proconsul_trace::Context::current().as_ref()),
+                additions(
+                    caller,
+                    token,
+                    token_use,
+                    extras,
+                    body.form(extras),
+                    proconsul_trace::Context::current().as_ref(),
+                ),
             );
-            if is_copied {
+            if let Some(body) = copied {
                 request.extend_from_slice(body);
-                request.extend_from_slice(tail);
                 self.io.write_all(&request).await?;
             } else {
                 // Boxed, because this future is the memory of a forwarded blocking query.
-                let mut parts = Box::new(Buf::chain(&request[..], body).chain(tail));
-                self.io.write_all_buf(&mut parts).await?;
+                Box::pin(body.write_behind(&request, &mut self.io)).await?;
             }
         }
         self.io.flush().await?;
         if self.input.is_empty() && self.read_more().await? == 0 {
             return Err(CallError::Lost(seq));
         }
-        let (header, is_refusal) = match read_usual_response(&self.input) {
-            Some((RequestSeq(seq), length)) => {
-                self.input.advance(length);
-                (ResponseHeader { seq, ..ResponseHeader::default() }, false)
-            }
+        let (header, ResponseFlags { is_refusal, is_token_kept }) = match take_usual_header(&mut self.input) {
+            Some(usual) => usual,
             None => decode_response_header(&self.value(seq, HEADER_BYTES_MAX * 4).await?)?,
         };
         if header.seq != seq.0 {
             return Err(CallError::OutOfStep { got: header.seq, expected: seq.0 });
+        }
+        if token_use == TokenUse::Keep {
+            self.support.note(is_token_kept);
+            self.kept_token = extras.filter(|_| is_token_kept).and_then(|extras| extras.token.clone());
         }
         let reply = self.value(seq, REPLY_BYTES_MAX).await?;
         self.broken = false;
@@ -266,6 +307,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
 
     /// Reads one msgpack value.
     async fn value(&mut self, seq: RequestSeq, limit: usize) -> Result<Bytes, CallError> {
+        if proconsul_compact::whole_length(&self.input) == Some(self.input.len()) {
+            return Ok(std::mem::take(&mut self.input).freeze());
+        }
         let mut scanner = Scanner::standard();
         let mut scanned = 0;
         loop {
@@ -295,6 +339,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
 fn additions<'a>(
     caller: Option<SocketAddr>,
     token: Option<&'a [u8]>,
+    token_use: TokenUse,
     extras: Option<&'a Extras>,
     form: Form,
     trace: Option<&'a proconsul_trace::Context>,
@@ -303,6 +348,7 @@ fn additions<'a>(
     Written {
         caller,
         token,
+        token_use,
         traceparent,
         tracestate: trace.and_then(|trace| trace.state()),
         wants_hops: trace.is_some_and(|trace| trace.hops().is_some()),
@@ -311,15 +357,28 @@ fn additions<'a>(
     }
 }
 
-/// Decodes the header of a response, and says whether it marks a refusal. Its hops go to the current trace, if that has asked for them.
-fn decode_response_header(header: &[u8]) -> Result<(ResponseHeader, bool), DecodeError> {
-    let Ok(ExtendedResponse { usual, hops, not_run }) = proconsul_msgpack::from_slice(header) else {
-        return Ok((proconsul_msgpack::from_slice(header)?, false));
+/// Takes the header of a reply from `input`, if it is whole and needs no decoder.
+#[inline]
+fn take_usual_header(input: &mut BytesMut) -> Option<(ResponseHeader, ResponseFlags)> {
+    let plain = read_usual_response(input);
+    let (RequestSeq(seq), length) = plain.or_else(|| read_confirming_response(input))?;
+    input.advance(length);
+    Some((
+        ResponseHeader { seq, ..ResponseHeader::default() },
+        ResponseFlags { is_refusal: false, is_token_kept: plain.is_none() },
+    ))
+}
+
+/// Decodes the header of a response. Its hops go to the current trace, if that has asked for them.
+fn decode_response_header(header: &[u8]) -> Result<(ResponseHeader, ResponseFlags), DecodeError> {
+    let Ok(ExtendedResponse { usual, hops, not_run, token_kept }) = proconsul_msgpack::from_slice(header) else {
+        return Ok((proconsul_msgpack::from_slice(header)?, ResponseFlags::default()));
     };
     if let (Some(collector), Some(hops)) = (proconsul_trace::Context::current_hops(), hops.as_str()) {
         collector.receive(hops.as_bytes());
     }
-    Ok((usual, matches!(not_run, Value::Bool(true))))
+    let [is_refusal, is_token_kept] = [not_run, token_kept].map(|flag| matches!(flag, Value::Bool(true)));
+    Ok((usual, ResponseFlags { is_refusal, is_token_kept }))
 }
 
 /// The [`Read`] of any byte stream.

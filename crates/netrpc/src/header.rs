@@ -1,8 +1,8 @@
 //! Request and response headers: one msgpack value each.
-use std::{borrow::Cow, collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use proconsul_msgpack::{DecodeError, Decoder, GoStr, Value, Wire};
-use proconsul_types::RequestSeq;
+use proconsul_types::{RequestSeq, Secret};
 
 use crate::{Arity, Form};
 
@@ -39,6 +39,9 @@ struct NamedFields {
     caller: GoStr,
     /// Credential of the caller, for services other than Consul's, which have theirs in the argument.
     token: GoStr,
+    /// See [`TokenUse`].
+    keep_token: Value,
+    same_token: Value,
     /// A W3C `traceparent`. A value of any other type is ignored.
     traceparent: Value,
     /// The W3C `tracestate` that belongs to it.
@@ -62,11 +65,26 @@ fn typed<T: serde::de::DeserializeOwned>(value: &Value) -> Option<T> {
 /// Length of a W3C `traceparent` in version 0.
 const TRACEPARENT_BYTES: usize = 55;
 
+/// How a request's token relates to the other requests of its stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum TokenUse {
+    /// The token, if there is one, is for this request.
+    #[default]
+    Once,
+    /// `KeepToken`: the server may keep the token for the stream's next request.
+    Keep,
+    /// `SameToken`: the request has the token that the server has kept.
+    Same,
+}
+
 /// The keys of a header that Go peers neither send nor read, beside `Timeout`.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Additions {
     pub(crate) caller: Option<SocketAddr>,
     pub(crate) token: Option<GoStr>,
+    pub(crate) token_use: TokenUse,
+    /// The token that the request shares with its stream. The server sets it when the call begins.
+    pub(crate) kept_token: Option<Arc<Secret>>,
     pub(crate) traceparent: Option<[u8; TRACEPARENT_BYTES]>,
     pub(crate) tracestate: Option<Box<str>>,
     pub(crate) wants_hops: bool,
@@ -83,7 +101,8 @@ impl Additions {
     }
 
     fn boxed_if_any(self) -> Option<Box<Self>> {
-        let has_extras = self.token.is_some() || !self.metadata.is_empty() || self.form != Form::default();
+        let has_token = self.token.is_some() || self.token_use == TokenUse::Same;
+        let has_extras = has_token || !self.metadata.is_empty() || self.form != Form::default();
         (self.caller.is_some() || self.traceparent.is_some() || has_extras).then(|| Box::new(self))
     }
 }
@@ -130,6 +149,8 @@ pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>,
             timeout,
             caller,
             token,
+            keep_token,
+            same_token,
             traceparent,
             tracestate,
             hops,
@@ -145,6 +166,12 @@ pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>,
             let additions = Additions {
                 caller: address(&caller),
                 token: Some(token).filter(|token| !token.as_bytes().is_empty()),
+                token_use: match (keep_token, same_token) {
+                    (Value::Bool(true), _) => TokenUse::Keep,
+                    (_, Value::Bool(true)) => TokenUse::Same,
+                    _ => TokenUse::Once,
+                },
+                kept_token: None,
                 traceparent: traceparent.as_str().and_then(|text| text.as_bytes().try_into().ok()),
                 tracestate: tracestate.as_str().and_then(|text| str::from_utf8(text.as_bytes()).ok()).map(Box::from),
                 wants_hops: matches!(hops, Value::Bool(true)),
@@ -168,6 +195,11 @@ const CALLER_KEY: &[u8] = b"\xa6Caller";
 const TRACEPARENT_KEY: &[u8] = b"\xabTraceparent";
 const TRACESTATE_KEY: &[u8] = b"\xaaTracestate";
 const TOKEN_KEY: &[u8] = b"\xa5Token";
+/// These three keys include their value, which is true.
+const KEEP_TOKEN: &[u8] = b"\xa9KeepToken\xc3";
+const SAME_TOKEN: &[u8] = b"\xa9SameToken\xc3";
+#[cfg(feature = "tokio")]
+const TOKEN_KEPT: &[u8] = b"\xa9TokenKept\xc3";
 /// The key, and the head of its list.
 const ARGUMENTS_KEY: &[u8] = b"\xa9Arguments\x92";
 const STREAMS_KEY: &[u8] = b"\xa7Streams";
@@ -182,7 +214,7 @@ const USUAL_METADATA_MAX: u32 = 32;
 /// means another form, or an incomplete header.
 #[inline]
 fn read_usual(data: &[u8]) -> Option<Read<'_>> {
-    let (&keys @ 0x82..=0x89, rest) = data.split_first()? else { return None };
+    let (&keys @ 0x82..=0x8a, rest) = data.split_first()? else { return None };
     let (seq, rest) = read_uint(rest.strip_prefix(SEQ_KEY)?)?;
     let (method, mut rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;
     let mut keys_left = keys - 0x82;
@@ -199,7 +231,8 @@ fn read_usual(data: &[u8]) -> Option<Read<'_>> {
     Some((header, additions, data.len() - rest.len()))
 }
 
-/// Reads the last `keys` keys of a header, if they are `Caller`, `Token`, `Traceparent`, `Arguments`, `Streams` and `Metadata` in this order.
+/// Reads the last `keys` keys of a header, if they are `Caller`, `Token`, `Traceparent`, `KeepToken` or `SameToken`, `Arguments`,
+/// `Streams` and `Metadata` in this order.
 fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
     let mut text_of = |key: &[u8]| {
         let (text, after) = read_raw(rest.strip_prefix(key).filter(|_| keys > 0)?)?;
@@ -210,6 +243,12 @@ fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
     let caller = text_of(CALLER_KEY).and_then(address);
     let token = text_of(TOKEN_KEY).filter(|token| !token.is_empty()).map(GoStr::from);
     let traceparent = text_of(TRACEPARENT_KEY).and_then(|text| text.try_into().ok());
+    let mut token_use = TokenUse::Once;
+    let flag = |entry, meaning| Some((meaning, rest.strip_prefix(entry).filter(|_| keys > 0)?));
+    if let Some(read) = flag(SAME_TOKEN, TokenUse::Same).or_else(|| flag(KEEP_TOKEN, TokenUse::Keep)) {
+        (token_use, *rest) = read;
+        keys -= 1;
+    }
     let mut form = Form::default();
     if let Some(&[all @ ..0x80, required @ ..0x80, ref after @ ..]) =
         rest.strip_prefix(ARGUMENTS_KEY).filter(|_| keys > 0)
@@ -228,7 +267,7 @@ fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
         (metadata, *rest) = read_usual_metadata(entries)?;
         keys -= 1;
     }
-    (keys == 0).then(|| Additions { caller, token, form, traceparent, metadata, ..Additions::default() })
+    (keys == 0).then(|| Additions { caller, token, token_use, form, traceparent, metadata, ..Additions::default() })
 }
 
 type Metadata = Vec<(String, String)>;
@@ -258,6 +297,14 @@ pub(crate) fn read_usual_response(data: &[u8]) -> Option<(RequestSeq, usize)> {
     let (seq, rest) = read_uint(data.strip_prefix(b"\x83\xa5Error\xa0")?.strip_prefix(SEQ_KEY)?)?;
     let (_, rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;
     Some((RequestSeq(seq), data.len() - rest.len()))
+}
+
+/// As [`read_usual_response`], for the header that also has `TokenKept`.
+#[cfg(feature = "tokio")]
+pub(crate) fn read_confirming_response(data: &[u8]) -> Option<(RequestSeq, usize)> {
+    let (seq, rest) = read_uint(data.strip_prefix(b"\x84\xa5Error\xa0")?.strip_prefix(SEQ_KEY)?)?;
+    let (_, rest) = read_raw(rest.strip_prefix(USUAL_METHOD)?)?;
+    Some((RequestSeq(seq), data.len() - rest.strip_prefix(TOKEN_KEPT)?.len()))
 }
 
 /// Returns an unsigned integer, and the bytes after it.
@@ -305,6 +352,7 @@ pub fn write_passed_on_header(
 pub(crate) struct Written<'a> {
     pub(crate) caller: Option<SocketAddr>,
     pub(crate) token: Option<&'a [u8]>,
+    pub(crate) token_use: TokenUse,
     pub(crate) traceparent: Option<[u8; TRACEPARENT_BYTES]>,
     pub(crate) tracestate: Option<&'a str>,
     pub(crate) wants_hops: bool,
@@ -318,12 +366,13 @@ pub(crate) fn write_header_with_additions(
     method: &str,
     seq: RequestSeq,
     timeout: Option<Duration>,
-    Written { caller, token, traceparent, tracestate, wants_hops, metadata, form }: Written<'_>,
+    Written { caller, token, token_use, traceparent, tracestate, wants_hops, metadata, form }: Written<'_>,
 ) {
     let optional = [
         timeout.is_some(),
         caller.is_some(),
         token.is_some(),
+        token_use != TokenUse::Once,
         traceparent.is_some(),
         tracestate.is_some(),
         wants_hops,
@@ -351,6 +400,11 @@ pub(crate) fn write_header_with_additions(
     if let Some(traceparent) = traceparent {
         out.extend_from_slice(TRACEPARENT_KEY);
         write_raw(out, &traceparent);
+    }
+    match token_use {
+        TokenUse::Once => {}
+        TokenUse::Keep => out.extend_from_slice(KEEP_TOKEN),
+        TokenUse::Same => out.extend_from_slice(SAME_TOKEN),
     }
     if let Some(tracestate) = tracestate {
         out.extend_from_slice(TRACESTATE_KEY);
@@ -410,9 +464,19 @@ pub(crate) struct ExtendedResponse {
     pub(crate) hops: Value,
     /// True if the server has refused the call before any handler. A handler writes only the text of an error, so it cannot claim this.
     pub(crate) not_run: Value,
+    /// True if the server has accepted the request's `KeepToken`.
+    pub(crate) token_kept: Value,
 }
 
-/// As [`write_response_header`], plus `Hops` if there are any, and `NotRun` for a refusal.
+/// The flags of an [`ExtendedResponse`].
+#[cfg(feature = "tokio")]
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ResponseFlags {
+    pub(crate) is_refusal: bool,
+    pub(crate) is_token_kept: bool,
+}
+
+/// As [`write_response_header`], plus `Hops` if there are any, and the flags that are set.
 #[cfg(feature = "tokio")]
 pub(crate) fn write_extended_response(
     out: &mut Vec<u8>,
@@ -420,7 +484,7 @@ pub(crate) fn write_extended_response(
     seq: RequestSeq,
     method: &[u8],
     hops: Option<&str>,
-    is_refusal: bool,
+    ResponseFlags { is_refusal, is_token_kept }: ResponseFlags,
 ) {
     let map = out.len();
     write_response_header(out, error, seq, method);
@@ -428,6 +492,10 @@ pub(crate) fn write_extended_response(
         out[map] += 1;
         out.extend_from_slice(HOPS_KEY);
         write_raw(out, hops.as_bytes());
+    }
+    if is_token_kept {
+        out[map] += 1;
+        out.extend_from_slice(TOKEN_KEPT);
     }
     if is_refusal {
         out[map] += 1;

@@ -147,6 +147,9 @@ pub struct Intake {
     phase: Phase,
     /// The rare keys in the header of the pending call.
     additions: Option<Box<Additions>>,
+    /// The token that the next request may name.
+    #[cfg(feature = "tokio")]
+    kept_token: Option<std::sync::Arc<proconsul_types::Secret>>,
 }
 
 impl Intake {
@@ -182,9 +185,14 @@ impl Intake {
             }
         };
         let asked = Asked { method, seq: header.seq, timeout: header.timeout };
+        let body = &rest[used..];
+        if let Some(max) = methods.own_body_bytes_max
+            && let Some(length) = proconsul_compact::whole_length(body).filter(|length| *length <= max)
+        {
+            return self.body(asked, &Look::Ends(length), body, at, methods);
+        }
         let scanner = if methods.own_body_bytes_max.is_some() { Scanner::standard() } else { Scanner::new() };
         let mut partial = Partial { asked, body: Body::Scanned { scanner, scanned: 0 } };
-        let body = &rest[used..];
         let look = partial.look(body, methods);
         // A request that arrives whole, as most do, is never boxed.
         if !matches!(look, Look::Ends(_)) {
@@ -279,12 +287,21 @@ impl Intake {
         &mut self.additions
     }
 
-    /// Returns the bytes that an incomplete body lacks at least, by its own account.
+    /// [Applies](crate::kept_token::KeptTokens::apply) the header of the pending call to the stream's token.
     #[cfg(feature = "tokio")]
-    pub(crate) fn announced_bytes(&self) -> usize {
+    #[inline]
+    pub(crate) fn apply_token(&mut self, tokens: &mut crate::kept_token::KeptTokens) -> Option<bool> {
+        tokens.apply(&mut self.kept_token, self.additions.as_deref_mut())
+    }
+
+    /// Returns the bytes that an incomplete body lacks at least, by its own account, when so many of its bytes have `arrived`.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn announced_bytes(&self, arrived: usize) -> usize {
         let Phase::Partial(partial) = &self.phase else { return 0 };
-        let Body::Scanned { scanner, .. } = &partial.body else { return 0 };
-        usize::try_from(scanner.announced_bytes()).unwrap_or(usize::MAX)
+        let Body::Scanned { scanner, scanned } = &partial.body else { return 0 };
+        usize::try_from(scanner.announced_bytes())
+            .unwrap_or(usize::MAX)
+            .saturating_sub(arrived.saturating_sub(*scanned))
     }
 
     /// Returns true while a call is being answered.

@@ -6,7 +6,8 @@
 mod standard; // rmp-serde, within limits
 
 use proconsul_compact::{
-    Budget, ELEMENT_BYTES, Outcome, byte_strings, encode_verified, has_two_forms, have_same_contents, is_compact,
+    Budget, ELEMENT_BYTES, Gaps, Outcome, byte_strings, encode_verified, encode_with_gaps, has_two_forms,
+    have_same_contents, is_compact,
 };
 use proconsul_msgpack::{DecodeError, EncodeError, REQUEST_MEMORY_BYTES_MAX, decoding_message, expanding_up_to};
 use proconsul_netrpc::client::REPLY_BYTES_MAX;
@@ -155,15 +156,31 @@ impl Codec {
         value: &T,
         bytes_max: usize,
     ) -> Result<(), EncodeError> {
+        self.encode_message_with_gaps(out, None, value, bytes_max)
+    }
+
+    /// As [`encode_message`](Self::encode_message). The compact form leaves [shared fields](crate::shared_bytes) in `gaps`.
+    #[inline]
+    pub(crate) fn encode_message_with_gaps<T: Serialize + DeserializeOwned>(
+        self,
+        out: &mut Vec<u8>,
+        mut gaps: Option<&mut Gaps>,
+        value: &T,
+        bytes_max: usize,
+    ) -> Result<(), EncodeError> {
         let start = out.len();
         self.check(value)?;
-        self.encode_as::<T>(out, value)?;
-        if out.len() - start > bytes_max
-            && is_compact(&out[start..])
+        if self == self.declared() || encode_with_gaps::<T>(out, gaps.as_deref_mut(), value)? != Outcome::Written {
+            return self.encode_declared(out, value);
+        }
+        if out.len() - start + gaps.as_deref().map_or(0, Gaps::bytes) > bytes_max
             && let Some(declared) = self.declared().encode_if_exact(value)
         {
             out.truncate(start);
             out.extend(declared);
+            if let Some(gaps) = gaps {
+                *gaps = Gaps::default();
+            }
         }
         Ok(())
     }

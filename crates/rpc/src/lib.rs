@@ -5,7 +5,7 @@
 //!
 //! | to | use |
 //! |---|---|
-//! | declare a service | [`service`], [`Message`], [`Streaming`], [`ItemSender`], [`Watched`], [`Result`] |
+//! | declare a service | [`service`], [`Message`], [`Streaming`], [`ItemSender`], [`Watched`], [`Result`], [`shared_bytes`] |
 //! | serve it | [`Server`], [`ServerBuilder`], [`Context`], [`Listener`], [`Limits`], [`YamuxConfig`], [`Registry`] |
 //! | call it | [`Client`], [`ClientBuilder`], [`CallOptions`], [`Changes`], [`DeadlineInheritance`], [`within_call`] |
 //! | balance calls | [`Balance`], [`Balancer`], [`Candidate`], [`Split`], [`Priority`], [`is_server_fault`], [`FinalStatus`], [`ServerView`] |
@@ -38,6 +38,7 @@ mod limit_callers; // a layer that gives each caller its own rates
 mod method; // services as lists of methods
 mod schema; // methods with their types, and changes that break a peer
 mod server; // the server and its builder
+pub mod shared_bytes;
 mod stream; // streams of requests and of replies
 mod task; // a task that is cancelled with its handle
 #[cfg(feature = "opentelemetry")]

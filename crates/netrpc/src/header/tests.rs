@@ -65,12 +65,17 @@ fn the_first_caller_is_told_and_read() {
 #[test]
 fn every_combination_of_additions_is_read_back_however_it_is_cut() {
     let metadata = [("tenant".to_owned(), "a".to_owned())];
-    for bits in 0..512 {
+    for bits in 0..1024 {
         let has = |bit: u8| bits >> bit & 1 == 1;
         let timeout = has(0).then_some(Duration::from_secs(1));
         let written = Written {
             caller: has(1).then(|| ([10, 0, 0, 7], 9).into()),
             token: has(2).then_some(b"t"),
+            token_use: match (has(9), has(2)) {
+                (false, _) => TokenUse::Once,
+                (true, true) => TokenUse::Keep,
+                (true, false) => TokenUse::Same,
+            },
             traceparent: has(3).then_some([b'0'; TRACEPARENT_BYTES]),
             tracestate: (has(3) && has(8)).then_some("a=1"),
             wants_hops: has(3) && has(4),
@@ -83,10 +88,12 @@ fn every_combination_of_additions_is_read_back_however_it_is_cut() {
         // A body that begins like a key is not a part of the header.
         out.extend_from_slice(b"\xa6Caller\xa71.1.1.1");
         let (header, read, _) = read_header_and_additions(&out).unwrap().unwrap();
-        let Written { caller, token, traceparent, tracestate, wants_hops, metadata, form } = written;
+        let Written { caller, token, token_use, traceparent, tracestate, wants_hops, metadata, form } = written;
         let expected = Additions {
             caller,
             token: token.map(GoStr::from),
+            token_use,
+            kept_token: None,
             traceparent,
             tracestate: tracestate.map(Box::from),
             wants_hops,

@@ -28,6 +28,8 @@ pub(super) struct To<K> {
     pub(super) stream: K,
     pub(super) seq: RequestSeq,
     pub(super) method: &'static MethodRow,
+    /// The response confirms that the stream keeps the request's token.
+    pub(super) is_token_kept: bool,
 }
 
 /// The pending calls, as futures or parked. An idle connection allocates nothing for them, see [`Calls::default`].
@@ -44,8 +46,17 @@ struct Slot<K> {
     generation: u32,
     /// Arrival of the call's first byte, in milliseconds since the connection began; wraps after 49 days.
     received_ms: u32,
-    to: To<K>,
+    stream: K,
+    seq: RequestSeq,
+    method: &'static MethodRow,
     held: Held,
+}
+
+impl<K: Copy> Slot<K> {
+    /// A slot has no room for [`To::is_token_kept`]. A future carries that flag, and the client of a parked call sends its token again.
+    fn to(&self) -> To<K> {
+        To { stream: self.stream, seq: self.seq, method: self.method, is_token_kept: false }
+    }
 }
 
 enum Held {
@@ -78,8 +89,8 @@ impl<K, F> Calls<K, F> {
             Held::Parked(_) => CallState::Parked,
         };
         Some(CallDescription {
-            method: slot.to.method.name,
-            seq: slot.to.seq,
+            method: slot.method.name,
+            seq: slot.seq,
             age: Duration::from_millis(age_ms.into()),
             state,
         })
@@ -94,7 +105,7 @@ where
     pub(super) fn keep(&mut self, to: To<K>, received_ms: u32, future: F) -> u64 {
         let (abort, registration) = AbortHandle::new_pair();
         let number = self.insert(to, received_ms, Held::Future(abort));
-        self.futures.push(Abortable::new(Numbered { number, future }, registration));
+        self.futures.push(Abortable::new(Numbered { number, is_token_kept: to.is_token_kept, future }, registration));
         number
     }
 
@@ -116,13 +127,14 @@ where
 
     fn insert(&mut self, to: To<K>, received_ms: u32, held: Held) -> u64 {
         self.generation = self.generation.wrapping_add(1);
-        let index = self.slots.insert(Slot { generation: self.generation, received_ms, to, held });
+        let To { stream, seq, method, .. } = to;
+        let index = self.slots.insert(Slot { generation: self.generation, received_ms, stream, seq, method, held });
         (u64::from(self.generation) << 32) | index as u64
     }
 
     /// Returns the destination of a pending call's answer.
     pub(super) fn destination(&self, number: u64) -> Option<To<K>> {
-        self.slots.get(index(number)).filter(|slot| u64::from(slot.generation) == number >> 32).map(|slot| slot.to)
+        self.slots.get(index(number)).filter(|slot| u64::from(slot.generation) == number >> 32).map(Slot::to)
     }
 
     /// Lets a pending call take over its stream.
@@ -148,10 +160,11 @@ where
     /// meanwhile.
     pub(super) fn answered(&mut self, number: u64, ok: bool) -> Option<To<K>> {
         let slot = self.remove(number)?;
+        let to = slot.to();
         if let Held::Parked(parked) = slot.held {
             parked.done(ok);
         }
-        Some(slot.to)
+        Some(to)
     }
 
     /// Cancels a call whose client has gone, and frees everything that it waited on.
@@ -170,9 +183,9 @@ where
     pub(super) fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<(To<K>, u32, F::Output)> {
         while !self.futures.is_empty() {
             match Pin::new(&mut self.futures).poll_next(cx) {
-                Poll::Ready(Some(Ok((number, result)))) => {
+                Poll::Ready(Some(Ok((number, is_token_kept, result)))) => {
                     if let Some(slot) = self.remove(number) {
-                        return Poll::Ready((slot.to, slot.received_ms, result));
+                        return Poll::Ready((To { is_token_kept, ..slot.to() }, slot.received_ms, result));
                     }
                 }
                 Poll::Ready(Some(Err(_aborted))) => {}
@@ -195,15 +208,16 @@ fn index(number: u64) -> usize {
 /// A future that returns its call's number with its output.
 struct Numbered<F> {
     number: u64,
+    is_token_kept: bool,
     future: F,
 }
 
 impl<F: Future + Unpin> Future for Numbered<F> {
-    type Output = (u64, F::Output);
+    type Output = (u64, bool, F::Output);
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let number = self.number;
-        Pin::new(&mut self.future).poll(cx).map(|output| (number, output))
+        let Self { number, is_token_kept, .. } = *self;
+        Pin::new(&mut self.future).poll(cx).map(|output| (number, is_token_kept, output))
     }
 }
 

@@ -66,6 +66,8 @@ pub trait MemoryAccount: Send + Sync {
     fn set(&mut self, bytes: usize);
     /// Returns true if the server is at its limit, and `bytes` are more than a connection may hold then.
     fn is_excess(&self, bytes: usize) -> bool;
+    /// Returns true if the server has so much memory to spare that it can promise `bytes` to a sender.
+    fn can_promise(&self, bytes: usize) -> bool;
     /// Returns the error for a new call, if the server is at its limit and this connection holds much.
     fn refusal(&self) -> Option<GoStr>;
     /// Returns the error for a request that is given up.

@@ -9,6 +9,7 @@ mod gather; // one write for the replies of several tasks
 mod memory; // the session's part in the server's bound on memory
 mod pressure; // back pressure: queues, rejects and resets streams
 mod sink; // writes responses into frames
+mod window; // extra window for large requests
 
 use std::{
     collections::VecDeque,
@@ -35,7 +36,7 @@ use super::{
     timer::Timer,
     turn::{After, Answered, Turn},
 };
-use crate::{Answer, Fault};
+use crate::{Answer, Fault, HEADER_BYTES_MAX};
 
 /// Limit on the bytes that a session buffers of requests that are incomplete or queued behind a pending call. Above it,
 /// the requests that have stalled for the longest time are rejected. It leaves room for the full windows of a thousand
@@ -66,6 +67,8 @@ pub struct SessionServer<IO, S, F> {
     held: usize,
     /// Input that the calls which have taken over their streams have not read, without whole items that they have asked for.
     piped: usize,
+    /// Extra window that unfinished requests have got and not used.
+    promised: usize,
     backlog_check: BacklogCheck,
     /// Streams with buffered requests that wait until the socket accepts the output, for the next turn, or for the
     /// lookahead. First in, first out.
@@ -98,6 +101,8 @@ struct StreamEntry {
     uncredited: u32,
     /// This stream's part of [`SessionServer::piped`].
     piped: u32,
+    /// This stream's part of [`SessionServer::promised`].
+    promised: u32,
     /// The first byte has come: the stream is net/rpc.
     begun: bool,
     /// The peer will send no more.
@@ -137,6 +142,7 @@ impl<S> Server<S> {
             timer: Timer::default(),
             held: 0,
             piped: 0,
+            promised: 0,
             backlog_check: BacklogCheck::default(),
             blocked_on_peer: VecDeque::new(),
             paced: VecDeque::new(),
@@ -175,6 +181,7 @@ where
         this.turn.account = serving.end();
         this.session.swap_output(&mut buffers.output);
         buffers.give_back();
+        this.gather.offer_turn();
         polled
     }
 }
@@ -338,10 +345,13 @@ where
                 return;
             }
         }
+        // The beginning of a large request tells its size, so that its buffer is allocated once. Only Consul's ports must wait as Go does.
+        let held = entry.stream.held();
+        let is_parsed_early = (held..held + bytes.len()).contains(&HEADER_BYTES_MAX) && self.turn.has_own_services();
         if self.pump(key, bytes) {
             return;
         }
-        if more {
+        if more && !is_parsed_early {
             self.keep(key, bytes, now);
         } else {
             self.serve(key, bytes, now, cx);
@@ -397,7 +407,7 @@ where
     fn reset(&mut self, key: StreamKey) {
         let Some(entry) = self.session.release(key) else { return };
         self.held -= entry.stream.held();
-        self.release_memory(key, entry.piped);
+        self.release_memory(key, entry.piped, entry.promised);
         if let Some(number) = entry.stream.pending() {
             self.turn.calls.cancel(number);
         }
@@ -545,9 +555,9 @@ where
             }
             entry.stream.close();
             let dropped = std::mem::take(&mut entry.uncredited);
-            let piped = std::mem::take(&mut entry.piped);
+            let (piped, promised) = (std::mem::take(&mut entry.piped), std::mem::take(&mut entry.promised));
             self.session.consumed(key, dropped as usize);
-            self.release_memory(key, piped);
+            self.release_memory(key, piped, promised);
         }
         self.session.finish(key);
     }

@@ -137,6 +137,8 @@ where
         let polled = this.take_turn(&mut buffers, cx);
         this.turn.account = serving.end();
         buffers.give_back();
+        // This connection has one call at a time, so there are no replies to gather.
+        proconsul_budget::standby::offer_turn();
         polled
     }
 }

@@ -46,10 +46,13 @@ const TAIL_BYTES: usize = 4096;
 /// Buffered bytes that count as one unit of work. They are copied to new pages and scanned, which costs more than a plain copy.
 const BUFFERED_BYTES_PER_UNIT: usize = 16;
 
-/// Appends to the buffer of an incomplete request.
-fn append(held: &mut Vec<u8>, chunk: &[u8]) {
+/// Appends to the buffer of an incomplete request, whose body has announced that so many bytes are `missing` after this chunk.
+fn append(held: &mut Vec<u8>, chunk: &[u8], missing: usize) {
     let (len, needed) = (held.len(), held.len() + chunk.len());
-    if len >= LARGE_REQUEST_BYTES && held.capacity() < needed {
+    if len < LARGE_REQUEST_BYTES && needed >= LARGE_REQUEST_BYTES && missing > 0 {
+        // The body has just become large. With room for what it announces, its bytes are not copied again as more of them arrive.
+        held.reserve_exact(chunk.len() + missing.min(BODY_BYTES_MAX) + TAIL_BYTES);
+    } else if len >= LARGE_REQUEST_BYTES && held.capacity() < needed {
         let capacity = match needed {
             ..=STEPWISE_BYTES_MAX => (4 * len).min(STEPWISE_BYTES_MAX),
             _ => (BODY_BYTES_MAX + STEPWISE_BYTES_MAX).max(len + len / 2),
@@ -70,6 +73,11 @@ impl Stream {
     /// Returns the number of held bytes, with what the header of an incomplete request takes in memory.
     pub(super) fn held(&self) -> usize {
         self.held.len() + self.header_bytes as usize
+    }
+
+    /// Returns the bytes that the incomplete request lacks at least, by its own account.
+    pub(super) fn missing(&self) -> usize {
+        self.intake.announced_bytes(self.held.len())
     }
 
     /// Returns the incomplete request.
@@ -120,7 +128,8 @@ impl Stream {
 
     /// Keeps bytes without parsing them.
     pub(super) fn hold(&mut self, chunk: &[u8]) {
-        append(&mut self.held, chunk);
+        let missing = self.missing().saturating_sub(chunk.len());
+        append(&mut self.held, chunk, missing);
     }
 
     /// Takes the bytes behind the pending call, which has taken over the stream.
@@ -212,10 +221,10 @@ impl Stream {
             self.hold(chunk);
             return After::Wait;
         }
-        let mut held = std::mem::take(&mut self.held);
-        if !held.is_empty() {
-            append(&mut held, chunk);
+        if !self.held.is_empty() {
+            self.hold(chunk);
         }
+        let mut held = std::mem::take(&mut self.held);
         let large = (held.len() >= LARGE_REQUEST_BYTES).then(|| Bytes::from(std::mem::take(&mut held)));
         let data = large.as_deref().unwrap_or(if held.is_empty() { chunk } else { &held });
         let (mut at, calls, errors) = (0, turn.served, turn.errors);
@@ -243,11 +252,9 @@ impl Stream {
             After::Pending(number) => self.pending = Some(number),
             After::Wait | After::BlockedOnPeer | After::LargePending => {}
         }
-        let announced = self.intake.announced_bytes();
+        let announced = self.intake.announced_bytes(rest.len());
         if after == After::Wait && at > 0 && rest.len() >= LARGE_REQUEST_BYTES && announced > 0 {
-            // A large body has just begun. With room for what it announces, its bytes are not copied again as more of them arrive.
-            self.held = Vec::with_capacity(rest.len() + announced.min(BODY_BYTES_MAX) + TAIL_BYTES);
-            self.held.extend_from_slice(rest);
+            append(&mut self.held, rest, announced);
         } else if after != After::Close {
             if let Some(mut large) = large {
                 // The allocation is reused, unless a call has kept it. Then only the requests behind that call are copied.

@@ -30,7 +30,8 @@ use super::{
 use crate::{
     Answer, Call, Fault, Intake, Park, Reply, Step, Then,
     call::CallContext,
-    header::{Additions, write_extended_response},
+    header::{Additions, ResponseFlags, write_extended_response},
+    kept_token::KeptTokens,
     write_error,
 };
 
@@ -40,6 +41,9 @@ const PROBED_BYTES_MAX: usize = 2 * LARGE_REQUEST_BYTES;
 /// Longest error text that is sent whole. A handler's error may repeat megabytes of its request, and writing those would stall the thread.
 /// With the rest of the header, the text also has to fit the 64 KiB that a forwarding server reads.
 const ERROR_TEXT_BYTES_MAX: usize = 60 * 1024;
+
+/// The refusal of a request with a `SameToken` that no response has allowed.
+const NO_KEPT_TOKEN: &str = "rpc: the request has SameToken, but its stream has no kept token";
 
 /// The empty map, which stands in for the body of an error.
 const NO_BODY: &[u8] = &[0x80];
@@ -107,6 +111,7 @@ pub(super) struct Turn<S, F, K> {
     pub(super) lookahead: Lookahead,
     pub(super) memory: Option<Box<dyn MemoryAccount>>,
     asked_hops: AskedHops,
+    tokens: KeptTokens,
     /// Number of whole requests so far, and of calls answered with an error.
     pub(super) served: u64,
     pub(super) errors: u64,
@@ -143,6 +148,7 @@ where
             account: Account::default(),
             lookahead: Lookahead::default(),
             asked_hops: AskedHops::default(),
+            tokens: KeptTokens::default(),
             served: 0,
             errors: 0,
             refused: false,
@@ -191,6 +197,12 @@ where
                         return if waits_for_room { After::LargePending } else { After::BlockedOnPeer };
                     }
                     self.served += 1;
+                    let applied =
+                        if self.has_own_services() { intake.apply_token(&mut self.tokens) } else { Some(false) };
+                    let Some(is_token_kept) = applied else {
+                        self.refuse(sink, stream, seq, &row.name.into(), &NO_KEPT_TOKEN.into());
+                        return After::Close;
+                    };
                     let info = CallInfo {
                         method: row,
                         method_index: method,
@@ -198,7 +210,7 @@ where
                         received,
                         deadline: timeout.and_then(|timeout| received.checked_add(timeout)),
                     };
-                    let to = To { stream, seq, method: row };
+                    let to = To { stream, seq, method: row, is_token_kept };
                     let waiting = sink.waiting();
                     let call = Call { info, body };
                     let answered = self.call_in_context(sink, to, call, intake.additions(), cx);
@@ -238,7 +250,7 @@ where
         let _trace = additions.as_ref().and_then(|additions| self.enter_trace(additions, sink.id(to.stream), to.seq));
         let context = CallContext { additions: additions.take(), admission, peer: self.connection.peer() };
         let (answered, context) = context.lend(|| self.call(sink, to, call, cx));
-        // Only a call that is passed again needs its header once more. An idle stream keeps no token.
+        // Only a call that is passed again needs its header once more.
         *additions = context.filter(|_| answered == Answered::ReadOn).and_then(|context| context.additions);
         answered
     }
@@ -377,7 +389,8 @@ where
     ) -> Answered {
         let (seq, name) = (to.seq, to.method.name.as_bytes());
         let hops = self.asked_hops.take(|| (sink.id(to.stream), seq));
-        let write_header = |out: &mut Vec<u8>| write_extended_response(out, b"", seq, name, hops.as_deref(), false);
+        let flags = ResponseFlags { is_refusal: false, is_token_kept: to.is_token_kept };
+        let write_header = |out: &mut Vec<u8>| write_extended_response(out, b"", seq, name, hops.as_deref(), flags);
         match reply {
             Reply::Encoded(body) => {
                 sink.send_shared(to.stream, write_header, body);
@@ -439,8 +452,9 @@ where
         let hops = self.asked_hops.take(|| (sink.id(to.stream), to.seq));
         let hops = hops.filter(|hops| hops.len() + text.len() <= ERROR_TEXT_BYTES_MAX);
         let is_refusal = self.has_own_services() && text.starts_with(Fault::REFUSED.as_bytes());
+        let flags = ResponseFlags { is_refusal, is_token_kept: to.is_token_kept };
         sink.send(to.stream, |out| {
-            write_extended_response(out, &text, to.seq, to.method.name.as_bytes(), hops.as_deref(), is_refusal);
+            write_extended_response(out, &text, to.seq, to.method.name.as_bytes(), hops.as_deref(), flags);
             out.extend_from_slice(body);
         });
         match fault.then {
@@ -523,8 +537,9 @@ where
             observe(self.server.methods().find(method.as_bytes()).ok(), text.as_bytes());
         }
         self.errors += 1;
+        let flags = ResponseFlags { is_refusal: self.has_own_services(), is_token_kept: false };
         sink.send(stream, |out| {
-            write_extended_response(out, text.as_bytes(), seq, method.as_bytes(), None, self.has_own_services());
+            write_extended_response(out, text.as_bytes(), seq, method.as_bytes(), None, flags);
             out.extend_from_slice(NO_BODY);
         });
     }

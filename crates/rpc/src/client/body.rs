@@ -1,6 +1,7 @@
 //! The argument of a net/rpc call, in the form that the server of each attempt understands.
 //!
-//! serde only lends a byte string to an encoder or a visitor, so a `Bytes` is copied once on each side.
+//! serde only lends a byte string to an encoder or a visitor, so a `Bytes` is copied once on each side, unless its field has
+//! the adapter [`shared_bytes`](crate::shared_bytes).
 use std::{
     cell::Cell,
     sync::{
@@ -9,7 +10,7 @@ use std::{
     },
 };
 
-use proconsul_compact::counted_bytes;
+use proconsul_compact::{ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, counted_bytes};
 use proconsul_msgpack::EncodeError;
 use proconsul_netrpc::{Encode, Form, Payload, Payloads};
 
@@ -18,9 +19,6 @@ use crate::{
     codec::{Codec, MESSAGE_BYTES, with_remedy},
     method::{Returns, Signature, arguments},
 };
-
-/// Size from which sharing a buffer is cheaper than copying it.
-const SHARED_BYTES_MIN: usize = 16 * 1024;
 
 /// Greatest value of [`EXPECTED_BYTES`].
 const EXPECTED_BYTES_MAX: usize = 4 * 1024;
@@ -115,22 +113,28 @@ pub(super) fn of_borrowed(argument: &dyn Encode, max: usize) -> Result<Body, Cal
 
 fn encode(signature: &Signature, is_compact: bool, argument: &impl Message, max: usize) -> Encoded {
     let mut payload = encode_message(signature.codec.agreed(is_compact), argument, max)?;
-    payload.form = form_of(signature, first_part(&payload));
+    // A message with gaps cannot be opened, but its value begins behind the envelope all the same.
+    let value = payload.start.get(ENVELOPE_BYTES..).filter(|_| !payload.tail.is_empty());
+    payload.form = form_of(signature, value.unwrap_or_else(|| first_part(&payload)));
     Ok(payload)
 }
 
 fn encode_message(codec: Codec, message: &impl Message, max: usize) -> Encoded {
     let mut encoded = Vec::with_capacity(EXPECTED_BYTES.get());
     codec.check_argument(message)?;
-    codec.encode_message(&mut encoded, message, max)?;
+    let mut gaps = Gaps::default();
+    codec.encode_message_with_gaps(&mut encoded, Some(&mut gaps), message, max)?;
     EXPECTED_BYTES.set(encoded.len().clamp(MESSAGE_BYTES, EXPECTED_BYTES_MAX).next_power_of_two());
-    Ok(payload_of(encoded))
+    if gaps.places.is_empty() {
+        return Ok(payload_of(encoded));
+    }
+    Ok(Payload { start: encoded, tail: gaps.contents, places: gaps.places, form: Form::default() })
 }
 
 /// Returns the first part, which has at least the head of the value.
 #[inline]
 fn first_part(payload: &Payload) -> &[u8] {
-    payload.tail.as_deref().filter(|_| payload.start.is_empty()).unwrap_or(&payload.start)
+    payload.tail.first().filter(|_| payload.start.is_empty()).map_or(&payload.start, |part| part)
 }
 
 /// Returns the form of a generated client's call. It has the number of arguments, unless `body` shows that there is one.
@@ -147,11 +151,11 @@ pub(super) fn payload_of(encoded: Vec<u8>) -> Payload {
     if encoded.len() < SHARED_BYTES_MIN {
         Payload { start: encoded, ..Payload::default() }
     } else {
-        Payload { tail: Some(encoded.into()), ..Payload::default() }
+        Payload { tail: vec![encoded.into()], places: vec![0], ..Payload::default() }
     }
 }
 
 /// Returns a payload in one piece.
 pub(super) fn joined(payload: &Payload) -> Vec<u8> {
-    [&payload.start[..], payload.tail.as_deref().unwrap_or_default()].concat()
+    Vec::from_iter(payload.parts().flatten()).concat()
 }

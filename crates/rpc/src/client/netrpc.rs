@@ -2,7 +2,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::FutureExt;
+use proconsul_compact::lending;
 use proconsul_netrpc::{Encode, Extras, Payload};
 use proconsul_router::{Destination, INSECURE_METHODS, RequestExtras, SendOptions, TimeLimits};
 use serde::de::DeserializeOwned;
@@ -115,7 +115,7 @@ impl Client {
         decode: fn(&Head, &[u8], usize) -> Result<R, Failure>,
     ) -> Result<R, E> {
         let reply = match self.send(head, body?).await {
-            Ok(Returned::Reply(reply)) => decode(&head, &reply, self.0.servers.message_bytes_max),
+            Ok(Returned::Reply(reply)) => lending(&reply, || decode(&head, &reply, self.0.servers.message_bytes_max)),
             Ok(Returned::Stream(_)) => Err(Failure::unknown(FOREIGN_RESPONSE)),
             Err(failure) => Err(failure),
         };
@@ -123,7 +123,9 @@ impl Client {
     }
 
     /// Sends a call through the layers, if there are any, to the router.
-    pub(super) fn send(&self, mut head: Head, body: Body) -> impl Future<Output = Result<Returned, Failure>> {
+    ///
+    /// The router's future is large. It is awaited where it is made, because a combinator around it would copy it.
+    pub(super) async fn send(&self, mut head: Head, body: Body) -> Result<Returned, Failure> {
         let mut options = if head.query.is_some() { self.options().without_time_limits() } else { self.options() };
         // A watch has its own rules for time and for retries.
         if let Some(config) = self.0.servers.methods.of(head.method).filter(|_| head.query.is_none()) {
@@ -131,10 +133,8 @@ impl Client {
             options = config.limit(options, &self.0.servers);
         }
         match &self.0.layers {
-            None => self.0.servers.call(head, body, options).left_future(),
-            Some(layers) => {
-                Box::pin(Outgoing::call(layers.clone(), &self.0.servers, head, body, options)).right_future()
-            }
+            None => self.0.servers.call(head, body, options).await,
+            Some(layers) => Box::pin(Outgoing::call(layers.clone(), &self.0.servers, head, body, options)).await,
         }
     }
 }

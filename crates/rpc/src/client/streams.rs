@@ -215,7 +215,10 @@ impl Replies {
             .and_then(|frames| frames.buffered_item(|item| self.head.decode(item, self.message_bytes_max)))
         {
             Some(reply) => Some(reply),
-            None => ready!(self.poll_item(cx)).transpose().map(|item| self.head.decode(&item?, self.message_bytes_max)),
+            None => ready!(self.poll_item(cx)).transpose().map(|item| {
+                let item = item?;
+                proconsul_compact::lending(&item, || self.head.decode(&item, self.message_bytes_max))
+            }),
         };
         budget.made_progress();
         match &reply {

@@ -30,7 +30,7 @@ use crate::{
 const EXPECTED_BYTES_MAX: usize = 64 * 1024;
 
 /// Decodes an argument, and starts a handler. Its error is a refusal.
-pub(crate) type Start = dyn Fn(Invocation, &[u8]) -> Result<Handling, Fault> + Send + Sync;
+pub(crate) type Start = dyn Fn(Invocation, &Bytes) -> Result<Handling, Fault> + Send + Sync;
 
 pub(crate) type Handling = BoxFuture<'static, Result<Reply, Failure>>;
 
@@ -196,9 +196,10 @@ fn method<A: Message, B: Message>(
     signature: Signature,
     handle: impl Fn(Responder, Invocation, B) -> Handling + Send + Sync + 'static,
 ) -> Method {
-    let start = move |invocation: Invocation, body: &[u8]| {
+    let start = move |invocation: Invocation, body: &Bytes| {
         let responder = Responder { method: signature.name, codec: signature.codec.replying_to(body) };
-        let decoded = signature.codec.decode_message(body, Limit::Request(invocation.message_bytes_max));
+        let limit = Limit::Request(invocation.message_bytes_max);
+        let decoded = proconsul_compact::lending(body, || signature.codec.decode_message(body, limit));
         let body = decoded.map_err(|error| error_texts::undecodable(&signature, error))?;
         Ok(handle(responder, invocation, body))
     };

@@ -19,7 +19,7 @@ pub struct Incoming {
 
 /// A request with the handler that it goes to.
 pub(super) enum Request {
-    NetRpc(NetRpcRequest, OwnFailure),
+    NetRpc(Box<NetRpcRequest>, OwnFailure),
     #[cfg(feature = "grpc")]
     Grpc(std::sync::Arc<dyn proconsul_grpc_server::Handler>, Box<http::Request<tonic::body::Body>>),
 }

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The second line is one future. An inline method leaves it to the connection to poll, and every other method spawns it. The deadline and
-//! the caller's cancellation act in the connection's task, so they do not wait for a handler that computes.
+//! the caller's cancellation act in the connection's task, so they do not wait for a handler that computes. The task of a lone call
+//! also takes the connection's next turn, in which its reply is written.
 mod measured; // metrics by method and status
 mod memory; // charges calls to the server's bound on memory
 mod request; // a request on its way through the layers
@@ -18,7 +19,7 @@ use std::{
     future::ready,
     pin::Pin,
     sync::{Arc, LazyLock},
-    task::{self, Poll, ready},
+    task::{self, Poll},
 };
 
 use bytes::Bytes;
@@ -27,7 +28,7 @@ use parking_lot::Mutex;
 use proconsul_layers::{ConnectionMemory, RpcType, Stack, StackLayer, Trace, TraceLayer};
 use proconsul_netrpc::{Answer, Arity, Call, Fault, Form, Park, Parked, Registry, ReplyTo, server::Server};
 use proconsul_trace::Span;
-use proconsul_types::{Listener, MethodRow, Operation, Secret, Stop};
+use proconsul_types::{Listener, MethodRow, Operation, Stop};
 use tokio::sync::watch;
 use tower_layer::Layer;
 
@@ -37,7 +38,7 @@ use self::{
     measured::{Measured, Series},
     memory::CallCharge,
     streams::{Allowance, StreamCall},
-    tasks::CallTasks,
+    tasks::{CallTasks, RespondingTask, ServerTasks},
 };
 use crate::{
     BuildError, Context, Incoming, Limits, MESSAGE_BYTES_MAX, Method, Next, Schema,
@@ -46,8 +47,6 @@ use crate::{
     layers::{FOREIGN_RESPONSE, Reply},
     method::{Failure, NoArgument, Returns},
     schema::SCHEMA_METHOD,
-    stream::ServerStops,
-    task::OwnedTask,
 };
 
 /// Default of [`ServerBuilder::netrpc_streams_max`](crate::ServerBuilder::netrpc_streams_max).
@@ -96,7 +95,7 @@ struct Methods {
     is_serving: Box<dyn Fn(&str) -> bool + Send + Sync>,
     layers: Option<Next<Incoming>>,
     stop: watch::Receiver<Stop>,
-    tasks: CallTasks,
+    tasks: ServerTasks,
     series: Arc<Series>,
 }
 
@@ -144,7 +143,7 @@ impl NetRpc {
                 is_serving,
                 layers,
                 stop,
-                tasks: CallTasks::default(),
+                tasks: ServerTasks::default(),
                 series,
             }),
         })
@@ -159,7 +158,13 @@ impl NetRpc {
     pub(super) fn server_for(&self, caller: Caller) -> Server<Measured<Trace<Stack<Dispatch>>>> {
         let memory = self.methods.settings.memory.connection();
         let account = memory::account(memory.clone(), self.methods.settings.message_bytes_max);
-        let stack = self.stack.layer(Dispatch { methods: Arc::clone(&self.methods), caller, allowance: None, memory });
+        let stack = self.stack.layer(Dispatch {
+            methods: Arc::clone(&self.methods),
+            caller,
+            allowance: None,
+            tasks: None,
+            memory,
+        });
         let inner = TraceLayer::new(RpcType::NetRpc).layer(stack);
         self.server.with_service(Measured { inner, series: Arc::clone(&self.methods.series) }).with_memory(account)
     }
@@ -196,12 +201,14 @@ pub(super) struct Dispatch {
     caller: Caller,
     /// Made at the connection's first stream.
     allowance: Option<Arc<Allowance>>,
+    /// Made at the connection's first task.
+    tasks: Option<CallTasks>,
     memory: ConnectionMemory,
 }
 
 /// The response of a call, by who polls the call. Each built-in layer moves it, so it is small.
 pub(super) enum Dispatched {
-    InTask(OwnedTask<Result<Answer, Fault>>),
+    InTask(RespondingTask),
     Inline(BoxFuture<'static, Result<Answer, Fault>>),
 }
 
@@ -211,9 +218,7 @@ impl Future for Dispatched {
     #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Self::Output> {
         match &mut *self {
-            Self::InTask(task) => {
-                Poll::Ready(ready!(task.poll_unpin(cx)).unwrap_or_else(|| Err(error_texts::aborted(ServerStops))))
-            }
+            Self::InTask(task) => task.poll_unpin(cx),
             Self::Inline(responding) => responding.poll_unpin(cx),
         }
     }
@@ -248,7 +253,7 @@ impl Dispatch {
             caller: self.caller.clone(),
             is_repeatable: call.info.method.operation == Operation::Read,
             deadline: call.info.deadline.map(Into::into),
-            token: call.token().and_then(|token| str::from_utf8(token.as_bytes()).ok().map(Secret::new)),
+            token: call.token_text(),
             metadata: call.take_metadata(),
             values: Vec::new(),
         };
@@ -256,20 +261,20 @@ impl Dispatch {
         let message_bytes_max = self.methods.settings.message_bytes_max;
         let charge = Some(CallCharge::new(&self.memory, &call, &context)?);
         let body = call.body_to_keep();
-        let mut request = NetRpcRequest {
+        let mut request = Box::new(NetRpcRequest {
             method: Arc::clone(method),
             body,
             requests: Requests::default(),
             message_bytes_max,
             charge,
-        };
+        });
         let methods = Arc::clone(&self.methods);
         if streams != 0 {
             let allowance = self.allowance.get_or_insert_with(|| Allowance::new(&methods.settings));
             let stream;
             (stream, request.requests) = StreamCall::admit(allowance, method, call.info.method, context.deadline)?;
             let opening = stream.start(
-                &self.methods.tasks,
+                self.tasks.get_or_insert_with(|| self.methods.tasks.for_connection()),
                 self.methods.series.of(call.info.method_index).cloned(),
                 call.info.received,
                 context.revoked(),
@@ -279,11 +284,12 @@ impl Dispatch {
                 opening.map(|opened| opened.or_else(|failure| answer(Err(failure)))),
             )));
         }
-        let responding = methods.respond(request, arguments, context).map(answer);
-        Ok(match method.is_inline {
-            true => Dispatched::Inline(Box::pin(responding)),
-            false => Dispatched::InTask(self.methods.tasks.spawn(responding)),
-        })
+        let responding = methods.respond(request, arguments, context).map(answer).boxed();
+        if method.is_inline {
+            return Ok(Dispatched::Inline(responding));
+        }
+        let tasks = self.tasks.get_or_insert_with(|| self.methods.tasks.for_connection());
+        Ok(Dispatched::InTask(tasks.spawn_responding(responding)))
     }
 }
 
@@ -304,7 +310,7 @@ impl Methods {
 
     async fn respond(
         self: Arc<Self>,
-        mut request: NetRpcRequest,
+        mut request: Box<NetRpcRequest>,
         arguments: Option<Arity>,
         context: Context,
     ) -> Result<Reply, Failure> {
@@ -318,12 +324,13 @@ impl Methods {
         request.run(self.layers.clone(), context).await
     }
 
-    async fn watch(&self, mut request: NetRpcRequest, context: Context) -> Result<Reply, Failure> {
+    async fn watch(&self, mut request: Box<NetRpcRequest>, context: Context) -> Result<Reply, Failure> {
         // Only the first run has the charge: a query that waits is not charged.
         let charge = request.charge.take();
         // Boxed, because this future would otherwise be most of the memory of a waiting query.
-        let run =
-            |charge| Box::pin(NetRpcRequest { charge, ..request.again() }.run(self.layers.clone(), context.clone()));
+        let run = |charge| {
+            Box::pin(Box::new(NetRpcRequest { charge, ..request.again() }).run(self.layers.clone(), context.clone()))
+        };
         let subscription = match run(charge).await? {
             Reply::Watched(subscription) if !subscription.has_news() => subscription,
             reply => return Ok(reply),

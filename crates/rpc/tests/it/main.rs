@@ -15,6 +15,7 @@ mod go; // a Go client and a Go server
 mod grpc; // tonic's services, health and reflection
 #[path = "../../examples/jobs.rs"]
 mod jobs; // the example
+mod kept_tokens; // tokens that are not sent with every request
 mod layers; // tower on both sides
 mod netrpc_memory; // the bound on request bytes, on net/rpc
 mod older_peers; // peers without the compact form
@@ -23,9 +24,11 @@ mod plain_replies; // methods that return no `Result`
 mod schema; // schemas, and breaking changes
 mod schema_changes; // pairs of versions of one field
 mod schema_limits; // what a comparison cannot prove
+mod shared_bytes; // large fields that are not copied
 mod standard; // standard MessagePack, and Python
 mod stream_ends; // when a stream is complete, and how long its halves live
 mod streams; // streams and typed errors
+mod tap; // a connection that records its writes
 mod tasks; // handlers that compute, block or panic
 mod tls; // certificates, and protocols of the user's own
 mod values; // a value arrives as it was sent

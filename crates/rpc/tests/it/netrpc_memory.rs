@@ -289,3 +289,35 @@ async fn waiting_handlers_and_watches_do_not_count() {
     rig.gate.close();
     assert!(join_all(puts).await.into_iter().all(|stored| stored.unwrap().is_ok()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_request_gets_its_window_at_once_while_that_fits_a_quarter_of_the_limit() {
+    use proconsul_yamux::{Config, Session, Side};
+
+    let mut request = Vec::new();
+    proconsul_netrpc::write_request_header(&mut request, "Vault.Put", RequestSeq(1), None);
+    request.extend(proconsul_msgpack::to_vec(&Bytes::from(vec![0; 3 * MIB])).unwrap());
+    let (beginning, rest) = request.split_at(200_000);
+    let rig = Rig::new().await;
+    rig.gate.close();
+    let mut socket = rig.connect(4).await;
+    let now = || Instant::now().into_std();
+    let mut session = Session::<()>::new(Side::Client, Arc::new(Config::default()), now());
+    // Sends the bytes, and returns the stream's window once the server is silent.
+    let mut send = async |session: &mut Session<()>, stream, bytes: &[u8]| {
+        session.write(stream, bytes);
+        socket.write_all(&std::mem::take(session.output_mut())).await.unwrap();
+        let mut input = Vec::new();
+        timeout(SECOND / 100, socket.read_to_end(&mut input)).await.unwrap_err();
+        let mut input = &input[..];
+        while session.receive(&mut input, now()).unwrap().is_some() {}
+        session.send_window(stream) as usize
+    };
+    let [first, second, third] = [(); 3].map(|()| session.open(now(), ()).unwrap());
+    assert!(send(&mut session, first, beginning).await >= rest.len());
+    assert!(send(&mut session, second, beginning).await <= MIB / 4, "the first window is charged");
+    assert!(send(&mut session, first, rest).await <= MIB / 4, "no extra window outlasts its request");
+    assert!(send(&mut session, third, beginning).await >= rest.len(), "a whole request returns its charge");
+    session.reset(third);
+    assert!(send(&mut session, first, beginning).await >= rest.len(), "a cancelled request returns its charge");
+}

@@ -190,3 +190,17 @@ async fn a_stop_returns_when_its_cancelled_handlers_are_dropped() {
         tokio::join!(work.count(), stopping).0.unwrap_err();
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_task_of_a_lone_call_writes_its_reply() {
+    let method = Method::once("A.Task", async |_, (): ()| Ok(tokio::task::id().to_string()));
+    let tapped = crate::tap::Tapped::new(Server::builder().service(method)).await;
+    // A connection that happens to be running writes the reply itself.
+    for _ in 0..1000 {
+        let task = tapped.client.call::<String>("A.Task", &()).await.unwrap();
+        if tapped.of_server.lock().drain(..).any(|write| write.task.is_some_and(|id| id.to_string() == task)) {
+            return;
+        }
+    }
+    panic!("no call has written its reply");
+}

@@ -17,6 +17,14 @@ impl Gather {
         self.expected = expected.try_into().unwrap_or(u16::MAX);
     }
 
+    /// Lets a call's task write its own reply, unless other replies are about to follow.
+    #[inline]
+    pub(super) fn offer_turn(&self) {
+        if self.expected <= 1 {
+            proconsul_budget::standby::offer_turn();
+        }
+    }
+
     /// Returns true if the connection should yield before it takes this turn.
     #[inline]
     pub(super) fn yields(&mut self) -> bool {

@@ -33,12 +33,14 @@ where
     #[inline]
     pub(super) fn credit(&mut self, key: StreamKey, entry: &mut StreamEntry) {
         if self.turn.memory.is_none() || entry.stream.since().is_none() {
+            self.promised -= std::mem::take(&mut entry.promised) as usize;
             self.session.consumed(key, std::mem::take(&mut entry.uncredited) as usize);
         }
     }
 
     /// Opens the window of a stream's unfinished request as far as the server's memory allows, or gives the request up.
     pub(super) fn pace_request(&mut self, key: StreamKey, now: Instant) {
+        self.use_promised_window(key);
         let (Some(account), Some(entry)) = (&mut self.turn.memory, self.session.get_mut(key)) else { return };
         let has_window = entry.has_window();
         let Some(request) = entry.stream.unfinished(has_window).filter(|_| !entry.is_put_off) else { return };
@@ -54,6 +56,9 @@ where
             Flow::Continue => {
                 let bytes = std::mem::take(&mut entry.uncredited);
                 self.session.consumed(key, bytes as usize);
+                if self.promise_window(key, now) {
+                    self.charge_memory();
+                }
             }
         }
     }
@@ -76,7 +81,8 @@ where
     #[inline]
     pub(super) fn charge_memory(&mut self) {
         if let Some(account) = &mut self.turn.memory {
-            account.set(self.held + self.piped + self.session.backlog_bytes_total() + self.unsent.len());
+            account
+                .set(self.held + self.promised + self.piped + self.session.backlog_bytes_total() + self.unsent.len());
         }
     }
 
@@ -102,7 +108,8 @@ where
     }
 
     /// Stops counting the input of a stream that has ended.
-    pub(super) fn release_memory(&mut self, key: StreamKey, piped: u32) {
+    pub(super) fn release_memory(&mut self, key: StreamKey, piped: u32, promised: u32) {
+        self.promised -= promised as usize;
         self.piped -= piped as usize;
         if let Some(account) = &mut self.turn.memory {
             account.end(Some(key), 0);

@@ -41,6 +41,12 @@ impl MemoryAccount for Account {
         bytes > RequestMemory::CONNECTION_ALLOWANCE_BYTES && self.charge.connection().server().is_full()
     }
 
+    /// Senders are slowed from half of the limit on. Promises stop at a quarter, so that they alone never slow anyone.
+    fn can_promise(&self, bytes: usize) -> bool {
+        let server = self.charge.connection().server();
+        server.charged() + bytes <= server.bytes_max() / 4
+    }
+
     fn refusal(&self) -> Option<GoStr> {
         self.charge.connection().refuses_calls().then(|| error_texts::refused(RequestMemory::FULL).text)
     }

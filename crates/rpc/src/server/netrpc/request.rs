@@ -72,7 +72,7 @@ impl NetRpcRequest {
     ///
     /// Whether an error is a refusal follows from where the request has been, and never from a layer's text or type.
     pub(super) fn run(
-        self,
+        self: Box<Self>,
         layers: Option<Next<Incoming>>,
         context: Context,
     ) -> impl Future<Output = Result<Reply, Failure>> {
@@ -87,8 +87,8 @@ impl NetRpcRequest {
     }
 
     /// Runs the handler, behind the layers. They see its error as a [`Fault`].
-    pub(crate) async fn dispatch(self, context: Context, own: OwnFailure) -> Result<Response> {
-        let Self { method, body, requests, message_bytes_max, charge } = self;
+    pub(crate) async fn dispatch(self: Box<Self>, context: Context, own: OwnFailure) -> Result<Response> {
+        let Self { method, body, requests, message_bytes_max, charge } = *{ self };
         let failed = |failure| own.lock().insert(failure).fault.clone();
         let started = (method.start)(Invocation { context, requests, message_bytes_max }, &body);
         let handling = started.map_err(|fault| failed(fault.into()))?;

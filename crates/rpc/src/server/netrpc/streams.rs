@@ -122,7 +122,8 @@ impl Link {
         }
         match frames.next().await? {
             Frame::Item(item) => {
-                let decoded = self.codec.decode_message(&item, Limit::Request(max));
+                let decoded =
+                    proconsul_compact::lending(&item, || self.codec.decode_message(&item, Limit::Request(max)));
                 Ok(Some(decoded.map_err(|error| format!("a request of the stream cannot be decoded: {error}"))?))
             }
             Frame::End => Ok(None),
