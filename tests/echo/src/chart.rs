@@ -60,6 +60,7 @@ fn label(cell: &Cell) -> Option<String> {
         Message::Shop(Job::Order) => "an order",
         Message::Shop(Job::Orders) => "a reply of 200 orders",
         Message::Shop(Job::Upload) => "a request of 1 MiB",
+        Message::Shop(Job::SharedUpload) => "1 MiB with shared_bytes",
         Message::Shop(Job::Chain) => "through a second service",
         _ => return None,
     };

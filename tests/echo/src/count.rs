@@ -3,24 +3,28 @@ use std::{env, ffi::OsString, fs, path::PathBuf, process::Command, time::Duratio
 
 use anyhow::{Context, Result};
 
-use crate::{Options, System, measure::Pair};
+use crate::{Case, Options, System, measure::Pair};
 
 pub fn print(options: &Options, calls: usize) -> Result<()> {
     println!("| instructions for each call | system | client | server |\n|---|---|--:|--:|");
     for case in options.cases() {
         for &system in options.systems.iter().filter(|system| system.runs(case) && !system.is_go()) {
-            let mut pair = Pair::start(system, case, |role| callgrind(system, role))?;
-            pair.connect(case.shape.connections)?;
-            // The first profile has the start and a warm-up.
-            profile(&mut pair, calls / 10)?;
-            let calls = profile(&mut pair, calls)?;
-            let client = instructions(system, "client")? / calls;
-            let server = instructions(system, "server")? / calls;
+            let [client, server] = of(system, case, calls)?;
             println!("| {case} | {system} | {client} | {server} |");
         }
     }
     eprintln!("The profiles of the last case are {}", env::current_exe()?.with_file_name("callgrind-*.2").display());
     Ok(())
+}
+
+/// Returns the instructions of the client and of the server for each call.
+pub fn of(system: System, case: Case, calls: usize) -> Result<[u64; 2]> {
+    let mut pair = Pair::start(system, case, |role| callgrind(system, role))?;
+    pair.connect(case.shape.connections)?;
+    // The first profile has the start and a warm-up.
+    profile(&mut pair, calls / 10)?;
+    let calls = profile(&mut pair, calls)?;
+    Ok([instructions(system, "client")? / calls, instructions(system, "server")? / calls])
 }
 
 fn profile(pair: &mut Pair, calls: usize) -> Result<u64> {

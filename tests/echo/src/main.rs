@@ -25,13 +25,13 @@ struct Options {
     /// Systems to measure. The default is all.
     #[arg(long, value_delimiter = ',', default_values_t = System::value_variants().to_vec(), hide_default_value = true)]
     systems: Vec<System>,
-    /// For the shop: order, orders, upload, compute or chain. For the echo: sizes of a byte string, `record` for a structure of 1 KiB, or
-    /// `stream` for replies of 100 bytes.
+    /// For the shop: order, orders, upload, shared-upload, chain, compute or beside. For the echo: sizes of a byte string, `record` for a
+    /// structure of 1 KiB, or `stream` for replies of 100 bytes.
     #[arg(
         long,
         alias = "bytes",
         value_delimiter = ',',
-        default_value = "order,orders,upload,chain,compute,100,record,65536,stream"
+        default_value = "order,orders,upload,shared-upload,chain,compute,beside,100,record,65536,stream"
     )]
     messages: Vec<Message>,
     /// Whether the connections use mTLS.
@@ -40,6 +40,9 @@ struct Options {
     /// Instead of timing, counts the instructions of this many calls. It needs valgrind.
     #[arg(long, value_name = "CALLS")]
     count: Option<usize>,
+    /// After timing the shop, also counts the instructions of this many calls, and prints them beside the CPU. It needs valgrind.
+    #[arg(long, value_name = "CALLS", conflicts_with = "count")]
+    instructions: Option<usize>,
     /// Connections x calls in flight on each, for the echo. Each job of the shop has its own.
     #[arg(long, value_delimiter = ',', value_parser = Shape::parse, default_value = "1x1,1x64,64x1")]
     shapes: Vec<Shape>,

@@ -44,6 +44,8 @@ pub struct Cell {
     pub case: Case,
     /// The medians of the rounds.
     pub figures: Vec<(System, Figures)>,
+    /// Instructions of client and server for each call, if they were counted.
+    pub instructions: Vec<(System, f64)>,
 }
 
 /// CPU time for each call or streamed item, and the latency of a whole call, in µs.
@@ -109,7 +111,20 @@ fn cell(options: &Options, case: Case) -> Result<Cell> {
             rounds.push(pair.round(options.millis)?);
         }
     }
-    Ok(Cell { case, figures: systems.into_iter().zip(rounds.iter().map(|rounds| medians(rounds))).collect() })
+    drop(pairs);
+    let mut instructions = Vec::new();
+    if let (Some(calls), Message::Shop(job)) = (options.instructions, case.message)
+        && !job.computes()
+    {
+        for &system in systems.iter().filter(|system| crate::report::RIVALS.as_flattened().contains(system)) {
+            instructions.push((system, crate::count::of(system, case, calls)?.iter().sum::<u64>() as f64));
+        }
+    }
+    Ok(Cell {
+        case,
+        instructions,
+        figures: systems.into_iter().zip(rounds.iter().map(|rounds| medians(rounds))).collect(),
+    })
 }
 
 fn medians(rounds: &[Figures]) -> Figures {

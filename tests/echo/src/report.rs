@@ -6,6 +6,9 @@ use crate::{
     measure::{Cell, Figures, Results},
 };
 
+/// Each RPC system of proconsul, and the tuned peer that its instructions are compared with.
+pub const RIVALS: [[System; 2]; 2] = [[ProconsulGrpc, Tonic], [ProconsulRpc, Tarpc]];
+
 pub fn print(results: &Results) {
     println!("In parentheses: the first figure of the row, divided by this one.\n");
     let table = |title, systems, is_row: fn(Message) -> bool, figure: fn(&Figures) -> f64| {
@@ -20,12 +23,16 @@ pub fn print(results: &Results) {
     };
     let both = |figures: &Figures| figures.both;
     let rate = |figures: &Figures| figures.calls_per_second;
-    let is_shop = |message| matches!(message, Message::Shop(job) if job != Job::Compute);
+    let is_shop = |message| matches!(message, Message::Shop(job) if !job.computes());
     let computes = |message| message == Message::Shop(Job::Compute);
     let is_echo = |message| !matches!(message, Message::Shop(_));
     let (grpc, netrpc) = (&[ProconsulGrpc, TonicDefault, Tonic][..], &[ProconsulRpc, TarpcDefault, Tarpc][..]);
     table("the shop on gRPC: CPU for each call, µs", grpc, is_shop, both);
     table("the shop on net/rpc: CPU for each call, µs", netrpc, is_shop, both);
+    RIVALS.into_iter().for_each(|rivals| print_instructions(&results.cells, rivals));
+    let is_beside = |message| message == Message::Shop(Job::Beside);
+    table("gRPC: p99 of an order beside a handler that computes, µs", grpc, is_beside, |figures| figures.p99);
+    table("net/rpc: p99 of an order beside a handler that computes, µs", netrpc, is_beside, |figures| figures.p99);
     table("the shop on gRPC: calls a second", grpc, computes, rate);
     table("the shop on net/rpc: calls a second", netrpc, computes, rate);
     table(
@@ -50,6 +57,22 @@ pub fn print(results: &Results) {
 
     print_pairs("CPU of client/server, µs", &results.cells, |figures| [figures.client, figures.server]);
     print_pairs("latency, p50/p99, µs", &results.cells, |figures| [figures.p50, figures.p99]);
+}
+
+/// Prints instructions beside CPU, for the rows that have both.
+fn print_instructions(cells: &[Cell], [ours, peer]: [System; 2]) {
+    let compared = |ours: f64, peer: f64| format!("{} | {} | {:.2}", number(ours), number(peer), ours / peer);
+    let row = |cell: &Cell| {
+        let cpu = |system| Some(value_of(&cell.figures, system)?.both);
+        let thousands = |system| Some(value_of(&cell.instructions, system)? / 1000.0);
+        let (cpu, counts) = (compared(cpu(ours)?, cpu(peer)?), compared(thousands(ours)?, thousands(peer)?));
+        Some(format!("| {} | {cpu} | {counts} |\n", cell.case))
+    };
+    let rows: String = cells.iter().filter_map(row).collect();
+    if !rows.is_empty() {
+        println!("| the shop on {ours} | CPU, µs | {peer} | ratio | thousands of instructions | {peer} | ratio |");
+        println!("|---|{}\n{rows}", "--:|".repeat(6));
+    }
 }
 
 /// A label, and a value for each system that was measured.

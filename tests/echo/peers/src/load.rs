@@ -11,8 +11,11 @@ use tokio::{runtime::Runtime, task::JoinSet};
 
 use crate::{
     message::{Message, Record, STREAM_ITEMS},
-    shop::Basket,
+    shop::{Basket, Job},
 };
+
+/// Pause before each order of [`Job::Beside`]. Without it, thousands of quick orders would hide a stalled one from the percentiles.
+const ORDER_PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Copy, clap::Args)]
 pub struct Load {
@@ -120,10 +123,29 @@ async fn run<C: EchoClient>(clients: &[C], load: Load, until: Until, payload: &B
     let mut callers = JoinSet::new();
     for client in clients {
         for _ in 0..load.in_flight {
-            callers.spawn(call_until(client.clone(), load.message, payload.clone(), until));
+            if load.message == Message::Shop(Job::Beside) {
+                callers.spawn(order_beside_computing(client.clone()));
+            } else {
+                callers.spawn(call_until(client.clone(), load.message, payload.clone(), until));
+            }
         }
     }
     callers.join_all().await.into_iter().collect()
+}
+
+/// Makes one call whose handler computes, and returns the latencies of the orders that begin on the same connection meanwhile.
+async fn order_beside_computing<C: EchoClient>(mut client: C) -> Result<Vec<Duration>> {
+    let mut other = client.clone();
+    let computing = tokio::spawn(async move { other.place(Job::Beside.request()).await });
+    let mut latencies = Vec::new();
+    while latencies.is_empty() || !computing.is_finished() {
+        tokio::time::sleep(ORDER_PAUSE).await;
+        let began = Instant::now();
+        Job::Order.check(&client.place(Job::Order.request()).await?)?;
+        latencies.push(began.elapsed());
+    }
+    Job::Beside.check(&computing.await??)?;
+    Ok(latencies)
 }
 
 async fn call_until<C: EchoClient>(

@@ -31,7 +31,7 @@ impl FromStr for Message {
             (_, Ok(bytes @ 1..)) => Ok(Self::Bytes(bytes)),
             _ => <Job as ValueEnum>::from_str(text, false)
                 .map(Self::Shop)
-                .or(Err("write a positive number of bytes, record, stream, order, orders, upload, compute or chain")),
+                .or(Err("write a positive number of bytes, record, stream, or a job of the shop that --help lists")),
         }
     }
 }

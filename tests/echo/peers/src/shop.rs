@@ -37,6 +37,7 @@ pub static OWN_ADDRESS: OnceLock<SocketAddr> = OnceLock::new();
 const LISTED_ORDERS: u64 = 200;
 const ATTACHMENT_BYTES: usize = 1 << 20;
 const COMPUTING: Duration = Duration::from_micros(400);
+const LONG_COMPUTING: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, prost::Enumeration)]
 pub enum Job {
@@ -50,6 +51,10 @@ pub enum Job {
     Compute = 3,
     /// An order that the handler passes to a second service.
     Chain = 4,
+    /// An upload whose field has the adapter `shared_bytes` on net/rpc. The other systems run it as `upload`.
+    SharedUpload = 5,
+    /// A handler that computes for 50 ms. The figures are those of the orders that a second caller places beside it.
+    Beside = 6,
 }
 
 /// The request and the reply of every job.
@@ -90,15 +95,22 @@ impl Job {
     pub fn in_flight(self) -> &'static [usize] {
         match self {
             Self::Order => &[1, 32],
-            Self::Orders | Self::Upload | Self::Chain => &[8],
+            Self::Orders | Self::Upload | Self::SharedUpload | Self::Chain => &[8],
+            Self::Beside => &[1],
             Self::Compute => &[16],
         }
+    }
+
+    /// Returns true if the handler spins for a time of the clock, so that its CPU and its instructions say nothing about the system.
+    pub fn computes(self) -> bool {
+        matches!(self, Self::Compute | Self::Beside)
     }
 
     pub fn request(self) -> Basket {
         static ATTACHMENT: LazyLock<Bytes> =
             LazyLock::new(|| (0..ATTACHMENT_BYTES).map(|at| (at % 251) as u8).collect());
-        let attachment = if self == Self::Upload { ATTACHMENT.clone() } else { Bytes::new() };
+        let attachment =
+            if matches!(self, Self::Upload | Self::SharedUpload) { ATTACHMENT.clone() } else { Bytes::new() };
         Basket { job: self.into(), orders: vec![Order::sample(1)], attachment }
     }
 
@@ -148,10 +160,13 @@ pub async fn handle(
     match basket.job() {
         Job::Order => {}
         Job::Orders => basket.orders = (0..LISTED_ORDERS).map(Order::sample).collect(),
-        Job::Upload => ensure!(std::mem::take(&mut basket.attachment).len() == ATTACHMENT_BYTES, "the upload is cut"),
-        Job::Compute => {
+        Job::Upload | Job::SharedUpload => {
+            ensure!(std::mem::take(&mut basket.attachment).len() == ATTACHMENT_BYTES, "the upload is cut")
+        }
+        job @ (Job::Compute | Job::Beside) => {
+            let length = if job == Job::Compute { COMPUTING } else { LONG_COMPUTING };
             let began = Instant::now();
-            while black_box(began.elapsed()) < COMPUTING {}
+            while black_box(began.elapsed()) < length {}
         }
         Job::Chain => return second_service(Basket { job: Job::Order.into(), ..basket }).await,
     }

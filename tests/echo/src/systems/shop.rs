@@ -1,18 +1,34 @@
 //! The shop as a service trait of `proconsul-rpc`, with a layer that checks the token.
 use anyhow::Result;
-use echo_peers::shop::{self, Basket, REQUEST_ID_KEY, TIMEOUT};
+use bytes::Bytes;
+use echo_peers::shop::{self, Basket, Job, Order, REQUEST_ID_KEY, TIMEOUT};
 use proconsul_rpc::{CallOptions, Denied, Incoming, Server, ServerBuilder};
 use tokio::sync::OnceCell;
 use tower::filter::FilterLayer;
 
+/// A [`Basket`] whose attachment is not copied.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub struct SharedBasket {
+    job: i32,
+    orders: Vec<Order>,
+    #[serde(with = "proconsul_rpc::shared_bytes")]
+    attachment: Bytes,
+}
+
 #[proconsul_rpc::service]
 pub trait Shop {
     async fn place(&self, basket: Basket) -> proconsul_rpc::Result<Basket>;
+    async fn place_shared(&self, basket: SharedBasket) -> proconsul_rpc::Result<Basket>;
 }
 
 impl Shop for () {
     async fn place(&self, basket: Basket) -> proconsul_rpc::Result<Basket> {
         Ok(shop::handle(basket, |basket| Box::pin(forward(basket))).await?)
+    }
+
+    async fn place_shared(&self, basket: SharedBasket) -> proconsul_rpc::Result<Basket> {
+        let SharedBasket { job, orders, attachment } = basket;
+        self.place(Basket { job, orders, attachment }).await
     }
 }
 
@@ -34,5 +50,10 @@ async fn forward(basket: Basket) -> Result<Basket> {
 
 pub async fn place(client: &ShopClient, basket: Basket) -> Result<Basket> {
     let options = CallOptions::new().timeout(TIMEOUT).metadata(REQUEST_ID_KEY, shop::next_request_id());
-    Ok(client.with_options(options).place(basket).await?)
+    let client = client.with_options(options);
+    if basket.job() == Job::SharedUpload {
+        let Basket { job, orders, attachment } = basket;
+        return Ok(client.place_shared(SharedBasket { job, orders, attachment }).await?);
+    }
+    Ok(client.place(basket).await?)
 }
