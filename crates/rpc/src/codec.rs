@@ -15,7 +15,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{BoxError, Result};
 
-/// Default limit on the encoded size of a net/rpc request, and of an item of a stream.
+/// The default limit on the encoded size of a net/rpc request or of a stream's item, in bytes: 16 MiB.
 pub const MESSAGE_BYTES_MAX: usize = proconsul_netrpc::BODY_BYTES_MAX;
 
 /// Highest setting of that limit: half of what a connection buffers of incomplete requests.

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 pub(crate) use crate::server::Caller;
 
-/// The caller and the limits of one call.
+/// Information about the call that is being served: its method, caller, deadline, token and metadata.
 ///
 /// A net/rpc handler gets it through a parameter `&Context`, a gRPC handler from `request.extensions().get::<Context>()`, and a layer from
 /// [`Incoming`](crate::Incoming).
@@ -32,40 +32,42 @@ impl Context {
         self.is_repeatable
     }
 
-    /// Returns the remote address of the connection, whatever the request claims. In memory it is `127.0.0.1:0`, and on a
-    /// Unix socket `0.0.0.0:0`.
+    /// Returns the peer address of the connection. Behind a proxy, that is the proxy's address. It is `127.0.0.1:0` for an in-memory
+    /// client, and `0.0.0.0:0` on a Unix socket.
     pub fn address(&self) -> SocketAddr {
         self.caller.address()
     }
 
-    /// Returns the caller's certificate, which the handshake has verified. A connection in clear has none.
+    /// Returns the client certificate that the TLS handshake has verified, or `None` if the caller has presented no certificate.
     #[cfg(feature = "tls")]
     pub fn certificate(&self) -> Option<&proconsul_tls::PeerCertificate> {
         self.caller.certificate()
     }
 
-    /// Returns the time at which the caller stops waiting, if it has said so. The handler's future is dropped then.
+    /// Returns the call's deadline, if the caller has sent one. The server drops the handler's future when it passes.
     pub fn deadline(&self) -> Option<Instant> {
         self.deadline
     }
 
-    /// Returns the [token of the client](crate::ClientBuilder::token). Nothing has checked it.
+    /// Returns the caller's [token](crate::ClientBuilder::token), which on gRPC is the metadata `x-consul-token`. The library does not
+    /// validate it.
     pub fn token(&self) -> Option<&str> {
         self.token.as_ref().map(Secret::reveal)
     }
 
-    /// Returns a value of the call's metadata, whatever the case of its key. Nothing has checked it. For gRPC, it has the ASCII metadata
-    /// other than `grpc-*`, `content-type`, `te` and `user-agent`.
+    /// Returns a value of the call's metadata, as the caller has sent it. The key is case-insensitive.
+    ///
+    /// On gRPC, this excludes `grpc-*`, `content-type`, `te`, `user-agent`, and values that are not ASCII.
     pub fn metadata(&self, key: &str) -> Option<&str> {
         self.metadata.iter().find(|(own, _)| own.eq_ignore_ascii_case(key)).map(|(_, value)| value.as_str())
     }
 
-    /// Adds a value for later layers and the handler, such as the user that a token belongs to.
+    /// Stores a value for later layers and the handler, like a request extension. For example, a layer can store the authenticated user.
     pub fn insert<T: Any + Send + Sync>(&mut self, value: T) {
         self.values.push(Arc::new(value));
     }
 
-    /// Returns the value of this type that a layer has inserted last.
+    /// Returns the most recently [inserted](Self::insert) value of type `T`.
     pub fn get<T: Any>(&self) -> Option<&T> {
         self.values.iter().rev().find_map(|value| value.downcast_ref())
     }

@@ -12,10 +12,10 @@
 //! | retry calls | [`MethodConfig`], [`RetryPolicy`], [`Code`] |
 //! | handle errors | [`CallError`], [`TypedError`], [`BuildError`], [`BoxError`], [`EncodeError`] |
 //! | write a layer | [`Incoming`], [`Outgoing`], [`Response`], [`Next`], [`Denied`], [`guard`] |
-//! | limit callers | [`LimitCallers`], [`LimitedCallers`], [`CallerRates`], [`LimitMode`], [`RateLimited`] |
+//! | rate-limit callers | [`LimitCallers`], [`LimitedCallers`], [`CallerRates`], [`LimitMode`], [`RateLimited`] |
 //! | change a service safely | [`Schema`], [`SchemaError`], [`ServiceClient`] |
-//! | do without the macro | [`Service`], [`Method`], [`IntoShared`], [`Encode`] |
-//! | share the port | [`OwnProtocol`], [`OwnConnection`], [`Route`] |
+//! | serve closures without a trait | [`Service`], [`Method`], [`IntoShared`], [`Encode`] |
+//! | serve a custom protocol | [`OwnProtocol`], [`OwnConnection`], [`Route`] |
 #![cfg_attr(feature = "tls", doc = " | use TLS | [`Certificates`], [`PeerCertificate`], [`TestCa`] |")]
 #![cfg_attr(
     feature = "grpc",
@@ -72,8 +72,10 @@ pub use proconsul_router::{
 };
 #[doc(hidden)]
 pub use proconsul_router::{PickedAttempt, PickedRequest, ServerPicker, SplitHeaders};
-/// Declares a net/rpc service as a trait. For `trait Greeter` it also writes `GreeterServer`, for [`ServerBuilder::service`], and
-/// `GreeterClient`, which has the same methods.
+/// Declares a net/rpc service as a Rust trait, without a `.proto` file.
+///
+/// For `trait Greeter`, the attribute generates two types. `GreeterServer` wraps your implementation for [`ServerBuilder::service`].
+/// `GreeterClient` wraps a [`Client`], and has the trait's methods.
 ///
 /// ```
 /// use proconsul_rpc::{Context, Result, Watched};
@@ -90,24 +92,27 @@ pub use proconsul_router::{PickedAttempt, PickedRequest, ServerPicker, SplitHead
 /// }
 /// ```
 ///
-/// A method is an `async fn` that takes `&self` or `self: Arc<Self>`, and returns a plain value, or a `Result` whose error converts to
-/// [`BoxError`]. The client's method always returns a `Result`. One argument and the reply may be a [`Streaming`]. Other arguments and
-/// replies are serde types ([`Message`]). A parameter `&`[`Context`] is filled in by the server.
+/// - A method is an `async fn` that takes `&self` or `self: Arc<Self>`.
+/// - It returns a plain value, or a `Result` whose error converts to [`BoxError`]. The client's call can fail in either case.
+/// - Arguments and replies are serde types ([`Message`]). One argument, the reply, or both may be a [`Streaming`].
+/// - The server fills in a parameter of type `&`[`Context`], which the client does not pass.
 ///
-/// | option | effect |
-/// |---|---|
-/// | `repeatable` | The method may run twice, so the client sends it to another server after any failure of the connection. |
-/// | `watch` | The method returns a [`Watched`] value, and the client gets its [`Changes`]. |
-/// | `typed_error` | The error is a serde type with `Display`, and the client gets its value in a [`TypedError`]. |
-/// | `inline` | The call runs in its connection's task, without a task of its own. Only for handlers that never compute or block for long. On the service, it applies to all methods. |
-/// | `standard_msgpack` | On the service, with the feature `standard-msgpack`: messages are standard MessagePack. |
-/// | `name = "…"` | The name on the wire. The default is the Rust name in upper camel case, as in `KV.Put`. |
+/// Write a method's options in `#[rpc(…)]`, and a service's options in `#[service(…)]`:
 ///
-/// On the wire, one argument is sent as it is, several as a list, and none as an empty map.
+/// | option | on | effect |
+/// |---|---|---|
+/// | `repeatable` | a method | Declares the method idempotent, so the client may balance, hedge and resend its calls. |
+/// | `watch` | a method | The method returns a [`Watched`] value, and the client gets a stream of its [`Changes`]. |
+/// | `typed_error` | a method | The client gets the error's value in a [`TypedError`]. The error must be a serde type with `Display`. |
+/// | `inline` | either | Runs calls in their connection's task instead of spawning a task. Use it only for short handlers that never block. |
+/// | `standard_msgpack` | a service | Uses standard MessagePack instead of Consul's dialect with peers in other languages. Requires the feature `standard-msgpack`. |
+/// | `name = "…"` | either | Sets the name on the wire. The default is the Rust name in upper camel case, so `put` above is `KV.Put`. |
+///
+/// [Changing a service](crate::guide::versions) says which changes to a trait are compatible with older peers.
 pub use proconsul_rpc_macros::service;
 #[cfg(feature = "tls")]
 pub use proconsul_tls::PeerCertificate;
-/// Spans of your own, and the tracer of the process. Every server continues its callers' traces, and every client passes the current one on.
+/// Distributed tracing. A server continues its caller's W3C trace, and a client propagates the current trace.
 pub use proconsul_trace as trace;
 pub use proconsul_yamux::Config as YamuxConfig;
 pub use schema::{Schema, SchemaError, ServiceClient};

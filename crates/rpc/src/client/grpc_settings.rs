@@ -15,8 +15,8 @@ use super::{
 /// Most connections to one server that can be set.
 const CONNECTIONS_PER_SERVER_MAX: usize = 1024;
 
-/// Settings of a client's gRPC connections, for [`ClientBuilder::grpc_settings`](crate::ClientBuilder::grpc_settings). A value outside its
-/// range, or HTTP/2's, is moved to the nearest end of that range.
+/// The HTTP/2 settings of a client's gRPC connections, for [`ClientBuilder::grpc_settings`](crate::ClientBuilder::grpc_settings). A value
+/// outside its valid range is clamped.
 ///
 /// ```
 /// use std::time::Duration;
@@ -33,12 +33,13 @@ pub struct GrpcClientSettings {
 }
 
 impl GrpcClientSettings {
-    /// Probes a server with calls in flight after at most `interval` of silence, and closes the connection if it stays silent for
-    /// `timeout`, or longer on a slow link. The interval is at least 250 ms. A probe is a `SETTINGS` frame, which gRPC's limit on pings
-    /// does not count.
+    /// Enables the keepalive for all servers. While calls are in flight, the client probes a server that has been silent for `interval`
+    /// (250 ms or more), or sooner. It closes the connection if the server stays silent for `timeout`, and allows more time on a slow link.
     ///
-    /// By default only the servers of this crate have a keepalive, of 8 s and 40 s. Any other server or proxy gets at most three probes
-    /// after each call, and its silence closes no connection.
+    /// A probe is a `SETTINGS` frame instead of a `PING`, so it cannot trigger a server's `too_many_pings`.
+    ///
+    /// By default, the keepalive applies only to `proconsul-rpc` servers, with an interval of 8 s and a timeout of 40 s. A connection to
+    /// any other server or proxy is not closed for silence.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -52,7 +53,7 @@ impl GrpcClientSettings {
         self
     }
 
-    /// With `true`, a connection without calls is probed too, and stays open. That turns the keepalive on for every server.
+    /// Sets whether connections without calls are probed too, and kept open. `true` also enables the keepalive for all servers.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -63,7 +64,7 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the bytes of a response that may arrive before they are read. The default is 2 MiB.
+    /// Sets the flow-control window of each stream, in bytes: how much of a response can arrive before you read it. The default is 2 MiB.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -74,8 +75,8 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the same for a whole connection. By default there is no limit. With less than the sum of its calls' windows, unread streams can stop
-    /// the other calls.
+    /// Sets the flow-control window of each connection, in bytes. The default is HTTP/2's maximum. If it is smaller than the sum of the
+    /// streams' windows, unread streams can block the connection's other calls.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -86,8 +87,8 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the number of calls on one connection, unless the server allows fewer. A further call opens another connection. The default is
-    /// 2,000, and the least is 1.
+    /// Limits the concurrent calls on one connection. The default is 2,000, and the minimum is 1. At this limit, or at the server's limit
+    /// if that is lower, the client opens another connection.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -98,7 +99,8 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the number of connections to one server: 1 to 1,024, and 32 by default. While all are full, calls wait.
+    /// Limits the connections to one server, from 1 to 1,024. The default is 32. While all connections are at their limit of streams, new
+    /// calls wait.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -120,7 +122,7 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the size of a response's headers or trailers, in bytes. The default is 1 MiB, and the least is 1 KiB.
+    /// Limits the size of a response's headers or trailers, in bytes. The default is 1 MiB, and the minimum is 1 KiB.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -131,11 +133,12 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets whether a client with several servers watches their health service, and avoids those that are `NOT_SERVING`. By default it
-    /// watches only the servers of this crate. A watch has the client's token, and is started again when it ends.
+    /// Sets client-side health checking. A client with several servers then calls `grpc.health.v1.Health/Watch` with its token, and avoids
+    /// servers that report `NOT_SERVING`. By default it checks only `proconsul-rpc` servers, and `false` checks none.
     ///
-    /// With `true`, every server is watched, as gRFC A17 has it: the watches also pass the client's layers, and a server whose watch fails
-    /// with another status than `UNIMPLEMENTED` is avoided. Each connection has one watch, and one more for each service that it calls.
+    /// With `true`, it checks every server, as in gRFC A17. The `Watch` calls then pass through the client's layers. A server is also
+    /// avoided if its `Watch` fails with any status other than `UNIMPLEMENTED`. Each connection watches the whole server, and the services
+    /// that it calls.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -147,7 +150,8 @@ impl GrpcClientSettings {
         self
     }
 
-    /// With `true`, dropping a stream of responses also cancels the stream of requests. By default that goes on until it ends, as on tonic.
+    /// Sets whether dropping a call's stream of responses also cancels its stream of requests. By default, the client sends the remaining
+    /// requests, as tonic does.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -158,8 +162,8 @@ impl GrpcClientSettings {
         self
     }
 
-    /// With `true`, a request whose URI has an authority, as a forwarded one does, keeps it. By default it gets the
-    /// [channel's](Self::authority), as on tonic.
+    /// Sets whether a request keeps the authority of its own URI, which is useful in a proxy. By default, the channel's
+    /// [`authority`](Self::authority) replaces it, as in tonic.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -170,7 +174,7 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Puts a text in front of this library's `user-agent`.
+    /// Prepends `text` to the header `user-agent`.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -181,7 +185,8 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the `:authority` of all requests, for a proxy that routes by it. The default is the host and the port as they were written.
+    /// Sets the `:authority` of all requests, for a proxy that routes by it. The default is the server's host and port, as given to the
+    /// builder.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;

@@ -7,8 +7,7 @@ use tokio::time::Instant;
 use super::{Client, TOKEN_BYTES_MAX};
 use crate::{BuildError, Result, context::is_of_grpc, error::DeadlinePassed, inherited};
 
-/// Limit on the metadata of one call. An entry counts with its key, its value and 32 bytes, as in HTTP/2. Together with the longest
-/// token it fits the 16 KiB of a request's header.
+/// The maximum size of one call's metadata, in bytes. As in HTTP/2, an entry counts as its key, its value and 32 bytes.
 pub const METADATA_BYTES_MAX: usize = 6 * 1024;
 
 const ENTRY_BYTES: usize = 32;
@@ -16,9 +15,10 @@ const ENTRY_BYTES: usize = 32;
 /// A longer timeout could overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3 * 365 * 24 * 3600);
 
-/// A deadline, metadata, a token and a key for balancing, for [`Client::with_options`] and the same function of a generated client.
+/// Options for individual calls: a deadline, metadata, a token and a load-balancing key. Pass them to [`Client::with_options`], or to
+/// `with_options` of a service trait's client.
 ///
-/// A call with an invalid token or invalid metadata fails, and has not run.
+/// If the token or the metadata is invalid, the call fails with `NotRun`.
 #[derive(Clone, Default)]
 #[must_use = "pass the options to `with_options`"]
 pub struct CallOptions {
@@ -33,17 +33,20 @@ pub struct CallOptions {
     pub(super) metadata: Vec<(String, String)>,
 }
 
-/// What the deadline of a handler's call means for the calls that this handler awaits. They are cancelled with the handler in any case.
+/// How a handler's deadline propagates to the calls that the handler awaits. See
+/// [`ClientBuilder::inherit_deadlines`](crate::ClientBuilder::inherit_deadlines).
+///
+/// With every variant, those calls are cancelled when the handler's future is dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DeadlineInheritance {
-    /// It does not apply to them.
+    /// The calls do not inherit the deadline.
     Off,
-    /// It limits the wait for their responses, so a stream that outlives the handler goes on. Only this crate's gRPC servers
-    /// learn of the deadline, because any other would end a stream at it.
+    /// The deadline limits only the wait for a response, so a stream can outlive the handler that opened it. Among gRPC servers, only
+    /// `proconsul-rpc` servers receive the deadline, because any other server would cancel the stream when it passes.
     #[default]
     UntilResponse,
-    /// It limits them with their streams, and every gRPC server learns of it.
+    /// The deadline limits the whole call, including its streams, and is sent to every server. This is how grpc-go propagates deadlines.
     WholeCall,
 }
 
@@ -62,12 +65,13 @@ impl ClientTimeout {
 }
 
 impl CallOptions {
-    /// Returns options that change nothing.
+    /// Returns empty options, which leave the client's behaviour unchanged.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Limits the time of each call, with its attempts and its streams. Of several limits, the shortest counts. A watch has no time limit.
+    /// Sets the timeout of each call, including all its attempts and its streams. If you set several timeouts, the shortest one applies.
+    /// Watches ignore it.
     ///
     /// ```
     /// let options = proconsul_rpc::CallOptions::new().timeout(std::time::Duration::from_secs(2));
@@ -76,7 +80,8 @@ impl CallOptions {
         Self { timeout: Some(timeout.min(TIMEOUT_MAX)), ..self }
     }
 
-    /// As [`timeout`](Self::timeout), with one point in time for all calls. With both, the earlier one holds.
+    /// Like [`timeout`](Self::timeout), but sets a point in time that all calls with these options share. If you set both, the earlier one
+    /// applies.
     ///
     /// ```
     /// # use std::time::{Duration, Instant};
@@ -86,7 +91,7 @@ impl CallOptions {
         Self { deadline: Some(deadline.into()), ..self }
     }
 
-    /// Sends this token in place of the client's.
+    /// Sends this token instead of the [client's token](crate::ClientBuilder::token).
     ///
     /// ```
     /// let options = proconsul_rpc::CallOptions::new().token("Bearer example");
@@ -95,7 +100,8 @@ impl CallOptions {
         Self { token: Some(Arc::new(Secret::new(token))), ..self }
     }
 
-    /// Sends the calls to the server of a key. A key stays with its server for as long as that server is listed and healthy.
+    /// Routes the calls by consistent hashing of `key`, so that calls with the same key reach the same server. A key moves if its server is
+    /// removed or unhealthy, and may move when a server is added.
     ///
     /// ```
     /// let options = proconsul_rpc::CallOptions::new().key("customer-7");
@@ -104,8 +110,11 @@ impl CallOptions {
         Self { key: Some(proconsul_router::key_of(key.as_ref())), ..self }
     }
 
-    /// Sets a value for [`Context::metadata`](crate::Context::metadata). A key has ASCII letters of either case, digits, `-`, `_` and `.`,
-    /// and a value has visible ASCII characters and spaces between them. See also [`METADATA_BYTES_MAX`].
+    /// Sets an entry of metadata, which the server reads with [`Context::metadata`](crate::Context::metadata). The total size is limited to
+    /// [`METADATA_BYTES_MAX`].
+    ///
+    /// A key is case-insensitive, and consists of ASCII letters, digits, `-`, `_` and `.`. Keys of the transport, such as `grpc-*` and
+    /// `host`, are reserved. A value is printable ASCII, without leading or trailing spaces.
     ///
     /// ```
     /// let options = proconsul_rpc::CallOptions::new().metadata("request-id", "7f3a");
@@ -231,7 +240,8 @@ pub(super) fn earlier<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
 }
 
 impl Client {
-    /// Returns a client whose calls have these options, on top of this client's. It shares the connections, so make one for each call.
+    /// Returns a client that adds these options to this client's options. Both share their connections, so it is cheap to do this for each
+    /// call.
     ///
     /// ```
     /// # async fn example(client: proconsul_rpc::Client) -> proconsul_rpc::Result<()> {
@@ -258,7 +268,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`BuildError::Token`]. The earlier token stays.
+    /// Returns [`BuildError::Token`] if the token is empty, too long, or not printable ASCII. The client then keeps its previous token.
     pub fn set_token(&self, token: impl Into<Box<str>>) -> Result<(), BuildError> {
         let token = Some(Secret::new(token)).filter(|token| is_sendable(token.reveal())).ok_or(BuildError::Token)?;
         *self.0.servers.token.write() = Some(Arc::new(token));

@@ -27,8 +27,8 @@ impl<F: Future<Output = Result<Response<Body>, Infallible>> + Send + Unpin> Resp
 
 pub(crate) type HttpLayer = Box<dyn FnOnce(GrpcRoutes) -> GrpcRoutes + Send>;
 
-/// The service that a [`grpc_layer`](crate::ServerBuilder::grpc_layer) wraps: the later layers, and then the called gRPC service. The error
-/// of a later layer comes as a response with its status.
+/// The inner service that a [`grpc_layer`](crate::ServerBuilder::grpc_layer) wraps. It runs the remaining layers, and then the gRPC
+/// service. It never fails: an inner layer's error becomes a response with a gRPC status.
 #[derive(Clone)]
 pub struct GrpcRoutes {
     inner: BoxCloneSyncService<Request<Body>, Response<Body>, Status>,
