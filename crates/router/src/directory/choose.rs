@@ -14,6 +14,9 @@ use crate::picker::{
 /// 2^64 divided by the golden ratio. Its multiples cover the range evenly from the start, so even a few calls follow the priorities' shares.
 const GOLDEN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
+/// Bits of a point that a call does not remember.
+const POINT_SHIFT: u32 = u64::BITS - u16::BITS;
+
 /// What a call asks of its next server.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Choice<'a> {
@@ -30,6 +33,8 @@ pub(crate) struct Choice<'a> {
     pub(crate) is_new: bool,
     /// The call's split, from [`Directory::assign_split`].
     pub(crate) split: Option<usize>,
+    /// The [point](Directory::last_point) at which the call's first attempt has chosen among the priorities.
+    pub(crate) point: Option<u16>,
     /// Servers that the call has tried.
     pub(crate) avoid: &'a [ServerId],
     /// Servers that must not get this attempt.
@@ -142,11 +147,17 @@ impl Directory {
             (Some(key), _) => balancer::mix(key),
             (None, Balance::FirstListed) => 0,
             (None, Balance::StickyWrites) => self.splits.sticky_point,
-            (None, _) => {
+            (None, _) => choice.point.map(|point| u64::from(point) << POINT_SHIFT).unwrap_or_else(|| {
                 split.point = split.point.wrapping_add(GOLDEN_STEP);
                 split.point
-            }
+            }),
         })
+    }
+
+    /// Returns the leading bits of the point that the latest call of a split has drawn. Its retries use that point again. If they drew
+    /// their own points, each choice would decide how far the sequence advances, which distorts the priorities' shares.
+    pub(crate) fn last_point(&self, split: usize) -> u16 {
+        self.splits.all.get(split).map_or(0, |split| (split.point >> POINT_SHIFT) as u16)
     }
 }
 

@@ -4,7 +4,7 @@ use std::{
     pin::pin,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -39,6 +39,8 @@ pub(crate) struct RoutedCall<'c> {
     pub(crate) driver: Driver<'c>,
     /// Position of the call's split.
     split: AtomicUsize,
+    /// The point at which the call chooses among the priorities of that split.
+    point: AtomicU16,
     /// The call's final status has been reported, or is left to an [`OpenCall`](super::OpenCall).
     is_finished: AtomicBool,
     reporter: OnceLock<CallReporter>,
@@ -81,6 +83,7 @@ impl<'c> RoutedCall<'c> {
             extras: options.extras,
             driver,
             split: AtomicUsize::new(NO_SPLIT),
+            point: AtomicU16::new(0),
             is_finished: AtomicBool::new(false),
             reporter: OnceLock::new(),
             stale_query,
@@ -167,7 +170,11 @@ impl<'c> RoutedCall<'c> {
                 Destination::Datacenter(name) => {
                     let split = directory.assign_split(choice, now);
                     self.split.store(split.unwrap_or(NO_SPLIT), Relaxed);
-                    let chosen = directory.choose(name, Choice { split, ..choice }, now);
+                    let point = choice.split.filter(|_| choice.split == split).map(|_| self.point.load(Relaxed));
+                    let chosen = directory.choose(name, Choice { split, point, ..choice }, now);
+                    if let (Some(split), None) = (split, point) {
+                        self.point.store(directory.last_point(split), Relaxed);
+                    }
                     chosen.map_err(|reason| {
                         directory.error_of_split(split).map_or(Cause::NoRoute(reason), Cause::EmptySplit)
                     })

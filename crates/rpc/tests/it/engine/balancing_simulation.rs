@@ -344,6 +344,12 @@ fn calls_keep_their_invariants() {
     assert!(violations.is_empty(), "{violations}repeat one with `cargo xtask sim rpc --seeds 1 --from SEED`");
 }
 
+/// In this run, each call first picks a server that is down but not yet left out.
+#[test]
+fn retries_do_not_distort_the_shares_of_priorities() {
+    assert_eq!(run(7879, None), Ok(()));
+}
+
 #[test]
 fn each_check_finds_its_deliberate_bug() {
     for (bug, invariant) in [
