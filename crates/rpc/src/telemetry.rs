@@ -4,7 +4,7 @@ use std::any::Any;
 use opentelemetry::trace::{SpanContext, TraceContextExt, TraceFlags};
 use proconsul_trace::{Bridge, Context, TraceParent};
 
-/// Puts calls and your OpenTelemetry spans, such as those of `tracing-opentelemetry`, into the same trace. Call it once, at the start of
+/// Puts calls and your OpenTelemetry spans, such as spans from `tracing-opentelemetry`, into the same trace. Call it once, at the start of
 /// `main`.
 ///
 /// Requires the feature `opentelemetry`, and works with `opentelemetry` 0.33 and `tracing-opentelemetry` 0.34.

@@ -53,7 +53,7 @@ pub enum Job {
     Chain = 4,
     /// An upload whose field has the adapter `shared_bytes` on net/rpc. The other systems run it as `upload`.
     SharedUpload = 5,
-    /// A handler that computes for 50 ms. The figures are those of the orders that a second caller places beside it.
+    /// A handler that computes for 50 ms. The figures describe the orders that a second caller places beside it.
     Beside = 6,
 }
 
