@@ -16,9 +16,15 @@ pub struct Chunks {
 }
 
 impl Chunks {
+    /// Appends a copy of `bytes`.
+    #[inline]
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.push_shared(bytes, None);
+    }
+
     /// Appends `bytes`. A large frame that lies within `buffer` shares that buffer, and any other is copied.
     #[inline]
-    pub fn push(&mut self, bytes: &[u8], buffer: Option<&Bytes>) {
+    pub fn push_shared(&mut self, bytes: &[u8], buffer: Option<&Bytes>) {
         // A frame that spans two reads has been put together elsewhere.
         let buffer = buffer.filter(|buffer| bytes.len() >= FULL_BYTES && is_within(bytes, buffer));
         let ends_chunk = self.last.len() >= FULL_BYTES || buffer.is_some() && !self.last.is_empty();
@@ -70,7 +76,7 @@ mod tests {
         let frames = [&buffer[..3], &buffer[3..], &[2; FULL_BYTES], &buffer[..5]];
         let mut chunks = Chunks::default();
         for frame in frames {
-            chunks.push(frame, Some(&buffer));
+            chunks.push_shared(frame, Some(&buffer));
         }
         let popped: Vec<_> = std::iter::from_fn(|| chunks.pop()).collect();
         assert_eq!(popped, frames);

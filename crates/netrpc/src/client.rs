@@ -91,17 +91,23 @@ impl<'a> RequestBody<'a> {
     fn whole(self) -> Option<&'a [u8]> {
         match self {
             Self::Plain(body) => Some(body),
-            Self::Payload(payload) => payload.tail.is_empty().then_some(&payload.start),
+            Self::Payload(payload) => payload.tail.is_none().then_some(&payload.start),
         }
     }
 
     /// Writes `header`, and then the body from where it is. Each shared part ends a write, so that a yamux stream can borrow it.
-    async fn write_behind(self, mut header: &[u8], io: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    async fn write_behind(
+        self,
+        mut header: &[u8],
+        continuation: &[Payload],
+        io: &mut (impl AsyncWrite + Unpin),
+    ) -> io::Result<()> {
         let payload = match self {
             Self::Plain(body) => return io.write_all_buf(&mut Buf::chain(header, body)).await,
             Self::Payload(payload) => payload,
         };
-        for [own, shared] in payload.parts() {
+        for Payload { start, tail, .. } in std::iter::once(payload).chain(continuation) {
+            let (own, shared) = (&start[..], tail.as_deref().unwrap_or_default());
             io.write_all_buf(&mut Buf::chain(std::mem::take(&mut header), own).chain(shared)).await?;
         }
         Ok(())
@@ -226,10 +232,25 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
 
     /// As [`exchange`](Self::exchange), for any body.
     #[doc(hidden)]
-    pub async fn exchange_body(
+    pub fn exchange_body(
         &mut self,
         method: &str,
         body: RequestBody<'_>,
+        timeout: Option<Duration>,
+        caller: Option<SocketAddr>,
+        extras: Option<&Extras>,
+    ) -> impl Future<Output = Result<Responded, CallError>> {
+        self.exchange_parts(method, body, &[], timeout, caller, extras)
+    }
+
+    /// As [`exchange_body`](Self::exchange_body), for a payload whose tail is followed by a
+    /// [continuation](crate::Payloads::continuation).
+    #[doc(hidden)]
+    pub async fn exchange_parts(
+        &mut self,
+        method: &str,
+        body: RequestBody<'_>,
+        continuation: &[Payload],
         timeout: Option<Duration>,
         caller: Option<SocketAddr>,
         extras: Option<&Extras>,
@@ -266,7 +287,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
                 self.io.write_all(&request).await?;
             } else {
                 // Boxed, because this future is the memory of a forwarded blocking query.
-                Box::pin(body.write_behind(&request, &mut self.io)).await?;
+                Box::pin(body.write_behind(&request, continuation, &mut self.io)).await?;
             }
         }
         self.io.flush().await?;

@@ -15,15 +15,13 @@ pub struct Extras {
     pub form: Form,
 }
 
-/// An encoded argument: `start`, with the parts of `tail` inserted at their `places`.
+/// An encoded argument: `start`, and then `tail`.
 #[derive(Clone, Debug, Default)]
 pub struct Payload {
-    /// The bytes that are not shared, which are all of a small body.
+    /// The beginning, or all of a small body.
     pub start: Vec<u8>,
-    /// The large parts, which a stream may write without a copy.
-    pub tail: Vec<Bytes>,
-    /// For each large part, the offset in `start` at which it belongs. The offsets ascend.
-    pub places: Vec<usize>,
+    /// The rest of a large body, which a stream may write without a copy.
+    pub tail: Option<Bytes>,
     /// `Arguments` and `Streams`.
     pub form: Form,
 }
@@ -32,16 +30,7 @@ impl Payload {
     /// Returns the encoded size.
     #[inline]
     pub fn bytes(&self) -> usize {
-        self.start.len() + self.tail.iter().map(Bytes::len).sum::<usize>()
-    }
-
-    /// Returns the encoded bytes in order, as pairs of a piece of `start` and the large part behind it. Either may be empty.
-    pub fn parts(&self) -> impl Iterator<Item = [&[u8]; 2]> + Send {
-        let mut from = 0;
-        (0..=self.tail.len()).map(move |number| {
-            let to = self.places.get(number).copied().unwrap_or(self.start.len());
-            [&self.start[std::mem::replace(&mut from, to)..to], self.tail.get(number).map_or(&[][..], |part| part)]
-        })
+        self.start.len() + self.tail.as_ref().map_or(0, Bytes::len)
     }
 }
 
@@ -52,6 +41,11 @@ pub trait Payloads: Send + Sync {
     /// # Errors
     /// The reason why such a server cannot be sent this value.
     fn payload(&self, is_compact: bool) -> Result<&Payload, String>;
+
+    /// Returns the parts that follow the [`payload`](Self::payload), if the argument has large fields that are written without a copy.
+    fn continuation(&self, _is_compact: bool) -> &[Payload] {
+        &[]
+    }
 }
 
 impl Payloads for Payload {

@@ -140,7 +140,7 @@ impl BodyWriter {
         if !pipe.has_reader || pipe.state != State::Open {
             return false;
         }
-        pipe.bytes.push(bytes, buffer);
+        pipe.bytes.push_shared(bytes, buffer);
         pipe.state = state;
         if pipe.asked.as_ref().is_some_and(|message| pipe.bytes.len() < message.rest) {
             match state {

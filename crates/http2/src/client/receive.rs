@@ -208,7 +208,7 @@ impl Session {
         };
         stream.receive_window.available = available;
         if stream.has_reader {
-            stream.data.push(bytes, buffer);
+            stream.data.push_shared(bytes, buffer);
             stream.receive_window.unread += bytes.len() as u32;
             self.receive_window.unread += self.config.shared_part(bytes.len());
         }

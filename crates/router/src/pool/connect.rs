@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_mux::{Route, driver::dial::DialError};
 use proconsul_netrpc::{
-    Extras, Payloads,
+    Extras, Payload, Payloads,
     client::{CallError, RequestBody, Responded},
 };
 use proconsul_types::WireText;
@@ -88,6 +88,12 @@ impl RequestExtras {
     pub fn body<'a>(&'a self, plain: &'a [u8], is_compact: bool) -> Result<RequestBody<'a>, Cause> {
         let Some(payloads) = &self.payloads else { return Ok(RequestBody::Plain(plain)) };
         payloads.payload(is_compact).map(RequestBody::Payload).map_err(|why| Cause::Refused(WireText::other(why)))
+    }
+
+    /// Returns the parts that follow that [`body`](Self::body).
+    #[inline]
+    pub fn continuation(&self, is_compact: bool) -> &[Payload] {
+        self.payloads.as_ref().map_or(&[], |payloads| payloads.continuation(is_compact))
     }
 
     /// Returns the reply of a response, or keeps the body of its error.

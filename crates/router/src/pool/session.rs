@@ -206,8 +206,10 @@ impl RpcSession {
     }
 
     async fn send(&self, call: Call<'_>, extras: Option<&RequestExtras>) -> Result<Bytes, Cause> {
-        let body =
-            extras.map_or(Ok(RequestBody::Plain(call.body)), |extras| extras.body(call.body, self.is_compact()))?;
+        let (body, continuation) = match (extras, self.is_compact()) {
+            (Some(extras), is_compact) => (extras.body(call.body, is_compact)?, extras.continuation(is_compact)),
+            (None, _) => (RequestBody::Plain(call.body), &[][..]),
+        };
         let mut progress = self.calls.begin();
         let client = progress.stream.get_or_insert_with(|| {
             Client::new(self.new_stream()).reading_with(CallStream::poll_read_all).with_token(self.token.clone())
@@ -215,12 +217,14 @@ impl RpcSession {
         match body {
             RequestBody::Plain(body) => self.liveness().sending(body.len()),
             RequestBody::Payload(payload) => {
-                self.liveness().sending(payload.bytes());
-                payload.tail.iter().for_each(|tail| client.get_mut().lend(tail));
+                for part in std::iter::once(payload).chain(continuation) {
+                    self.liveness().sending(part.bytes());
+                    part.tail.iter().for_each(|tail| client.get_mut().lend(tail));
+                }
             }
         }
         let header = extras.map(|extras| &extras.header);
-        match client.exchange_body(call.method, body, call.timeout, call.caller, header).await {
+        match client.exchange_parts(call.method, body, continuation, call.timeout, call.caller, header).await {
             Ok(response) if response.error.is_empty() => {
                 progress.keep(self.idle_streams_max);
                 Ok(response.body)

@@ -43,8 +43,37 @@ impl Argument for Payload {
     }
 }
 
+/// An encoded argument. Each shared field is the tail of a part, so only the compact form has more than one part.
+struct SplitPayload {
+    first: Payload,
+    rest: Vec<Payload>,
+}
+
+impl From<Payload> for SplitPayload {
+    fn from(first: Payload) -> Self {
+        Self { first, rest: Vec::new() }
+    }
+}
+
+impl SplitPayload {
+    /// Cuts an encoding at the places of its shared fields.
+    fn with_gaps(mut encoded: Vec<u8>, Gaps { places, contents, .. }: Gaps) -> Self {
+        let (mut rest, mut tail) = (Vec::new(), None);
+        for (place, field) in places.into_iter().zip(contents).rev() {
+            rest.push(Payload { start: encoded.split_off(place), tail: tail.replace(field), form: Form::default() });
+        }
+        rest.reverse();
+        Self { first: Payload { start: encoded, tail, form: Form::default() }, rest }
+    }
+
+    fn with_form(mut self, form: Form) -> Self {
+        self.first.form = form;
+        self
+    }
+}
+
 struct Forms<F> {
-    compact: Payload,
+    compact: SplitPayload,
     /// Encoded when an attempt needs it.
     declared: LazyLock<Result<Payload, String>, F>,
     is_declared_used: AtomicBool,
@@ -53,11 +82,15 @@ struct Forms<F> {
 impl<F: FnOnce() -> Result<Payload, String> + Send> Payloads for Forms<F> {
     fn payload(&self, is_compact: bool) -> Result<&Payload, String> {
         if is_compact {
-            return Ok(&self.compact);
+            return Ok(&self.compact.first);
         }
         tracing::trace!("the server has not agreed on the compact form, so the argument is MessagePack");
         self.is_declared_used.store(true, Relaxed);
         self.declared.as_ref().map_err(String::clone)
+    }
+
+    fn continuation(&self, is_compact: bool) -> &[Payload] {
+        if is_compact { &self.compact.rest } else { &[] }
     }
 }
 
@@ -67,19 +100,20 @@ impl<F: FnOnce() -> Result<Payload, String> + Send> Argument for Forms<F> {
     }
 }
 
-type Encoded = Result<Payload, EncodeError>;
+type Encoded = Result<SplitPayload, EncodeError>;
 
 fn forms(compact: Encoded, declared: impl FnOnce() -> Encoded + Send + 'static, max: usize) -> Result<Body, CallError> {
     let compact = checked(compact, max).map_err(|why| CallError::NotRun(why.into()))?;
-    let declared = LazyLock::new(move || checked(declared(), max));
+    let declared = LazyLock::new(move || checked(declared(), max).map(|whole| whole.first));
     Ok(Arc::new(Forms { compact, declared, is_declared_used: AtomicBool::new(false) }))
 }
 
 #[inline]
-fn checked(encoded: Encoded, max: usize) -> Result<Payload, String> {
-    let payload = encoded.map_err(|error| format!("the argument cannot be encoded: {error}"))?;
-    match counted_bytes(first_part(&payload), payload.bytes()) {
-        bytes if bytes <= max => Ok(payload),
+fn checked(encoded: Encoded, max: usize) -> Result<SplitPayload, String> {
+    let parts = encoded.map_err(|error| format!("the argument cannot be encoded: {error}"))?;
+    let bytes = parts.first.bytes() + parts.rest.iter().map(Payload::bytes).sum::<usize>();
+    match counted_bytes(first_part(&parts.first), bytes) {
+        bytes if bytes <= max => Ok(parts),
         bytes => Err(format!(
             "the argument has {bytes} bytes, and the limit is {max}: send it in parts, or raise netrpc_message_bytes_max on both sides"
         )),
@@ -95,7 +129,7 @@ pub(super) fn of_method(signature: &'static Signature, argument: impl Message, m
 /// Returns the body of a watch's query, which is only borrowed.
 pub(super) fn of_query(codec: Codec, form: Form, query: &impl Message, max: usize) -> Result<Body, CallError> {
     let [compact, declared] = [true, false].map(|is_compact| encode_message(codec.agreed(is_compact), query, max));
-    let with_form = move |payload| Payload { form, ..payload };
+    let with_form = move |parts: SplitPayload| parts.with_form(form);
     forms(compact.map(with_form), move || declared.map(with_form), max)
 }
 
@@ -108,15 +142,15 @@ pub(super) fn of_borrowed(argument: &dyn Encode, max: usize) -> Result<Body, Cal
         Err(error) if !is_written => Err(error.clone()),
         _ => Ok(payload_of(encoded)),
     });
-    forms(compact, move || declared, max)
+    forms(compact.map(SplitPayload::from), move || declared.map(SplitPayload::from), max)
 }
 
 fn encode(signature: &Signature, is_compact: bool, argument: &impl Message, max: usize) -> Encoded {
-    let mut payload = encode_message(signature.codec.agreed(is_compact), argument, max)?;
+    let parts = encode_message(signature.codec.agreed(is_compact), argument, max)?;
     // A message with gaps cannot be opened, but its value begins behind the envelope all the same.
-    let value = payload.start.get(ENVELOPE_BYTES..).filter(|_| !payload.tail.is_empty());
-    payload.form = form_of(signature, value.unwrap_or_else(|| first_part(&payload)));
-    Ok(payload)
+    let value = parts.first.start.get(ENVELOPE_BYTES..).filter(|_| parts.first.tail.is_some());
+    let form = form_of(signature, value.unwrap_or_else(|| first_part(&parts.first)));
+    Ok(parts.with_form(form))
 }
 
 fn encode_message(codec: Codec, message: &impl Message, max: usize) -> Encoded {
@@ -125,16 +159,13 @@ fn encode_message(codec: Codec, message: &impl Message, max: usize) -> Encoded {
     let mut gaps = Gaps::default();
     codec.encode_message_with_gaps(&mut encoded, Some(&mut gaps), message, max)?;
     EXPECTED_BYTES.set(encoded.len().clamp(MESSAGE_BYTES, EXPECTED_BYTES_MAX).next_power_of_two());
-    if gaps.places.is_empty() {
-        return Ok(payload_of(encoded));
-    }
-    Ok(Payload { start: encoded, tail: gaps.contents, places: gaps.places, form: Form::default() })
+    Ok(if gaps.places.is_empty() { payload_of(encoded).into() } else { SplitPayload::with_gaps(encoded, gaps) })
 }
 
 /// Returns the first part, which has at least the head of the value.
 #[inline]
 fn first_part(payload: &Payload) -> &[u8] {
-    payload.tail.first().filter(|_| payload.start.is_empty()).map_or(&payload.start, |part| part)
+    payload.tail.as_ref().filter(|_| payload.start.is_empty()).map_or(&payload.start, |part| part)
 }
 
 /// Returns the form of a generated client's call. It has the number of arguments, unless `body` shows that there is one.
@@ -151,11 +182,11 @@ pub(super) fn payload_of(encoded: Vec<u8>) -> Payload {
     if encoded.len() < SHARED_BYTES_MIN {
         Payload { start: encoded, ..Payload::default() }
     } else {
-        Payload { tail: vec![encoded.into()], places: vec![0], ..Payload::default() }
+        Payload { tail: Some(encoded.into()), ..Payload::default() }
     }
 }
 
 /// Returns a payload in one piece.
 pub(super) fn joined(payload: &Payload) -> Vec<u8> {
-    Vec::from_iter(payload.parts().flatten()).concat()
+    [&payload.start, payload.tail.as_deref().unwrap_or_default()].concat()
 }

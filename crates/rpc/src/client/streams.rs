@@ -52,9 +52,11 @@ impl Opened {
     ) -> Result<Box<Self>, Cause> {
         // On the wire, zero is no limit.
         let timeout = deadline.map(|end| end.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
-        let body = extras.body(&[], stream.is_compact())?;
+        let is_compact = stream.is_compact();
+        let (body, continuation) = (extras.body(&[], is_compact)?, extras.continuation(is_compact));
         let mut client = BareClient::new(stream);
-        let reply = extras.reply_of(client.exchange_body(method, body, timeout, None, Some(&extras.header)).await?)?;
+        let response = client.exchange_parts(method, body, continuation, timeout, None, Some(&extras.header)).await?;
+        let reply = extras.reply_of(response)?;
         let (io, read_ahead) = client.into_parts();
         Ok(Box::new(Self { io, reply, read_ahead, deadline, call: None }))
     }

@@ -239,7 +239,7 @@ impl Session {
                     self.receive_window.unread += bytes.len() as u32;
                     match &mut stream.request {
                         Some(request) => {
-                            request.body.push(bytes, self.shared_input.as_ref());
+                            request.body.push_shared(bytes, self.shared_input.as_ref());
                             request.is_complete = is_last;
                         }
                         None => events(Event::Data { stream: id, bytes, is_last }),
