@@ -268,6 +268,7 @@ impl ServerList {
         self.count_attempt(at, choice.method);
         if let Some(at) = turn_of {
             self.servers[at].turn.take(&mut self.clock);
+            self.limit_share_after_fault(at);
         }
         if choice.key.is_none() && balance == Balance::StickyWrites {
             // Sticky calls do not return to a server that has asked them to leave. After a guess, they do.

@@ -71,6 +71,7 @@ impl FaultChange {
 pub(crate) struct Faults {
     /// Moving average of the finished calls, in which a fault is 1. `None`: no call has finished.
     rate: Option<f64>,
+    is_latest_a_fault: bool,
     pub(super) outlier_since: Option<Instant>,
     unavailable_in_a_row: u8,
     timeouts: u8,
@@ -143,6 +144,21 @@ impl ServerList {
         }
     }
 
+    /// Leaves the turns of outliers to the servers that answer, if the server that has just had its turn is failing too. Until its own
+    /// ejection, it would otherwise get more calls than under plain round robin.
+    pub(super) fn limit_share_after_fault(&mut self, at: usize) {
+        if !self.servers[at].faults.is_latest_a_fault {
+            return;
+        }
+        let mut weight_of = |counts: fn(&Faults) -> bool| -> u64 {
+            let servers = self.active().iter().filter(|listed| listed.takes_calls() && counts(&listed.faults));
+            servers.map(|listed| u64::from(listed.turn.weight)).sum()
+        };
+        let outliers = weight_of(|faults| faults.outlier_since.is_some());
+        let answering = weight_of(|faults| !faults.is_latest_a_fault);
+        self.servers[at].turn.forgo(outliers, answering);
+    }
+
     /// Learns from an attempt that has finished. `is_unavailable`: it counts towards moving sticky calls.
     pub(super) fn count_finished(
         &mut self,
@@ -172,6 +188,7 @@ impl ServerList {
         let (was_marked, was_unavailable) = (faults.is_marked(), faults.unavailable_since.is_some());
         let earlier_rate = faults.rate.unwrap_or_default();
         faults.rate = Some(earlier_rate + (f64::from(u8::from(is_fault)) - earlier_rate) * FAULT_WEIGHT);
+        faults.is_latest_a_fault = is_fault;
         faults.count_for_sticky_calls(status.code, is_fault, is_unavailable, now);
         let becomes_unavailable = !was_unavailable && faults.unavailable_since.is_some();
         if is_fault && self.compare_rates(id, now) {

@@ -30,6 +30,8 @@ pub(crate) struct Load {
     pub(crate) in_flight: u32,
     /// Time of the latest response, or the time at which `in_flight` last rose from zero if that is later.
     waiting_since: Option<Instant>,
+    /// Calls that have begun since then.
+    begun_since: u32,
     /// Moving average of the finished calls, in which a success is 0 and everything else is 1: a fault, `NOT_FOUND`, a cancellation.
     error_rate: f64,
 }
@@ -37,14 +39,15 @@ pub(crate) struct Load {
 impl Load {
     pub(crate) fn begin(&mut self, now: Instant) {
         if self.in_flight == 0 {
-            self.waiting_since = Some(now);
+            (self.waiting_since, self.begun_since) = (Some(now), 0);
         }
         self.in_flight += 1;
+        self.begun_since = self.begun_since.saturating_add(1);
     }
 
     /// Notes a response of any kind to one of the calls in flight.
     pub(crate) fn responded(&mut self, now: Instant) {
-        self.waiting_since = Some(now);
+        (self.waiting_since, self.begun_since) = (Some(now), 0);
     }
 
     /// Counts a success. `latency` is `None` for an upload or a stream, whose duration is up to the caller.
@@ -84,8 +87,10 @@ impl Load {
 
     /// Returns the latency that a new call can expect. The calls in flight show that a server has become slow before any of them returns.
     fn expected_seconds(&self, now: Instant) -> f64 {
-        // One call alone shows nothing: it may be a long poll, or a stream whose headers come with its first message.
-        let stall = Some(self.stall(now)).filter(|stall| self.in_flight > 1 && *stall <= STALL_MAX).unwrap_or_default();
+        // One call alone shows nothing: it may be a long poll, or a stream whose headers come with its first message. Nor do the
+        // calls from before the latest response. If they counted, a server with two such streams would get no call that could clear it.
+        let is_unresponsive = self.begun_since.min(self.in_flight) > 1;
+        let stall = Some(self.stall(now)).filter(|stall| is_unresponsive && *stall <= STALL_MAX).unwrap_or_default();
         self.latency_seconds(now).max(stall.as_secs_f64())
     }
 

@@ -34,4 +34,10 @@ impl Turn {
         *clock = self.due.max(*clock);
         self.due = *clock + self.stride();
     }
+
+    /// Postpones the next turn, so that its share does not grow while others are away. `absent` is their weight, and `heirs` is the weight
+    /// of those who take over their turns. With one of each, `a b c a b c` becomes `a a c a a c` instead of `a c a c`.
+    pub(crate) fn forgo(&mut self, absent: u64, heirs: u64) {
+        self.due += (self.stride() * u128::from(absent)).checked_div(heirs.into()).unwrap_or(0);
+    }
 }

@@ -350,6 +350,17 @@ fn retries_do_not_distort_the_shares_of_priorities() {
     assert_eq!(run(7879, None), Ok(()));
 }
 
+/// In these runs most calls are denied, so a second faulty server is ejected long after the first.
+#[test]
+fn a_failing_server_does_not_inherit_the_turns_of_an_ejected_one() {
+    assert_eq!([2300, 3069, 17431].map(|seed| run(seed, None)), [Ok(()), Ok(()), Ok(())]);
+}
+
+#[test]
+fn streams_with_late_headers_do_not_make_a_responding_server_look_slow() {
+    assert_eq!([9709, 15993].map(|seed| run(seed, None)), [Ok(()), Ok(())]);
+}
+
 #[test]
 fn each_check_finds_its_deliberate_bug() {
     for (bug, invariant) in [
