@@ -47,6 +47,8 @@ pub(crate) struct Liveness {
 struct State {
     standing: Standing,
     needs_successor: bool,
+    /// The server has responded on a newer connection, which gets the new calls.
+    is_replaced: bool,
     in_flight: usize,
     /// The next check of the server's silence is too late for a call that begins now.
     is_late: bool,
@@ -114,7 +116,17 @@ impl Liveness {
         self.is_suspected.load(SeqCst) && self.state.lock().needs_successor
     }
 
-    /// Resolves at the first change of the standing after this call.
+    /// Notes that the server has responded on this connection's successor.
+    pub(crate) fn replaced(&self) {
+        self.state.lock().is_replaced = true;
+        self.changed.notify_waiters();
+    }
+
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.state.lock().is_replaced
+    }
+
+    /// Resolves at the first change of the standing after this call, or when the connection is replaced.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changed.notified()
     }

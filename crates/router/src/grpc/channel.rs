@@ -158,7 +158,7 @@ impl GrpcChannel {
         let settings = Http2Settings {
             first_probe: KEEPALIVE_INTERVAL,
             keepalive_interval: KEEPALIVE_INTERVAL,
-            keepalive_timeout: KEEPALIVE_TIMEOUT,
+            keepalive_timeout: KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT,
             ..Http2Settings::for_consul()
         };
         let target = Arc::new((dialler, Arc::clone(&server)));

@@ -161,7 +161,9 @@ impl Connections {
             state.dial = None;
             state.failed_at = result.is_err().then(now);
             let _nobody_waits = tell.send(result.map(|successor| {
-                state.open.retain(|connection| connection.takes_calls());
+                for replaced in state.open.extract_if(.., |connection| !connection.takes_calls()) {
+                    replaced.shared.liveness.replaced();
+                }
                 state.open.push(Arc::new(successor));
             }));
         });

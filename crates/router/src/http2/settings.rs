@@ -104,7 +104,8 @@ impl Default for Http2Settings {
 }
 
 impl Http2Settings {
-    /// Returns the settings for Consul's servers: one connection, on which each forwarded stream has its own back pressure.
+    /// Returns the settings for Consul's servers: one connection, on which each forwarded stream has its own back pressure. Their
+    /// `keepalive_timeout` includes the silence before the ping.
     pub(crate) fn for_consul() -> Self {
         Self {
             connections_max: 1,
@@ -141,6 +142,7 @@ impl Http2Settings {
                 KEEPALIVE_MAX
             },
             keepalive_timeout: has_keepalive.then(|| self.keepalive_timeout.min(KEEPALIVE_MAX)),
+            counts_whole_silence: self.is_consul_port,
             allows_for_uploads: !self.is_consul_port,
             ..Timing::DEFAULT
         }

@@ -50,6 +50,8 @@ pub(crate) struct Timing {
     pub(crate) ping_timeout: Duration,
     /// Time after a ping at which the connection is closed. `None`: silence does not close it.
     pub(crate) keepalive_timeout: Option<Duration>,
+    /// That time includes the silence before the ping, so the connection is closed when Consul's gRPC keepalive would close it.
+    pub(crate) counts_whole_silence: bool,
     /// A ping may wait behind uploads. A server that sends frames as it receives data needs no such allowance.
     pub(crate) allows_for_uploads: bool,
 }
@@ -61,6 +63,7 @@ impl Timing {
         interval_max: PING_INTERVAL_MAX,
         ping_timeout: PING_TIMEOUT,
         keepalive_timeout: None,
+        counts_whole_silence: false,
         allows_for_uploads: true,
     };
 }
@@ -177,7 +180,9 @@ impl Silence {
         let delivered = self.stuck_until.map_or(pinged, |stuck_until| stuck_until.max(pinged));
         let silent_at = successor_at.max(delivered + self.round_trip.timeout() + SILENCE_TIMEOUT);
         let last_read = backlog.drained.map_or(delivered, |drained| drained.max(delivered));
-        let closed_at = self.timing.keepalive_timeout.map(|timeout| last_read + self.round_trip.timeout() + timeout);
+        let before_ping = if self.timing.counts_whole_silence { self.allowed } else { Duration::ZERO };
+        let after_ping = self.timing.keepalive_timeout.map(|timeout| timeout.saturating_sub(before_ping));
+        let closed_at = after_ping.map(|timeout| last_read + self.round_trip.timeout() + timeout);
         self.needs_successor |= successor_at <= now;
         if closed_at.is_some_and(|closed_at| closed_at <= now) {
             return NextCheck::Close;
@@ -233,6 +238,19 @@ mod tests {
         assert_eq!(stages(&[0, 2000], None), [250, 6250, 11_500, 36_250]);
         assert_eq!(stages(&[0, 4000, 0], None), stages(&[], None), "one pause of the server is forgotten");
         assert_eq!(stages(&[], Some(MS * 10_000)), [250, 750, 5500, 15_500, 40_250]);
+    }
+
+    #[test]
+    fn the_keepalive_of_consuls_grpc_counts_from_the_last_input() {
+        let timing = Timing { keepalive_timeout: Some(MS * 40_000), counts_whole_silence: true, ..Timing::DEFAULT };
+        for allowed in [SILENCE, PING_INTERVAL_MAX] {
+            let begin = Instant::now();
+            let (mut silence, mut now) = (Silence { allowed, ..Silence::new(timing, begin) }, begin);
+            while let NextCheck::At(next) | NextCheck::Ping(next) = silence.check(now, begin, true, NONE) {
+                now = next;
+            }
+            assert_eq!(now - begin, MS * 40_000);
+        }
     }
 
     #[test]

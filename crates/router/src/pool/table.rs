@@ -187,7 +187,10 @@ impl Table {
         slot.dial = None;
         if let Ok(pooled) = &dialled {
             slot.must_answer = false;
-            slot.session = Some(Arc::clone(pooled));
+            let silent = slot.session.replace(Arc::clone(pooled));
+            if let Some(silent) = silent.as_ref().and_then(|silent| silent.session.as_rpc_session()) {
+                silent.liveness().replaced();
+            }
         } else if !slot.must_answer {
             self.slots.remove(to);
         }

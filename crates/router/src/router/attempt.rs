@@ -209,7 +209,7 @@ impl<'c> Attempt<'c> {
         let RoutedCall { router, driver, is_probe, .. } = self.call;
         let is_retry = driver.attempts.get().is_some_and(|attempts| attempts.lock().is_retry());
         let mut is_moved_query = is_retry && driver.rules.waits;
-        let mut suspicion = None;
+        let (mut suspicion, mut excludes_server) = (None, false);
         loop {
             let stage = self.stage.lock().clone();
             let standing_changed = OptionFuture::from(stage.liveness().map(|liveness| liveness.changed()));
@@ -221,6 +221,13 @@ impl<'c> Attempt<'c> {
             if is_suspected != suspicion.is_some() {
                 self.set_suspected(is_suspected, matches!(stage, Stage::Sent(_)));
                 suspicion = is_suspected.then(|| driver.suspect());
+                excludes_server = is_suspected;
+            }
+            // The server works, and only this connection is lost. A firewall may have forgotten the connections to all servers at once,
+            // so a hedged request must be able to return to this server.
+            if excludes_server && stage.liveness().is_some_and(|liveness| liveness.is_replaced()) {
+                excludes_server = false;
+                driver.attempts().busy.retain(|server| *server != self.pick.id);
             }
             // The transport is polled just before this future, so a new stage needs no waker.
             let advanced = poll_fn(|_| if self.stage.lock().is_same(&stage) { Poll::Pending } else { Poll::Ready(()) });

@@ -244,6 +244,22 @@ async fn a_connection_that_responds_again_gets_new_calls_while_the_dial_of_its_s
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_read_is_hedged_on_a_new_connection_when_the_connections_to_all_servers_are_lost_silently() {
+    for (is_agent, servers, min_query_index) in [(true, 1, 0), (true, 3, 8), (false, 1, 8), (false, 3, 0)] {
+        let world = with_indexes(&vec![9; servers]).await;
+        let router = router(&world, is_agent);
+        let body = &proconsul_msgpack::to_vec(&Job::read(0)).unwrap();
+        for number in 0..servers {
+            let to = Destination::Server { datacenter: "dc2", address: address(number) };
+            router.call(to, Outgoing { method: "Jobs.Run", body, ..Outgoing::default() }).await.unwrap();
+        }
+        world.set_links(|link| link.losses += 1);
+        let reading = read(&router, Query { min_query_index, ..STALE });
+        assert_eq!(timeout(SECOND * 15, reading).await, Ok(Some(9)), "{servers} servers, before the keepalive");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lower_index_is_accepted_after_a_restore_and_from_the_last_servers() {
     let world = with_indexes(&[9, 5, 5]).await;
     let router = router(&world, true);
