@@ -112,6 +112,12 @@ impl Raft {
         state.confirmed_at().or(state.contact).map(|at| state.now - at)
     }
 
+    /// True if the [`view`](Self::view) names a leader that has been silent for twice the heartbeat timeout. This happens just after
+    /// this process was suspended, until Raft's timers have run.
+    pub fn is_leader_overdue(&self) -> bool {
+        self.0.state().is_leader_overdue()
+    }
+
     /// True once the state machine has all that the cluster had committed at some moment after this server's start. Before that it
     /// may be empty, or older than what this server has answered before.
     pub fn has_caught_up(&self) -> bool {

@@ -306,6 +306,12 @@ impl State {
         }
     }
 
+    /// True if this follower has not heard its leader for twice the heartbeat timeout. An overheard leader leaves no time of contact.
+    pub(crate) fn is_leader_overdue(&self) -> bool {
+        let follows = self.leader.is_some() && self.tenure.is_none() && self.overheard_term == 0;
+        follows && self.contact.is_some_and(|contact| contact + self.timing.timeout * 2 < self.now)
+    }
+
     /// Latest term that this server has entered or overheard.
     fn known_term(&self) -> u64 {
         self.vote.term.max(self.overheard_term)

@@ -1,7 +1,7 @@
 //! A server answers no read that it cannot vouch for.
 use std::pin::pin;
 
-use futures_util::future::try_join_all;
+use futures_util::{FutureExt, future::try_join_all};
 use proconsul_raft::{
     Change, Error, Role, Server,
     wire::{Request, VoteRequest, VoteResponse},
@@ -35,6 +35,17 @@ async fn a_restarted_follower_has_caught_up_only_with_all_that_is_committed() {
     assert_eq!(lab.state().last().unwrap(), "3/9");
     sleep(TIMEOUT * 3).await;
     assert!(lab.raft.last_contact().unwrap() >= TIMEOUT * 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_stood_still_knows_that_its_leader_is_overdue_before_its_timers_run() {
+    let lab = Lab::follower(log(4), 3).await;
+    assert!(!lab.raft.is_leader_overdue());
+    // The first poll moves the clock, and lets no other task run.
+    advance(TIMEOUT * 3).now_or_never();
+    assert!(lab.raft.view().leader.is_some() && lab.raft.is_leader_overdue());
+    lab.accept(heartbeat(9)).await;
+    assert!(!lab.raft.is_leader_overdue());
 }
 
 #[tokio::test(start_paused = true)]

@@ -65,8 +65,10 @@ impl Forwarder {
     }
 
     fn leader(&self) -> Result<SocketAddr, Failure> {
+        // The writes that have queued up while this process was suspended must not be sent to a leader that has gone meanwhile.
+        let is_overdue = self.raft.as_ref().is_some_and(Raft::is_leader_overdue);
         let leader = self.leadership.facts().leader;
-        if leader.is_empty() {
+        if leader.is_empty() || is_overdue {
             return self.relay().ok_or(Failure::NOT_LEADER);
         }
         leader.to_str_lossy().parse().map_err(|_| WireText::LEADER_NOT_TRACKED.into())
