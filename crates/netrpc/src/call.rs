@@ -1,5 +1,5 @@
 //! One request: header facts and body.
-use std::{cell::RefCell, net::SocketAddr};
+use std::{cell::RefCell, net::SocketAddr, sync::Arc};
 
 use proconsul_msgpack::GoStr;
 use proconsul_types::{CallInfo, Secret};
@@ -58,13 +58,13 @@ impl Call<'_> {
         })
     }
 
-    /// As [`token`](Self::token), if the token is UTF-8. A token that the connection keeps is not validated again.
+    /// As [`token`](Self::token), if the token is UTF-8. A token that the connection keeps is neither validated again nor copied.
     #[doc(hidden)]
     #[inline]
-    pub fn token_text(&self) -> Option<Secret> {
+    pub fn token_text(&self) -> Option<Arc<Secret>> {
         with_context(|context| {
             let Additions { token, kept_token, .. } = context.additions.as_deref()?;
-            kept_token.as_deref().cloned().or_else(|| str::from_utf8(token.as_ref()?.as_bytes()).ok().map(Secret::new))
+            kept_token.clone().or_else(|| Some(Arc::new(str::from_utf8(token.as_ref()?.as_bytes()).ok()?.into())))
         })
     }
 

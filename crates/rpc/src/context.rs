@@ -1,5 +1,5 @@
 //! What a handler or a layer knows about its call.
-use std::{any::Any, borrow::Cow, fmt, net::SocketAddr, sync::Arc};
+use std::{any::Any, fmt, net::SocketAddr, sync::Arc};
 
 use proconsul_types::Secret;
 use tokio::time::Instant;
@@ -12,19 +12,56 @@ pub(crate) use crate::server::Caller;
 /// [`Incoming`](crate::Incoming).
 #[derive(Clone)]
 pub struct Context {
-    pub(crate) method: Cow<'static, str>,
+    pub(crate) head: RequestHead,
     pub(crate) caller: Caller,
     pub(crate) is_repeatable: bool,
     pub(crate) deadline: Option<Instant>,
-    pub(crate) token: Option<Secret>,
-    pub(crate) metadata: Vec<(String, String)>,
     pub(crate) values: Vec<Arc<dyn Any + Send + Sync>>,
+}
+
+/// What the caller has sent before its argument. A token can have kilobytes, so it is shared with the connection instead of being copied.
+#[derive(Clone)]
+pub(crate) enum RequestHead {
+    NetRpc {
+        method: &'static str,
+        token: Option<Arc<Secret>>,
+        metadata: Vec<(String, String)>,
+    },
+    /// The token is among the metadata. A value is checked for being text only when somebody reads it.
+    #[cfg(feature = "grpc")]
+    Grpc {
+        target: Option<http::uri::PathAndQuery>,
+        metadata: Vec<(http::HeaderName, http::HeaderValue)>,
+    },
+}
+
+impl RequestHead {
+    /// Most calls have no metadata of their own, and allocate nothing here.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn of_grpc<B>(request: &http::Request<B>) -> Self {
+        let own = request.headers().iter().filter(|(key, _)| !is_of_grpc(key.as_str()));
+        let metadata = own.map(|(key, value)| (key.clone(), value.clone())).collect();
+        Self::Grpc { target: request.uri().path_and_query().cloned(), metadata }
+    }
+
+    /// Returns the metadata of a net/rpc call, and nothing for gRPC.
+    pub(crate) fn netrpc_metadata(&self) -> &[(String, String)] {
+        match self {
+            Self::NetRpc { metadata, .. } => metadata,
+            #[cfg(feature = "grpc")]
+            Self::Grpc { .. } => &[],
+        }
+    }
 }
 
 impl Context {
     /// Returns the called method: `Service.Method` for net/rpc, and `/package.Service/Method` for gRPC.
     pub fn method(&self) -> &str {
-        &self.method
+        match &self.head {
+            RequestHead::NetRpc { method, .. } => method,
+            #[cfg(feature = "grpc")]
+            RequestHead::Grpc { target, .. } => target.as_ref().map_or("", |target| target.path()),
+        }
     }
 
     /// Returns true for a net/rpc method that is `repeatable` or a `watch`, and false for every gRPC method.
@@ -52,14 +89,28 @@ impl Context {
     /// Returns the caller's [token](crate::ClientBuilder::token), which on gRPC is the metadata `x-consul-token`. The library does not
     /// validate it.
     pub fn token(&self) -> Option<&str> {
-        self.token.as_ref().map(Secret::reveal)
+        match &self.head {
+            RequestHead::NetRpc { token, .. } => token.as_deref().map(Secret::reveal),
+            #[cfg(feature = "grpc")]
+            RequestHead::Grpc { metadata, .. } => {
+                text_of(&metadata.iter().find(|(key, _)| key.as_str() == crate::server::TOKEN_KEY)?.1)
+            }
+        }
     }
 
     /// Returns a value of the call's metadata, as the caller has sent it. The key is case-insensitive.
     ///
     /// On gRPC, this excludes `grpc-*`, `content-type`, `te`, `user-agent`, and values that are not ASCII.
     pub fn metadata(&self, key: &str) -> Option<&str> {
-        self.metadata.iter().find(|(own, _)| own.eq_ignore_ascii_case(key)).map(|(_, value)| value.as_str())
+        // Keys are nearly always in lower case, and the exact comparison is much cheaper.
+        let is_key = |own: &str| own == key || own.eq_ignore_ascii_case(key);
+        match &self.head {
+            RequestHead::NetRpc { metadata, .. } => Some(&metadata.iter().find(|(own, _)| is_key(own))?.1),
+            #[cfg(feature = "grpc")]
+            RequestHead::Grpc { metadata, .. } => {
+                metadata.iter().filter(|(own, _)| is_key(own.as_str())).find_map(|(_, value)| text_of(value))
+            }
+        }
     }
 
     /// Stores a value for later layers and the handler, like a request extension. For example, a layer can store the authenticated user.
@@ -76,7 +127,7 @@ impl Context {
 impl fmt::Debug for Context {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Context")
-            .field("method", &self.method)
+            .field("method", &self.method())
             .field("address", &self.address())
             .finish_non_exhaustive()
     }
@@ -87,15 +138,8 @@ pub(crate) fn is_of_grpc(key: &str) -> bool {
     key.starts_with("grpc-") || matches!(key, "content-type" | "te" | "user-agent")
 }
 
-/// Returns the caller's own metadata. Most calls have none, and allocate nothing here.
-#[cfg(feature = "grpc")]
-pub(crate) fn metadata_of(headers: &http::HeaderMap) -> Vec<(String, String)> {
-    let own = headers.iter().filter(|(key, _)| !is_of_grpc(key.as_str()));
-    own.filter_map(|(key, value)| Some((key.as_str().to_owned(), text_of(value)?.to_owned()))).collect()
-}
-
 /// As `HeaderValue::to_str`, which takes several instructions for each byte of a token. No value has a control character but the tab.
 #[cfg(feature = "grpc")]
-pub(crate) fn text_of(value: &http::HeaderValue) -> Option<&str> {
+fn text_of(value: &http::HeaderValue) -> Option<&str> {
     str::from_utf8(value.as_bytes()).ok().filter(|text| text.is_ascii())
 }

@@ -94,6 +94,8 @@ pub(crate) const RESPONSE_TIMEOUT_KEY: &str = "proconsul-response-timeout";
 /// Removes that header from a request, and returns the deadline that it sets.
 #[cfg(feature = "grpc")]
 pub(crate) fn take_response_deadline(headers: &mut http::HeaderMap) -> Option<Instant> {
+    // Few requests have it, and hashing its name costs more than this search.
+    headers.keys().find(|key| key.as_str() == RESPONSE_TIMEOUT_KEY)?;
     let millis = headers.remove(const { http::HeaderName::from_static(RESPONSE_TIMEOUT_KEY) })?;
     Instant::now().checked_add(std::time::Duration::from_millis(millis.to_str().ok()?.parse::<u32>().ok()?.into()))
 }

@@ -16,7 +16,7 @@ use proconsul_grpc_server::{
     Application, Connection, GrpcServerSettings, Handler, IsInline, Mark, Peer, Surface, reflection,
 };
 use proconsul_router::ErrorChain;
-use proconsul_types::{GrpcListener, Secret, Stop};
+use proconsul_types::{GrpcListener, Stop};
 use tokio::sync::watch;
 use tonic::{Code, Status, body::Body, codegen::BoxFuture};
 use tonic_health::{pb::health_server::SERVICE_NAME as HEALTH, server::HealthReporter};
@@ -40,13 +40,12 @@ use super::{
 use crate::{
     BoxError, BuildError, Context, Denied, Next, RateLimited, Response,
     connections::OpenConnections,
-    context::Caller,
+    context::{Caller, RequestHead},
     layers::{Calling, FOREIGN_RESPONSE, Reply, Stopped},
 };
 
 /// Metadata key of a call's token, as in Consul.
 pub(crate) const TOKEN_KEY: &str = "x-consul-token";
-const TOKEN_NAME: http::HeaderName = http::HeaderName::from_static(TOKEN_KEY);
 
 pub(super) type Named = (&'static str, Arc<dyn Handler>);
 
@@ -200,12 +199,10 @@ fn names_of(services: &[Named]) -> Result<Vec<&'static str>, BuildError> {
 
 fn context_of(request: &mut http::Request<Body>) -> Context {
     Context {
-        method: request.uri().path().to_owned().into(),
+        head: RequestHead::of_grpc(request),
         caller: request.extensions_mut().remove().unwrap_or(Caller(None)),
         is_repeatable: false,
         deadline: request.extensions().get::<Peer>().and_then(|peer| peer.deadline).map(Into::into),
-        token: request.headers().get(TOKEN_NAME).and_then(crate::context::text_of).map(Secret::new),
-        metadata: crate::context::metadata_of(request.headers()),
         values: Vec::new(),
     }
 }

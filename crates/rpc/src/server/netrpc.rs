@@ -42,7 +42,7 @@ use self::{
 };
 use crate::{
     BuildError, Context, Incoming, Limits, MESSAGE_BYTES_MAX, Method, Next, Schema,
-    context::Caller,
+    context::{Caller, RequestHead},
     error_texts,
     layers::{FOREIGN_RESPONSE, Reply},
     method::{Failure, NoArgument, Returns},
@@ -249,12 +249,14 @@ impl Dispatch {
             return Err(other_streams(method, streams));
         }
         let context = Context {
-            method: call.info.method.name.into(),
+            head: RequestHead::NetRpc {
+                method: call.info.method.name,
+                token: call.token_text(),
+                metadata: call.take_metadata(),
+            },
             caller: self.caller.clone(),
             is_repeatable: call.info.method.operation == Operation::Read,
             deadline: call.info.deadline.map(Into::into),
-            token: call.token_text(),
-            metadata: call.take_metadata(),
             values: Vec::new(),
         };
         context.authorize().map_err(error_texts::refused)?;

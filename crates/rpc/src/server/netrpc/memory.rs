@@ -91,7 +91,8 @@ impl CallCharge {
         if admission.is_none() && memory.refuses_calls() {
             return Err(error_texts::refused(RequestMemory::FULL));
         }
-        let header_bytes = CALL_BYTES + context.token().map_or(0, str::len) + metadata_memory_bytes(&context.metadata);
+        let header_bytes =
+            CALL_BYTES + context.token().map_or(0, str::len) + metadata_memory_bytes(context.head.netrpc_metadata());
         Ok(Self { _charge: memory.charge(header_bytes + call.body.len()), _admission: admission })
     }
 }
