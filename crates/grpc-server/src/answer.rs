@@ -18,14 +18,14 @@ pub struct Answer {
     /// Latest end of the stream. Later, the client gets `DEADLINE_EXCEEDED`.
     pub(crate) deadline: Option<Instant>,
     trace: Span,
-    finish: Vec<Finish>,
+    finish: Option<Finish>,
 }
 
 type Finish = Box<dyn FnOnce(bool) + Send>;
 
 impl Answer {
     pub(crate) fn new(response: Response<Body>, streams: bool, deadline: Option<Instant>, trace: Span) -> Self {
-        Self { response, streams, deadline, trace, finish: Vec::new() }
+        Self { response, streams, deadline, trace, finish: None }
     }
 
     /// Returns the response that goes to the client and, for a stream of messages, what belongs to the stream's end.
@@ -43,7 +43,11 @@ impl Outcome for Answer {
 
     fn when_done<F: FnOnce(bool) + Send + 'static>(mut self, finish: F) -> Self {
         if self.streams {
-            self.finish.push(Box::new(finish));
+            let earlier = self.finish.take();
+            self.finish = Some(Box::new(move |ok| {
+                earlier.into_iter().for_each(|earlier| earlier(ok));
+                finish(ok);
+            }));
         } else {
             finish(true);
         }
@@ -53,7 +57,7 @@ impl Outcome for Answer {
 
 /// Deadline of a stream of messages, and the callbacks for its end.
 pub(crate) struct StreamEnd {
-    finish: Vec<Finish>,
+    finish: Option<Finish>,
     deadline: Option<Instant>,
     /// Only a stream that has to wait gets a timer.
     timer: Option<Pin<Box<Sleep>>>,

@@ -31,7 +31,8 @@ pub struct Peer {
 pub struct GrpcCall {
     pub(crate) info: CallInfo,
     pub(crate) row: &'static GrpcRow,
-    pub(crate) request: Request<Body>,
+    /// Boxed, because each layer moves the call.
+    pub(crate) request: Box<Request<Body>>,
     pub(crate) handler: std::sync::Arc<dyn Handler>,
     pub(crate) rules: &'static Rules,
     /// `Some` if the handler gets its own task.

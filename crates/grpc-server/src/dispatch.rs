@@ -51,14 +51,14 @@ impl Service<GrpcCall> for Dispatch {
     fn call(&mut self, call: GrpcCall) -> Dispatched {
         let GrpcCall { info, row, request, handler, rules, own_task, .. } = call;
         let handling = match own_task {
-            Some(ticket) => Handling::InTask(in_own_task(handler, Box::new(request), ticket)),
+            Some(ticket) => Handling::InTask(in_own_task(handler, request, ticket)),
             // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
             // large message, or before a scan.
             None if rules.uses_pool => {
-                let handling = Span::current().instrument(handler.call_when_ready(request));
+                let handling = Span::current().instrument(handler.call_when_ready(*request));
                 Handling::Inline(Box::pin(async move { Work::write(info.method_index, 0).complete(handling).await }))
             }
-            None => Handling::Inline(handler.call_when_ready(request)),
+            None => Handling::Inline(handler.call_when_ready(*request)),
         };
         Dispatched { handling, row, rules, deadline: info.deadline }
     }

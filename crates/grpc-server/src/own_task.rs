@@ -57,13 +57,34 @@ type Panic = Box<dyn Any + Send>;
 struct Outbox {
     /// The head, and whether it is the whole response.
     head: Option<(Parts, bool)>,
-    frames: VecDeque<Result<Frame<Bytes>, Status>>,
-    /// Size of `frames`, and of the frame that the connection is sending.
+    /// The oldest data. A unary response has no other, and so allocates no queue.
+    first: Option<Bytes>,
+    later: VecDeque<Bytes>,
+    /// The trailers or the error, which follow all data.
+    last: Option<Result<Frame<Bytes>, Status>>,
+    /// Size of these frames, and of the frame that the connection is sending.
     bytes: usize,
     /// Set when the task has ended.
     end: Option<Result<(), Panic>>,
     connection: Option<Waker>,
     task: Option<Waker>,
+}
+
+impl Outbox {
+    fn push(&mut self, frame: Result<Frame<Bytes>, Status>) {
+        self.bytes += size_of_frame(&frame);
+        match frame.map(Frame::into_data) {
+            Ok(Ok(data)) if self.first.is_none() => self.first = Some(data),
+            Ok(Ok(data)) => self.later.push_back(data),
+            Ok(Err(trailers)) => self.last = Some(Ok(trailers)),
+            Err(status) => self.last = Some(Err(status)),
+        }
+    }
+
+    fn pop(&mut self) -> Option<Result<Frame<Bytes>, Status>> {
+        let data = replace(&mut self.first, self.later.pop_front());
+        data.map(|data| Ok(Frame::data(data))).or_else(|| self.last.take())
+    }
 }
 
 /// Runs a handler and the body of its response in a new task. Dropping the returned future or its body cancels the task. A task that is
@@ -151,10 +172,7 @@ impl Stage {
             ready!(coop::poll_proceed(cx)).made_progress();
             let Some(frame) = ready!(Pin::new(body).poll_frame(cx)) else { break };
             let is_last = !frame.as_ref().is_ok_and(Frame::is_data);
-            sender.publish(turn, |outbox| {
-                outbox.bytes += size_of_frame(&frame);
-                outbox.frames.push_back(frame);
-            });
+            sender.publish(turn, |outbox| outbox.push(frame));
             if is_last {
                 break;
             }
@@ -234,7 +252,7 @@ impl http_body::Body for Receiver {
         let Self { outbox, sending_bytes, .. } = self.get_mut();
         let mut outbox = outbox.lock();
         outbox.bytes -= take(sending_bytes);
-        let polled = if let Some(frame) = outbox.frames.pop_front() {
+        let polled = if let Some(frame) = outbox.pop() {
             *sending_bytes = size_of_frame(&frame);
             Poll::Ready(Some(frame))
         } else if let Some(end) = outbox.end.as_mut().map(|end| replace(end, Ok(()))) {

@@ -382,7 +382,7 @@ impl Surface {
         let received = Instant::now().into_std();
         let (method, timeout) = self.route(&parts, filter)?;
         let deadline = timeout.and_then(|timeout| received.checked_add(timeout));
-        let mut request = Request::from_parts(parts, body);
+        let mut request = Box::new(Request::from_parts(parts, body));
         request.extensions_mut().insert(Peer { address: peer, deadline });
         filter.annotate(request.extensions_mut());
         let info = CallInfo { method: &method.row.row, method_index: method.index, peer, received, deadline };

@@ -18,6 +18,9 @@ const METHOD_BYTES_MAX: usize = 256;
 
 /// Returns the trace that a request continues. A call within this process continues the current one.
 pub(crate) fn caller(headers: &HeaderMap) -> Option<proconsul_trace::Context> {
+    if headers.keys().all(|key| key.as_str() != TraceParent::KEY) {
+        return proconsul_trace::Context::current();
+    }
     let mut values = headers.get_all(const { HeaderName::from_static(TraceParent::KEY) }).into_iter();
     match (values.next(), values.next()) {
         (Some(only), None) => {

@@ -10,9 +10,16 @@ pub fn is_connection_specific(name: &[u8]) -> bool {
 }
 
 /// Returns the first value of a field, whose name is in lower case. For the few fields of a call, comparing names costs less than a hash.
-#[inline]
+///
+/// The loop is inlined, so that the comparison with a constant name needs no call.
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub fn find<'f>(fields: &'f HeaderMap, name: &str) -> Option<&'f HeaderValue> {
-    fields.iter().find_map(|(key, value)| (key.as_str() == name).then_some(value))
+    for (key, value) in fields {
+        if key.as_str() == name {
+            return Some(value);
+        }
+    }
+    None
 }
 
 /// Converts a field, unless it makes its message malformed. Names and values that nearly every call has need no allocation.

@@ -208,7 +208,7 @@ impl Calls {
         if !session.is_congested()
             && let Some(request) = session.next_request()
         {
-            self.start(*request, session);
+            self.start(request, session);
         }
     }
 
@@ -221,7 +221,7 @@ impl Calls {
 
     /// Drops all calls.
     pub(super) fn clear(&mut self) {
-        self.pending.drain().for_each(|(_, call)| self.shared.retire(*call));
+        self.pending.drain().for_each(|(_, call)| self.shared.retire(call));
         self.memory = None;
     }
 
@@ -233,7 +233,7 @@ impl Calls {
         self.shared.wakeups.shrink();
     }
 
-    fn start(&mut self, request: NewRequest, session: &mut Session) {
+    fn start(&mut self, request: Box<NewRequest>, session: &mut Session) {
         let stream = request.stream;
         let Some(Some(mut call)) = isolated(stream, session, |session| self.begin(request, session)) else { return };
         let progress = call.step(&self.shared, session);
@@ -244,12 +244,12 @@ impl Calls {
             self.runnable.push_back(stream);
         }
         call.listed = Some(self.shared.connection.list_call(call.row, call.received, call.streams));
-        self.pending.insert(stream, Box::new(call));
+        self.pending.insert(stream, call);
     }
 
-    /// Passes a request to the layers. `None`: it was refused before them.
-    fn begin(&mut self, request: NewRequest, session: &mut Session) -> Option<Call> {
-        let NewRequest { stream, head, body, is_complete, header_bytes } = request;
+    /// Passes a request to the layers. `None`: it was refused before them. Both values are large, so they move in boxes.
+    fn begin(&mut self, request: Box<NewRequest>, session: &mut Session) -> Option<Box<Call>> {
+        let NewRequest { stream, head, body, is_complete, header_bytes } = *{ request };
         let Shared { connection, surface, wakeups, .. } = &self.shared;
         connection.count_call();
         let understands_marks = session.rules().marks_statuses && Mark::is_understood(&head.headers);
@@ -287,7 +287,7 @@ impl Calls {
             surface.counts.streams.increment(1);
             surface.counts.streams_now.increment(1.0);
         }
-        Some(Call {
+        Some(Box::new(Call {
             stream,
             row,
             received,
@@ -300,7 +300,7 @@ impl Calls {
             streams: false,
             understands_marks,
             measured,
-        })
+        }))
     }
 
     fn resume(&mut self, stream: u32, was_runnable: bool, session: &mut Session) {
@@ -320,7 +320,7 @@ impl Calls {
             if let Some(memory) = self.memory.as_mut().filter(|_| call.has_partial_message) {
                 memory.messages.end(stream, 0);
             }
-            self.shared.retire(*call);
+            self.shared.retire(call);
         }
     }
 }
@@ -334,7 +334,7 @@ impl Drop for Calls {
 
 impl Shared {
     /// Takes a call out of the connection's list and the surface's metrics, and drops it. A panic of its destructors costs nothing more.
-    fn retire(&self, call: Call) {
+    fn retire(&self, call: Box<Call>) {
         if let Some(key) = call.listed {
             self.connection.unlist_call(key);
         }

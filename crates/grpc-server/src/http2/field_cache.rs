@@ -23,7 +23,15 @@ const VALUE_BYTES_MIN: usize = 24;
 pub(super) struct FieldCache {
     authority: Option<Authority>,
     path: Option<PathAndQuery>,
-    regular: Vec<(HeaderName, Option<HeaderValue>)>,
+    regular: Vec<CachedField>,
+}
+
+#[derive(Clone)]
+struct CachedField {
+    name: HeaderName,
+    value: Option<HeaderValue>,
+    /// Requests in a row that have had another value. The count wraps.
+    misses: u8,
 }
 
 impl FieldCache {
@@ -38,26 +46,36 @@ impl FieldCache {
     /// As [`fields::parse`], for the regular field at this position of its request.
     #[inline]
     pub(super) fn regular(&mut self, position: usize, name: &[u8], value: &[u8]) -> Option<(HeaderName, HeaderValue)> {
-        match self.regular.get(position).filter(|(known, _)| known.as_str().as_bytes() == name) {
-            Some((known, _)) if value.len() < VALUE_BYTES_MIN => {
-                Some((known.clone(), fields::parse_value(name, value)?))
-            }
-            Some((known, Some(last))) if is_same(last.as_bytes(), value) => Some((known.clone(), last.clone())),
-            _ => fields::parse(name, value).inspect(|(name, value)| self.store(position, name, value)),
+        let Some(cached) = self.regular.get_mut(position).filter(|it| it.name.as_str().as_bytes() == name) else {
+            return fields::parse(name, value).inspect(|field| self.store(position, field, 0));
+        };
+        if let Some(last) = cached.value.as_ref().filter(|last| is_same(last.as_bytes(), value)) {
+            cached.misses = 0;
+            return Some((cached.name.clone(), last.clone()));
         }
+        let field = (cached.name.clone(), fields::parse_value(name, value)?);
+        let misses = cached.misses.wrapping_add(1);
+        cached.misses = misses;
+        // Sharing a value costs an allocation. That is wasted on a request ID, which never repeats, so it is tried ever more rarely.
+        if value.len() >= VALUE_BYTES_MIN && misses.is_power_of_two() {
+            self.store(position, &field, misses);
+        }
+        Some(field)
     }
 
-    fn store(&mut self, position: usize, name: &HeaderName, value: &HeaderValue) {
+    #[cold]
+    fn store(&mut self, position: usize, (name, value): &(HeaderName, HeaderValue), misses: u8) {
         if position >= FIELDS_MAX || name.as_str().len() > NAME_BYTES_MAX {
             return;
         }
+        let without_value = CachedField { name: name.clone(), value: None, misses };
         if self.regular.len() <= position {
-            self.regular.resize(position + 1, (name.clone(), None));
+            self.regular.resize(position + 1, without_value.clone());
         }
-        self.regular[position] = (name.clone(), None);
-        let bytes: usize = self.regular.iter().filter_map(|(_, value)| value.as_ref()).map(HeaderValue::len).sum();
+        self.regular[position] = without_value;
+        let bytes: usize = self.regular.iter().filter_map(|field| field.value.as_ref()).map(HeaderValue::len).sum();
         if (VALUE_BYTES_MIN..=VALUES_BYTES_MAX - bytes).contains(&value.len()) {
-            self.regular[position].1 = Some(value.clone());
+            self.regular[position].value = Some(value.clone());
         }
     }
 }
@@ -100,6 +118,17 @@ mod tests {
     }
 
     #[test]
+    fn changing_values_are_rarely_stored_and_a_value_that_settles_is_shared_again() {
+        let mut cache = FieldCache::default();
+        let mut is_stored = |id: &u32| {
+            let (_, value) = cache.regular(0, b"x-request-id", format!("{id:032}").as_bytes()).unwrap();
+            cache.regular[0].value == Some(value)
+        };
+        assert_eq!(Vec::from_iter((0..100).filter(&mut is_stored)), [0, 1, 2, 4, 8, 16, 32, 64]);
+        assert!([100; 29].iter().any(is_stored));
+    }
+
+    #[test]
     fn an_earlier_field_never_changes_the_result() {
         let names: [&[u8]; 5] = [b"authorization", b"te", b"x-own", b"Upper", b"connection"];
         let ending_in = |last| [&[b'a'; 40][..], &[last]].concat();
@@ -121,6 +150,6 @@ mod tests {
             cache.regular(position, b"x-own", &[b'a'; VALUES_BYTES_MAX / 2]).unwrap();
         }
         assert_eq!(cache.regular.len(), FIELDS_MAX);
-        assert_eq!(cache.regular.iter().filter(|(_, value)| value.is_some()).count(), 2);
+        assert_eq!(cache.regular.iter().filter(|field| field.value.is_some()).count(), 2);
     }
 }

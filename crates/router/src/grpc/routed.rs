@@ -133,7 +133,8 @@ impl Exchange for GrpcCall<'_> {
     }
 
     fn follow(&self, response: &mut Self::Output, attempt: &Attempt<'_>) -> bool {
-        let call = OpenCall::new(&self.routed.router.0, attempt, MethodName::Grpc(self.request.parts.uri.clone()));
+        let method = MethodName::Grpc(self.request.parts.uri.path_and_query().cloned());
+        let call = OpenCall::new(&self.routed.router.0, attempt, method);
         final_status::follow(call, self.request.body.latency_starts(attempt.pick.began), response);
         true
     }

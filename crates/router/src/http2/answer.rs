@@ -323,10 +323,11 @@ fn is_due(deadline: Option<Instant>) -> bool {
 ///
 /// Source: gRPC's `http-grpc-status-mapping.md`.
 pub(crate) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Option<Status> {
-    let content_type = fields::find(headers, "content-type").and_then(|value| value.to_str().ok());
-    if http_status == StatusCode::OK && !content_type.is_some_and(|kind| kind.starts_with("text/")) {
+    let content_type = fields::find(headers, "content-type");
+    if http_status == StatusCode::OK && !content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"text/")) {
         return None;
     }
+    let content_type = content_type.and_then(|value| value.to_str().ok());
     let is_of_gateway = matches!(http_status.as_u16(), 502..=504);
     // A handler may forward this status. With the page's length and without its body, that response would be malformed.
     let mut headers = headers.clone();

@@ -25,7 +25,7 @@ const PREVIOUS_KEY: HeaderName = HeaderName::from_static("grpc-previous-rpc-atte
 /// A server marks its refusals only for this agent, because other clients would pass the mark on.
 const USER_AGENT: &str = concat!("grpc-rust-proconsul/", env!("CARGO_PKG_VERSION"));
 /// Room in a request's header block for all but the values of its metadata.
-const USUAL_HEAD_BYTES: usize = 384;
+const USUAL_HEAD_BYTES: usize = 256;
 
 /// Extension of a request that may run twice. After a lost connection, the channel sends it again at once, on a new connection.
 #[derive(Clone, Copy, Debug, Default)]

@@ -18,7 +18,7 @@ use crate::{
 pub(crate) enum MethodName {
     NetRpc(&'static str),
     #[cfg(feature = "grpc")]
-    Grpc(http::Uri),
+    Grpc(Option<http::uri::PathAndQuery>),
 }
 
 /// Reports the final status of a call and of its last attempt. Dropping it reports `CANCELLED`.
@@ -86,7 +86,7 @@ impl MethodName {
         match self {
             Self::NetRpc(name) => name,
             #[cfg(feature = "grpc")]
-            Self::Grpc(uri) => uri.path(),
+            Self::Grpc(target) => target.as_ref().map_or("", |target| target.path()),
         }
     }
 }
