@@ -39,6 +39,8 @@ fn callgrind(system: System, role: &str) -> Result<Command> {
     output.push(profile_path(system, role)?);
     let mut command = Command::new("valgrind");
     command.args(["--quiet", "--vgdb=no", "--tool=callgrind", "--dump-before=echo_peers::load::mark"]);
+    // For a large copy, glibc uses the single instruction `rep movsb`, which valgrind counts once for each byte.
+    command.env("GLIBC_TUNABLES", "glibc.cpu.x86_rep_movsb_threshold=0x7fffffff");
     command.arg(output).arg(env::current_exe()?);
     Ok(command)
 }
