@@ -86,7 +86,7 @@ pub(crate) struct Attempts {
     pub(crate) tried: Vec<ServerId>,
     /// Servers that get no attempt for now: they lag, or have failed a hedged request.
     pub(crate) excluded: Vec<ServerId>,
-    /// Suspected servers at which an attempt is in flight, unless its connection has been replaced.
+    /// Suspected servers at which an attempt is in flight, unless only its connection is lost.
     pub(crate) busy: Vec<ServerId>,
     /// Servers that have refused the call. That counts against them if another server accepts it.
     pub(crate) refusing: Vec<ServerId>,

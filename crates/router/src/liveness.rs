@@ -122,8 +122,10 @@ impl Liveness {
         self.changed.notify_waiters();
     }
 
-    pub(crate) fn is_replaced(&self) -> bool {
-        self.state.lock().is_replaced
+    /// Returns true if the server responds on a successor, and no upload can explain this connection's silence.
+    pub(crate) fn is_lost_alone(&self) -> bool {
+        let state = self.state.lock();
+        state.is_replaced && matches!(state.standing, Standing::Silent(_))
     }
 
     /// Resolves at the first change of the standing after this call, or when the connection is replaced.

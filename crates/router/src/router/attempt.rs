@@ -225,7 +225,7 @@ impl<'c> Attempt<'c> {
             }
             // The server works, and only this connection is lost. A firewall may have forgotten the connections to all servers at once,
             // so a hedged request must be able to return to this server.
-            if excludes_server && stage.liveness().is_some_and(|liveness| liveness.is_replaced()) {
+            if excludes_server && stage.liveness().is_some_and(|liveness| liveness.is_lost_alone()) {
                 excludes_server = false;
                 driver.attempts().busy.retain(|server| *server != self.pick.id);
             }
