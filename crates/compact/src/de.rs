@@ -6,7 +6,6 @@ mod access; // the parts of lists, maps, records and enums
 mod budget; // the limit on the memory of a decoded value
 mod name; // a key that is a string
 mod number; // numbers whose type differs between the sender and the receiver
-mod padded_text; // validates short strings
 mod passes; // decodes again where a type wants something else than it was offered
 
 use std::{any::type_name, cell::Cell};
@@ -22,7 +21,6 @@ pub(crate) use self::passes::{Decoded, Inspect, read};
 use self::{
     access::{ByteList, Elements, Entries, KnownFields},
     number::widened,
-    padded_text::PaddedText,
     passes::{Hints, Input, Seen},
 };
 use crate::{
@@ -127,16 +125,13 @@ impl<'de> Decoder<'de> {
 
     #[inline]
     fn string(&mut self) -> Result<&'de str> {
-        self.short_string().map_or_else(|| self.other_string(), text)
-    }
-
-    /// Reads the next value if it is a string of less than 32 bytes.
-    #[inline]
-    fn short_string(&mut self) -> Option<&'de [u8]> {
-        let [head @ m::FIXSTR..=m::FIXSTR_LAST, rest @ ..] = self.reader.rest else { return None };
-        let bytes;
-        (bytes, self.reader.rest) = rest.split_at_checked(usize::from(head - m::FIXSTR))?;
-        Some(bytes)
+        if let [head @ m::FIXSTR..=m::FIXSTR_LAST, rest @ ..] = self.reader.rest
+            && let Some((bytes, rest)) = rest.split_at_checked(usize::from(head - m::FIXSTR))
+        {
+            self.reader.rest = rest;
+            return text(bytes);
+        }
+        self.other_string()
     }
 
     #[inline(never)]
@@ -332,10 +327,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     #[inline]
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        match self.short_string() {
-            Some(bytes) => visitor.visit_str(PaddedText::default().validate(bytes)?),
-            None => self.deserialize_str(visitor),
-        }
+        self.deserialize_str(visitor)
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
