@@ -166,16 +166,7 @@ impl MessageBuffer {
     }
 
     /// Reads the message length from the first prefix that is not released. `None`: the prefix is incomplete.
-    #[inline]
     fn declared(&self) -> Option<usize> {
-        // This is asked several times for each frame of a large message.
-        match self.pieces.front()?.get(self.released..) {
-            Some(&[_compressed, a, b, c, d, ..]) => Some(u32::from_be_bytes([a, b, c, d]) as usize),
-            _ => self.declared_across_pieces(),
-        }
-    }
-
-    fn declared_across_pieces(&self) -> Option<usize> {
         let mut prefix = [0; GRPC_PREFIX_BYTES];
         let (mut skip, mut got) = (self.released, 0);
         for piece in &self.pieces {

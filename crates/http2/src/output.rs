@@ -8,9 +8,6 @@ use crate::frame::{self, kind};
 /// Length from which a payload is not copied.
 const SHARED_BYTES_MIN: usize = 4 * 1024;
 
-/// Most large payloads for which room is reserved in advance. One vectored write takes as many.
-const RESERVED_PAYLOADS_MAX: usize = 32;
-
 /// Bytes for the peer. Large payloads stay in their sender's memory, and a vectored write gathers them.
 #[derive(Debug, Default)]
 pub struct Output {
@@ -41,10 +38,6 @@ impl Output {
             frame::put(&mut self.frames, kind::DATA, 0, stream, &data[..count]);
             data.advance(count);
         } else {
-            if self.shared.is_empty() {
-                // The rest of this message probably follows.
-                self.shared.reserve(data.len().div_ceil(count).min(RESERVED_PAYLOADS_MAX));
-            }
             self.frames.extend_from_slice(&frame::header(kind::DATA, 0, stream, count));
             self.shared.push((self.frames.len(), data.split_to(count)));
             self.shared_bytes += count;

@@ -48,10 +48,7 @@ impl Wakeups {
     /// Reports request bytes that a handler has read or dropped.
     pub(super) fn report_read(&self, stream: u32, bytes: usize) {
         let mut state = self.0.lock();
-        match state.read.last_mut() {
-            Some((last, sum)) if *last == stream => *sum += bytes,
-            _ => state.read.push((stream, bytes)),
-        }
+        state.read.push((stream, bytes));
         state.read_bytes += bytes;
         if state.has_due_reads() {
             wake_task(state);
