@@ -205,6 +205,12 @@ impl Attempts {
         }
     }
 
+    /// Adds a server to [`busy`](Self::busy), or removes it.
+    pub(crate) fn set_busy(&mut self, server: ServerId, is_busy: bool) {
+        self.busy.retain(|busy| *busy != server);
+        self.busy.extend(is_busy.then_some(server));
+    }
+
     /// Returns true if an attempt that begins now adds to the load that this call has put on the servers.
     pub(crate) fn is_retry(&self) -> bool {
         self.received() > 0 || self.in_flight > 1

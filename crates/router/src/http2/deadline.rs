@@ -13,7 +13,7 @@ const TEXT_BYTES_MAX: usize = 9;
 
 /// Reads the header; `None` where it is absent or invalid.
 pub(crate) fn read(headers: &HeaderMap) -> Option<Duration> {
-    let text = fields::find(headers, "grpc-timeout")?.to_str().ok()?;
+    let text = fields::find(headers, TIMEOUT_KEY.as_str())?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let count = u32::try_from(digits.parse::<u64>().ok().filter(|count| *count <= DIGITS_MAX)?).ok()?;
     let unit = match unit {

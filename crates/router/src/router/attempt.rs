@@ -227,7 +227,7 @@ impl<'c> Attempt<'c> {
             // so a hedged request must be able to return to this server.
             if excludes_server && stage.liveness().is_some_and(|liveness| liveness.is_lost_alone()) {
                 excludes_server = false;
-                driver.attempts().busy.retain(|server| *server != self.pick.id);
+                driver.attempts().set_busy(self.pick.id, false);
             }
             // The transport is polled just before this future, so a new stage needs no waker.
             let advanced = poll_fn(|_| if self.stage.lock().is_same(&stage) { Poll::Pending } else { Poll::Ready(()) });
@@ -302,9 +302,8 @@ impl<'c> Attempt<'c> {
 
     fn set_suspected(&self, is_suspected: bool, is_connected: bool) {
         let mut attempts = self.call.driver.attempts();
-        attempts.busy.retain(|server| *server != self.pick.id);
+        attempts.set_busy(self.pick.id, is_suspected);
         if is_suspected {
-            attempts.busy.push(self.pick.id);
             self.call.router.suspect(&self.pick);
         } else if is_connected && let Some(listed) = self.call.router.directory.lock().listed(&self.pick) {
             listed.health.answers(now());
@@ -382,7 +381,7 @@ impl Progress for Attempt<'_> {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if let Some(attempts) = self.call.driver.attempts.get() {
-            attempts.lock().busy.retain(|server| *server != self.pick.id);
+            attempts.lock().set_busy(self.pick.id, false);
         }
         if !*self.has_ended.get_mut() {
             let (router, now) = (self.call.router, now());
