@@ -7,6 +7,7 @@ use std::{
 };
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use proconsul_http2::fields;
 use proconsul_trace::{Carrier, ErrorType, HOPS_KEY, Hops, STATE_KEY, TraceParent};
 use tonic::{Code, Status};
 use tower_service::Service;
@@ -18,7 +19,7 @@ const METHOD_BYTES_MAX: usize = 256;
 
 /// Returns the trace that a request continues. A call within this process continues the current one.
 pub(crate) fn caller(headers: &HeaderMap) -> Option<proconsul_trace::Context> {
-    if headers.keys().all(|key| key.as_str() != TraceParent::KEY) {
+    if fields::find(headers, TraceParent::KEY).is_none() {
         return proconsul_trace::Context::current();
     }
     let mut values = headers.get_all(const { HeaderName::from_static(TraceParent::KEY) }).into_iter();

@@ -48,7 +48,7 @@ impl HeaderList {
         if self.bytes > HEADER_LIST_BYTES_MAX as usize {
             self.rejection = Some(Rejection::TooLarge);
         } else if self.rejection.is_none() {
-            // The context of an application's call has a copy.
+            // The field counts twice, because a layer or a handler may copy the call's metadata.
             self.memory_bytes += 2 * (name.len() + value.len()) + FIELD_MEMORY_BYTES;
             self.rejection = match name {
                 [b':', name @ ..] => self.push_pseudo(name, value, cache).ok_or(Rejection::Malformed).err(),
