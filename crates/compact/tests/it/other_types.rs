@@ -208,3 +208,20 @@ fn a_number_of_arbitrary_precision_arrives_as_its_digits_would() {
     let exact = Precise { digits: "1.10".into() };
     assert_eq!(decode_verified::<Precise>(&encoded(&exact), BUDGET).unwrap(), exact);
 }
+
+/// The length of a string, whose visitor accepts only a string that is borrowed from the message.
+#[derive(Debug, PartialEq)]
+struct Length(usize);
+
+impl<'de> Deserialize<'de> for Length {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        <&str>::deserialize(deserializer).map(|text| Self(text.len()))
+    }
+}
+
+#[test]
+fn a_string_of_any_length_can_be_borrowed() {
+    for length in 0..300 {
+        assert_eq!(decode::<Length>(&encoded(&"a".repeat(length)), BUDGET).unwrap(), Length(length));
+    }
+}
