@@ -17,8 +17,11 @@ def executable(text: str) -> Path:
     return path
 
 
-def build(option: str, *selection: str) -> Path:
-    """Builds the program that cargo's arguments select. `option` is how the user can give that program instead."""
+def build(option: str, *selection: str, folder: str = "") -> Path:
+    """Builds the program that cargo's arguments select. `option` is how the user can give that program instead.
+
+    If the arguments select several programs, `folder` names the package's folder.
+    """
     command = [os.environ.get("CARGO", "cargo"), "build", "--locked", *selection]
     command += ["--message-format", "json-render-diagnostics"]
     try:
@@ -28,4 +31,5 @@ def build(option: str, *selection: str) -> Path:
     if built.returncode != 0:
         raise UsageError(f"the build failed; fix it, or give {option} PATH")
     messages = map(json.loads, built.stdout.splitlines())
-    return next(Path(message["executable"]) for message in messages if message.get("executable"))
+    programs = (message for message in messages if message.get("executable"))
+    return next(Path(it["executable"]) for it in programs if it["manifest_path"].endswith(f"{folder}/Cargo.toml"))

@@ -41,6 +41,7 @@ def envoy_judges(options: NativeOptions) -> int:
 
 
 def passes(options: NativeOptions, arguments: list[str], **more: str) -> bool:
-    tests = options.tests or build("--tests", "-p", "proconsul-mesh", "--test", "it")
+    # With the workspace's features, `cargo test` has built this program already.
+    tests = options.tests or build("--tests", "--workspace", "--test", "it", folder="crates/mesh")
     variables = {"PROCONSUL_BIN": str(options.binary), "PROCONSUL_REQUIRE_ENVOY": "1", **more}
     return spawn([tests, *arguments, "--show-output"], env=variables).wait() == 0
