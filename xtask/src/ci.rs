@@ -1,4 +1,5 @@
 //! `cargo xtask ci`: the gate that every change must pass, and the full tier that a release needs. [`steps`] has the table.
+mod failed_tests; // the reports of failed tests, for the end of the log
 mod steps; // the steps, their tiers and their tools
 
 use std::{
@@ -27,6 +28,7 @@ cargo xtask ci [--full] [--from STEP | --only STEP] [--no-install]
 
 Installs the tools that the steps need, runs the steps in order, and says how long each took. The steps marked with * run beside the
 others, at the lowest priority and in target/lints. A step that fails ends the run once the step beside it is finished.
+The reports of failed tests are repeated at the end.
 
   --full         run the full tier too, and not only the gate
   --no-install   use the tools that are on the PATH. Otherwise .ci/install puts missing ones into target/, or installs them by apt
@@ -127,7 +129,8 @@ impl Step {
             How::Command(variables) => {
                 let (program, args) = self.words();
                 ensure!(!program.is_empty(), "a step runs something");
-                succeed(command(program, &args).envs(variables.iter().copied()))
+                let run = if self.what.starts_with("cargo test ") { failed_tests::run_tests } else { succeed };
+                run(command(program, &args).envs(variables.iter().copied()))
             }
         }
     }
