@@ -19,6 +19,8 @@ from faults.lab.processes import clean_up, spawn, work_dir
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
+_LOG_LINES = 10
+
 
 def run_trial(label: str, module: str, *arguments: object) -> Json:
     """Runs a module that calls `be_trial`, and returns its result. Its logs go to a folder that begins with `label`."""
@@ -29,7 +31,8 @@ def run_trial(label: str, module: str, *arguments: object) -> Json:
         trial = spawn(command, stdout=subprocess.PIPE, stderr=errors, env={"TMPDIR": str(directory)})
     output, _ = trial.communicate()
     if trial.returncode:
-        raise Failure(f"{directory.name}: {log.read_text(errors='replace')[-800:].strip()}")
+        last_lines = log.read_text(errors="replace").strip().splitlines()[-_LOG_LINES:]
+        raise Failure("\n".join([f"{directory.name}, whose log ends with:", *last_lines]))
     (directory / "result.json").write_bytes(output)
     return json.loads(output)
 

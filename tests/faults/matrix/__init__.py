@@ -63,7 +63,8 @@ def main(options: Options) -> int:
     }
     if options.json:
         options.json.write_text(json.dumps(results, indent=1))
-    print("\nSeconds of outage, with Consul's in brackets. * needs the failed part; + had not recovered.")
+    brackets = ", with Consul's in brackets" * ("consul" in results)
+    print(f"\nSeconds of outage{brackets}. * needs the failed part; + had not recovered.")
     print(tables.details(list(results.values())), tables.summary(list(results.values())), "", sep="\n\n")
 
     checks = Checks()

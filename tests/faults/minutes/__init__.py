@@ -16,7 +16,7 @@ from faults.lab import Checks, Failure
 from faults.lab.trials import run_trial, side_by_side
 from faults.minutes import judge
 from faults.minutes.history import QUICK_SEEDS, History, generate
-from faults.options import Options, positive
+from faults.options import Options, UsageError, positive
 
 _SETUPS_MAX = 2
 _STAGGER_SECONDS = 6
@@ -32,6 +32,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--faults", type=numbers, help="shorten each history to the faults with these numbers")
     parser.add_argument("--jobs", type=positive, default=8, help="seeds at a time (default: 8)")
+
+
+def validate(options: Options) -> None:
+    for history in map(generate, options.seeds if options.faults else ()):
+        if (count := len(history.faults)) < max(options.faults):
+            raise UsageError(f"--faults: seed {history.seed} has only the faults 1 to {count}")
 
 
 def numbers(text: str) -> list[int]:

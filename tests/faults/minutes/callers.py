@@ -20,7 +20,7 @@ from faults.lab.bed import Node, gossip_key, instance
 from faults.minutes import safety
 from faults.minutes.deployment import SERVICE, Datacenter, responds
 from faults.minutes.history import BEAT
-from faults.minutes.safety import Call, Exemptions, Finding, Replica, Tenure
+from faults.minutes.safety import Call, Exemptions, Finding, LockCall, Replica, Tenure
 
 PATIENCE_SECONDS = 90
 """Longer than any history, so that no caller gives up a call by itself."""
@@ -158,7 +158,7 @@ class Locks:
         self._journal, self._datacenter = journal, datacenter
         self._sessions = {agent: agent.insist("PUT", "session/create", _session(agent.name))["ID"] for agent in agents}
         self._tenures: list[Tenure] = []
-        self._releases: list[tuple[str, Call]] = []
+        self._calls: list[LockCall] = []
         self._created: list[str] = []
 
     def contend(self, agent: Node, first: int) -> None:
@@ -173,11 +173,13 @@ class Locks:
             if tenure:
                 tenure.ended = self._journal.now()
             path = f"kv/lock?{'release' if tenure else 'acquire'}={self._sessions[agent]}"
+            # A call that never ends may be applied too, so it is noted before it is sent.
+            self._calls.append(noted := LockCall(agent.name, bool(tenure), Call(name, self._journal.now())))
             call, response = self._journal.call(name, agent, "PUT", path)
             granted = response and json.loads(response.body)
+            noted.call, noted.is_refused = call, granted is False
             if tenure:
                 tenure.is_lost, tenure = granted is False, None
-                self._releases.append((agent.name, call))
             elif granted:
                 self._tenures.append(tenure := Tenure(agent.name, call.ended))
 
@@ -190,7 +192,12 @@ class Locks:
         self._journal.repeat(BEAT, create)
 
     def audit(self, exemptions: Exemptions) -> Iterator[Finding]:
-        yield from safety.lock_findings(list(self._tenures), list(self._releases), exemptions)
+        if not self._tenures:
+            yield Finding("the lock is never granted", "although no fault begins before the first call")
+        calls = list(self._calls)
+        releases = [(each.contender, each.call) for each in calls if each.is_release]
+        yield from safety.lock_findings(list(self._tenures), releases, exemptions)
+        yield from safety.release_findings(calls, exemptions)
         created = list(self._created)
         names = Counter(each["Name"] for each in self._datacenter.leader().insist("GET", "session/list?consistent"))
         yield from (Finding("a write is applied twice", f"the {name}") for name, count in names.items() if count > 1)
@@ -204,8 +211,9 @@ def _session(name: str) -> Json:
 class Keyring:
     """Installs a new gossip key and removes it again."""
 
-    def __init__(self, journal: Journal, agent: Node) -> None:
-        self._journal, self._agent = journal, agent
+    def __init__(self, journal: Journal, agent: Node, members: list[Node]) -> None:
+        self._journal, self._agent, self._members = journal, agent, members
+        self._never_installed: list[int] = []
         self._removed: dict[int, list[Call]] = {}
 
     def run(self) -> None:
@@ -217,13 +225,19 @@ class Keyring:
             call, _ = self._journal.call(f"{verb} a key at {second}", self._agent, method, "operator/keyring", body)
             if call.error:
                 return
+            if verb == "install" and not any(body["Key"] in text for text in self._rings().values()):
+                self._never_installed.append(second)
             calls.append(call)
         self._removed[second] = calls
 
-    def audit(self, nodes: list[Node], exemptions: Exemptions) -> Iterator[Finding]:
+    def _rings(self) -> dict[str, str]:
         """Reads the members' files, because a listing of the keys only counts their holders."""
-        removed = dict(self._removed)
-        rings = {node.name: "".join(file.read_text() for file in node.data.glob("serf/*.keyring")) for node in nodes}
+        return {it.name: "".join(file.read_text() for file in it.data.glob("serf/*.keyring")) for it in self._members}
+
+    def audit(self, exemptions: Exemptions) -> Iterator[Finding]:
+        removed, rings = dict(self._removed), self._rings()
+        for second in list(self._never_installed):
+            yield Finding("an installed gossip key is on no member", f"the key of second {second}")
         for name, text in rings.items():
             if gossip_key(0) not in text:
                 yield Finding("the primary gossip key is lost", f"on {name}")

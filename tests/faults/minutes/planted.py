@@ -10,7 +10,7 @@ from faults.lab import Checks
 from faults.lab.trials import side_by_side
 from faults.minutes import Comparison, Program, compare
 from faults.minutes.history import Fault, History
-from faults.minutes.plants import DIFFERENCES, VIOLATIONS
+from faults.minutes.plants import DIFFERENCES, FURTHER_VIOLATIONS, VIOLATIONS
 from faults.options import Options
 
 _CALM = History(0, 1, False, (Fault(1, "overload-reads", "spare", 3.6, 8),))
@@ -22,15 +22,16 @@ def main(options: Options) -> int:
     # A lag begins with a write, which the leader refuses throughout.
     blocked = (Fault(1, "overload-writes", "leader", 0.6, 8), Fault(2, "lag", "spare", 3.6, 2))
     plans = {
+        "further": (_CALM, Program("further", options.binary, tuple(FURTHER_VIOLATIONS)), None),
         "sound": (_CALM, sound, None),
         "violations": (_CALM, Program("violations", options.binary, tuple(VIOLATIONS)), None),
         "differences": (_CALM, Program("differences", options.binary, tuple(DIFFERENCES)), sound),
         "blocked": (replace(_CALM, faults=blocked), sound, None),
     }
-    results: dict[str, Comparison] = dict(side_by_side(lambda name: compare(*plans[name]), plans, jobs=2, stagger=3))
+    results: dict[str, Comparison] = dict(side_by_side(lambda name: compare(*plans[name]), plans, jobs=3, stagger=3))
     checks = Checks()
     checks.check(not results["sound"].faults, f"without a planted fault: {results['sound'].faults or 'no report'}")
-    for name, expected in (("violations", VIOLATIONS), ("differences", DIFFERENCES)):
+    for name, expected in (("violations", VIOLATIONS), ("further", FURTHER_VIOLATIONS), ("differences", DIFFERENCES)):
         lines, rounds = results[name].faults, len(results[name].ours)
         for plant, report in expected.items():
             line = next((line for line in lines if line.startswith(report)), None)

@@ -22,8 +22,15 @@ VIOLATIONS = {
     "old-view": "the stale read of dc1 goes back",
     "empty-view": "the read of dc1 has no instance",
     "keep-key": "a removed gossip key returns",
+    "drop-key": "an installed gossip key is on no member",
 }
 """The plants that break a safety property, each with the beginning of the line that must report it."""
+
+FURTHER_VIOLATIONS = {
+    "drop-release": "an acknowledged release is lost",
+    "stay-down": "an agent does not recover",
+}
+"""More of them, for a second run. `grant-lock` would hide the refusal that shows a lost release."""
 
 DIFFERENCES = {
     "stall-writes": "write to dc1 is slow",
@@ -52,6 +59,8 @@ class FaultyAgent:
             return send(agent, method, path, body)
 
         if path.startswith("kv/log/"):
+            if self._strikes("stay-down") and self._counts["stay-down"] > 1:
+                raise Refused("500 No known Consul servers")
             if self._strikes("drop-write", 10):
                 return _TRUE
             if self._strikes("late-write", 7):
@@ -72,7 +81,7 @@ class FaultyAgent:
             return _TRUE
         elif "?release" in path and self._strikes("steal-lock", 3):
             forward()
-        elif method == "DELETE" and self._strikes("keep-key", 3):
+        elif self._drops(method, path):
             return _TRUE
         elif "?stale" in path:
             self._first = self._first or forward()
@@ -87,6 +96,12 @@ class FaultyAgent:
         elif path.startswith("catalog/") and "index=" not in path and self._strikes("empty-view", 10):
             return Response(b"[]", 1)
         return forward()
+
+    def _drops(self, method: str, path: str) -> bool:
+        """Whether a release or a change of the keyring is acknowledged, and not sent."""
+        if path == "operator/keyring":
+            return self._strikes("keep-key", 3) if method == "DELETE" else self._strikes("drop-key", 4)
+        return "?release" in path and self._strikes("drop-release", 3)
 
     def _strikes(self, plant: str, one_in: int = 1) -> bool:
         self._counts[plant] += 1

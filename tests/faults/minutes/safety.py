@@ -164,6 +164,25 @@ def lock_findings(
                 yield Finding("two sessions hold one lock", f"at {second.began:.0f}", exemption(first, second))
 
 
+@dataclass
+class LockCall:
+    contender: str
+    is_release: bool
+    call: Call
+    is_refused: bool = False
+
+
+def release_findings(calls: Sequence[LockCall], exemptions: Exemptions) -> Iterator[Finding]:
+    """Judges the calls of two contenders. After one's release, the other gets the lock, until the first asks again."""
+    for refused in (each for each in calls if each.is_refused and not each.is_release):
+        others = [it for it in calls if it.contender != refused.contender and it.call.began <= refused.call.ended]
+        last = max(others, key=lambda it: it.call.began, default=None)
+        if last and last.is_release and not last.call.error and last.call.ended < refused.call.began:
+            may_land_late = any(not it.is_release and exemptions.cut_off(it.call) for it in others)
+            evidence = f"by {last.contender} at {last.call.began:.0f}"
+            yield Finding("an acknowledged release is lost", evidence, _CUT_OFF * may_land_late)
+
+
 @dataclass(frozen=True)
 class Replica:
     """The index that a server had at a time."""

@@ -16,7 +16,7 @@ from faults.minutes.deployment import SERVICE, Deployment
 from faults.minutes.history import BEAT, Fault, History
 from faults.minutes.judge import SETUP_FAILED, Load, Run
 from faults.minutes.plants import FaultyAgent
-from faults.minutes.safety import Exemptions, Finding
+from faults.minutes.safety import KEEPALIVE_SECONDS, REJOIN_SECONDS, Call, Exemptions, Finding
 
 _GRACE_SECONDS = 10
 """How long the last calls may take beyond the history's end."""
@@ -27,7 +27,7 @@ def run(binary: Path, history: History, plants: Sequence[str]) -> Run:
     try:
         deployment = Deployment(binary, history, journal.now)
         agent, near = deployment.agent, deployment.near
-        locks, keyring = Locks(journal, deployment.agents, near), Keyring(journal, agent)
+        locks, keyring = Locks(journal, deployment.agents, near), Keyring(journal, agent, deployment.bed.nodes)
     except Failure as failure:
         raise Failure(f"{failure} {SETUP_FAILED}") from None
     writers = [Writer(journal, agent, datacenter) for datacenter in deployment.datacenters]
@@ -83,7 +83,8 @@ def run(binary: Path, history: History, plants: Sequence[str]) -> Run:
         findings.append(Finding("a process exits", ", ".join(exited)))
     else:
         findings += [finding for writer in writers for finding in writer.audit(exemptions)]
-        findings += [*locks.audit(exemptions), *keyring.audit(deployment.bed.nodes, exemptions)]
+        findings += [*locks.audit(exemptions), *keyring.audit(exemptions)]
+        findings += _recovery_findings(deployment, journal)
     return {
         "calls": outcomes,
         "waits": latencies,
@@ -94,6 +95,20 @@ def run(binary: Path, history: History, plants: Sequence[str]) -> Run:
         "load": load,
         "starved": starved,
     }
+
+
+def _recovery_findings(deployment: Deployment, journal: Journal) -> list[Finding]:
+    """Checks that the agents serve again. An agent that fails every call would violate no other property."""
+    failed: list[Call] = []
+
+    def all_serve() -> bool:
+        requests = (("PUT", "kv/log/recovered", "x"), ("GET", f"catalog/service/{SERVICE}", None))
+        calls = [journal.call(agent.name, agent, *request)[0] for agent in deployment.agents for request in requests]
+        failed[:] = [call for call in calls if call.error]
+        return not failed
+
+    until(all_serve, KEEPALIVE_SECONDS + REJOIN_SECONDS, pause=1)
+    return [Finding("an agent does not recover", f"{call.name}: {call.error}") for call in failed]
 
 
 def _core_waits(deployment: Deployment) -> dict[Path, float]:

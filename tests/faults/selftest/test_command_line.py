@@ -46,6 +46,7 @@ class Errors(unittest.TestCase):
             (["replace", "--to", "ppppp"], "as many letters"),
             (["newer", "--consul", sys.executable], "leave out --consul"),
             (["growth", "--scales", "10", "1"], "rising numbers"),
+            (["bad-minutes", "--seeds", "3", "--faults", "1,9"], "has only the faults 1 to"),
         ):
             code, output = run(*arguments)
             self.assertEqual(code, 2, arguments)

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from faults.minutes import safety
 from faults.minutes.history import Fault
-from faults.minutes.safety import Call, Exemptions, Finding, Replica, Tenure
+from faults.minutes.safety import Call, Exemptions, Finding, LockCall, Replica, Tenure
 
 ROLES = {"own": ["a"], "leader": ["b"], "spare": ["c"], "all": ["a", "b", "c"], "far-own": ["x"], "far-all": ["x"]}
 
@@ -66,6 +66,21 @@ class Locks(unittest.TestCase):
         ):
             findings = safety.lock_findings(tenures, [(holder, Call("", 4, failed_at, "EOF"))], exemptions)
             self.assertEqual(len(violations(findings)), count, (holder, failed_at))
+
+    def test_a_released_lock_is_refused_only_if_its_holder_may_have_taken_it_again(self) -> None:
+        refused, release = LockCall("two", False, served(11), is_refused=True), LockCall("one", True, served(10))
+        failed = LockCall("one", False, Call("", 4, 5, "EOF"))
+        for others, exemptions, is_violation in (
+            ([release], history(), True),
+            ([release, LockCall("one", False, served(12))], history(), True),
+            ([release, LockCall("one", False, Call("", 11.05))], history(), False),
+            ([LockCall("one", True, Call("", 10, 11.05, ""))], history(), False),
+            ([LockCall("one", True, Call("", 10, 10.5, "EOF"))], history(), False),
+            ([failed, release], history(), True),
+            ([failed, release], history(("refuse", "agent-own", 3, 3)), False),
+        ):
+            findings = safety.release_findings([refused, *others], exemptions)
+            self.assertEqual(bool(violations(findings)), is_violation, others)
 
 
 class Views(unittest.TestCase):
