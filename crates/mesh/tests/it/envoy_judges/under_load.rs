@@ -5,6 +5,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::ready,
+    iter::once,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -22,14 +23,14 @@ use hyper_util::{
 use parking_lot::Mutex;
 use proconsul_rpc::{Certificates, Result, Server};
 use serde_json::{Value, json};
-use tokio::{sync::watch, task::JoinSet};
+use tokio::{sync::watch, task::JoinSet, time::timeout};
 use tonic::body::Body;
 use tower::ServiceExt;
 
 use super::{SETTLING_TIME, seeds};
 use crate::{
     canaries::Caller,
-    datacenter::{Datacenter, PATIENCE, ReservedPort, soon, until},
+    datacenter::{Datacenter, PATIENCE, ReservedPort, until},
     service::{ANY_PORT, tonic_server},
     sidecars::{Sidecar, has_envoy},
 };
@@ -43,6 +44,9 @@ const SAMPLE_CALLS: usize = 100;
 
 /// Number of failures in a row after which Envoy ejects an instance.
 const ENVOY_FAILURES_MAX: usize = 5;
+
+/// A subset keeps this percentage of its calls, times the share of its instances that are passing. Envoy fails the other calls over.
+const OVERPROVISIONING_PERCENT: usize = 140;
 
 /// The results of one side's calls.
 #[derive(Clone, Debug, Default)]
@@ -105,15 +109,6 @@ impl Load {
         Self { tallies, _tasks: tasks }
     }
 
-    /// Returns the next `calls` successful calls of each side, or more.
-    async fn sample(&self, calls: usize) -> [Tally; 2] {
-        self.tallies.iter().for_each(|tally| tally.send_modify(|tally| tally.served.clear()));
-        for tally in &self.tallies {
-            soon(tally.subscribe().wait_for(|tally| tally.all() >= calls)).await.unwrap();
-        }
-        self.tallies.each_ref().map(|tally| tally.borrow().clone())
-    }
-
     fn take_failures(&self) -> [Vec<String>; 2] {
         self.tallies.each_ref().map(|tally| {
             let mut failed = Vec::new();
@@ -160,6 +155,8 @@ struct World {
     instances: Vec<Listed>,
     started: u32,
     weights: [u8; 3],
+    /// Each subset's failover targets, in their order.
+    failover: [&'static [usize]; 3],
     /// What the seed has done so far.
     story: Vec<String>,
     counts: Counts,
@@ -225,8 +222,8 @@ impl World {
             2 | 3 if may_go && is_busy && *is_passing => {
                 self.story.push(format!("{label} is killed"));
                 self.instances[at].server = None;
-                soon(load.tallies[0].subscribe().wait_for(|it| it.failed.len() >= ENVOY_FAILURES_MAX)).await.unwrap();
-                load.sample(SAMPLE_CALLS / 2).await;
+                self.wait_for("Envoy ejects it", &load.tallies[0], |it| it.failed.len() >= ENVOY_FAILURES_MAX).await;
+                self.sample(load, SAMPLE_CALLS / 2).await;
                 self.set_passing(at, false).await;
                 ("kill", None)
             }
@@ -245,14 +242,53 @@ impl World {
         }
     }
 
-    /// Waits until both sides call only passing instances, and agree on the shares. Returns Envoy's sample.
+    async fn wait_for(&self, what: &str, tally: &watch::Sender<Tally>, condition: impl Fn(&Tally) -> bool) {
+        let is_met = timeout(PATIENCE, tally.subscribe().wait_for(condition)).await.is_ok();
+        let Tally { served, failed } = &*tally.borrow();
+        assert!(
+            is_met,
+            "{:#?}: never: {what}; it has {served:?}, and failed last with {:?}",
+            self.story,
+            failed.last()
+        );
+    }
+
+    /// Returns the next `calls` successful calls of each side, or more.
+    async fn sample(&self, load: &Load, calls: usize) -> [Tally; 2] {
+        load.tallies.iter().for_each(|tally| tally.send_modify(|tally| tally.served.clear()));
+        for (what, tally) in ["Envoy succeeds", "the client succeeds"].into_iter().zip(&load.tallies) {
+            self.wait_for(what, tally, |tally| tally.all() >= calls).await;
+        }
+        load.tallies.each_ref().map(|tally| tally.borrow().clone())
+    }
+
+    /// Returns the passing instances of the subsets that a split leads to, directly or by failover.
+    fn targets(&self) -> BTreeSet<&str> {
+        let mut targets = BTreeSet::new();
+        for split in (0..SUBSETS.len()).filter(|split| self.weights[*split] > 0) {
+            let mut served_percent = 0;
+            for subset in once(&split).chain(self.failover[split]) {
+                let listed = self.instances.iter().filter(|it| it.subset == *subset);
+                let passing = Vec::from_iter(listed.clone().filter(|it| it.is_passing).map(|it| &*it.label));
+                served_percent += OVERPROVISIONING_PERCENT * passing.len() / listed.count().max(1);
+                targets.extend(passing);
+                if served_percent >= 100 {
+                    break;
+                }
+            }
+        }
+        targets
+    }
+
+    /// Waits until both sides call only the current targets, and agree on the shares. Returns Envoy's sample.
+    ///
+    /// Agreement alone is not enough, because both sides also agree while the change has not reached them.
     async fn agreed_sample(&self, load: &Load) -> Tally {
-        let is_passing = |label: &str| self.instances.iter().any(|it| it.label == label && it.is_passing);
-        let began = Instant::now();
+        let (targets, began) = (self.targets(), Instant::now());
         // After a difference the count starts again, because an update may have arrived in between. It also gets longer, for small shares.
         for calls in (SAMPLE_CALLS..).step_by(SAMPLE_CALLS / 2) {
-            let [envoy, client] = load.sample(calls).await;
-            let is_current = |tally: &Tally| tally.count(|label, _| is_passing(label)) == tally.all();
+            let [envoy, client] = self.sample(load, calls).await;
+            let is_current = |tally: &Tally| tally.count(|label, _| targets.contains(label)) == tally.all();
             if is_current(&envoy) && is_current(&client) && client.has_shares_of(&envoy) {
                 return envoy;
             }
@@ -300,13 +336,14 @@ impl World {
 
     async fn write_resolver(&mut self, random: &mut Rng) {
         let to = |subset| json!({"ServiceSubset": subset});
-        let choices = [
-            Value::Null,
-            json!({"v1": to("v3")}),
-            json!({"v1": to("v2"), "v2": to("v3")}),
-            json!({"v1": {"Targets": [to("v3"), to("v2")]}}),
+        let choices: [(Value, [&[usize]; 3]); 4] = [
+            (Value::Null, [&[], &[], &[]]),
+            (json!({"v1": to("v3")}), [&[2], &[], &[]]),
+            (json!({"v1": to("v2"), "v2": to("v3")}), [&[1], &[2], &[]]),
+            (json!({"v1": {"Targets": [to("v3"), to("v2")]}}), [&[2, 1], &[], &[]]),
         ];
-        let failover = random.choice(choices).unwrap();
+        let (failover, targets) = random.choice(choices).unwrap();
+        self.failover = targets;
         self.story.push(format!("failover {failover}"));
         let subsets =
             BTreeMap::from(SUBSETS.map(|it| (it, json!({"Filter": format!("Service.Meta.version == {it}")}))));
@@ -370,6 +407,7 @@ async fn judge(protocol: &str, parity: u64) {
         instances: Vec::new(),
         started: 0,
         weights: [0; 3],
+        failover: [&[]; 3],
         story: Vec::new(),
         counts: Counts::default(),
     };
