@@ -16,7 +16,6 @@ mod transports; // addresses, HTTPS, and the choice of a transport
 
 use std::{
     fs,
-    net::TcpListener,
     os::unix::fs::symlink,
     path::Path,
     process::{Command, Output, Stdio},
@@ -151,8 +150,8 @@ fn connect_envoy_prints_the_bootstrap_that_consul_prints() {
 #[test]
 fn envoy_gets_the_tls_port_only_with_a_ca_to_verify_it() {
     // In a configuration file, port 0 closes the gRPC port.
-    let plain = TcpListener::bind("127.0.0.1:0").unwrap();
-    let shell = Shell::new(move |_| json!({"ports": {"grpc": plain.local_addr().unwrap().port()}}));
+    let plain = ReservedPort::new();
+    let shell = Shell::new(|_| json!({"ports": {"grpc": plain.address.port()}}));
     shell.prints("echo pem > ca.pem; proconsul services register -name gate -kind mesh-gateway -port 1");
     for (flag, port) in [("", "grpc"), ("-grpc-ca-file ca.pem", "grpc_tls")] {
         let bootstrap = shell.prints(&format!("proconsul connect envoy -gateway mesh -bootstrap {flag}"));

@@ -15,7 +15,7 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{BINARY, PROMPTLY, Running, code, err, out, proconsul, run};
+use crate::support::{BINARY, PROMPTLY, ReservedPort, Running, code, err, out, proconsul, run};
 
 /// Ports that the operating system picks. Those of HTTP and DNS follow the server port.
 const PORTS: [&str; 2] =
@@ -135,7 +135,8 @@ fn a_default_port_that_is_taken_is_only_a_warning() {
     let [_, _, high, low] = std::process::id().to_be_bytes();
     let ip = format!("127.85.{high}.{}", low | 1);
     let _taken = [8500, 8600].map(|port| TcpListener::bind((ip.as_str(), port)));
-    let server_port = TcpListener::bind((ip.as_str(), 0)).unwrap().local_addr().unwrap().port();
+    let reserved = ReservedPort::new();
+    let server_port = reserved.address.port();
     let folder = Installation::new(&format!("bind_addr = {ip:?}\nclient_addr = {ip:?}"));
     let server = Running::of(folder.command("agent").args(["-hcl", &format!("ports {{ server = {server_port} }}")]));
     assert!(server.logged(":8500").contains("WARN") && server.logged(":8600").contains("WARN"));

@@ -5,15 +5,35 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proconsul_admin::view::ConnView;
 use proconsul_msgpack::Value;
 
-use crate::support::{
-    PROMPTLY, Running,
-    raw::{Session, dial, field, query, read, request, text},
+use crate::{
+    cluster::servers::until,
+    support::{
+        PROMPTLY, Running, http,
+        raw::{Session, dial, field, query, read, request, text},
+    },
 };
 
 /// Longest stop without running calls, much less than the time that those are given.
 const AT_ONCE: Duration = Duration::from_secs(2);
+
+/// Sends `bytes` on a new net/rpc connection, and waits until the server has read them. A server that stops does not serve a connection
+/// that is still in the kernel's accept queue.
+fn deliver(server: &Running, bytes: &[u8]) -> TcpStream {
+    let mut tcp = dial(server.address, &[0]);
+    tcp.write_all(bytes).expect("it takes the bytes");
+    let peer = tcp.local_addr().expect("it is connected").to_string();
+    let admin = server.admin().parse().expect("an address");
+    let bytes_read = || {
+        let response = http::request(admin, "GET", "/v1/conns", &[], b"").expect("a response");
+        let connections: Vec<ConnView> = serde_json::from_slice(&response.body).expect("a list of connections");
+        connections.into_iter().find(|connection| connection.peer == peer).map_or(0, |connection| connection.bytes_in)
+    };
+    until("the server reads the bytes", bytes_read, |count| *count >= bytes.len() as u64);
+    tcp
+}
 
 #[test]
 fn either_signal_ends_it_in_order() {
@@ -61,8 +81,7 @@ fn queries_that_wait_are_answered_early_with_the_index_of_now() {
         session.open(2 * n + 1, &query("k", index));
     }
     session.settle();
-    let mut single = dial(server.address, &[0]);
-    single.write_all(&query("k", index)).expect("it takes the request");
+    let mut single = deliver(&server, &query("k", index));
     assert!(session.streams.is_empty(), "they wait");
     let began = Instant::now();
     server.signal("TERM");
@@ -112,8 +131,7 @@ fn a_write_in_hand_is_finished() {
     let mut session = Session::start(server.address);
     session.open(1, first);
     session.settle();
-    let mut single = dial(server.address, &[0]);
-    single.write_all(first).expect("it takes the bytes");
+    let mut single = deliver(&server, first);
     server.signal("TERM");
     session.listen("the go-away", |session| session.told_to_go);
     session.send(1, rest);
