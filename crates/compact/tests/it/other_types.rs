@@ -215,7 +215,21 @@ struct Length(usize);
 
 impl<'de> Deserialize<'de> for Length {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        <&str>::deserialize(deserializer).map(|text| Self(text.len()))
+        deserializer.deserialize_string(OnlyBorrowed)
+    }
+}
+
+struct OnlyBorrowed;
+
+impl<'de> serde::de::Visitor<'de> for OnlyBorrowed {
+    type Value = Length;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("a borrowed string")
+    }
+
+    fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Length, E> {
+        Ok(Length(text.len()))
     }
 }
 
