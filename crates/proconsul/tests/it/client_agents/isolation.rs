@@ -53,8 +53,6 @@ fn a_server_fails_over_past_a_dead_datacenter_and_keeps_its_cached_replies() {
 
     for (signal, error) in [("STOP", "Remote DC has no server currently reachable"), ("KILL", "connection refused")] {
         second.0.signal(signal);
-        // A call that was sent to a frozen server waits for the keepalive, which takes longer than `until` waits.
-        let _in_flight = first.send("GET", "catalog/service/db?dc=dc2", "");
         until(signal, || {
             let text = first.send("GET", "catalog/service/db?dc=dc2", "").unwrap_or_else(|text| text);
             if text.contains(error) { Ok(()) } else { Err(text) }
