@@ -97,6 +97,10 @@ pub(crate) struct Attempts {
     pub(crate) has_waited: bool,
     /// At the latest failure, a server was silent, and the policy waits for that.
     pub(crate) waits_out_silence: bool,
+    /// At the latest failure, no other server was usable.
+    pub(crate) is_at_last_server: bool,
+    /// See [`HeldCall::has_outlasted_hold`].
+    has_outlasted_hold: bool,
     /// Failed attempts that may have run.
     sent: u32,
     resends: u32,
@@ -188,6 +192,8 @@ impl Attempts {
             in_flight: 1,
             has_waited: false,
             waits_out_silence: false,
+            is_at_last_server: false,
+            has_outlasted_hold: false,
             sent: 0,
             resends: 0,
             refusals: 0,
@@ -276,9 +282,11 @@ impl Attempts {
             return None;
         }
 
-        // A blocking query that has waited at a working server since its last failure starts afresh, like the next query of its watch.
         let attempted_at = std::mem::replace(&mut self.attempted_at, now);
         self.attempt_time = now.saturating_duration_since(attempted_at);
+        let is_within_hold = |time: Instant| time.saturating_duration_since(self.began) < hold;
+        self.has_outlasted_hold = fact != Fact::Unsent && is_within_hold(attempted_at) && !is_within_hold(now);
+        // A blocking query that has waited at a working server since its last failure starts afresh, like the next query of its watch.
         if waits && fact != Fact::Unsent && self.attempt_time > hold.saturating_mul(2) {
             self.held_since = None;
             self.pauses = 0;
@@ -352,6 +360,8 @@ impl Attempts {
             hold: rules.hold,
             query_timeout: rules.timeout.filter(|_| rules.waits),
             attempt_time: self.attempt_time,
+            has_outlasted_hold: self.has_outlasted_hold,
+            is_at_last_server: self.is_at_last_server,
             has_silent_server: self.waits_out_silence,
             counts_as_read: rules.is_repeatable || rules.persistence != Persistence::Hold,
         };
@@ -491,6 +501,26 @@ mod tests {
         let (began, rules) = (Instant::now(), read(&Policy::CONSUL_AGENT));
         let next = |left| Attempts::new(began).next(&rules, &Cause::ClosedByPeer, left, began + HOLD * 2, 0);
         assert_eq!([Remaining::Healthy, Remaining::Tried].map(next), [NOW, None]);
+    }
+
+    #[test]
+    fn an_agent_holds_no_read_whose_attempt_has_outlasted_the_hold_time() {
+        let (began, rules) = (Instant::now(), read(&Policy::CONSUL_AGENT));
+        for cause in [Cause::ClosedByPeer, Cause::Answered(WireText::other("rpc error making call: EOF"))] {
+            let is_held =
+                |after| Attempts::new(began).next(&rules, &cause, Remaining::Tried, began + after, 0).is_some();
+            assert_eq!([HOLD - SEC, HOLD + SEC].map(is_held), [true, false], "{cause}");
+        }
+    }
+
+    #[test]
+    fn an_agent_reports_a_lost_leader_at_once_if_no_other_server_is_left_to_elect_one() {
+        let (now, cause) = (Instant::now(), Cause::Answered(WireText::LEADER_NOT_TRACKED));
+        for (is_at_last_server, waits, is_held) in [(true, false, false), (true, true, true), (false, false, true)] {
+            let rules = CallRules { waits, timeout: Some(SEC * 300), ..read(&Policy::CONSUL_AGENT) };
+            let mut attempts = Attempts { is_at_last_server, ..Attempts::new(now) };
+            assert_eq!(attempts.next(&rules, &cause, Remaining::Tried, now, 0).is_some(), is_held);
+        }
     }
 
     #[test]

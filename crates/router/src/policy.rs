@@ -143,6 +143,10 @@ pub(crate) struct HeldCall {
     pub(crate) query_timeout: Option<Duration>,
     /// Duration of the failed attempt.
     pub(crate) attempt_time: Duration,
+    /// The failed attempt was sent, and was in flight when the call became as old as the hold time.
+    pub(crate) has_outlasted_hold: bool,
+    /// No server is usable but the server of the failed attempt.
+    pub(crate) is_at_last_server: bool,
     /// A server is silent, and the caller [waits that out](Upkeep::waits_out_silence).
     pub(crate) has_silent_server: bool,
     /// Consul would retry the call after a closed connection.

@@ -26,6 +26,12 @@ impl Directory {
         is_new
     }
 
+    /// Returns true if an attempt's server stands in for a suspected server at the head of its list.
+    pub(crate) fn is_stand_in(&mut self, pick: &Pick) -> bool {
+        let first = self.list_of(pick).and_then(|list| list.servers.first());
+        first.is_some_and(|first| first.id != pick.id && first.health.is_suspected)
+    }
+
     /// Returns the fitness of the best server that a call could go to.
     pub(crate) fn alternative(&self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Fitness {
         self.best_fitness(datacenter, choice, now).unwrap_or(Fitness::Down)

@@ -105,9 +105,9 @@ impl CallerRules for Consul {
     /// time, and rarely after more than one and a half. It retries a blocking query until its wait and the hold time are over.
     ///
     /// A server that has itself waited for a leader for the whole hold time would wait as long again, so that call gets no further
-    /// attempt, as with Consul.
+    /// attempt, as with Consul. The same holds at an agent for any attempt that was in flight at the end of the hold time.
     fn hold(&self, cause: &Cause, call: HeldCall) -> Hold {
-        let HeldCall { hold, query_timeout, attempt_time, has_silent_server, counts_as_read } = call;
+        let HeldCall { hold, query_timeout, attempt_time, has_silent_server, counts_as_read, .. } = call;
         let is_follower = *self == Self::Follower;
         // Only these two have a counterpart in Consul that retries.
         let holds_as_consul = is_follower || *self == Self::Agent;
@@ -116,7 +116,9 @@ impl CallerRules for Consul {
         let is_transient = is_limited || cause.is_closed() || cause.is_lost_elsewhere();
         let waits_for_leader = is_follower && matches!(cause, Cause::NoRoute(_));
         let lacks_leader = cause.is_no_leader() || self.is_deposed(cause) || waits_for_leader;
-        let is_extended = holds_as_consul && (is_transient || lacks_leader && attempt_time < hold);
+        let is_plain_call_of_agent = *self == Self::Agent && query_timeout.is_none();
+        let is_late = is_plain_call_of_agent && call.has_outlasted_hold;
+        let is_extended = holds_as_consul && !is_late && (is_transient || lacks_leader && attempt_time < hold);
         let query_wait = query_timeout.filter(|_| holds_as_consul && (is_transient || lacks_leader));
         let silence_wait = (has_silent_server && is_limited).then_some(SILENCE_WAIT);
         // Consul's callers wait on their old connection for as long as two dials to a paused server take, so the first does not count.
@@ -124,7 +126,11 @@ impl CallerRules for Consul {
         let plain = Hold::plain(cause, hold);
         // Consul's agent counts from the call's beginning, so the time that a call has waited on a stalled connection is not added.
         let is_closed_at_agent = *self == Self::Agent && cause.is_closed();
-        let from_failure = if is_closed_at_agent && !counts_as_read {
+        // Consul's agent never retries this error. A retry pays only if the remaining servers can elect a leader.
+        let has_lost_leader = matches!(cause, Cause::Answered(text) if *text == WireText::LEADER_NOT_TRACKED);
+        let from_failure = if is_plain_call_of_agent && has_lost_leader && call.is_at_last_server {
+            Duration::ZERO
+        } else if is_closed_at_agent && !counts_as_read {
             hold.min(CLOSED_WRITE_HOLD)
         } else {
             hold.saturating_add(if is_extended { hold / 2 } else { Duration::ZERO })

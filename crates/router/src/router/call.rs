@@ -12,7 +12,7 @@ use std::{
 use proconsul_trace::Span;
 use tokio::time::timeout;
 
-use super::{Attempt, Exchange, Inner, consul::stale_reads::stale_query, finished::CallReporter};
+use super::{Attempt, Exchange, Inner, consul::stale_reads::Query, finished::CallReporter};
 use crate::{
     Cause, Code, Destination, FinalStatus, NoRoute, Outgoing, Persistence, Pick, Policy, RequestExtras, RouterOptions,
     SendError, SendOptions, ServerId,
@@ -44,8 +44,8 @@ pub(crate) struct RoutedCall<'c> {
     /// The call's final status has been reported, or is left to an [`OpenCall`](super::OpenCall).
     is_finished: AtomicBool,
     reporter: OnceLock<CallReporter>,
-    /// What a stale read asks for.
-    pub(crate) stale_query: Option<u64>,
+    /// What a read of Consul's asks for.
+    pub(crate) query: Option<Query>,
     /// See [`SendOptions::seen_index`].
     pub(crate) seen_index: u64,
     key: Option<u64>,
@@ -69,10 +69,8 @@ impl<'c> RoutedCall<'c> {
         // A caller that has chosen the server also chooses the next one.
         let has_choice = matches!(to, Destination::Datacenter(_));
         let persistence = if has_choice { options.persistence } else { Persistence::Once };
-        let stale_query = (has_choice && is_repeatable && policy.protocol() == Protocol::Consul)
-            .then(|| stale_query(request))
-            .flatten();
-        let is_sticky = options.is_sticky || stale_query.is_some();
+        let query = (has_choice && is_repeatable && policy.protocol() == Protocol::Consul).then(|| Query::of(request));
+        let is_sticky = options.is_sticky || query.is_some_and(|query| query.is_stale);
         let mut driver = Driver::new(CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout });
         driver.retry = options.retry;
         Self {
@@ -86,7 +84,7 @@ impl<'c> RoutedCall<'c> {
             point: AtomicU16::new(0),
             is_finished: AtomicBool::new(false),
             reporter: OnceLock::new(),
-            stale_query,
+            query,
             seen_index: options.seen_index,
             key: options.key,
             is_sticky,
@@ -251,6 +249,9 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         let Destination::Datacenter(datacenter) = *to else { return Remaining::Tried };
         let best = self.0.with_choice(&[], |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
         driver.attempts().waits_out_silence = self.0.waits_out_silence();
+        let is_at_last_server =
+            failure.server.as_ref().is_some_and(|(id, _)| !self.0.alternative_to(&[*id]).is_usable());
+        driver.attempts().is_at_last_server = is_at_last_server;
         let tried = driver.attempts().tried.clone();
         let has_fixed_server = self.has_fixed_server();
         let directory = router.directory.lock();

@@ -12,10 +12,11 @@ use crate::{Cause, Outgoing, ServerId, picker::Fitness, router::Attempt};
 const QUERIES_MAX: usize = 4096;
 
 /// Fields that say how a query waits and is cached, and not what it reads.
-const WISHES: [&str; 9] = [
+const WISHES: [&str; 10] = [
     "MinQueryIndex",
     "MaxQueryTime",
     "AllowStale",
+    "RequireConsistent",
     "UseCache",
     "MaxStaleDuration",
     "MaxAge",
@@ -28,12 +29,26 @@ const WISHES: [&str; 9] = [
 #[derive(Default)]
 pub(crate) struct SeenIndexes([HashMap<u64, Seen>; 2]);
 
-/// The index of a reply, its server, and whether the query was a blocking one.
-type Seen = (u64, ServerId, bool);
+/// The latest reply to a stale query.
+#[derive(Clone, Copy)]
+struct Seen {
+    index: u64,
+    server: ServerId,
+    /// The query was a blocking one.
+    has_blocked: bool,
+    /// The index that the same query has got from the leader since then, or 0.
+    leader_index: u64,
+}
 
 impl SeenIndexes {
     fn get(&self, query: u64) -> Option<Seen> {
         self.0.iter().find_map(|generation| generation.get(&query).copied())
+    }
+
+    fn set_leader_index(&mut self, query: u64, index: u64) {
+        if let Some(seen) = self.0.iter_mut().find_map(|generation| generation.get_mut(&query)) {
+            seen.leader_index = index;
+        }
     }
 
     fn set(&mut self, query: u64, seen: Seen) {
@@ -44,17 +59,26 @@ impl SeenIndexes {
     }
 }
 
-/// Returns a hash of what a stale read asks for, in any order of its fields. `None`: the request is no stale read.
-pub(crate) fn stale_query(call: &Outgoing<'_>) -> Option<u64> {
-    let hasher = BuildHasherDefault::<DefaultHasher>::default();
-    let (mut hash, mut is_stale) = (hasher.hash_one(call.method), false);
-    for (name, value) in fields(call.body) {
-        is_stale |= name == b"AllowStale" && value == [0xc3];
-        if !WISHES.iter().any(|wish| wish.as_bytes() == name) {
-            hash = hash.wrapping_add(hasher.hash_one((name, value)));
+/// What a read asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Query {
+    /// It is the same in each consistency mode, and for any order of the request's fields.
+    hash: u64,
+    pub(crate) is_stale: bool,
+}
+
+impl Query {
+    pub(crate) fn of(call: &Outgoing<'_>) -> Self {
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        let (mut hash, mut is_stale) = (hasher.hash_one(call.method), false);
+        for (name, value) in fields(call.body) {
+            is_stale |= name == b"AllowStale" && value == [0xc3];
+            if !WISHES.iter().any(|wish| wish.as_bytes() == name) {
+                hash = hash.wrapping_add(hasher.hash_one((name, value)));
+            }
         }
+        Self { hash, is_stale }
     }
-    is_stale.then_some(hash)
 }
 
 impl Attempt<'_> {
@@ -74,23 +98,31 @@ impl Attempt<'_> {
     /// Rejects the reply of a server that lags behind what the caller has seen, as long as another server may do better. A lower index from
     /// the same server is accepted, because it stems from a restore. But a server that lags forwards a blocking query to its leader, so
     /// the reply to that query says nothing about the state that its plain reads show.
+    ///
+    /// A server that stands in for a suspected one must also be as current as the leader's latest reply to the same query. Consul's
+    /// caller would be waiting at its own server, so the search for a better reply delays nothing. The caller's own server is not held
+    /// to that index, because every follower is a moment behind its leader.
     pub(crate) fn check_current(&self, reply: &[u8]) -> Result<(), Cause> {
         let call = self.call;
         let is_second_query = call.stays && self.has_rival();
-        if call.stale_query.is_none() && !is_second_query {
+        let seen = call.query.and_then(|query| call.router.seen_indexes.lock().get(query.hash));
+        let is_stale = call.query.is_some_and(|query| query.is_stale);
+        if !is_stale && seen.is_none() && !is_second_query {
             return Ok(());
         }
         let Some(index) = number(reply, "Index") else { return Ok(()) };
-        let seen = call.stale_query.and_then(|query| call.router.seen_indexes.lock().get(query));
         let has_other = || {
             let asked = [&call.driver.attempts().tried[..], &[self.pick.id]].concat();
             call.alternative_to(&asked) <= Fitness::Suspected
         };
         let blocks = call.request.waits && !self.has_waited_elsewhere();
-        let is_restore = |server, had_blocked: bool| server == self.pick.id && (blocks || !had_blocked);
+        let is_restore = |seen: Seen| seen.server == self.pick.id && (blocks || !seen.has_blocked);
+        let goes_back = |seen: Seen| {
+            index < seen.index && !is_restore(seen)
+                || index < seen.leader_index && call.router.directory.lock().is_stand_in(&self.pick)
+        };
         let lags = is_second_query && index < number(call.request.body, "MinQueryIndex").unwrap_or(call.seen_index)
-            || seen.is_some_and(|(seen, server, had_blocked)| index < seen && !is_restore(server, had_blocked))
-                && (self.has_rival() || has_other());
+            || is_stale && seen.is_some_and(goes_back) && (self.has_rival() || has_other());
         if lags {
             tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
             call.driver.attempts().lags(self.pick.id);
@@ -101,8 +133,13 @@ impl Attempt<'_> {
             }
             return Err(Cause::Avoided);
         }
-        if let Some(query) = call.stale_query {
-            call.router.seen_indexes.lock().set(query, (index, self.pick.id, blocks));
+        match call.query {
+            Some(Query { hash, is_stale: true }) => {
+                let seen = Seen { index, server: self.pick.id, has_blocked: blocks, leader_index: 0 };
+                call.router.seen_indexes.lock().set(hash, seen);
+            }
+            Some(Query { hash, is_stale: false }) => call.router.seen_indexes.lock().set_leader_index(hash, index),
+            None => {}
         }
         Ok(())
     }
@@ -133,26 +170,23 @@ fn fields(structure: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
 mod tests {
     use super::*;
 
-    /// Returns the hash of a request with these fields, whose values are one byte each.
-    fn hash(fields: &[(&str, u8)]) -> Option<u64> {
+    /// Returns the query of a request with these fields, whose values are one byte each.
+    fn query(fields: &[(&str, u8)]) -> Query {
         let mut body = vec![0x80 + fields.len() as u8];
         for (name, value) in fields {
             body.extend([&[0xa0 + name.len() as u8], name.as_bytes(), &[*value]].concat());
         }
         let call =
             Outgoing { method: "KVS.Get", body: &body, repeatable: true, waits: false, timeout: None, caller: None };
-        stale_query(&call)
+        Query::of(&call)
     }
 
     #[test]
     fn a_query_is_the_same_however_it_waits_and_orders_its_fields() {
         const STALE: (&str, u8) = ("AllowStale", 0xc3);
-        let plain = hash(&[("Key", 1), ("Token", 2), STALE]).unwrap();
-        assert_eq!(
-            hash(&[STALE, ("Token", 2), ("MinQueryIndex", 7), ("MaxStaleDuration", 9), ("Key", 1)]),
-            Some(plain)
-        );
-        assert_ne!(hash(&[("Key", 2), ("Token", 1), STALE]), Some(plain));
-        assert_eq!(hash(&[("Key", 1), ("Token", 2), ("AllowStale", 0xc2)]), None);
+        let plain = query(&[("Key", 1), ("Token", 2), STALE]);
+        assert_eq!(query(&[STALE, ("Token", 2), ("MinQueryIndex", 7), ("MaxStaleDuration", 9), ("Key", 1)]), plain);
+        assert_ne!(query(&[("Key", 2), ("Token", 1), STALE]), plain);
+        assert_eq!(query(&[("Key", 1), ("Token", 2), ("AllowStale", 0xc2)]), Query { is_stale: false, ..plain });
     }
 }

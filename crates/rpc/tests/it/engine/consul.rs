@@ -230,6 +230,29 @@ async fn a_blocking_query_that_a_lagging_server_forwards_does_not_make_that_serv
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stand_in_for_a_paused_server_has_to_be_as_current_as_the_leaders_last_reply() {
+    let world = with_indexes(&[5, 5, 9]).await;
+    let router = router(&world, true);
+    read(&router, STALE).await.unwrap();
+    world.machines[0].freeze(true);
+    assert_eq!(read(&router, STALE).await, Some(5));
+    world.machines[1].state.lock().forwards_to = Some(9);
+    assert_eq!(read(&router, Query::default()).await, Some(9));
+    assert_eq!(timeout(SECOND, read(&router, STALE)).await, Ok(Some(9)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agents_own_server_may_be_behind_the_leaders_last_reply() {
+    let world = with_indexes(&[5, 9]).await;
+    world.machines[0].state.lock().forwards_to = Some(9);
+    let router = router(&world, true);
+    for (query, index) in [(STALE, 5), (Query::default(), 9), (STALE, 5)] {
+        assert_eq!(read(&router, query).await, Some(index));
+    }
+    assert_eq!(world.machines[1].state.lock().dials, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_connection_that_responds_again_gets_new_calls_while_the_dial_of_its_successor_hangs() {
     let world = World::new(1).await;
     let router = router(&world, true);

@@ -141,7 +141,7 @@ pub(crate) struct State {
     pub(crate) fails: bool,
     /// Index of the state that stale reads see.
     pub(crate) index: u64,
-    /// Index of the leader, to which a blocking query goes if this server lacks its index.
+    /// Index of the leader, which gets the reads that are not stale, and a blocking query whose index this server lacks.
     pub(crate) forwards_to: Option<u64>,
     /// Stale reads get the error of Consul's rate limit.
     pub(crate) limits_reads: bool,
@@ -169,7 +169,8 @@ impl Machine {
             }))
             .service(Method::once("Jobs.Read", move |_, query: Query| {
                 let State { index, limits_reads, forwards_to, .. } = *reads.state.lock();
-                let index = forwards_to.filter(|_| index < query.min_query_index).unwrap_or(index);
+                let index =
+                    forwards_to.filter(|_| !query.allow_stale || index < query.min_query_index).unwrap_or(index);
                 async move {
                     if limits_reads {
                         return Err(proconsul_types::WireText::RATE_LIMITED.as_str().into());
