@@ -51,6 +51,7 @@ impl ErrorKind {
             (WireText::RATE_LIMITED, Self::RateLimited),
             (WireText::RATE_LIMITED_AT_LEADER, Self::RateLimitedAtLeader),
             (WireText::NO_LEADER, Self::NoLeader),
+            (WireText::LEADER_NOT_TRACKED, Self::NoLeader),
             (WireText::NO_PATH_TO_DATACENTER, Self::UnknownDatacenter),
         ];
         let known = rows.iter().map(|(phrase, kind)| (phrase.as_str(), *kind));
@@ -87,6 +88,7 @@ mod tests {
             ("ACL not found", ErrorKind::UnknownToken),
             ("ACL bootstrap no longer allowed (reset index: 7)", ErrorKind::BootstrapClosed),
             ("No cluster leader", ErrorKind::NoLeader),
+            ("Raft leader not found in server lookup mapping", ErrorKind::NoLeader),
             ("No path to datacenter", ErrorKind::UnknownDatacenter),
             ("RPC rate limit exceeded", ErrorKind::RateLimited),
             ("Rate limit reached, try again later", ErrorKind::SigningRateLimited),

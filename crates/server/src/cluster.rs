@@ -9,6 +9,7 @@ mod leader_channel; // gRPC calls for the leader
 mod leadership; // start and end of the leader tasks
 mod log; // Raft as the log of the services
 mod log_age; // age of the oldest entry in the log
+mod lost_leader; // calls for a leader that gossip has lost
 mod machine; // the store as Raft's state machine
 mod membership; // founding, autopilot, leaving
 mod node_id; // the node's id on disk
@@ -42,6 +43,7 @@ use self::{
     membership::{Membership, Parts},
 };
 pub(crate) use self::{
+    lost_leader::{LeaderLoss, LeaderPresence},
     machine::StoreMachine,
     node_id::{NodeIdentity, canonical_id},
     replicated::Replicated,
@@ -58,6 +60,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Cluster {
     pub(crate) replicated: Replicated,
     pub(crate) membership: Arc<Membership>,
+    pub(crate) leader_presence: Arc<LeaderPresence>,
     config: ClusterConfig,
     here: Here,
     identity: NodeIdentity,
@@ -91,7 +94,19 @@ impl Cluster {
             datacenter: here.datacenter.clone(),
         });
         let to_leader_tasks = Mutex::default();
-        Arc::new(Self { replicated, membership, config, here, identity, store, pools, acls, to_leader_tasks })
+        let leader_presence = Arc::new(LeaderPresence::new(replicated.raft().clone(), config.heartbeat_timeout()));
+        Arc::new(Self {
+            replicated,
+            membership,
+            leader_presence,
+            config,
+            here,
+            identity,
+            store,
+            pools,
+            acls,
+            to_leader_tasks,
+        })
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -104,8 +119,12 @@ impl Cluster {
 
     /// The cluster as gRPC services need it. `hold`: time for which a call waits for a leader.
     pub(crate) fn for_grpc(&self, hold: Duration) -> proconsul_grpc::Cluster {
-        let channels =
-            LeaderChannels::new(self.raft().clone(), self.pools.router.clone(), self.here.datacenter.clone());
+        let channels = LeaderChannels::new(
+            self.raft().clone(),
+            Arc::clone(&self.leader_presence),
+            self.pools.router.clone(),
+            self.here.datacenter.clone(),
+        );
         proconsul_grpc::Cluster::new(Arc::clone(&self.membership) as _, Arc::new(channels), hold)
     }
 
@@ -151,6 +170,7 @@ impl Cluster {
 
     fn servers_changed(&self) {
         self.replicated.addresses.set(self.pools.lan.servers().iter().filter_map(ServerMeta::of));
+        self.leader_presence.update(|id| self.membership.is_lost(id));
     }
 
     /// Waits until this server cannot go on, and returns the reason.

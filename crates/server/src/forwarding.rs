@@ -16,6 +16,7 @@ mod servers; // other servers, by the router
 mod tests;
 
 use std::{
+    net::SocketAddr,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -50,11 +51,16 @@ pub(crate) use self::{
     grpc::GrpcDatacenters,
     servers::{OtherServers, to_other_servers},
 };
+use crate::cluster::LeaderPresence;
 
 /// Other servers.
 pub(crate) trait Servers: Send + Sync {
     /// Sends a call, and returns the encoded reply.
     fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, ForwardError>>;
+
+    /// Makes a call without an effect on the connection for writes. Resolves when the server responds, or refuses or closes that
+    /// connection. It never resolves if a dial goes unanswered.
+    fn probe<'a>(&'a self, datacenter: &'a str, address: SocketAddr) -> BoxFuture<'a, ()>;
 }
 
 /// Reason why a forwarded call has no reply.
@@ -93,6 +99,11 @@ impl ForwardedCall {
     pub(crate) fn is_read(&self) -> bool {
         is_repeatable(self.info.method, &self.body)
     }
+
+    /// True if the call goes to the leader on the connection for writes. A session's renewal must not wait behind reads either.
+    fn is_sent_as_write(&self) -> bool {
+        !self.info.method.changes_nothing() || !self.is_read()
+    }
 }
 
 /// Forwards calls for other servers.
@@ -101,6 +112,8 @@ pub(crate) struct Forwarder {
     pub(crate) leadership: Arc<dyn Leadership>,
     /// `None`: the server keeps its data in memory.
     pub(crate) raft: Option<Raft>,
+    /// `None`: the server has no Raft.
+    pub(crate) leader_presence: Option<Arc<LeaderPresence>>,
     /// `None`: ACLs are off.
     pub(crate) acl: Option<Arc<Resolver>>,
     /// Datacenter of this server.

@@ -1,5 +1,5 @@
 //! gRPC connections to the leader's server port: byte 8 for calls that are forwarded, byte 9 for the resource store.
-use std::{convert::Infallible, io, net::SocketAddr, time::Duration};
+use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
@@ -16,12 +16,15 @@ use proconsul_types::{GrpcListener, WireText};
 use tonic::{Status, body::Body};
 use tower_service::Service;
 
+use super::LeaderPresence;
+
 /// Pauses between attempts to connect. They stay short, as no other server can answer.
 const REDIAL: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(1) };
 
 /// Channels to the present leader.
 pub(crate) struct LeaderChannels {
     raft: Raft,
+    presence: Arc<LeaderPresence>,
     router: Router,
     datacenter: String,
     internal: Mutex<Option<GrpcChannel>>,
@@ -29,11 +32,15 @@ pub(crate) struct LeaderChannels {
 }
 
 impl LeaderChannels {
-    pub(crate) fn new(raft: Raft, router: Router, datacenter: String) -> Self {
-        Self { raft, router, datacenter, internal: Mutex::default(), raft_forwarding: Mutex::default() }
+    pub(crate) fn new(raft: Raft, presence: Arc<LeaderPresence>, router: Router, datacenter: String) -> Self {
+        Self { raft, presence, router, datacenter, internal: Mutex::default(), raft_forwarding: Mutex::default() }
     }
 
     fn leader(&self, surface: GrpcListener) -> Result<Leader, WireText> {
+        // The call is held even without a quorum, because Consul's gRPC clients retry the error of a lost leader for about as long.
+        if self.presence.loss().is_some() {
+            return Err(WireText::NO_LEADER);
+        }
         let leader = self.raft.view().leader.filter(|leader| leader.id != self.raft.id()).ok_or(WireText::NO_LEADER)?;
         let address = leader.address.parse().map_err(|_| WireText::LEADER_NOT_TRACKED)?;
         let (mut held, route) = match surface {

@@ -10,16 +10,24 @@ use proconsul_router::{
     engine::{CallRules, Driver, FailedAttempt, Picker, QUERY_ACCEPTED_AFTER, RetryBudget},
 };
 use proconsul_services::{Failure, ForwardTarget, call::Methods};
+use proconsul_trace::Span;
 use proconsul_types::WireText;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{ForwardError, ForwardedCall, Forwarder, reply};
+use crate::cluster::LeaderLoss;
 
 /// Interval at which a held call checks for a new leader, on a server without Raft.
 const LEADER_POLL: Duration = Duration::from_millis(20);
 
 /// Time that a former leader has to respond to a read before its successor is asked too.
 const FORMER_LEADER_GRACE: Duration = Duration::from_secs(1);
+
+/// Longest time for which a write is kept from a silent leader. Consul's follower waits as long on a silent connection.
+const SILENT_LEADER_WAIT: Duration = Duration::from_secs(40);
+
+/// Interval at which such a write checks for heartbeats.
+const HEARTBEAT_POLL: Duration = Duration::from_millis(100);
 
 struct LeaderCall<'a> {
     forwarder: &'a Forwarder,
@@ -35,6 +43,13 @@ type LatestFailure = (Result<SocketAddr, Failure>, Failure);
 impl Forwarder {
     /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and then handles the call.
     pub(super) async fn send_to_leader(&self, methods: &Methods, call: &ForwardedCall) -> Result<Answer, Failure> {
+        // A blocking query may have moved here from the lost leader, where it would have gone on waiting with Consul.
+        if !call.waits && self.leader_loss() == Some(LeaderLoss::FailsNewCalls) {
+            return Err(WireText::LEADER_NOT_TRACKED.into());
+        }
+        if self.is_leader_silent() && call.is_sent_as_write() {
+            Box::pin(self.wait_out_silent_leader(call)).await?;
+        }
         let Options { hold, backoff, random, .. } = *self.options.read();
         let driver = Driver::new(CallRules {
             policy: &Policy::CONSUL_LEADER,
@@ -50,6 +65,31 @@ impl Forwarder {
         let picker = LeaderCall { forwarder: self, methods, call, random, failed: Mutex::default() };
         let result = driver.run(&picker).await;
         result.unwrap_or_else(|_| Err(picker.failed.lock().take().map_or(Failure::NOT_LEADER, |failed| failed.1)))
+    }
+
+    /// Keeps a write from a leader whose heartbeats are overdue, until that leader responds or has a successor.
+    ///
+    /// A write that was sent cannot move to the successor. So a probe waits at the silent leader in its place, for as long as the write
+    /// would have waited there. If only the heartbeats are late, the write loses one round trip.
+    async fn wait_out_silent_leader(&self, call: &ForwardedCall) -> Result<(), Failure> {
+        let Ok(address) = self.leader() else { return Ok(()) };
+        let _span = Span::child("wait for a leader");
+        let datacenter = self.datacenter.to_str_lossy();
+        let heartbeat = async {
+            while self.is_leader_silent() {
+                sleep(HEARTBEAT_POLL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = heartbeat => Ok(()),
+            () = self.servers.probe(&datacenter, address) => Ok(()),
+            () = sleep(SILENT_LEADER_WAIT.min(call.timeout.unwrap_or(Duration::MAX))) => Err(Failure::NOT_LEADER),
+        }
+    }
+
+    fn is_leader_silent(&self) -> bool {
+        self.leader_presence.as_ref().is_some_and(|presence| presence.is_silent())
     }
 
     /// Waits until [`leader`](Self::leader) has another result than `known`.
@@ -68,10 +108,14 @@ impl Forwarder {
         // The writes that have queued up while this process was suspended must not be sent to a leader that has gone meanwhile.
         let is_overdue = self.raft.as_ref().is_some_and(Raft::is_leader_overdue);
         let leader = self.leadership.facts().leader;
-        if leader.is_empty() || is_overdue {
+        if leader.is_empty() || is_overdue || self.leader_loss().is_some() {
             return self.relay().ok_or(Failure::NOT_LEADER);
         }
         leader.to_str_lossy().parse().map_err(|_| WireText::LEADER_NOT_TRACKED.into())
+    }
+
+    fn leader_loss(&self) -> Option<LeaderLoss> {
+        self.leader_presence.as_ref()?.loss()
     }
 
     /// A voter that finds the leader for this server, if this one was removed: it hears of no leader while its clients drain.

@@ -1,12 +1,15 @@
 //! Other servers, by the router.
 use std::{
+    future::pending,
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proconsul_router::{Call, Cause, Destination, NoRoute, Outgoing, Peer, Pool, RouteError, Router, TcpConnect};
+use proconsul_router::{
+    Call, Cause, Destination, LEADER_CHECK, NoRoute, Outgoing, Peer, Pool, RouteError, Router, TcpConnect,
+};
 use proconsul_tls::Tls;
 
 use super::{ForwardError, ForwardedCall, Servers};
@@ -36,13 +39,24 @@ pub(crate) struct OtherServers {
 impl OtherServers {
     async fn write(&self, datacenter: &str, address: SocketAddr, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
         let server = Arc::new(Peer { datacenter: datacenter.into(), name: "leader".into(), address, use_tls: false });
-        let Outgoing { method, body, timeout, repeatable, caller, .. } = call;
-        let answer = self.writes.try_call(&server, Call { method, body, timeout, repeatable, caller }).await;
+        let Outgoing { method, body, timeout, caller, .. } = call;
+        // The pool would give up a repeatable call at a silent server. A renewal keeps waiting there, and is hedged like a read.
+        let answer = self.writes.try_call(&server, Call { method, body, timeout, repeatable: false, caller }).await;
         answer.map_err(|cause| RouteError::Call { server, attempts: 1, cause })
     }
 }
 
 impl Servers for OtherServers {
+    fn probe<'a>(&'a self, datacenter: &'a str, address: SocketAddr) -> BoxFuture<'a, ()> {
+        let Call { method, body, .. } = LEADER_CHECK;
+        Box::pin(async move {
+            let result = self.write(datacenter, address, Outgoing { method, body, ..Outgoing::default() }).await;
+            if matches!(&result, Err(RouteError::Call { cause: cause @ Cause::Dial(_), .. }) if !cause.is_refused()) {
+                pending().await
+            }
+        })
+    }
+
     fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, ForwardError>> {
         let outgoing = Outgoing {
             method: call.info.method.name,
@@ -52,11 +66,9 @@ impl Servers for OtherServers {
             timeout: call.timeout,
             caller: Some(call.info.peer),
         };
-        // A session's renewal is repeatable, but must not wait behind reads either.
-        let is_write = !outgoing.repeatable || !call.info.method.changes_nothing();
         Box::pin(async move {
             let answer = match to {
-                Destination::Server { datacenter, address } if is_write => {
+                Destination::Server { datacenter, address } if call.is_sent_as_write() => {
                     self.write(datacenter, address, outgoing).await
                 }
                 _ => self.router.call(to, outgoing).await,

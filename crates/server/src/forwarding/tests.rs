@@ -38,6 +38,10 @@ struct Script {
 }
 
 impl Servers for Script {
+    fn probe<'a>(&'a self, _: &'a str, _: SocketAddr) -> BoxFuture<'a, ()> {
+        panic!("a server without Raft misses no heartbeats")
+    }
+
     fn send<'a>(&'a self, to: Destination<'a>, call: &'a ForwardedCall) -> BoxFuture<'a, Result<Bytes, ForwardError>> {
         let to = match to {
             Destination::Datacenter(name) => name.to_owned(),
@@ -100,6 +104,7 @@ fn server_with(
         retry_budget: Mutex::default(),
         abandoned_writes: AbandonedWrites::default(),
         raft: None,
+        leader_presence: None,
         acl: None,
         servers: Arc::clone(&others) as _,
         leadership: Arc::clone(&role) as _,

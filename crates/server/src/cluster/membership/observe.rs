@@ -70,6 +70,11 @@ impl Membership {
         Arc::clone(&cached.members)
     }
 
+    /// Returns true if gossip reports the server with this ID as failed or left.
+    pub(crate) fn is_lost(&self, id: &str) -> bool {
+        self.members().iter().any(|member| member.id == id && member.presence > Presence::Leaving)
+    }
+
     pub(super) fn stored_config(&self) -> Option<AutopilotConfig> {
         self.parts.store.snapshot().record(&[], &mut WatchSet::off()).1.map(Arc::unwrap_or_clone)
     }

@@ -56,6 +56,7 @@ impl Backend {
                 servers: Arc::new(OtherServers { router, writes: write_pool.clone() }),
                 leadership: Arc::clone(&services.context.leadership),
                 raft: storage.log.raft().cloned(),
+                leader_presence: membership.cluster.as_ref().map(|cluster| Arc::clone(&cluster.leader_presence)),
                 acl: services.features.acl.enabled.then(|| Arc::clone(&services.acl)),
                 datacenter: GoStr::from(config.datacenter.as_str()),
                 options: call_options(config).into(),
