@@ -83,6 +83,7 @@ impl Flights {
     ///
     /// The caller that starts a flight lends it its wait. A caller that joins has a separate deadline: if the flight ends earlier
     /// without a change, the caller keeps that reply and waits on; at its deadline it returns the reply that it keeps, or reads one.
+    /// The first flight that it joins may have used up its retries already, so the caller outlasts one transient failure.
     pub(crate) async fn wait(
         self: &Arc<Self>,
         query: &QueryKey,
@@ -96,8 +97,13 @@ impl Flights {
             return Ok(flight.await?.reply);
         }
         self.shared.increment(1);
-        let mut unchanged = None;
+        let (mut unchanged, mut has_failed) = (None, false);
         while let Ok(landed) = timeout_at(deadline, flight).await {
+            if !has_failed && landed.as_ref().is_err_and(|failure| failure.is_transient) {
+                (unchanged, has_failed) = (None, true);
+                flight = self.join(query, None, &options, Persistence::Hold).0;
+                continue;
+            }
             let Landed { reply, is_unchanged } = landed?;
             if !is_unchanged {
                 if !options.require_consistent {

@@ -119,6 +119,24 @@ async fn callers_that_wait_for_one_thing_share_one_query_and_keep_their_own_wait
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_caller_that_joins_a_query_does_not_fail_when_the_retries_of_its_first_caller_end() {
+    let cluster = Cluster::new();
+    let remote = cluster.agent();
+    put(&remote, "k").await.unwrap();
+    let index = list(&remote, QueryOptions::default()).await.unwrap();
+    cluster.set_all(Condition::Refuses("No cluster leader"));
+    let first = async {
+        list(&remote, blocking(index, 5, QueryOptions::default())).await.unwrap_err();
+        cluster.set_all(Condition::Up);
+    };
+    let second = async {
+        sleep(4 * SECOND).await;
+        list(&remote, blocking(index, 60, QueryOptions::default())).await
+    };
+    assert_eq!(tokio::join!(Box::pin(first), Box::pin(second)).1.unwrap(), index);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_last_caller_that_hangs_up_frees_the_query() {
     let cluster = Cluster::new();
     let remote = cluster.agent();
