@@ -1,6 +1,6 @@
 """Histories in which a client agent has to leave a server, or a call has to outlast an election.
 
-All of them hold with Consul as `--binary`.
+All of them hold with Consul as `--binary`, unless its keepalive happens to expire during a pause.
 """
 
 import argparse

@@ -16,6 +16,8 @@ Finding: TypeAlias = tuple[bool, str]
 
 _QUICK_RAFT = {"raft_multiplier": 1}
 _STEADY_RAFT = {"raft_multiplier": 3}
+_SLOW_RAFT = {"raft_multiplier": 10}
+_QUICK_GOSSIP = {"probe_interval": "300ms", "probe_timeout": "150ms", "suspicion_mult": 2}
 
 
 @dataclass(frozen=True)
@@ -48,9 +50,7 @@ def reused_address(bed: Bed) -> Finding:
 def isolated_agent(bed: Bed) -> Finding:
     """Once gossip has lost all servers, a read fails at once. So a lock's holder learns that it has to stop."""
     servers = leader_first(bed.servers(performance=_STEADY_RAFT))
-    agent = _agent_of(
-        bed, servers, gossip_lan={"probe_interval": "300ms", "probe_timeout": "150ms", "suspicion_mult": 2}
-    )
+    agent = _agent_of(bed, servers, gossip_lan=_QUICK_GOSSIP)
     with agent.unplugged():
         wait_for("the agent loses all servers", lambda: len(agent.failed_members()) == len(servers), 60, pause=0.5)
         time.sleep(1)
@@ -137,6 +137,63 @@ def long_election(bed: Bed) -> Finding:
     return failed <= len(errors) * 2 // 3, f"{failed} of {len(errors)} writes fail that wait for 7.3 to 8.5 s"
 
 
+def lost_leader(bed: Bed) -> Finding:
+    """A follower sends no write to a paused leader that gossip has lost, where it would wait for the keepalive."""
+    leader, follower, _ = leader_first(bed.servers(performance=_SLOW_RAFT, gossip_lan=_QUICK_GOSSIP))
+    with _lost_in_gossip(leader, follower):
+        write = _outcome(follower, "PUT", "kv/config", "x", timeout=20)
+    return "timed out" not in write.error, f"the write gets {write}"
+
+
+def lost_leader_without_a_quorum(bed: Bed) -> Finding:
+    """Gossip has lost the leader and one of its two followers. Calls fail at once, also through an agent."""
+    servers = leader_first(bed.servers(performance=_SLOW_RAFT, gossip_lan=_QUICK_GOSSIP, autopilot={"min_quorum": 3}))
+    leader, follower, spare = servers
+    agent = _agent_of(bed, servers, gossip_lan=_QUICK_GOSSIP)
+    spare.stop()
+    wait_for("gossip loses a follower", lambda: all(spare.name in each.failed_members() for each in (agent, follower)))
+    with _lost_in_gossip(leader, follower):
+        wait_for("the agent loses the leader", lambda: leader.name in agent.failed_members())
+        requests = (("PUT", "kv/config", "x"), ("GET", "kv/first", None))
+        calls = [_outcome(node, *request, timeout=3) for request in requests for node in (follower, agent)]
+    is_reported = all("Raft leader not found" in call.error for call in calls)
+    return is_reported, f"the calls get {', and '.join(sorted(set(map(str, calls))))}"
+
+
+def paused_leader_and_follower(bed: Bed) -> Finding:
+    """The leader and the agent's follower pause, and only the follower returns. A write from that time is served.
+
+    Consul's agent sends it to its follower. An agent that avoids this follower must not lose the write at the leader.
+    """
+    servers = leader_first(bed.servers())
+    agent = _agent_of(bed, servers)
+    leader, follower, spare = servers
+    _steer(bed, agent, follower, servers)
+    spare.insist("PUT", "kv/config", "old")
+    with ThreadPoolExecutor(2) as pool, leader.paused():
+        with follower.paused():
+            pool.submit(_outcome, agent, "GET", "kv/first?stale")
+            time.sleep(2.5)
+            write = pool.submit(_outcome, agent, "PUT", "kv/config", "new", timeout=30)
+            time.sleep(14)
+        return not write.result().error, f"the write gets {write.result()}"
+
+
+def cut_off_follower(bed: Bed) -> Finding:
+    """A follower's links to its leader stall for 19 s. Early renewals and writes, and reads of peerings, succeed."""
+    leader, follower, _ = leader_first(bed.servers())
+    renewal = f"session/renew/{follower.registered().insist('PUT', 'session/create', {'TTL': '60s'})['ID']}"
+    schedule = ((0, "PUT", renewal), (3, "PUT", renewal), (0, "PUT", "kv/config"), (4, "GET", "peerings"))
+    with ThreadPoolExecutor(len(schedule)) as pool, bed.relays.stalling(between([leader], [follower])):
+        calls = []
+        for delay, method, path in schedule:
+            time.sleep(delay)
+            calls.append(pool.submit(_outcome, follower, method, path))
+        time.sleep(12)
+    outcomes = [call.result() for call in calls]
+    return not any(each.error for each in outcomes), f"the calls get {', '.join(map(str, outcomes))}"
+
+
 CASES: dict[str, Callable[[Bed], Finding]] = {
     case.__name__.replace("_", "-"): case
     for case in (
@@ -148,6 +205,10 @@ CASES: dict[str, Callable[[Bed], Finding]] = {
         abandoned_destroy,
         watch_at_a_server,
         long_election,
+        lost_leader,
+        lost_leader_without_a_quorum,
+        paused_leader_and_follower,
+        cut_off_follower,
     )
 }
 
@@ -189,6 +250,18 @@ def _steer(bed: Bed, agent: Node, server: Node, servers: Sequence[Node]) -> None
 def _no_leader(bed: Bed, servers: Sequence[Node]) -> Iterator[None]:
     with bed.relays.refusing(between(servers, servers)):
         wait_for("the leader is gone", lambda: not any(server.call("GET", "status/leader") for server in servers))
+        yield
+
+
+@contextlib.contextmanager
+def _lost_in_gossip(leader: Node, follower: Node) -> Iterator[None]:
+    """Pauses a leader until the follower's gossip has lost it. With `_SLOW_RAFT`, Raft follows it for 6 s more."""
+    follower.insist("PUT", "kv/first", "x")
+    with leader.paused():
+        time.sleep(4)
+        wait_for("gossip loses the leader", lambda: leader.name in follower.failed_members())
+        if follower.call("GET", "status/leader") != leader.rpc_address:
+            raise Failure("Raft has given up the leader before gossip")
         yield
 
 
