@@ -154,8 +154,7 @@ def lost_leader_without_a_quorum(bed: Bed) -> Finding:
     wait_for("gossip loses a follower", lambda: all(spare.name in each.failed_members() for each in (agent, follower)))
     with _lost_in_gossip(leader, follower):
         wait_for("the agent loses the leader", lambda: leader.name in agent.failed_members())
-        requests = (("PUT", "kv/config", "x"), ("GET", "kv/first", None))
-        calls = [_outcome(node, *request, timeout=3) for request in requests for node in (follower, agent)]
+        calls = [_outcome(node, verb, "kv/first", timeout=3) for verb in ("PUT", "GET") for node in (follower, agent)]
     is_reported = all("Raft leader not found" in call.error for call in calls)
     return is_reported, f"the calls get {', and '.join(sorted(set(map(str, calls))))}"
 
