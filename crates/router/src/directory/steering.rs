@@ -1,5 +1,6 @@
 //! What the router reports and asks while calls are in flight: suspicion, health reports, alternatives, and the retry budget.
 use std::{
+    net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -30,6 +31,15 @@ impl Directory {
     pub(crate) fn is_stand_in(&mut self, pick: &Pick) -> bool {
         let first = self.list_of(pick).and_then(|list| list.servers.first());
         first.is_some_and(|first| first.id != pick.id && first.health.is_suspected)
+    }
+
+    /// Returns true if the leader that a checked server names is another server which responds, and has last reported no leader.
+    pub(crate) fn denies_leading(&mut self, checked: &Pick, leader: SocketAddr) -> bool {
+        let mut servers = self.list_of(checked).into_iter().flat_map(|list| &list.servers);
+        servers.any(|listed| {
+            let responds = listed.health.failures == 0 && !listed.health.is_left_out();
+            listed.id != checked.id && listed.server.address == leader && responds && listed.leader.lacks_leader()
+        })
     }
 
     /// Returns the fitness of the best server that a call could go to.

@@ -64,7 +64,11 @@ pub(crate) async fn check(inner: &Inner, pick: Pick) {
     let result = inner.probe(&pick, &check.call, &check).await;
     // A server that is slow to respond may well have a leader.
     let is_slow = matches!(&result, Err(cause @ (Cause::TimedOut(_) | Cause::Dial(_))) if !cause.is_refused());
-    let is_cut_off = inner.directory.lock().leader_checked(&pick, has_leader(&result).filter(|_| !is_slow), now());
+    // A follower can name a new leader before that leader does so itself. It is no alternative to that leader, to which it would forward.
+    let leader = result.as_ref().ok().and_then(|reply| from_slice::<GoStr>(reply).ok()?.to_str_lossy().parse().ok());
+    let is_denied = leader.is_some_and(|leader| inner.directory.lock().denies_leading(&pick, leader));
+    let finding = has_leader(&result).filter(|_| !is_slow && !is_denied);
+    let is_cut_off = inner.directory.lock().leader_checked(&pick, finding, now());
     let moved = if is_cut_off { inner.cut_offs.signal(pick.id) } else { 0 };
     if moved > 0 {
         inner.metrics.moved.increment(moved as u64);

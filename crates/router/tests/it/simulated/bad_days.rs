@@ -208,6 +208,20 @@ async fn an_election_costs_no_error_and_moves_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn streams_do_not_leave_a_new_leader_for_the_followers_that_name_it_first() {
+    for (leader, moves) in [(0, false), (1, true)] {
+        let run = Run::start(true);
+        let (_, stream) = run.stream().await;
+        for node in 0..NODES.len() {
+            with_machine(&run.network, address(0, node), |it| it.leader = address(0, leader).to_string());
+        }
+        run.set_leader(1, false);
+        sleep(SEC * 20).await;
+        assert_eq!(stream.is_finished(), moves, "the others follow server {leader}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn without_a_leader_anywhere_streams_stay_and_checks_become_rare() {
     let run = Run::start(true);
     let watch = run.watch();

@@ -58,6 +58,8 @@ pub(crate) struct Machine {
     pub(crate) refusal: Option<WireText>,
     /// Without a leader, it holds reads and writes for the hold time, and then rejects them.
     pub(crate) has_leader: bool,
+    /// Its reply to a leader check while it has a leader.
+    pub(crate) leader: String,
     /// Number of blocking queries that have arrived.
     pub(crate) watches: u64,
     /// Number of reads that were answered.
@@ -94,6 +96,7 @@ impl World {
             round_trip,
             refusal: None,
             has_leader: true,
+            leader: "leader".to_owned(),
             watches: 0,
             reads: 0,
             attempts: 0,
@@ -266,7 +269,9 @@ impl Connection {
             self.network.with(self.address, |machine| machine.reads += 1);
         }
         if call.method == LEADER_CHECK.method {
-            return Ok(Bytes::from_static(if self.has_leader() { b"\xa6leader" } else { b"\xa0" }));
+            let leader =
+                self.network.with(self.address, |machine| machine.leader.clone()).filter(|_| self.has_leader());
+            return Ok(proconsul_msgpack::to_vec(&leader.unwrap_or_default()).expect("a string is encoded").into());
         }
         refusal
             .filter(|_| call.method == READ || write.is_some())
