@@ -5,6 +5,7 @@ import functools
 import itertools
 import random
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from urllib.parse import quote
@@ -28,6 +29,8 @@ _PUSH_SECONDS = 2
 """For how long a server refuses the agent in order to move it: long enough for one call of each caller."""
 _FIRST_PUSH_SECONDS = 14
 """From a server's death to the first refusal of a takeover. By then gossip has nearly always lost the server."""
+_RESTART_SECONDS = 3
+"""From a server's death to the refusal that moves the agent to it. Both programs have restarted by then."""
 _QUICK_GOSSIP = {"probe_interval": "500ms", "probe_timeout": "250ms", "suspicion_mult": 2}
 """At default timing, an isolated agent needs most of the minute to lose all servers."""
 
@@ -146,7 +149,7 @@ class Deployment:
                 case "outside-wan":
                     stack.callback(_rejoin, nodes[0], self.far.servers, "?wan=1")
                     stack.enter_context(nodes[0].without_wan_gossip())
-                    self._restart_outside_the_wan(nodes[0])
+                    self._restart_outside_the_wan(nodes[0], fault)
                 case "no-forward":
                     stack.enter_context(self.bed.losing_forwards(nodes[0], self.near.servers))
                 case "takeover":
@@ -156,12 +159,14 @@ class Deployment:
                         stack.enter_context(node.over_limit("read" if fault.kind == "overload-reads" else "write"))
             yield ", ".join(node.name for node in nodes)
 
-    def _restart_outside_the_wan(self, server: Node) -> None:
+    def _restart_outside_the_wan(self, server: Node, fault: Fault) -> None:
         """The server returns without its list of WAN members, and the agent comes to it, as after a rebalance."""
         server.stop()
         (server.data / "serf/remote.snapshot").unlink(missing_ok=True)
         server.start()
         wait_for(f"{server.name} is back", lambda: server.call("GET", "agent/members"), pause=0.2)
+        # Each program takes another time to start, so a refusal right after the start would hit different calls.
+        time.sleep(max(0, fault.start + _RESTART_SECONDS - self._now()))
         began = self._now()
         self.bed.steer(self.agent, server, self.near.servers, BEAT)
         self._note_refusal([other for other in self.near.servers if other is not server], began)
