@@ -144,8 +144,16 @@ impl ServerList {
 
     /// Moves a server to the end if it is the first.
     pub(crate) fn cycle(&mut self, id: ServerId) {
-        if self.balance != Some(Balance::FirstListed) && self.servers.first().is_some_and(|first| first.id == id) {
-            self.active().rotate_left(1);
+        if self.servers.first().is_some_and(|first| first.id == id) {
+            self.move_to_end(id);
+        }
+    }
+
+    /// Moves a server behind all others, unless the user has fixed their order.
+    pub(crate) fn move_to_end(&mut self, id: ServerId) {
+        let position = self.active().iter().position(|listed| listed.id == id);
+        if let Some(position) = position.filter(|_| self.balance != Some(Balance::FirstListed)) {
+            self.active()[position..].rotate_left(1);
         }
     }
 

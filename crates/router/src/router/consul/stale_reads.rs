@@ -126,10 +126,12 @@ impl Attempt<'_> {
         if lags {
             tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
             call.driver.attempts().lags(self.pick.id);
-            if call.stays && !is_second_query {
-                // The server has not caught up during a whole wait, so the caller's next query should not begin there.
-                call.driver.attempts().has_waited = true;
-                call.router.directory.lock().list_of(&self.pick).into_iter().for_each(|list| list.cycle(self.pick.id));
+            let has_waited = call.stays && !is_second_query;
+            call.driver.attempts().has_waited |= has_waited;
+            // The caller's next query should not begin at this server. Its own server gets a whole wait to catch up.
+            let mut directory = call.router.directory.lock();
+            if has_waited || directory.is_stand_in(&self.pick) {
+                directory.list_of(&self.pick).into_iter().for_each(|list| list.move_to_end(self.pick.id));
             }
             return Err(Cause::Avoided);
         }

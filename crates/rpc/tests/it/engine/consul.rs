@@ -242,6 +242,18 @@ async fn a_stand_in_for_a_paused_server_has_to_be_as_current_as_the_leaders_last
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stand_in_that_lags_is_not_asked_first_again() {
+    let world = with_indexes(&[9, 5, 9]).await;
+    let router = router(&world, true);
+    read(&router, STALE).await.unwrap();
+    world.machines[0].freeze(true);
+    assert_eq!(read(&router, STALE).await, Some(9));
+    // This index would be accepted, and so would show that the server was asked.
+    world.machines[1].state.lock().index = 10;
+    assert_eq!(read(&router, STALE).await, Some(9));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_agents_own_server_may_be_behind_the_leaders_last_reply() {
     let world = with_indexes(&[5, 9]).await;
     world.machines[0].state.lock().forwards_to = Some(9);
