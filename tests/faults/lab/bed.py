@@ -102,7 +102,7 @@ class Node(Agent):
                 self._reload_limits()
 
     def _reload_limits(self) -> None:
-        rates = {f"{kind}_rate": 0.001 if kind in self._limits else 10_000 for kind in ("read", "write")}
+        rates = {f"{kind}_rate": 0 if kind in self._limits else 10_000 for kind in ("read", "write")}
         self.conf["limits"] = {"request_limits": {"mode": "enforcing" if self._limits else "disabled", **rates}}
         self.reload()
 
