@@ -1,13 +1,17 @@
 //! Choice of the server that handles a call, by the method's row: this server, or the leader.
 //!
 //! Source: Consul 1.21.4, the callers of `ForwardGRPC`.
+mod hedging; // a forwarded read also goes to the leader's successor
+
 use std::{convert::Infallible, pin::pin};
 
 use http::{HeaderMap, Request, Response};
-use proconsul_services::{Context, call::Consistency};
+use proconsul_audit::CallRecord;
+use proconsul_services::call::Consistency;
 use proconsul_types::{AnsweredBy, GrpcListener, GrpcRow, MethodRow, Operation};
 use tonic::{Status, body::Body, codegen::BoxFuture, server::NamedService};
 
+use self::hedging::hedge;
 use crate::{
     Cluster, Handler, Surface, XDS_METHODS,
     attribution::{self, Attribution},
@@ -26,7 +30,7 @@ const NEEDS_NO_DATA: &[&str] = &[
     ".AggregatedDiscoveryService/StreamAggregatedResources",
 ];
 
-/// Methods whose message names a datacenter. Their handlers decode it first, and then ask [`Context::forward_target`].
+/// Methods whose message names a datacenter. Their handlers decode it first, and then ask `Context::forward_target`.
 const NAMES_A_DATACENTER: &[&str] = &[".ACLService/Login", ".ACLService/Logout", ".StateChangeSubscription/Subscribe"];
 
 /// True if a call may have to wait or be forwarded before its handler runs.
@@ -35,6 +39,15 @@ fn is_routed(method: &GrpcRow) -> bool {
     let is_never_forwarded = method.row.answered_by == AnsweredBy::Leader && method.row.forwarded_as.is_none();
     !is_never_forwarded && !NEEDS_NO_DATA.iter().chain(NAMES_A_DATACENTER).any(|end| method.path.ends_with(end))
 }
+
+/// True if a forwarded call may also go to its leader's successor.
+fn is_hedged(method: &GrpcRow) -> bool {
+    let is_unary = !method.client_streaming && !method.server_streaming;
+    is_unary && method.row.forwarded_as == Some(Operation::Read) && method.row.changes_nothing()
+}
+
+/// The leader that a call is forwarded to, or `None` if this server handles it.
+type Destination = Result<Option<Box<dyn Handler>>, Status>;
 
 /// Maker of [`Routed`] services.
 #[derive(Clone)]
@@ -103,58 +116,72 @@ impl Routing {
         service: impl Handler,
         request: Request<Body>,
     ) -> Result<Response<Body>, Infallible> {
-        let Self { attribution, cluster } = self;
         let (head, body) = request.into_parts();
-        let record = attribution.arrive(method, &head).await;
-        let destination = match cluster.filter(|_| is_routed(method)) {
-            Some(cluster) => destination(&cluster, &attribution.context, &method.row, &head.headers).await,
-            None => Ok(None),
-        };
+        let record = self.attribution.arrive(method, &head).await;
+        let destination = self.destination(method, &head.headers).await;
         let request = Request::from_parts(head, body);
-        let response = match destination {
-            Ok(None) => {
-                let handled = pin!(attribution.handle(method, &service, request));
-                match &record {
-                    Some(record) => record.around(handled).await,
-                    None => handled.await,
-                }
-            }
-            Ok(Some(leader)) => {
-                let response = leader.call(request).await?;
-                attribution::note_forwarded(&attribution.context, method, &response);
-                response
-            }
-            Err(status) => status.into_http(),
+        let deliver = |destination, request| self.deliver(method, &service, record.as_ref(), destination, request);
+        let response = if is_hedged(method) && matches!(destination, Ok(Some(_))) {
+            let to_successor = |request: Request<Body>| async {
+                let (head, body) = request.into_parts();
+                deliver(self.destination(method, &head.headers).await, Request::from_parts(head, body)).await
+            };
+            let to_leader = |request| deliver(destination, request);
+            Box::pin(hedge(&self.attribution.context, request, to_leader, to_successor)).await
+        } else {
+            deliver(destination, request).await
         };
         if let Some(record) = record {
             record.complete(attribution::status_name(&response)).await;
         }
         Ok(response)
     }
-}
 
-/// Waits until a server can answer the call. `None`: this one can.
-async fn destination(
-    cluster: &Cluster,
-    context: &Context,
-    row: &MethodRow,
-    headers: &HeaderMap,
-) -> Result<Option<Box<dyn Handler>>, Status> {
-    if row.answered_by != AnsweredBy::Leader {
-        return cluster.caught_up(context, 0).await.map(|()| None);
+    /// Waits until a server can answer the call.
+    async fn destination(&self, method: &GrpcRow, headers: &HeaderMap) -> Destination {
+        let Some(cluster) = self.cluster.as_ref().filter(|_| is_routed(method)) else { return Ok(None) };
+        let (context, row) = (&*self.attribution.context, &method.row);
+        if row.answered_by != AnsweredBy::Leader {
+            return cluster.caught_up(context, 0).await.map(|()| None);
+        }
+        let consistency = consistency(row, headers);
+        if context.forward_target(row.answered_by, b"", consistency).is_some()
+            && let Some(leader) = cluster.leader(context, GrpcListener::Internal).await?
+        {
+            return Ok(Some(leader));
+        }
+        if consistency == Consistency::Consistent
+            && let Some(confirmation) = context.leadership.confirm()
+        {
+            confirmation.await.map_err(|fault| options::unknown(&fault))?;
+        }
+        Ok(None)
     }
-    let consistency = consistency(row, headers);
-    if context.forward_target(row.answered_by, b"", consistency).is_some()
-        && let Some(leader) = cluster.leader(context, GrpcListener::Internal).await?
-    {
-        return Ok(Some(leader));
+
+    async fn deliver(
+        &self,
+        method: &GrpcRow,
+        service: &impl Handler,
+        record: Option<&CallRecord>,
+        destination: Destination,
+        request: Request<Body>,
+    ) -> Response<Body> {
+        match destination {
+            Ok(None) => {
+                let handled = pin!(self.attribution.handle(method, service, request));
+                match record {
+                    Some(record) => record.around(handled).await,
+                    None => handled.await,
+                }
+            }
+            Ok(Some(leader)) => {
+                let Ok(response) = leader.call(request).await;
+                attribution::note_forwarded(&self.attribution.context, method, &response);
+                response
+            }
+            Err(status) => status.into_http(),
+        }
     }
-    if consistency == Consistency::Consistent
-        && let Some(confirmation) = context.leadership.confirm()
-    {
-        confirmation.await.map_err(|fault| options::unknown(&fault))?;
-    }
-    Ok(None)
 }
 
 /// Reads the consistency mode from a call's metadata. A write has none.

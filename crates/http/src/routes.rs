@@ -12,7 +12,6 @@ mod connect_ca; // the certificate authority of the service mesh
 mod coordinate; // network coordinates
 mod diagnostics; // routes that Consul does not have, for the web UI
 mod event; // user events
-mod grpc_retries; // retries of the routes' gRPC calls
 mod health; // health checks in the catalog
 mod intentions; // intentions
 mod internal; // federation states, ACL authorization and virtual IPs

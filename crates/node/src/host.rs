@@ -1,5 +1,6 @@
 //! A server or a client agent as the [`Host`] of its agent and its HTTP API.
 mod grpc; // unary gRPC calls over an in-memory connection
+mod grpc_retries; // retries of unary gRPC calls
 mod members; // gossip pools
 mod settings; // settings of the host
 mod snapshot; // snapshots over an in-memory connection
@@ -29,6 +30,7 @@ use tokio::{
     task::spawn_blocking,
 };
 
+use self::grpc_retries::with_retries;
 pub(crate) use self::settings::HostSettings;
 use crate::{Addresses, Observability};
 
@@ -274,7 +276,7 @@ impl Host for NodeHost {
     fn grpc(&self, peer: SocketAddr, request: GrpcRequest) -> BoxFuture<'_, Result<GrpcReply, GrpcStatus>> {
         match &self.servers {
             Servers::Own(server) => Box::pin(grpc::call(server, peer, request)),
-            Servers::Remote(remote) => Box::pin(remote.grpc(request)),
+            Servers::Remote(remote) => Box::pin(with_retries(request.path, move |_| remote.grpc(request.clone()))),
         }
     }
 

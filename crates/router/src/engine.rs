@@ -1,8 +1,10 @@
 //! What the other crates of this project need to drive calls with a [`Picker`] of their own.
+#[cfg(feature = "grpc")]
+pub use crate::policy::service_config::agent_retry_pause;
 pub use crate::{
     attempts::{CallRules, Driver, FailedAttempt, Picker, Remaining},
     budget::{QUERY_ACCEPTED_AFTER, RetryBudget},
     cause::{Fact, code_of_error},
-    policy::{NOT_SERVING, NOT_SERVING_KEY, Policy},
+    policy::{NOT_SERVING, NOT_SERVING_KEY, Policy, consul::SILENCE_WAIT},
     router::{CallObserver, Observe, OpenCall},
 };

@@ -20,9 +20,15 @@ mod stats; // Status.RaftStats
 mod store_check; // comparison of the servers' stores
 mod transport; // Raft's connections to other servers
 
-use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::Path,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
+use proconsul_client::grpc::{GrpcChannel, GrpcOptions};
 use proconsul_gossip::{Event, consul::ServerMeta};
 use proconsul_msgpack::{from_bytes, to_vec};
 use proconsul_netrpc::Fault;
@@ -66,6 +72,8 @@ pub(crate) struct Cluster {
     identity: NodeIdentity,
     store: Arc<Store>,
     pools: Arc<Pools>,
+    /// See [`servers_channel`](Self::servers_channel).
+    servers_channel: OnceLock<GrpcChannel>,
     /// ACLs are on.
     acls: bool,
     /// Channel for the pool's events to the leader tasks.
@@ -104,6 +112,7 @@ impl Cluster {
             identity,
             store,
             pools,
+            servers_channel: OnceLock::new(),
             acls,
             to_leader_tasks,
         })
@@ -126,6 +135,12 @@ impl Cluster {
             self.here.datacenter.clone(),
         );
         proconsul_grpc::Cluster::new(Arc::clone(&self.membership) as _, Arc::new(channels), hold)
+    }
+
+    /// Returns a gRPC channel to the live servers of this datacenter, this one included.
+    pub(crate) fn servers_channel(&self) -> GrpcChannel {
+        let options = GrpcOptions { retries: false, ..GrpcOptions::default() };
+        self.servers_channel.get_or_init(|| self.pools.router.consul_grpc(&self.here.datacenter, options)).clone()
     }
 
     /// Does a member's work, and a leader's whenever it leads, until the future is dropped. `own`: this server's node.

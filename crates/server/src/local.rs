@@ -7,6 +7,7 @@ use std::{net::SocketAddr, sync::Arc};
 use http::{Request, Response};
 use proconsul_admin::{Proxies, view::Snapshot};
 use proconsul_backend::SharedBackend;
+use proconsul_client::grpc::GrpcChannel;
 use proconsul_grpc::Handler;
 use proconsul_raft::Raft;
 use proconsul_services::{Consensus, Services, autopilot::ready_servers};
@@ -86,6 +87,11 @@ impl LocalServer {
             Some(cluster) => Box::pin(cluster.cut_off()).await,
             None => std::future::pending().await,
         }
+    }
+
+    /// Returns a gRPC channel to the live servers of this datacenter; `None`: this server runs without a cluster.
+    pub fn servers_channel(&self) -> Option<GrpcChannel> {
+        self.node.cluster.as_ref().map(|cluster| cluster.servers_channel())
     }
 
     /// Serves a unary gRPC call of the client at `peer`, with the internal services or with the services of the gRPC ports.

@@ -1,6 +1,7 @@
 """Histories in which a client agent has to leave a server, or a call has to outlast an election.
 
-All of them hold with Consul as `--binary`, unless its keepalive happens to expire during a pause.
+They hold with Consul as `--binary`, unless its keepalive happens to expire during a pause. The exception is
+`peerings-at-a-paused-leader`, where Consul's reads wait for that keepalive.
 """
 
 import argparse

@@ -193,6 +193,25 @@ def cut_off_follower(bed: Bed) -> Finding:
     return not any(each.error for each in outcomes), f"the calls get {', '.join(map(str, outcomes))}"
 
 
+def peerings_at_a_limited_follower(bed: Bed) -> Finding:
+    """A follower is beyond its limit of reads. Its HTTP API reads the peerings from another server."""
+    _, follower, _ = leader_first(bed.servers(performance=_STEADY_RAFT))
+    with follower.over_limit("read"):
+        wait_for("the limit is in force", lambda: "rate limit" in _outcome(follower, "GET", "catalog/nodes").error)
+        read = _outcome(follower, "GET", "peerings")
+    return not read.error, f"the read gets {read}"
+
+
+def peerings_at_a_paused_leader(bed: Bed) -> Finding:
+    """Both followers forward a read of peerings to a leader that has paused. Its successor serves them."""
+    leader, *followers = leader_first(bed.servers(performance=_STEADY_RAFT))
+    for follower in followers:
+        follower.insist("GET", "peerings")
+    with ThreadPoolExecutor(2) as pool, leader.paused():
+        reads = list(pool.map(lambda follower: _outcome(follower, "GET", "peerings"), followers))
+    return not any(read.error for read in reads), f"the reads get {', '.join(map(str, reads))}"
+
+
 CASES: dict[str, Callable[[Bed], Finding]] = {
     case.__name__.replace("_", "-"): case
     for case in (
@@ -208,6 +227,8 @@ CASES: dict[str, Callable[[Bed], Finding]] = {
         lost_leader_without_a_quorum,
         paused_leader_and_follower,
         cut_off_follower,
+        peerings_at_a_limited_follower,
+        peerings_at_a_paused_leader,
     )
 }
 

@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use proconsul_services::Context;
 
 use super::*;
 use crate::{
@@ -87,6 +88,7 @@ fn every_row_names_one_method_and_the_leader_offers_those_that_are_passed_on() {
         let rows: Vec<_> = proconsul_proto::methods::all().filter(|row| row.path.ends_with(method)).collect();
         assert_eq!(rows.len(), 1, "{method}");
         assert!(*needs == Needs::Data || rows[0].is_on(GrpcListener::Internal), "{method}");
+        assert!(*needs == Needs::Data || is_hedged(rows[0]) == (*needs == Needs::LeaderUnlessStale), "{method}");
     }
     // A method that is added to the table is routed by its row. It is listed here, so that the tests below call it.
     for row in proconsul_proto::methods::all().filter(|row| is_routed(row)) {

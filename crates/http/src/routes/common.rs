@@ -10,7 +10,6 @@ use proconsul_types::{GoQuoted, GrpcMethod, WireText};
 use prost::Message;
 use serde::de::DeserializeOwned;
 
-use super::grpc_retries::with_retries;
 use crate::{
     json::{self, Mode},
     prelude::*,
@@ -56,7 +55,7 @@ async fn send_grpc(request: &Request, mut call: GrpcRequest) -> Result<GrpcReply
         .map_err(|_| GrpcStatus::new(GRPC_UNKNOWN, WireText::ACL_NOT_FOUND.as_str()))?;
     token.set_sensitive(true);
     call.metadata.insert("x-consul-token", token);
-    with_retries(call.path, || request.host().grpc(request.origin().peer, call.clone())).await
+    request.host().grpc(request.origin().peer, call).await
 }
 
 /// The options of a blocking query as gRPC metadata.

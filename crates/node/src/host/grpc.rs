@@ -8,20 +8,32 @@ use std::{
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus};
+use proconsul_remote::call_unary;
 use proconsul_server::LocalServer;
 use tonic::{body::Body, codegen::Service};
+
+use super::grpc_retries::with_retries;
 
 /// Beginning of the paths of the methods that only the server port has.
 const INTERNAL: &str = "/hashicorp.consul.internal.";
 
-/// Makes one call on behalf of the HTTP client at `peer`. Dropping the future cancels the call.
+/// Makes a call on behalf of the HTTP client at `peer`. Dropping the future cancels the call.
+///
+/// Retries go to the servers of the datacenter in turn, because Consul's server makes these calls as a client agent does.
 pub(super) async fn call(
     server: &LocalServer,
     peer: SocketAddr,
     request: GrpcRequest,
 ) -> Result<GrpcReply, GrpcStatus> {
-    let reply = proconsul_remote::call_unary(LocalChannel { server: server.clone(), peer }, &request, usize::MAX).await;
-    reply.map_err(|status| GrpcStatus::new(status.code() as u8, status.message()))
+    let request = &request;
+    let attempt = |is_retry: bool| async move {
+        let reply = match is_retry.then(|| server.servers_channel()).flatten() {
+            Some(servers) => Box::pin(call_unary(servers, request, usize::MAX)).await,
+            None => call_unary(LocalChannel { server: server.clone(), peer }, request, usize::MAX).await,
+        };
+        reply.map_err(|status| GrpcStatus::new(status.code() as u8, status.message()))
+    };
+    with_retries(request.path, attempt).await
 }
 
 #[derive(Clone)]

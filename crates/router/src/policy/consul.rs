@@ -1,5 +1,5 @@
 //! The rules of Consul's callers: what Consul's error texts mean, and how long Consul retries.
-mod server_errors; // the errors after which a caller changes its server
+pub(super) mod server_errors; // the errors after which a caller changes its server
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use crate::{
     status::Code,
 };
 
-/// Time for which Consul's agent waits on a silent connection. While a server is silent, a new connection has as long for its first response,
-/// and a call that meets a rate limit is held as long.
-pub(crate) const SILENCE_WAIT: Duration = Duration::from_secs(40);
+/// Time for which Consul waits on a silent connection. While a server is silent, a new connection has as long for its first response, a call
+/// that meets a rate limit is held as long, and a follower keeps a write from its leader as long.
+pub const SILENCE_WAIT: Duration = Duration::from_secs(40);
 
 /// Least pause after a refused dial while a server is silent. It is shorter than the hold time, so a held call finds a server that returns.
 pub(crate) const SILENCE_DIAL_PAUSE: Duration = Duration::from_secs(5);

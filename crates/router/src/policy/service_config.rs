@@ -1,9 +1,10 @@
 //! The service config of Consul's agents as a policy of the engine, for [`GrpcOptions::retries`](crate::grpc::GrpcOptions::retries). Pure.
 use std::time::Duration;
 
-use tonic::Code;
+use proconsul_types::WireText;
+use tonic::{Code, Status};
 
-use super::{Caller, CallerRules, Meaning, Policy, Protocol, Remedy, Upkeep};
+use super::{Caller, CallerRules, Meaning, Policy, Protocol, Remedy, Upkeep, consul::server_errors::depends_on_server};
 use crate::{
     Backoff,
     cause::{Cause, Fact, Pushback},
@@ -41,6 +42,22 @@ pub(crate) fn only_reads(path: &str) -> bool {
 /// Returns true if the response of one of Consul's reads is a stream of changes.
 pub(crate) fn is_subscription(path: &str) -> bool {
     only_reads(path) && (path.contains("/Watch") || path.ends_with("/Subscribe"))
+}
+
+/// Returns the pause before an agent repeats a unary call after `made` attempts; `None`: the status is final. `random` is any number.
+///
+/// This is the service config without the errors that each attempt would get again, such as `ACL not found`.
+pub fn agent_retry_pause(path: &str, status: &Status, made: u32, random: u64) -> Option<Duration> {
+    let cause = Cause::Grpc(Fact::Answered, status.clone());
+    let is_transient = match status.code() {
+        // Only this text proves that no handler has run, so that a write may be made again too.
+        Code::ResourceExhausted => status.message() == WireText::RATE_LIMITED.as_str(),
+        // These are the codes of a stream that was reset.
+        Code::Cancelled | Code::Internal => true,
+        _ => status.message() != WireText::NO_SERVERS.as_str() && depends_on_server(&cause),
+    };
+    let config = ServiceConfig { retries: is_transient, is_listed: REPEATABLE.contains(&path), is_declared: false };
+    config.pause(&cause, made, random)
 }
 
 /// The service config, as it applies to one call.
@@ -118,7 +135,6 @@ fn may_retry(is_listed: bool, code: Code) -> bool {
 #[cfg(test)]
 mod tests {
     use proconsul_proto::methods;
-    use tonic::Status;
 
     use super::*;
 

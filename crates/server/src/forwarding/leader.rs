@@ -7,7 +7,7 @@ use proconsul_netrpc::{Answer, Call};
 use proconsul_raft::Raft;
 use proconsul_router::{
     Destination, NoRoute, Policy,
-    engine::{CallRules, Driver, FailedAttempt, Picker, QUERY_ACCEPTED_AFTER, RetryBudget},
+    engine::{CallRules, Driver, FailedAttempt, Picker, QUERY_ACCEPTED_AFTER, RetryBudget, SILENCE_WAIT},
 };
 use proconsul_services::{Failure, ForwardTarget, call::Methods};
 use proconsul_trace::Span;
@@ -23,10 +23,7 @@ const LEADER_POLL: Duration = Duration::from_millis(20);
 /// Time that a former leader has to respond to a read before its successor is asked too.
 const FORMER_LEADER_GRACE: Duration = Duration::from_secs(1);
 
-/// Longest time for which a write is kept from a silent leader. Consul's follower waits as long on a silent connection.
-const SILENT_LEADER_WAIT: Duration = Duration::from_secs(40);
-
-/// Interval at which such a write checks for heartbeats.
+/// Interval at which a write that is kept from a silent leader checks for heartbeats.
 const HEARTBEAT_POLL: Duration = Duration::from_millis(100);
 
 struct LeaderCall<'a> {
@@ -84,7 +81,7 @@ impl Forwarder {
             biased;
             () = heartbeat => Ok(()),
             () = self.servers.probe(&datacenter, address) => Ok(()),
-            () = sleep(SILENT_LEADER_WAIT.min(call.timeout.unwrap_or(Duration::MAX))) => Err(Failure::NOT_LEADER),
+            () = sleep(SILENCE_WAIT.min(call.timeout.unwrap_or(Duration::MAX))) => Err(Failure::NOT_LEADER),
         }
     }
 

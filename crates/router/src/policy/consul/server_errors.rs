@@ -49,7 +49,7 @@ const SERVER_FAILURES: [&str; 19] = [
 ];
 
 /// Returns true if a server has responded with an error that another server may not give.
-pub(super) fn depends_on_server(cause: &Cause) -> bool {
+pub(crate) fn depends_on_server(cause: &Cause) -> bool {
     let (text, is_by_code) = match cause {
         Cause::Answered(text) | Cause::Refused(text) => (text.as_str(), cause.is_lost_elsewhere()),
         #[cfg(feature = "grpc")]
