@@ -6,7 +6,7 @@ mod routed; // calls through a router
 mod span; // the span of a call
 
 #[doc(hidden)]
-pub use self::direct::call_direct;
+pub use self::direct::{ForwardedToLeader, call_direct};
 pub use self::{
     channel::{CALLS_MAX, GrpcChannel, GrpcOptions, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, REDIAL},
     routed::BalanceKey,

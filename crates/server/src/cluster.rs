@@ -133,6 +133,7 @@ impl Cluster {
             Arc::clone(&self.leader_presence),
             self.pools.router.clone(),
             self.here.datacenter.clone(),
+            hold,
         );
         proconsul_grpc::Cluster::new(Arc::clone(&self.membership) as _, Arc::new(channels), hold)
     }

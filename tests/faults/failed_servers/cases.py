@@ -202,6 +202,21 @@ def peerings_at_a_limited_follower(bed: Bed) -> Finding:
     return not read.error, f"the read gets {read}"
 
 
+def peerings_at_a_limited_leader(bed: Bed) -> Finding:
+    """The leader is beyond its limit of writes for 4 s. A follower holds an agent's deletion of a peering.
+
+    The agent's first call may go to the leader, which rejects it at once. Then its second call goes to a follower.
+    """
+    leader, *_ = servers = leader_first(bed.servers(performance=_STEADY_RAFT))
+    agent = _agent_of(bed, servers)
+    with ThreadPoolExecutor(1) as pool:
+        with leader.over_limit("write"):
+            wait_for("the limit is in force", lambda: "rate limit" in _outcome(leader, "PUT", "kv/first", "x").error)
+            first, second = (pool.submit(_outcome, agent, "DELETE", "peering/east") for _ in range(2))
+            time.sleep(4)
+        return not second.result().error, f"the deletions get {first.result()}, and {second.result()}"
+
+
 def peerings_at_a_paused_leader(bed: Bed) -> Finding:
     """Both followers forward a read of peerings to a leader that has paused. Its successor serves them."""
     leader, *followers = leader_first(bed.servers(performance=_STEADY_RAFT))
@@ -228,6 +243,7 @@ CASES: dict[str, Callable[[Bed], Finding]] = {
         paused_leader_and_follower,
         cut_off_follower,
         peerings_at_a_limited_follower,
+        peerings_at_a_limited_leader,
         peerings_at_a_paused_leader,
     )
 }

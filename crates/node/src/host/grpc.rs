@@ -10,6 +10,7 @@ use http::{Request, Response};
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus};
 use proconsul_remote::call_unary;
 use proconsul_server::LocalServer;
+use proconsul_types::WireText;
 use tonic::{body::Body, codegen::Service};
 
 use super::grpc_retries::with_retries;
@@ -26,6 +27,7 @@ pub(super) async fn call(
     request: GrpcRequest,
 ) -> Result<GrpcReply, GrpcStatus> {
     let request = &request;
+    let leads = || server.services().context.leadership.leads();
     let attempt = |is_retry: bool| async move {
         let reply = match is_retry.then(|| server.servers_channel()).flatten() {
             Some(servers) => Box::pin(call_unary(servers, request, usize::MAX)).await,
@@ -33,7 +35,11 @@ pub(super) async fn call(
         };
         reply.map_err(|status| GrpcStatus::new(status.code() as u8, status.message()))
     };
-    with_retries(request.path, attempt).await
+    match with_retries(request.path, attempt).await {
+        // Only a follower holds a write that the leader's limit rejects, and Consul's call may well have begun at one.
+        Err(status) if status.message == WireText::RATE_LIMITED_AT_LEADER.as_str() && leads() => attempt(true).await,
+        result => result,
+    }
 }
 
 #[derive(Clone)]

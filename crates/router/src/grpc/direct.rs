@@ -23,9 +23,22 @@ use crate::{
     budget::RetryBudget,
     http2::{answer::AnswerBody, connections::Connections, overload::Overload, transport::GrpcRequest},
     liveness::{Liveness, now},
-    policy::service_config::ServiceConfig,
+    policy::{Policy, service_config::ServiceConfig},
     pool::Progress,
 };
+
+/// Extension of a request that a follower forwards to its leader. Such a call is retried only after the leader's rate limits.
+#[derive(Clone, Copy, Debug)]
+pub struct ForwardedToLeader {
+    hold: Duration,
+}
+
+impl ForwardedToLeader {
+    /// Creates the extension for a follower with this `rpc_hold_timeout`.
+    pub fn new(hold: Duration) -> Self {
+        Self { hold }
+    }
+}
 
 struct DirectCall<'a, N> {
     next_server: N,
@@ -56,10 +69,12 @@ pub async fn call_direct<F: Future<Output = Option<(GrpcChannel, Overload)>> + S
     let (mut parts, body) = request.into_parts();
     let span = span::begin(&mut parts, true);
     let request = GrpcRequest::new(parts, body);
-    let (policy, is_repeatable) =
-        ServiceConfig::policy(request.parts.uri.path(), request.is_repeatable, options.retries);
+    let ((policy, is_repeatable), hold) = match request.parts.extensions.get() {
+        Some(&ForwardedToLeader { hold }) => ((Policy::GRPC_TO_LEADER, false), hold),
+        None => (ServiceConfig::policy(request.parts.uri.path(), request.is_repeatable, options.retries), HOLD),
+    };
     let timeout = request.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-    let (persistence, hold, backoff) = (Persistence::Hold, HOLD, CALL_BACKOFF);
+    let (persistence, backoff) = (Persistence::Hold, CALL_BACKOFF);
     let driver =
         Driver::new(CallRules { policy: &policy, is_repeatable, waits: false, persistence, hold, backoff, timeout });
     budget.lock().deposit();

@@ -102,7 +102,7 @@ impl CallerRules for Consul {
     }
 
     /// Consul checks the hold time before each pause, and its pauses double. So its last attempt comes after one to two times the hold
-    /// time, and rarely after more than one and a half. It retries a blocking query until its wait and the hold time are over.
+    /// time, in two of three calls within one and a half. It retries a blocking query until its wait and the hold time are over.
     ///
     /// A server that has itself waited for a leader for the whole hold time would wait as long again, so that call gets no further
     /// attempt, as with Consul. The same holds at an agent for any attempt that was in flight at the end of the hold time.

@@ -90,13 +90,17 @@ impl ServiceConfig {
             return None;
         }
         match Pushback::of(cause) {
-            Some(Pushback::RetryAfter(pause)) => return Some(pause),
-            Some(Pushback::DoNotRetry) => return None,
-            None => {}
+            Some(Pushback::RetryAfter(pause)) => Some(pause),
+            Some(Pushback::DoNotRetry) => None,
+            None => pause_after_attempts(made, random),
         }
-        let nanos = u64::try_from(ATTEMPT_PAUSES.pause(made, 0).as_nanos()).unwrap_or(u64::MAX);
-        Some(Duration::from_nanos(random % nanos.max(1)))
     }
+}
+
+/// Returns one of the [`ATTEMPT_PAUSES`]; `None`: the call has had all its attempts.
+pub(super) fn pause_after_attempts(made: u32, random: u64) -> Option<Duration> {
+    let nanos = u64::try_from(ATTEMPT_PAUSES.pause(made, 0).as_nanos()).unwrap_or(u64::MAX);
+    (made < ATTEMPTS_MAX).then(|| Duration::from_nanos(random % nanos.max(1)))
 }
 
 impl CallerRules for ServiceConfig {

@@ -11,7 +11,7 @@ use proconsul_mux::{
     driver::dial::{Cause, DialError, Step},
 };
 use proconsul_raft::Raft;
-use proconsul_router::{Backoff, Destination, Dialler, ErrorChain, Io, Router};
+use proconsul_router::{Backoff, Destination, Dialler, ErrorChain, Io, Router, grpc::ForwardedToLeader};
 use proconsul_types::{GrpcListener, WireText};
 use tonic::{Status, body::Body};
 use tower_service::Service;
@@ -27,13 +27,20 @@ pub(crate) struct LeaderChannels {
     presence: Arc<LeaderPresence>,
     router: Router,
     datacenter: String,
+    hold: Duration,
     internal: Mutex<Option<GrpcChannel>>,
     raft_forwarding: Mutex<Option<GrpcChannel>>,
 }
 
 impl LeaderChannels {
-    pub(crate) fn new(raft: Raft, presence: Arc<LeaderPresence>, router: Router, datacenter: String) -> Self {
-        Self { raft, presence, router, datacenter, internal: Mutex::default(), raft_forwarding: Mutex::default() }
+    pub(crate) fn new(
+        raft: Raft,
+        presence: Arc<LeaderPresence>,
+        router: Router,
+        datacenter: String,
+        hold: Duration,
+    ) -> Self {
+        Self { raft, presence, router, datacenter, hold, internal: Mutex::default(), raft_forwarding: Mutex::default() }
     }
 
     fn leader(&self, surface: GrpcListener) -> Result<Leader, WireText> {
@@ -54,7 +61,7 @@ impl LeaderChannels {
             let options = GrpcOptions { retries: false, redial: REDIAL, calls_max, ..GrpcOptions::default() };
             GrpcChannel::new(leader.address, dialler, options)
         });
-        Ok(Leader { channel: channel.clone(), raft: self.raft.clone() })
+        Ok(Leader { channel: channel.clone(), raft: self.raft.clone(), hold: self.hold })
     }
 }
 
@@ -77,6 +84,7 @@ impl LeaderChannel for LeaderChannels {
 struct Leader {
     channel: GrpcChannel,
     raft: Raft,
+    hold: Duration,
 }
 
 impl Leader {
@@ -88,7 +96,8 @@ impl Leader {
 }
 
 impl Handler for Leader {
-    fn call(&self, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
+    fn call(&self, mut request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
+        request.extensions_mut().insert(ForwardedToLeader::new(self.hold));
         // A call is not given up when its leader is deposed: a leader that has only paused would still forward it.
         let answer = Service::call(&mut self.channel.clone(), request);
         Box::pin(async move { Ok(answer.await.map_or_else(Status::into_http, |response| response.map(Body::new))) })
