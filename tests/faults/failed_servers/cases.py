@@ -105,6 +105,22 @@ def abandoned_destroy(bed: Bed) -> Finding:
     return bool(is_free), f"after the election, the lock is {'free' if is_free else 'still held'}"
 
 
+def abandoned_deletion_of_a_peering(bed: Bed) -> Finding:
+    """Clients give up the deletion of a peering while the leader is over its limit. A newer token keeps its peering."""
+    leader, *_ = servers = leader_first(
+        bed.servers(performance=_STEADY_RAFT, connect={"enabled": True}, ports={"grpc_tls": 8503})
+    )
+    agent = _agent_of(bed, servers)
+    with _leader_over_its_limit(leader):
+        deletions = [_outcome(node, "DELETE", "peering/east", timeout=1) for node in (*servers, agent, agent)]
+        if not any("timed out" in deletion.error for deletion in deletions):
+            raise Failure(f"no request was held: they got {', '.join(map(str, deletions))}")
+        time.sleep(0.5)
+    leader.insist("POST", "peering/token", {"PeerName": "east"})
+    is_gone = until(lambda: "404" in _outcome(leader, "GET", "peering/east").error, 10, pause=0.5)
+    return not is_gone, f"the peering {'is gone' if is_gone else 'stays'}"
+
+
 def watch_at_a_server(bed: Bed) -> Finding:
     """A blocking query at a server's own HTTP API outlasts 12 s without a leader."""
     servers = _two_servers(bed)
@@ -210,8 +226,7 @@ def peerings_at_a_limited_leader(bed: Bed) -> Finding:
     leader, *_ = servers = leader_first(bed.servers(performance=_STEADY_RAFT))
     agent = _agent_of(bed, servers)
     with ThreadPoolExecutor(1) as pool:
-        with leader.over_limit("write"):
-            wait_for("the limit is in force", lambda: "rate limit" in _outcome(leader, "PUT", "kv/first", "x").error)
+        with _leader_over_its_limit(leader):
             first, second = (pool.submit(_outcome, agent, "DELETE", "peering/east") for _ in range(2))
             time.sleep(4)
         return not second.result().error, f"the deletions get {first.result()}, and {second.result()}"
@@ -236,6 +251,7 @@ CASES: dict[str, Callable[[Bed], Finding]] = {
         follower_that_cannot_forward,
         renewal_at_a_dying_server,
         abandoned_destroy,
+        abandoned_deletion_of_a_peering,
         watch_at_a_server,
         long_election,
         lost_leader,
@@ -286,6 +302,13 @@ def _steer(bed: Bed, agent: Node, server: Node, servers: Sequence[Node]) -> None
 def _no_leader(bed: Bed, servers: Sequence[Node]) -> Iterator[None]:
     with bed.relays.refusing(between(servers, servers)):
         wait_for("the leader is gone", lambda: not any(server.call("GET", "status/leader") for server in servers))
+        yield
+
+
+@contextlib.contextmanager
+def _leader_over_its_limit(leader: Node) -> Iterator[None]:
+    with leader.over_limit("write"):
+        wait_for("the limit is in force", lambda: "rate limit" in _outcome(leader, "PUT", "kv/first", "x").error)
         yield
 
 

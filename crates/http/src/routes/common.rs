@@ -1,12 +1,13 @@
 //! Steps that the routes of ACLs, the service mesh, operators and peerings share.
 use http::{HeaderMap, HeaderValue};
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus};
+use proconsul_backend::could_overwrite;
 use proconsul_msgpack::Shaped;
 use proconsul_structs::{
     GoDuration,
     query::{QueryMeta, QueryOptions},
 };
-use proconsul_types::{GoQuoted, GrpcMethod, WireText};
+use proconsul_types::{GoQuoted, GrpcMethod, MethodRow, WireText};
 use prost::Message;
 use serde::de::DeserializeOwned;
 
@@ -44,18 +45,21 @@ where
 {
     let mut call = GrpcRequest::new(M::ROW.path, message.encode_to_vec());
     call.metadata = metadata;
-    let reply = send_grpc(request, call).await?;
+    let reply = send_grpc(request, &M::ROW.row, call).await?;
     let message = M::Reply::decode(reply.message).map_err(|error| GrpcStatus::new(GRPC_UNKNOWN, error.to_string()))?;
     Ok((message, reply.metadata))
 }
 
-async fn send_grpc(request: &Request, mut call: GrpcRequest) -> Result<GrpcReply, GrpcStatus> {
+async fn send_grpc(request: &Request, method: &MethodRow, mut call: GrpcRequest) -> Result<GrpcReply, GrpcStatus> {
     // No token has a secret that metadata cannot carry.
     let mut token = HeaderValue::from_bytes(request.token().reveal())
         .map_err(|_| GrpcStatus::new(GRPC_UNKNOWN, WireText::ACL_NOT_FOUND.as_str()))?;
     token.set_sensitive(true);
     call.metadata.insert("x-consul-token", token);
-    request.host().grpc(request.origin().peer, call).await
+    let message = call.message.clone();
+    let reply = async { Ok(request.host().grpc(request.origin().peer, call).await) };
+    let reply = request.client.unless_given_up(reply, || could_overwrite(method, &message)).await;
+    reply.map_err(|cancelled| GrpcStatus::new(GRPC_UNKNOWN, cancelled.to_string()))?
 }
 
 /// The options of a blocking query as gRPC metadata.
