@@ -223,9 +223,11 @@ impl Policy {
     #[doc(hidden)]
     pub const CONSUL_LEADER: Self = Self::of(Caller::Consul(Consul::Follower));
 
-    /// A server that forwards a gRPC call to its leader.
+    /// Returns the policy of a server that forwards a gRPC call to its leader.
     #[cfg(feature = "grpc")]
-    pub(crate) const GRPC_TO_LEADER: Self = Self::of(Caller::ToLeader(to_leader::ToLeader));
+    pub(crate) fn grpc_to_leader(is_read: bool) -> Self {
+        Self::of(Caller::ToLeader(to_leader::ToLeader { is_read }))
+    }
 
     const fn of(caller: Caller) -> Self {
         Self { caller, redial: Backoff { first: Duration::from_millis(50), most: Duration::from_secs(1) } }

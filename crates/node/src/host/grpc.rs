@@ -37,7 +37,9 @@ pub(super) async fn call(
     };
     match with_retries(request.path, attempt).await {
         // Only a follower holds a write that the leader's limit rejects, and Consul's call may well have begun at one.
-        Err(status) if status.message == WireText::RATE_LIMITED_AT_LEADER.as_str() && leads() => attempt(true).await,
+        Err(status) if status.message == WireText::RATE_LIMITED_AT_LEADER.as_str() && leads() => {
+            Box::pin(with_retries(request.path, |_| attempt(true))).await
+        }
         result => result,
     }
 }

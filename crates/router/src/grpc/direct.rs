@@ -31,12 +31,13 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub struct ForwardedToLeader {
     hold: Duration,
+    is_read: bool,
 }
 
 impl ForwardedToLeader {
     /// Creates the extension for a follower with this `rpc_hold_timeout`.
-    pub fn new(hold: Duration) -> Self {
-        Self { hold }
+    pub fn new(hold: Duration, is_read: bool) -> Self {
+        Self { hold, is_read }
     }
 }
 
@@ -70,7 +71,7 @@ pub async fn call_direct<F: Future<Output = Option<(GrpcChannel, Overload)>> + S
     let span = span::begin(&mut parts, true);
     let request = GrpcRequest::new(parts, body);
     let ((policy, is_repeatable), hold) = match request.parts.extensions.get() {
-        Some(&ForwardedToLeader { hold }) => ((Policy::GRPC_TO_LEADER, false), hold),
+        Some(&ForwardedToLeader { hold, is_read }) => ((Policy::grpc_to_leader(is_read), false), hold),
         None => (ServiceConfig::policy(request.parts.uri.path(), request.is_repeatable, options.retries), HOLD),
     };
     let timeout = request.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));

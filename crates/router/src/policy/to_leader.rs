@@ -13,7 +13,9 @@ use crate::{
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ToLeader;
+pub(super) struct ToLeader {
+    pub(super) is_read: bool,
+}
 
 /// Returns true if a status has this text as a whole. Other errors may quote it from a name that a user chose.
 fn has_text(cause: &Cause, text: &WireText) -> bool {
@@ -28,7 +30,8 @@ impl CallerRules for ToLeader {
     fn remedy(&self, cause: &Cause, made: u32, random: u64) -> Remedy {
         if has_text(cause, &WireText::RATE_LIMITED_AT_LEADER) {
             Remedy::Pause
-        } else if has_text(cause, &WireText::RATE_LIMITED) {
+        } else if self.is_read && has_text(cause, &WireText::RATE_LIMITED) {
+            // A write gets this text only from a server that no longer leads. Its caller's retry finds the successor.
             pause_after_attempts(made, random).map_or(Remedy::Report, Remedy::PauseOf)
         } else {
             Remedy::Report
@@ -64,15 +67,22 @@ mod tests {
     #[test]
     fn only_the_leaders_own_limits_are_retried() {
         let (of_writes, of_reads) = (WireText::RATE_LIMITED_AT_LEADER, WireText::RATE_LIMITED);
-        for (text, made, expected) in [
-            (of_writes.to_string(), 9, (Remedy::Pause, Fact::Refused)),
-            (of_reads.to_string(), 4, (Remedy::PauseOf(Duration::ZERO), Fact::Refused)),
-            (of_reads.to_string(), 5, (Remedy::Report, Fact::Refused)),
-            (WireText::token_limit(Rejected::RateLimitedAtLeader).to_string(), 1, (Remedy::Report, Fact::Answered)),
-            (format!("no peering is named {of_writes}"), 1, (Remedy::Report, Fact::Answered)),
+        for (text, is_read, made, expected) in [
+            (of_writes.to_string(), false, 9, (Remedy::Pause, Fact::Refused)),
+            (of_reads.to_string(), true, 4, (Remedy::PauseOf(Duration::ZERO), Fact::Refused)),
+            (of_reads.to_string(), true, 5, (Remedy::Report, Fact::Refused)),
+            (of_reads.to_string(), false, 1, (Remedy::Report, Fact::Refused)),
+            (
+                WireText::token_limit(Rejected::RateLimitedAtLeader).to_string(),
+                false,
+                1,
+                (Remedy::Report, Fact::Answered),
+            ),
+            (format!("no peering is named {of_writes}"), false, 1, (Remedy::Report, Fact::Answered)),
         ] {
             let cause = Cause::Grpc(Fact::Answered, Status::unavailable(&text));
-            assert_eq!((ToLeader.remedy(&cause, made, 0), ToLeader.interpret(&cause).fact), expected, "{text}");
+            let rules = ToLeader { is_read };
+            assert_eq!((rules.remedy(&cause, made, 0), rules.interpret(&cause).fact), expected, "{text}");
         }
     }
 }

@@ -97,7 +97,9 @@ impl Leader {
 
 impl Handler for Leader {
     fn call(&self, mut request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
-        request.extensions_mut().insert(ForwardedToLeader::new(self.hold));
+        let is_read =
+            proconsul_proto::methods::find(request.uri().path()).is_some_and(|method| method.row.changes_nothing());
+        request.extensions_mut().insert(ForwardedToLeader::new(self.hold, is_read));
         // A call is not given up when its leader is deposed: a leader that has only paused would still forward it.
         let answer = Service::call(&mut self.channel.clone(), request);
         Box::pin(async move { Ok(answer.await.map_or_else(Status::into_http, |response| response.map(Body::new))) })
