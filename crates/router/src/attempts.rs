@@ -99,6 +99,8 @@ pub(crate) struct Attempts {
     pub(crate) waits_out_silence: bool,
     /// At the latest failure, no other server was usable.
     pub(crate) is_at_last_server: bool,
+    /// See [`HeldCall::began_at_stand_in`].
+    pub(crate) began_at_stand_in: bool,
     /// See [`HeldCall::has_outlasted_hold`].
     has_outlasted_hold: bool,
     /// Failed attempts that may have run.
@@ -193,6 +195,7 @@ impl Attempts {
             has_waited: false,
             waits_out_silence: false,
             is_at_last_server: false,
+            began_at_stand_in: false,
             has_outlasted_hold: false,
             sent: 0,
             resends: 0,
@@ -362,6 +365,7 @@ impl Attempts {
             attempt_time: self.attempt_time,
             has_outlasted_hold: self.has_outlasted_hold,
             is_at_last_server: self.is_at_last_server,
+            began_at_stand_in: self.began_at_stand_in,
             has_silent_server: self.waits_out_silence,
             counts_as_read: rules.is_repeatable || rules.persistence != Persistence::Hold,
         };

@@ -151,6 +151,8 @@ pub(crate) struct HeldCall {
     pub(crate) has_outlasted_hold: bool,
     /// No server is usable but the server of the failed attempt.
     pub(crate) is_at_last_server: bool,
+    /// The call has avoided a silent server at which Consul's would be waiting, even if gossip has lost that server since.
+    pub(crate) began_at_stand_in: bool,
     /// A server is silent, and the caller [waits that out](Upkeep::waits_out_silence).
     pub(crate) has_silent_server: bool,
     /// Consul would retry the call after a closed connection.

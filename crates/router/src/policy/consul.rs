@@ -128,6 +128,9 @@ impl CallerRules for Consul {
         let is_closed_at_agent = *self == Self::Agent && cause.is_closed();
         // Consul's agent never retries this error. A retry pays only if the remaining servers can elect a leader.
         let has_lost_leader = matches!(cause, Cause::Answered(text) if *text == WireText::LEADER_NOT_TRACKED);
+        // The silent server may bring the quorum back. A server holds the last attempt too, so that time is left out.
+        let quorum_wait = (call.began_at_stand_in && (lacks_leader || has_lost_leader))
+            .then(|| SILENCE_WAIT.saturating_sub(hold.saturating_add(hold / 2)));
         let from_failure = if is_plain_call_of_agent && has_lost_leader && call.is_at_last_server {
             Duration::ZERO
         } else if is_closed_at_agent && !counts_as_read {
@@ -137,7 +140,7 @@ impl CallerRules for Consul {
         };
         Hold {
             from_failure,
-            from_beginning: query_wait.max(silence_wait).unwrap_or_default(),
+            from_beginning: query_wait.max(silence_wait).max(quorum_wait).unwrap_or_default(),
             includes_attempt: (plain.includes_attempt || is_closed_at_agent) && !is_follower && !is_paused,
             // As in Consul's agent, the pauses of a call that servers refuse begin at a sixteenth of the hold time.
             backoff: (!is_follower && self.interpret(cause).is_paced)

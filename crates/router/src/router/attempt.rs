@@ -13,6 +13,7 @@ use std::{
 use futures_util::{FutureExt, future::OptionFuture};
 use parking_lot::Mutex;
 use proconsul_budget::SharedAlarm;
+use proconsul_yamux::OpenError;
 
 use super::{RoutedCall, exchange::Exchange};
 use crate::{
@@ -192,9 +193,12 @@ impl<'c> Attempt<'c> {
     async fn wait_for_dial(&self) -> Result<(), Cause> {
         if let Some(pause) = self.dial_pause() {
             let is_of_this_round = self.call.driver.attempts().round_began < pause.since;
-            if matches!(pause.cause, Cause::Dial(_)) && (is_of_this_round || now() + DIAL_PAUSE_WAIT_MAX < pause.until)
-            {
-                return Err(pause.cause);
+            let is_long = now() + DIAL_PAUSE_WAIT_MAX < pause.until;
+            match pause.cause {
+                Cause::Dial(_) if is_of_this_round || is_long => return Err(pause.cause),
+                // The pause follows another call's lost request, and that cause would say that this one may have run.
+                _ if is_long && self.call.waits_out_silence() => return Err(Cause::Open(OpenError::Over)),
+                _ => {}
             }
             self.prefer_untried()?;
             self.call.driver.attempts().last_cause = Some(pause.cause);

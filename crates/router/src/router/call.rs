@@ -43,6 +43,8 @@ pub(crate) struct RoutedCall<'c> {
     point: AtomicU16,
     /// The call's final status has been reported, or is left to an [`OpenCall`](super::OpenCall).
     is_finished: AtomicBool,
+    /// The first attempt has avoided the caller's own server, which was silent, and no connection has closed since.
+    began_at_stand_in: AtomicBool,
     reporter: OnceLock<CallReporter>,
     /// What a read of Consul's asks for.
     pub(crate) query: Option<Query>,
@@ -83,6 +85,7 @@ impl<'c> RoutedCall<'c> {
             split: AtomicUsize::new(NO_SPLIT),
             point: AtomicU16::new(0),
             is_finished: AtomicBool::new(false),
+            began_at_stand_in: AtomicBool::new(false),
             reporter: OnceLock::new(),
             query,
             seen_index: options.seen_index,
@@ -184,6 +187,9 @@ impl<'c> RoutedCall<'c> {
             if self.request.waits {
                 directory.waits(&mut pick);
             }
+            if choice.is_new && self.waits_out_silence() && directory.is_stand_in(&pick) {
+                self.began_at_stand_in.store(true, Relaxed);
+            }
             Ok(pick)
         });
         match &picked {
@@ -206,7 +212,7 @@ impl<'c> RoutedCall<'c> {
     }
 
     pub(crate) fn waits_out_silence(&self) -> bool {
-        self.driver.rules.policy.rules().upkeep().waits_out_silence && self.router.has_silent_server.load(Relaxed)
+        self.router.has_silent_server.load(Relaxed) && self.driver.rules.policy.rules().upkeep().waits_out_silence
     }
 
     pub(crate) fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T {
@@ -249,6 +255,10 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         let Destination::Datacenter(datacenter) = *to else { return Remaining::Tried };
         let best = self.0.with_choice(&[], |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
         driver.attempts().waits_out_silence = self.0.waits_out_silence();
+        if failure.cause.is_closed() {
+            self.0.began_at_stand_in.store(false, Relaxed);
+        }
+        driver.attempts().began_at_stand_in = self.0.began_at_stand_in.load(Relaxed);
         let is_at_last_server =
             failure.server.as_ref().is_some_and(|(id, _)| !self.0.alternative_to(&[*id]).is_usable());
         driver.attempts().is_at_last_server = is_at_last_server;

@@ -254,6 +254,42 @@ async fn a_stand_in_that_lags_is_not_asked_first_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_call_that_has_avoided_a_paused_server_waits_for_a_leader_as_long_as_it_would_have_waited_there() {
+    for (outage, expected) in [(SECOND * 20, Some(9)), (SECOND * 40, None)] {
+        let world = with_indexes(&[9, 9]).await;
+        let router = router(&world, true);
+        read(&router, STALE).await.unwrap();
+        world.machines[0].freeze(true);
+        read(&router, STALE).await.unwrap();
+        world.machines[1].state.lock().lacks_leader = true;
+        let later_call = async {
+            sleep(MS * 50).await;
+            list(&router, &world, &[1]);
+            assert_eq!(read(&router, Query::default()).await, None, "gossip had lost the server before this call");
+        };
+        let election = async {
+            sleep(outage).await;
+            world.machines[1].state.lock().lacks_leader = false;
+        };
+        let (index, (), ()) = tokio::join!(read(&router, Query::default()), later_call, election);
+        assert_eq!(index, expected, "{outage:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_does_not_sleep_through_the_long_pause_between_dials_once_no_server_is_silent() {
+    let world = World::new(2).await;
+    let router = router(&world, true);
+    send(&router, Job::read(0)).await.unwrap();
+    world.machines[0].freeze(true);
+    drop(timeout(SECOND * 2, send(&router, Job::write(0))).await);
+    let first_call = meanwhile(send(&router, Job::write(9000)), MS * 300, async || world.machines[1].cut());
+    assert!(matches!(first_call.await, Err(CallError::MayHaveRun(_))));
+    list(&router, &world, &[1]);
+    assert_eq!(timeout(SECOND * 4, send(&router, Job::read(0))).await.unwrap().unwrap(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_agents_own_server_may_be_behind_the_leaders_last_reply() {
     let world = with_indexes(&[5, 9]).await;
     world.machines[0].state.lock().forwards_to = Some(9);
