@@ -318,6 +318,12 @@ async fn note_arrivals(mut events: mpsc::Receiver<Event>, arrived: watch::Sender
             Event::Member(MemberChange::Joined, member) if ServerMeta::of(member).is_some() => {
                 tracing::info!(server = &*member.name, "a server has joined");
             }
+            Event::Member(change @ (MemberChange::Failed | MemberChange::Left), member)
+                if ServerMeta::of(member).is_some() =>
+            {
+                tracing::info!(server = &*member.name, ?change, "a server has failed or left, and gets no new calls");
+                continue;
+            }
             Event::User { name, payload, .. } if name == NEW_LEADER_EVENT => {
                 tracing::info!(leader = ?String::from_utf8_lossy(payload), "a new leader is elected");
             }
