@@ -13,7 +13,6 @@ use std::{
 use futures_util::{FutureExt, future::OptionFuture};
 use parking_lot::Mutex;
 use proconsul_budget::SharedAlarm;
-use proconsul_yamux::OpenError;
 
 use super::{RoutedCall, exchange::Exchange};
 use crate::{
@@ -193,16 +192,14 @@ impl<'c> Attempt<'c> {
     async fn wait_for_dial(&self) -> Result<(), Cause> {
         if let Some(pause) = self.dial_pause() {
             let is_of_this_round = self.call.driver.attempts().round_began < pause.since;
-            let is_long = now() + DIAL_PAUSE_WAIT_MAX < pause.until;
-            match pause.cause {
-                Cause::Dial(_) if is_of_this_round || is_long => return Err(pause.cause),
-                // The pause follows another call's lost request, and that cause would say that this one may have run.
-                _ if is_long && self.call.waits_out_silence() => return Err(Cause::Open(OpenError::Over)),
-                _ => {}
+            if matches!(pause.cause, Cause::Dial(_)) && (is_of_this_round || now() + DIAL_PAUSE_WAIT_MAX < pause.until)
+            {
+                return Err(pause.cause);
             }
             self.prefer_untried()?;
             self.call.driver.attempts().last_cause = Some(pause.cause);
-            sleep_until(Some(pause.until)).await;
+            // The attempt comes back if the pause is not over, and a long pause ends early once no server is silent.
+            sleep_until(Some(pause.until.min(now() + DIAL_PAUSE_WAIT_MAX))).await;
         }
         *self.stage.lock() = Stage::Starting;
         self.check_listed()
