@@ -2,7 +2,7 @@
 use std::{sync::Arc, time::Duration};
 
 use proconsul_services::{Consensus, Context};
-use proconsul_types::{GrpcListener, WireText};
+use proconsul_types::{GrpcListener, WireText, backoff::last_retry_after};
 use tokio::time::{Instant, sleep};
 use tonic::{Status, codegen::BoxFuture};
 
@@ -29,7 +29,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates the dependencies. A call waits for this server's data for `hold` (`rpc_hold_timeout`), and for a leader half as long again.
+    /// Creates the dependencies. A call waits for this server's data for `hold` (`rpc_hold_timeout`), and for a leader 1.5 to 3 times
+    /// as long.
     pub fn new(consensus: Arc<dyn Consensus>, channel: Arc<dyn LeaderChannel>, hold: Duration) -> Self {
         Self { consensus, channel, hold }
     }
@@ -40,11 +41,10 @@ impl Cluster {
         context: &Context,
         surface: GrpcListener,
     ) -> Result<Option<Box<dyn Handler>>, Status> {
-        let began = Instant::now();
+        let (began, last_retry) = (Instant::now(), last_retry_after(self.hold, fastrand::u64(..)));
         while !context.leadership.leads() {
             match self.channel.connect(surface).await {
-                // As on net/rpc: Consul's last attempt comes up to half the hold time after its end.
-                Err(_) if began.elapsed() < self.hold.saturating_add(self.hold / 2) => sleep(HOLD_PAUSE).await,
+                Err(_) if began.elapsed() < last_retry => sleep(HOLD_PAUSE).await,
                 connected => return connected.map(Some),
             }
         }

@@ -123,6 +123,8 @@ pub(crate) struct Attempts {
     began: Instant,
     /// Time from which the hold time counts. `None`: no attempt has failed.
     held_since: Option<Instant>,
+    /// See [`HeldCall::random`]. It is drawn when the hold time begins.
+    hold_random: u64,
     /// The latest failure that the next attempt has to pay the retry budget for.
     budget_owed_for: Option<Fact>,
     /// The latest failure, which explains a call that then times out before it is sent.
@@ -209,6 +211,7 @@ impl Attempts {
             attempted_at: began,
             attempt_time: Duration::ZERO,
             held_since: None,
+            hold_random: 0,
             budget_owed_for: None,
             last_cause: None,
         }
@@ -299,6 +302,9 @@ impl Attempts {
         if fact != Fact::Unsent && !(waits && matches!(cause, Cause::CutOff | Cause::Unlisted)) {
             self.budget_owed_for = Some(fact);
         }
+        if self.held_since.is_none() {
+            self.hold_random = random;
+        }
         let held = self.hold(rules, cause);
         self.held_since.get_or_insert(if held.includes_attempt && !waits { attempted_at } else { now });
 
@@ -361,6 +367,7 @@ impl Attempts {
     fn hold(&self, rules: &CallRules<'_>, cause: &Cause) -> Hold {
         let call = HeldCall {
             hold: rules.hold,
+            random: self.hold_random,
             query_timeout: rules.timeout.filter(|_| rules.waits),
             attempt_time: self.attempt_time,
             has_outlasted_hold: self.has_outlasted_hold,
@@ -490,6 +497,23 @@ mod tests {
                 now - began
             });
             assert_eq!(held, expected, "{cause}");
+        }
+    }
+
+    #[test]
+    fn the_first_failure_of_a_call_draws_the_time_of_its_last_retry() {
+        let no_leader = Cause::Answered(WireText::NO_LEADER);
+        for policy in [Policy::CONSUL_AGENT, Policy::CONSUL_LEADER] {
+            let held = [(u64::MAX, 0), (0, u64::MAX)].map(|(mut random, later)| {
+                let began = Instant::now();
+                let (mut attempts, mut now) = (Attempts::new(began), began);
+                while let Some(pause) = attempts.next(&read(&policy), &no_leader, Remaining::Tried, now, random) {
+                    (now, random) = (now + pause, later);
+                }
+                (now - began).as_millis()
+            });
+            // Consul's longest pauses are 1, 2, 4, 8 and 16 sixteenths of the hold time.
+            assert_eq!(held, [HOLD * 31 / 16, HOLD * 3 / 2].map(|time| time.as_millis()));
         }
     }
 

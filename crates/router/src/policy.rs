@@ -143,6 +143,8 @@ impl From<Advice> for Remedy {
 pub(crate) struct HeldCall {
     /// The configured hold time.
     pub(crate) hold: Duration,
+    /// Chooses the time of the last retry. It is the same at each failure of the call.
+    pub(crate) random: u64,
     /// The time limit of a blocking query.
     pub(crate) query_timeout: Option<Duration>,
     /// Duration of the failed attempt.

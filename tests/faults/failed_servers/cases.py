@@ -153,11 +153,22 @@ def long_election(bed: Bed) -> Finding:
     return failed <= len(errors) * 2 // 3, f"{failed} of {len(errors)} writes fail that wait for 7.3 to 8.5 s"
 
 
+def very_long_election(bed: Bed) -> Finding:
+    """About one in ten of Consul's writes makes its last attempt after more than 13 s. So some outlast 11 s."""
+    servers = _two_servers(bed)
+    agent = _agent_of(bed, servers)
+    with ThreadPoolExecutor(150) as pool, _no_leader(bed, servers):
+        writes = [pool.submit(_outcome, agent, "PUT", "kv/config", "x") for _ in range(150)]
+        time.sleep(11.5)
+    served = sum(not write.result().error for write in writes)
+    return served > 0, f"{served} of {len(writes)} writes are served"
+
+
 def lost_leader(bed: Bed) -> Finding:
     """A follower sends no write to a paused leader that gossip has lost, where it would wait for the keepalive."""
     leader, follower, _ = leader_first(bed.servers(performance=_SLOW_RAFT, gossip_lan=_QUICK_GOSSIP))
     with _lost_in_gossip(leader, follower):
-        write = _outcome(follower, "PUT", "kv/config", "x", timeout=20)
+        write = _outcome(follower, "PUT", "kv/config", "x", timeout=25)
     return "timed out" not in write.error, f"the write gets {write}"
 
 
@@ -254,6 +265,7 @@ CASES: dict[str, Callable[[Bed], Finding]] = {
         abandoned_deletion_of_a_peering,
         watch_at_a_server,
         long_election,
+        very_long_election,
         lost_leader,
         lost_leader_without_a_quorum,
         paused_leader_and_follower,

@@ -3,7 +3,7 @@ pub(super) mod server_errors; // the errors after which a caller changes its ser
 
 use std::time::Duration;
 
-use proconsul_types::{Advice, Operation, WireText};
+use proconsul_types::{Advice, Operation, WireText, backoff::last_retry_after};
 
 use super::{CallerRules, HeldCall, Hold, Meaning, Protocol, Remedy, ServerEffect, Service, Upkeep};
 use crate::{
@@ -40,6 +40,11 @@ static NOT_APPLIED: [WireText; 10] = [
     WireText::SHUTTING_DOWN,
     WireText::ACL_UNRESOLVED,
 ];
+
+/// Returns the pauses of a call that servers refuse. As in Consul, they begin at a sixteenth of the hold time.
+pub(super) fn refusal_backoff(hold: Duration) -> Backoff {
+    Backoff { first: hold / 16, most: hold }
+}
 
 /// Who calls Consul's servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,8 +106,8 @@ impl CallerRules for Consul {
         Meaning { fact, is_refusal, is_paced: is_refusal || cause.is_lost_elsewhere(), code }
     }
 
-    /// Consul checks the hold time before each pause, and its pauses double. So its last attempt comes after one to two times the hold
-    /// time, in two of three calls within one and a half. It retries a blocking query until its wait and the hold time are over.
+    /// Consul's last attempt comes [some time after](last_retry_after) the hold time. It retries a blocking query until its wait and the
+    /// hold time are over.
     ///
     /// A server that has itself waited for a leader for the whole hold time would wait as long again, so that call gets no further
     /// attempt, as with Consul. The same holds at an agent for any attempt that was in flight at the end of the hold time.
@@ -128,23 +133,23 @@ impl CallerRules for Consul {
         let is_closed_at_agent = *self == Self::Agent && cause.is_closed();
         // Consul's agent never retries this error. A retry pays only if the remaining servers can elect a leader.
         let has_lost_leader = matches!(cause, Cause::Answered(text) if *text == WireText::LEADER_NOT_TRACKED);
-        // The silent server may bring the quorum back. A server holds the last attempt too, so that time is left out.
+        // The silent server may bring the quorum back. A server holds the last attempt too, so its shortest hold is left out.
         let quorum_wait = (call.began_at_stand_in && (lacks_leader || has_lost_leader))
-            .then(|| SILENCE_WAIT.saturating_sub(hold.saturating_add(hold / 2)));
+            .then(|| SILENCE_WAIT.saturating_sub(last_retry_after(hold, 0)));
         let from_failure = if is_plain_call_of_agent && has_lost_leader && call.is_at_last_server {
             Duration::ZERO
         } else if is_closed_at_agent && !counts_as_read {
             hold.min(CLOSED_WRITE_HOLD)
+        } else if is_extended {
+            last_retry_after(hold, call.random)
         } else {
-            hold.saturating_add(if is_extended { hold / 2 } else { Duration::ZERO })
+            hold
         };
         Hold {
             from_failure,
             from_beginning: query_wait.max(silence_wait).max(quorum_wait).unwrap_or_default(),
             includes_attempt: (plain.includes_attempt || is_closed_at_agent) && !is_follower && !is_paused,
-            // As in Consul's agent, the pauses of a call that servers refuse begin at a sixteenth of the hold time.
-            backoff: (!is_follower && self.interpret(cause).is_paced)
-                .then_some(Backoff { first: hold / 16, most: hold }),
+            backoff: (!is_follower && self.interpret(cause).is_paced).then(|| refusal_backoff(hold)),
             // Consul's agent has these pauses and no budget. With a budget, calls would fail while a limited server has room again.
             is_limited_by_backoff: *self == Self::Agent && self.interpret(cause).is_paced,
             refusals_before_pause: 2,

@@ -2,15 +2,14 @@
 //!
 //! It retries the leader's rate limits, as Consul's `ForwardGRPC` and its service config do. Every other failure goes to the caller, who
 //! can ask another server.
-use proconsul_types::WireText;
+use proconsul_types::{WireText, backoff::last_retry_after};
 
 use super::{
-    CallerRules, HeldCall, Hold, Meaning, Remedy, Upkeep, consul::Consul, service_config::pause_after_attempts,
+    CallerRules, HeldCall, Hold, Meaning, Remedy, Upkeep,
+    consul::{Consul, refusal_backoff},
+    service_config::pause_after_attempts,
 };
-use crate::{
-    Backoff,
-    cause::{Cause, Fact},
-};
+use crate::cause::{Cause, Fact};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ToLeader {
@@ -44,10 +43,10 @@ impl CallerRules for ToLeader {
     }
 
     /// The time is the same as on net/rpc. The pauses are Consul's, which has no budget.
-    fn hold(&self, cause: &Cause, HeldCall { hold, .. }: HeldCall) -> Hold {
+    fn hold(&self, cause: &Cause, HeldCall { hold, random, .. }: HeldCall) -> Hold {
         Hold {
-            from_failure: hold.saturating_add(hold / 2),
-            backoff: Some(Backoff { first: hold / 16, most: hold }),
+            from_failure: last_retry_after(hold, random),
+            backoff: Some(refusal_backoff(hold)),
             is_limited_by_backoff: true,
             reports_last_error: true,
             ..Hold::plain(cause, hold)

@@ -383,7 +383,7 @@ async fn a_burst_of_limited_calls_succeeds_once_the_servers_have_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times() {
+async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times_in_the_shortest_hold() {
     let run = Run::agent();
     let refuse = |node, is_on: bool| {
         with_machine(&run.network, address(0, node), |machine| {
@@ -392,8 +392,12 @@ async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times() {
     };
     (0..NODES.len()).for_each(|node| refuse(node, true));
     for _ in 0..5 {
+        let began = Instant::now();
         let error = call(&run.router, "dc1", None).await.unwrap_err();
-        assert!(matches!(error, RouteError::Call { attempts: 5..=8, .. }), "{error:?}");
+        // A call that has drawn a later last retry goes on with pauses of at least half the hold time.
+        let further = began.elapsed().saturating_sub(HOLD * 3 / 2).as_millis().div_ceil((HOLD / 2).as_millis());
+        let expected = 5..=8 + u32::try_from(further).unwrap();
+        assert!(matches!(error, RouteError::Call { attempts, .. } if expected.contains(&attempts)), "{error:?}");
     }
 
     refuse(1, false);

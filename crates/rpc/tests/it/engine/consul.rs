@@ -255,7 +255,7 @@ async fn a_stand_in_that_lags_is_not_asked_first_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_that_has_avoided_a_paused_server_waits_for_a_leader_as_long_as_it_would_have_waited_there() {
-    for (outage, expected) in [(SECOND * 20, Some(9)), (SECOND * 40, None)] {
+    for (outage, expected) in [(SECOND * 25, Some(9)), (SECOND * 40, None)] {
         let world = with_indexes(&[9, 9]).await;
         let router = router(&world, true);
         read(&router, STALE).await.unwrap();
