@@ -7,6 +7,8 @@ use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use parking_lot::Mutex;
 use proconsul_services::Context;
+use proconsul_trace::Span;
+use proconsul_types::metric;
 use tokio::time::sleep;
 use tonic::body::Body;
 
@@ -40,7 +42,8 @@ where
             sleep(SUCCESSOR_POLL).await;
         }
         let Some(body) = kept.replay() else { return pending().await };
-        Box::pin(second(Request::from_parts(head, body))).await
+        metrics::counter!(metric::ROUTER_HEDGED.name).increment(1);
+        Span::child("hedged request").instrument(Box::pin(second(Request::from_parts(head, body)))).await
     };
     tokio::select! {
         biased;
@@ -75,6 +78,7 @@ impl KeptRequest {
 
 #[cfg(test)]
 mod tests {
+    use proconsul_telemetry::MemoryRecorder;
     use tokio::time::timeout;
 
     use super::*;
@@ -92,6 +96,8 @@ mod tests {
             (test_server::following("leader"), 10, false),
             (test_server::following(""), 10, false),
         ] {
+            let recorder = MemoryRecorder::default();
+            let _recording = metrics::set_default_local_recorder(&recorder);
             let body = || one_message("x".repeat(length));
             let silent = async |request: Request<Body>| {
                 assert_eq!(bytes_of(request.into_body()).await, bytes_of(body()).await);
@@ -100,6 +106,7 @@ mod tests {
             let echo = async |request: Request<Body>| Response::new(request.into_body());
             let response = timeout(SUCCESSOR_POLL * 60, hedge(&context, Request::new(body()), silent, echo)).await;
             assert_eq!(response.is_ok(), is_repeated, "{length} bytes");
+            assert_eq!(recorder.dump().contains("router.hedged 1\n"), is_repeated, "{length} bytes");
             if let Ok(response) = response {
                 assert_eq!(bytes_of(response.into_body()).await, bytes_of(body()).await);
             }

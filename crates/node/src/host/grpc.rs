@@ -1,4 +1,4 @@
-//! Unary gRPC calls of the HTTP API to the server of its own process. They pass the same layers as a call on a port.
+//! Unary gRPC calls of a server's HTTP API. The first attempt stays in the process, and passes the same layers as a call on a port.
 use std::{
     convert::Infallible,
     net::SocketAddr,
