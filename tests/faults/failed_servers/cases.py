@@ -205,6 +205,21 @@ def paused_leader_and_follower(bed: Bed) -> Finding:
         return not write.result().error, f"the write gets {write.result()}"
 
 
+def paused_follower_and_refusing_servers(bed: Bed) -> Finding:
+    """The agent's follower pauses, and the other servers close its connections. Writes wait for that follower."""
+    agent, follower, servers = _agent_at_a_follower(bed)
+    # The other servers have refused the agent while it was steered. It must first find them working again.
+    time.sleep(12)
+    others = [server for server in servers if server is not follower]
+    with ThreadPoolExecutor(3) as pool, bed.relays.refusing(dialled_by([agent], others)), follower.paused():
+        writes = []
+        for _ in range(3):
+            writes.append(pool.submit(_outcome, agent, "PUT", "kv/config", "x"))
+            time.sleep(1.5)
+    outcomes = [write.result() for write in writes]
+    return not any(each.error for each in outcomes), f"the writes get {', '.join(map(str, outcomes))}"
+
+
 def cut_off_follower(bed: Bed) -> Finding:
     """A follower's links to its leader stall for 19 s. Early renewals and writes, and reads of peerings, succeed."""
     leader, follower, _ = leader_first(bed.servers())
@@ -269,6 +284,7 @@ CASES: dict[str, Callable[[Bed], Finding]] = {
         lost_leader,
         lost_leader_without_a_quorum,
         paused_leader_and_follower,
+        paused_follower_and_refusing_servers,
         cut_off_follower,
         peerings_at_a_limited_follower,
         peerings_at_a_limited_leader,

@@ -26,6 +26,8 @@ pub(crate) struct Choice<'a> {
     pub(crate) is_sticky: bool,
     /// A server that is merely suspected counts as healthy.
     pub(crate) ignores_suspicion: bool,
+    /// A silent server ranks above those that the call has failed to reach. They are dialled too rarely for their breakers to open.
+    pub(crate) waits_out_silence: bool,
     pub(crate) key: Option<u64>,
     /// The method of either RPC system, or nothing.
     pub(crate) method: &'a str,
@@ -128,8 +130,7 @@ impl Directory {
         let servers = lists.flat_map(|list| list.rated(choice, now).map(|(at, fitness)| (&list.servers[at], fitness)));
         let mut readiness = Readiness::Empty;
         for (listed, fitness) in servers {
-            // A call that has just failed to reach a server does not wait until the breaker agrees.
-            let is_unreachable = listed.health.failures > 0 && choice.avoid.contains(&listed.id);
+            let is_unreachable = listed.was_unreachable(choice);
             if fitness.is_usable() && !is_unreachable {
                 return Readiness::Usable;
             }
@@ -283,6 +284,11 @@ impl ServerList {
 }
 
 impl Listed {
+    /// Returns true if the call has just failed to reach this server. It need not wait until the breaker agrees.
+    fn was_unreachable(&self, choice: Choice<'_>) -> bool {
+        self.health.failures > 0 && choice.avoid.contains(&self.id)
+    }
+
     fn reachability(&self, choice: Choice<'_>, now: Instant) -> Reachability {
         let is_excused = choice.ignores_suspicion && self.is_merely_suspected();
         let may_be_left_out = (choice.has_breaker || self.health.is_suspected) && !is_excused;
@@ -296,6 +302,7 @@ impl Listed {
         };
         match is_usable {
             _ if choice.exclude.contains(&self.id) || choice.fails_fast && is_down() => Reachability::Down,
+            _ if choice.waits_out_silence && self.was_unreachable(choice) => Reachability::LeftOut,
             true => Reachability::Reachable,
             false if self.is_merely_suspected() => Reachability::Suspected,
             false => Reachability::LeftOut,

@@ -200,6 +200,8 @@ impl<'c> Attempt<'c> {
             self.call.driver.attempts().last_cause = Some(pause.cause);
             // The attempt comes back if the pause is not over, and a long pause ends early once no server is silent.
             sleep_until(Some(pause.until.min(now() + DIAL_PAUSE_WAIT_MAX))).await;
+            // A server that has recovered meanwhile is better than one whose last connection has failed.
+            self.prefer_untried()?;
         }
         *self.stage.lock() = Stage::Starting;
         self.check_listed()

@@ -151,6 +151,7 @@ impl<'c> RoutedCall<'c> {
             any_server: request.repeatable,
             is_sticky,
             ignores_suspicion: stays && exclude.is_empty(),
+            waits_out_silence: self.waits_out_silence(),
             key,
             method: self.method,
             split: self.split(),
@@ -187,7 +188,7 @@ impl<'c> RoutedCall<'c> {
             if self.request.waits {
                 directory.waits(&mut pick);
             }
-            if choice.is_new && self.waits_out_silence() && directory.is_stand_in(&pick) {
+            if choice.is_new && choice.waits_out_silence && directory.is_stand_in(&pick) {
                 self.began_at_stand_in.store(true, Relaxed);
             }
             Ok(pick)
@@ -254,7 +255,8 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         let RoutedCall { router, to, driver, .. } = self.0;
         let Destination::Datacenter(datacenter) = *to else { return Remaining::Tried };
         let best = self.0.with_choice(&[], |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
-        driver.attempts().waits_out_silence = self.0.waits_out_silence();
+        let waits_out_silence = self.0.waits_out_silence();
+        driver.attempts().waits_out_silence = waits_out_silence;
         if failure.cause.is_closed() {
             self.0.began_at_stand_in.store(false, Relaxed);
         }
@@ -265,7 +267,13 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         let tried = driver.attempts().tried.clone();
         let has_fixed_server = self.has_fixed_server();
         let directory = router.directory.lock();
-        let untried = Choice { avoid: &tried, method: self.0.method, split: self.0.split(), ..Choice::default() };
+        let untried = Choice {
+            avoid: &tried,
+            method: self.0.method,
+            split: self.0.split(),
+            waits_out_silence,
+            ..Choice::default()
+        };
         let has_other = directory.best_fitness(datacenter, untried, now()).is_some_and(Fitness::is_untried);
         let remaining = match (best, &failure.server) {
             (Some(Fitness::Down), _) => Remaining::Nothing,

@@ -276,8 +276,8 @@ async fn a_call_that_has_avoided_a_paused_server_waits_for_a_leader_as_long_as_i
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_call_does_not_sleep_through_the_long_pause_between_dials_once_no_server_is_silent() {
+/// Returns an agent whose own server is frozen, and whose new connection to the other server has just lost its first call.
+async fn agent_in_a_dial_pause() -> (World, Router) {
     let world = World::new(2).await;
     let router = router(&world, true);
     send(&router, Job::read(0)).await.unwrap();
@@ -285,8 +285,21 @@ async fn a_call_does_not_sleep_through_the_long_pause_between_dials_once_no_serv
     drop(timeout(SECOND * 2, send(&router, Job::write(0))).await);
     let first_call = meanwhile(send(&router, Job::write(9000)), MS * 300, async || world.machines[1].cut());
     assert!(matches!(first_call.await, Err(CallError::MayHaveRun(_))));
+    (world, router)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_does_not_sleep_through_the_long_pause_between_dials_once_no_server_is_silent() {
+    let (world, router) = agent_in_a_dial_pause().await;
     list(&router, &world, &[1]);
     assert_eq!(timeout(SECOND * 4, send(&router, Job::read(0))).await.unwrap().unwrap(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_waits_for_a_dial_goes_to_a_server_that_has_recovered_meanwhile() {
+    let (world, router) = agent_in_a_dial_pause().await;
+    let thaw = async || world.machines[0].freeze(false);
+    assert_eq!(meanwhile(send(&router, Job::write(0)), MS * 50, thaw).await.unwrap(), 0);
 }
 
 #[tokio::test(start_paused = true)]
