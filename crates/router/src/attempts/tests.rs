@@ -1,0 +1,217 @@
+//! What follows a failed attempt, for each policy.
+use std::io;
+
+use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
+use proconsul_types::WireText;
+use proconsul_yamux::OpenError;
+
+use super::*;
+use crate::{CALL_BACKOFF, HOLD};
+
+const SEC: Duration = Duration::from_secs(1);
+const NOW: Option<Duration> = Some(Duration::ZERO);
+const LATER: Option<Duration> = Some(Duration::from_nanos(HOLD.as_nanos() as u64 / 16));
+
+fn read(policy: &Policy) -> CallRules<'_> {
+    let persistence = Persistence::Hold;
+    CallRules {
+        policy,
+        is_repeatable: true,
+        waits: false,
+        persistence,
+        hold: HOLD,
+        backoff: CALL_BACKOFF,
+        timeout: None,
+    }
+}
+
+fn refused() -> Cause {
+    let cause = DialCause::Io(io::ErrorKind::ConnectionRefused.into());
+    Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }))
+}
+
+fn closed() -> Cause {
+    let cause = DialCause::Io(io::ErrorKind::UnexpectedEof.into());
+    Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }))
+}
+
+/// Returns what follows the first failure of a read, and of a write.
+fn next(policy: &Policy, cause: &Cause) -> [Option<Duration>; 2] {
+    let now = Instant::now();
+    let rules = [true, false].map(|is_repeatable| CallRules { is_repeatable, ..read(policy) });
+    rules.map(|rules| Attempts::new(now).next(&rules, cause, Remaining::Healthy, now, 0))
+}
+
+#[test]
+fn only_a_call_that_was_not_applied_is_made_again_if_it_writes() {
+    for (cause, expected) in [
+        (refused(), [NOW, NOW]),
+        (Cause::Open(OpenError::Over), [NOW, NOW]),
+        (Cause::ClosedByPeer, [NOW, None]),
+        (Cause::Answered(WireText::RATE_LIMITED), [NOW, None]),
+        (Cause::Answered(WireText::error_making_call(&WireText::NO_LEADER)), [LATER, LATER]),
+        (Cause::Answered(WireText::other("invalid session: No cluster leader")), [Some(CALL_BACKOFF.first), None]),
+        (Cause::Answered(WireText::DATACENTER_NOT_AVAILABLE), [None, None]),
+        (Cause::Answered(WireText::PERMISSION_DENIED), [None, None]),
+        (Cause::TimedOut(SEC), [None, None]),
+        (Cause::Busy(1), [None, None]),
+    ] {
+        assert_eq!(next(&Policy::CONSUL, &cause), expected, "{cause:?}");
+        let of_a_service = if matches!(cause, Cause::Answered(_)) { [None, None] } else { expected };
+        assert_eq!(next(&Policy::SERVICE, &cause), of_a_service, "{cause:?}");
+    }
+}
+
+#[test]
+fn a_refusal_by_a_tokens_own_limit_is_neither_held_nor_repeated() {
+    for policy in [Policy::CONSUL, Policy::CONSUL_AGENT, Policy::CONSUL_NAMED, Policy::CONSUL_LEADER] {
+        for text in [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER] {
+            let own = WireText::other(format!("{text} (limits.token_limits)"));
+            for cause in [WireText::error_making_call(&own), own].map(Cause::Answered) {
+                assert_eq!(next(&policy, &cause), [None, None], "{cause}");
+            }
+        }
+    }
+}
+
+#[test]
+fn pauses_grow_until_the_hold_time_is_over() {
+    let began = Instant::now();
+    let mut now = began;
+    let mut attempts = Attempts::new(now);
+    while let Some(pause) = attempts.next(&read(&Policy::SERVICE), &refused(), Remaining::Tried, now, 0) {
+        now += pause;
+    }
+    assert_eq!((now - began, attempts.pauses), (HOLD, 8));
+}
+
+#[test]
+fn an_agent_holds_a_call_for_as_long_as_consuls_agent_retries_it() {
+    let (longer, wait) = (HOLD * 3 / 2, SEC * 300);
+    for (cause, expected) in [
+        (refused(), [Duration::ZERO; 2]),
+        (closed(), [longer, wait]),
+        (Cause::ClosedByPeer, [longer, wait]),
+        (Cause::Answered(WireText::other("rpc error making call: EOF")), [longer, wait]),
+        (Cause::Answered(WireText::RATE_LIMITED), [longer, wait]),
+        (Cause::Answered(WireText::NO_LEADER), [longer, wait]),
+    ] {
+        let held = [false, true].map(|waits| {
+            let rules = CallRules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
+            let began = Instant::now();
+            // What a query has waited before its first failure counts.
+            let has_waited = waits && !expected[1].is_zero();
+            let (mut attempts, mut now) = (Attempts::new(began), began + wait / 3 * u32::from(has_waited));
+            while let Some(pause) = attempts.next(&rules, &cause, Remaining::Tried, now, 0) {
+                now += pause;
+            }
+            now - began
+        });
+        assert_eq!(held, expected, "{cause}");
+    }
+}
+
+#[test]
+fn the_first_failure_of_a_call_draws_the_time_of_its_last_retry() {
+    let no_leader = Cause::Answered(WireText::NO_LEADER);
+    for policy in [Policy::CONSUL_AGENT, Policy::CONSUL_LEADER] {
+        let held = [(u64::MAX, 0), (0, u64::MAX)].map(|(mut random, later)| {
+            let began = Instant::now();
+            let (mut attempts, mut now) = (Attempts::new(began), began);
+            while let Some(pause) = attempts.next(&read(&policy), &no_leader, Remaining::Tried, now, random) {
+                (now, random) = (now + pause, later);
+            }
+            (now - began).as_millis()
+        });
+        // Consul's longest pauses are 1, 2, 4, 8 and 16 sixteenths of the hold time.
+        assert_eq!(held, [HOLD * 31 / 16, HOLD * 3 / 2].map(|time| time.as_millis()));
+    }
+}
+
+#[test]
+fn an_agent_does_not_hold_a_call_again_that_its_server_has_held() {
+    let (began, no_leader) = (Instant::now(), Cause::Answered(WireText::NO_LEADER));
+    let rules = read(&Policy::CONSUL_AGENT);
+    assert_eq!(Attempts::new(began).next(&rules, &no_leader, Remaining::Tried, began + HOLD, 0), None);
+}
+
+#[test]
+fn a_read_that_has_outlasted_its_hold_time_on_a_stalled_connection_only_tries_the_other_servers() {
+    let (began, rules) = (Instant::now(), read(&Policy::CONSUL_AGENT));
+    let next = |left| Attempts::new(began).next(&rules, &Cause::ClosedByPeer, left, began + HOLD * 2, 0);
+    assert_eq!([Remaining::Healthy, Remaining::Tried].map(next), [NOW, None]);
+}
+
+#[test]
+fn an_agent_holds_no_read_whose_attempt_has_outlasted_the_hold_time() {
+    let (began, rules) = (Instant::now(), read(&Policy::CONSUL_AGENT));
+    for cause in [Cause::ClosedByPeer, Cause::Answered(WireText::other("rpc error making call: EOF"))] {
+        let is_held = |after| Attempts::new(began).next(&rules, &cause, Remaining::Tried, began + after, 0).is_some();
+        assert_eq!([HOLD - SEC, HOLD + SEC].map(is_held), [true, false], "{cause}");
+    }
+}
+
+#[test]
+fn an_agent_reports_a_lost_leader_at_once_if_no_other_server_is_left_to_elect_one() {
+    let (now, cause) = (Instant::now(), Cause::Answered(WireText::LEADER_NOT_TRACKED));
+    for (is_at_last_server, waits, is_held) in [(true, false, false), (true, true, true), (false, false, true)] {
+        let rules = CallRules { waits, timeout: Some(SEC * 300), ..read(&Policy::CONSUL_AGENT) };
+        let mut attempts = Attempts { is_at_last_server, ..Attempts::new(now) };
+        assert_eq!(attempts.next(&rules, &cause, Remaining::Tried, now, 0).is_some(), is_held);
+    }
+}
+
+#[test]
+fn a_write_that_consul_resends_is_made_again_only_after_its_connection_has_closed() {
+    let now = Instant::now();
+    let persistence = Persistence::HoldAndResend;
+    let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
+    for (cause, expected) in [
+        (Cause::ClosedByPeer, NOW),
+        (Cause::Answered(WireText::other("rpc error making call: EOF")), NOW),
+        (Cause::Answered(WireText::other("invalid name: No cluster leader")), None),
+        (Cause::TimedOut(SEC), None),
+    ] {
+        assert_eq!(Attempts::new(now).next(&rules, &cause, Remaining::Healthy, now, 0), expected, "{cause}");
+    }
+}
+
+#[test]
+fn a_follower_holds_only_the_limit_that_no_other_server_can_avoid() {
+    let is_held = |text| next(&Policy::CONSUL_LEADER, &Cause::Answered(text)).map(|pause| pause.is_some());
+    assert_eq!(is_held(WireText::RATE_LIMITED), [false; 2]);
+    assert_eq!(is_held(WireText::RATE_LIMITED_AT_LEADER), [true; 2]);
+}
+
+#[test]
+fn an_agent_reports_the_limit_of_the_leader_at_once() {
+    assert_eq!(next(&Policy::CONSUL_AGENT, &Cause::Answered(WireText::RATE_LIMITED_AT_LEADER)), [None; 2]);
+}
+
+#[test]
+fn an_agent_holds_a_write_only_briefly_while_all_servers_close_its_connections() {
+    for cause in [closed(), Cause::Open(OpenError::Over)] {
+        let held = [Persistence::Hold, Persistence::HoldAsRead].map(|persistence| {
+            let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
+            let began = Instant::now();
+            let (mut attempts, mut now) = (Attempts::new(began), began);
+            while let Some(pause) = attempts.next(&rules, &cause, Remaining::Tried, now, 0) {
+                now += pause;
+            }
+            now - began
+        });
+        assert_eq!(held, [SEC, HOLD * 3 / 2], "{cause}");
+    }
+}
+
+#[test]
+fn a_servers_hold_time_counts_and_a_blocking_query_outlasts_failures_that_are_minutes_apart() {
+    let began = Instant::now();
+    let no_leader = Cause::Answered(WireText::NO_LEADER);
+    let rules = read(&Policy::CONSUL);
+    assert_eq!(Attempts::new(began).next(&rules, &no_leader, Remaining::Tried, began + HOLD, 0), None);
+    let mut attempts = Attempts::new(began);
+    for now in (1..4).map(|minute| began + SEC * 60 * minute) {
+        assert_eq!(attempts.next(&CallRules { waits: true, ..rules }, &no_leader, Remaining::Tried, now, 0), LATER);
+    }
+}
