@@ -121,7 +121,7 @@ pub(crate) struct Attempts {
     attempt_time: Duration,
     /// Beginning of the call's first attempt.
     began: Instant,
-    /// Time from which the hold time counts. `None`: no attempt has failed.
+    /// Time from which the hold time counts. `None`: it has not begun.
     held_since: Option<Instant>,
     /// See [`HeldCall::random`]. It is drawn when the hold time begins.
     hold_random: u64,
@@ -306,7 +306,11 @@ impl Attempts {
             self.hold_random = random;
         }
         let held = self.hold(rules, cause);
-        self.held_since.get_or_insert(if held.includes_attempt && !waits { attempted_at } else { now });
+        // A call that other servers turn away may go on to wait at the silent server, and then needs its hold time afterwards.
+        let is_turned_away = fact == Fact::Unsent && (cause.is_refused() || cause.is_closed());
+        if !(self.waits_out_silence && is_turned_away && left <= Remaining::Untried) {
+            self.held_since.get_or_insert(if held.includes_attempt && !waits { attempted_at } else { now });
+        }
 
         // The list of tried servers limits the attempts without a pause, so a healthy server gets its turn even after the hold time.
         let has_other = if meaning.is_paced {

@@ -129,6 +129,17 @@ fn the_first_failure_of_a_call_draws_the_time_of_its_last_retry() {
 }
 
 #[test]
+fn servers_that_turn_a_call_away_do_not_use_up_its_hold_time_while_another_is_silent() {
+    let (began, rules) = (Instant::now(), read(&Policy::CONSUL_AGENT));
+    for waits_out_silence in [true, false] {
+        let mut attempts = Attempts { waits_out_silence, ..Attempts::new(began) };
+        assert_eq!(attempts.next(&rules, &closed(), Remaining::Untried, began, 0), NOW);
+        let mut is_held = |after| attempts.next(&rules, &closed(), Remaining::Tried, began + after, 0).is_some();
+        assert_eq!([is_held(SEC * 25), is_held(SEC * 50)], [waits_out_silence, false]);
+    }
+}
+
+#[test]
 fn an_agent_does_not_hold_a_call_again_that_its_server_has_held() {
     let (began, no_leader) = (Instant::now(), Cause::Answered(WireText::NO_LEADER));
     let rules = read(&Policy::CONSUL_AGENT);

@@ -423,26 +423,6 @@ async fn an_agent_that_waits_at_a_silent_server_rarely_dials_the_others_and_find
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_the_other_servers_refuse_waits_at_the_agents_paused_server() {
-    for write in [None, Some(2)] {
-        let run = Run::agent();
-        run.succeeds("dc1", None, SEC).await.unwrap();
-        run.network.world().set(address(0, 0), Condition::Frozen);
-        (1..NODES.len()).for_each(|node| run.network.world().set(address(0, node), Condition::Down));
-        let while_suspected = async {
-            sleep(SEC * 2).await;
-            call(&run.router, "dc1", write).await
-        };
-        let thaw = async {
-            sleep(SEC * 4).await;
-            run.network.world().set(address(0, 0), Condition::Up);
-        };
-        let (first, second, ()) = tokio::join!(call(&run.router, "dc1", Some(1)), while_suspected, thaw);
-        assert!(first.is_ok() && second.is_ok(), "{first:?}, {second:?}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn an_agent_holds_a_limited_call_for_as_long_as_consuls_agent_would_wait_at_a_silent_server() {
     let run = Run::agent();
     let limit = |refusal: Option<WireText>| {

@@ -276,6 +276,20 @@ async fn a_call_that_has_avoided_a_paused_server_waits_for_a_leader_as_long_as_i
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_call_that_the_other_servers_refuse_waits_at_the_agents_paused_server() {
+    for job in [Job::read(0), Job::write(0)] {
+        let world = World::new(3).await;
+        let router = router(&world, true);
+        send(&router, Job::read(0)).await.unwrap();
+        world.machines[0].freeze(true);
+        world.machines[1..].iter().for_each(|machine| machine.kill());
+        drop(timeout(SECOND * 2, send(&router, Job::write(0))).await);
+        let thaw = async || world.machines[0].freeze(false);
+        assert_eq!(meanwhile(send(&router, job), SECOND * 2, thaw).await.unwrap(), 0);
+    }
+}
+
 /// Returns an agent whose own server is frozen, and whose new connection to the other server has just lost its first call.
 async fn agent_in_a_dial_pause() -> (World, Router) {
     let world = World::new(2).await;
