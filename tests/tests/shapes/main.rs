@@ -97,6 +97,12 @@ mod v0_1_5 {
     include!("../../released/0.1.5/names.in");
 }
 
+mod v0_1_6 {
+    use super::*;
+    include!("../../released/0.1.6/types.in");
+    include!("../../released/0.1.6/names.in");
+}
+
 #[test]
 fn every_folder_of_a_release_is_held() {
     let folders = std::fs::read_dir(sources::workspace().join("tests/released")).unwrap().map(|entry| entry.unwrap());
@@ -109,10 +115,18 @@ fn every_folder_of_a_release_is_held() {
 #[test]
 fn a_new_public_type_is_not_exhaustive() {
     // `proconsul_mux::driver::Quiet<()>` becomes the crate, the module and the name.
-    let paths = [v0_1_0::types(), v0_1_1::types(), v0_1_2::types(), v0_1_3::types(), v0_1_4::types(), v0_1_5::types()]
-        .concat()
-        .into_iter()
-        .filter_map(|name| name.split('<').next());
+    let paths = [
+        v0_1_0::types(),
+        v0_1_1::types(),
+        v0_1_2::types(),
+        v0_1_3::types(),
+        v0_1_4::types(),
+        v0_1_5::types(),
+        v0_1_6::types(),
+    ]
+    .concat()
+    .into_iter()
+    .filter_map(|name| name.split('<').next());
     let mut released: Vec<Vec<&str>> =
         paths.collect::<BTreeSet<_>>().iter().map(|path| path.split("::").collect()).collect();
 
