@@ -18,7 +18,7 @@ pub use self::{
 use crate::{
     Backoff, Cause, Code, Peer, Policy, ServerId,
     cause::{Fact, Pushback},
-    policy::{HeldCall, Hold, Remedy},
+    policy::{HeldCall, Pacing, Remedy},
 };
 
 /// Most times that a request which its connection has not read is sent again at once, as after a GOAWAY. Later ones count as failures.
@@ -95,14 +95,6 @@ pub(crate) struct Attempts {
     pub(crate) in_flight: u32,
     /// A blocking query has spent its wait at a server that lags.
     pub(crate) has_waited: bool,
-    /// At the latest failure, a server was silent, and the policy waits for that.
-    pub(crate) waits_out_silence: bool,
-    /// At the latest failure, no other server was usable.
-    pub(crate) is_at_last_server: bool,
-    /// See [`HeldCall::began_at_stand_in`].
-    pub(crate) began_at_stand_in: bool,
-    /// See [`HeldCall::has_outlasted_hold`].
-    has_outlasted_hold: bool,
     /// Failed attempts that may have run.
     sent: u32,
     resends: u32,
@@ -117,14 +109,10 @@ pub(crate) struct Attempts {
     /// Start of the call, or end of its latest pause.
     pub(crate) round_began: Instant,
     attempted_at: Instant,
-    /// Duration of the latest failed attempt.
-    attempt_time: Duration,
     /// Beginning of the call's first attempt.
     began: Instant,
-    /// Time from which the hold time counts. `None`: it has not begun.
+    /// Time from which the deadline of the retries counts. The first failure sets it.
     held_since: Option<Instant>,
-    /// See [`HeldCall::random`]. It is drawn when the hold time begins.
-    hold_random: u64,
     /// The latest failure that the next attempt has to pay the retry budget for.
     budget_owed_for: Option<Fact>,
     /// The latest failure, which explains a call that then times out before it is sent.
@@ -163,6 +151,10 @@ impl CallRules<'_> {
         matches!(self.persistence, Persistence::Hold | Persistence::HoldAndResend | Persistence::HoldAsRead)
     }
 
+    fn pacing(&self, cause: &Cause) -> Pacing {
+        self.policy.rules().pacing(cause, self.hold)
+    }
+
     /// Returns true if the call may be made again after this failure although a handler may have run.
     fn may_run_again(&self, cause: &Cause) -> bool {
         let has_closed = || cause.fact() == Fact::Lost || cause.is_lost_elsewhere();
@@ -195,10 +187,6 @@ impl Attempts {
             made: 1,
             in_flight: 1,
             has_waited: false,
-            waits_out_silence: false,
-            is_at_last_server: false,
-            began_at_stand_in: false,
-            has_outlasted_hold: false,
             sent: 0,
             resends: 0,
             refusals: 0,
@@ -209,9 +197,7 @@ impl Attempts {
             began,
             round_began: began,
             attempted_at: began,
-            attempt_time: Duration::ZERO,
             held_since: None,
-            hold_random: 0,
             budget_owed_for: None,
             last_cause: None,
         }
@@ -289,11 +275,8 @@ impl Attempts {
         }
 
         let attempted_at = std::mem::replace(&mut self.attempted_at, now);
-        self.attempt_time = now.saturating_duration_since(attempted_at);
-        let is_within_hold = |time: Instant| time.saturating_duration_since(self.began) < hold;
-        self.has_outlasted_hold = fact != Fact::Unsent && is_within_hold(attempted_at) && !is_within_hold(now);
         // A blocking query that has waited at a working server since its last failure starts afresh, like the next query of its watch.
-        if waits && fact != Fact::Unsent && self.attempt_time > hold.saturating_mul(2) {
+        if waits && fact != Fact::Unsent && now.saturating_duration_since(attempted_at) > hold.saturating_mul(2) {
             self.held_since = None;
             self.pauses = 0;
             self.refusals = 0;
@@ -302,19 +285,12 @@ impl Attempts {
         if fact != Fact::Unsent && !(waits && matches!(cause, Cause::CutOff | Cause::Unlisted)) {
             self.budget_owed_for = Some(fact);
         }
-        if self.held_since.is_none() {
-            self.hold_random = random;
-        }
-        let held = self.hold(rules, cause);
-        // A call that other servers turn away may go on to wait at the silent server, and then needs its hold time afterwards.
-        let is_turned_away = fact == Fact::Unsent && (cause.is_refused() || cause.is_closed());
-        if !(self.waits_out_silence && is_turned_away && left <= Remaining::Untried) {
-            self.held_since.get_or_insert(if held.includes_attempt && !waits { attempted_at } else { now });
-        }
+        let counts_attempt = !waits && policy.rules().counts_first_attempt(cause);
+        self.held_since.get_or_insert(if counts_attempt { attempted_at } else { now });
 
         // The list of tried servers limits the attempts without a pause, so a healthy server gets its turn even after the hold time.
         let has_other = if meaning.is_paced {
-            left <= Remaining::Healthy && self.refusals < held.refusals_before_pause
+            left <= Remaining::Healthy && self.refusals < rules.pacing(cause).refusals_before_pause
         } else {
             left <= Remaining::Untried && (fact != Fact::Answered || !self.hold_left(rules, cause, now).is_zero())
         };
@@ -348,13 +324,13 @@ impl Attempts {
         now: Instant,
         random: u64,
     ) -> Option<Duration> {
-        let (policy, held) = (rules.policy.rules(), self.hold(rules, cause));
+        let (policy, pacing) = (rules.policy.rules(), rules.pacing(cause));
         let is_refusal = policy.interpret(cause).is_paced;
         let hold_left = self.hold_left(rules, cause, now);
-        let backoff = held.backoff.unwrap_or(rules.backoff);
+        let backoff = pacing.backoff.unwrap_or(rules.backoff);
         let pause = backoff.pause(self.pauses.saturating_add(1), random).min(hold_left);
         let is_held = policy.remedy(cause, self.made, random) != Remedy::OtherServerOrReport;
-        let is_over = hold_left.is_zero() || pause == hold_left && !held.shortens_last_pause;
+        let is_over = hold_left.is_zero() || pause == hold_left && !pacing.shortens_last_pause;
         if is_over || !is_held || !rules.holds() {
             return None;
         }
@@ -367,26 +343,16 @@ impl Attempts {
         Some(pause)
     }
 
-    /// Asks the caller's rules how the call waits after this failure.
-    fn hold(&self, rules: &CallRules<'_>, cause: &Cause) -> Hold {
+    /// Returns the time until the deadline of the call's retries.
+    fn hold_left(&self, rules: &CallRules<'_>, cause: &Cause, now: Instant) -> Duration {
+        let held_since = self.held_since.unwrap_or(now);
+        let waited = held_since.saturating_duration_since(self.began);
         let call = HeldCall {
             hold: rules.hold,
-            random: self.hold_random,
-            query_timeout: rules.timeout.filter(|_| rules.waits),
-            attempt_time: self.attempt_time,
-            has_outlasted_hold: self.has_outlasted_hold,
-            is_at_last_server: self.is_at_last_server,
-            began_at_stand_in: self.began_at_stand_in,
-            has_silent_server: self.waits_out_silence,
+            query_time_left: rules.timeout.filter(|_| rules.waits).map(|limit| limit.saturating_sub(waited)),
             counts_as_read: rules.is_repeatable || rules.persistence != Persistence::Hold,
         };
-        rules.policy.rules().hold(cause, call)
-    }
-
-    fn hold_left(&self, rules: &CallRules<'_>, cause: &Cause, now: Instant) -> Duration {
-        let left = |time: Duration, since| time.saturating_sub(now.saturating_duration_since(since));
-        let Hold { from_failure, from_beginning, .. } = self.hold(rules, cause);
-        left(from_failure, self.held_since.unwrap_or(now)).max(left(from_beginning, self.began))
+        rules.policy.rules().retry_time(cause, call).saturating_sub(now.saturating_duration_since(held_since))
     }
 }
 

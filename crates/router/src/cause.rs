@@ -238,7 +238,17 @@ impl Cause {
     pub fn is_not_forwarded(&self) -> bool {
         let Self::Answered(text) = self else { return false };
         [WireText::NO_LEADER, WireText::LEADER_NOT_TRACKED, WireText::DATACENTER_NOT_AVAILABLE].contains(text)
-            || text.as_str().starts_with(NOT_CONNECTED)
+            || self.is_not_connected()
+    }
+
+    /// Returns true if the server that was called could not connect to its leader, or to the request's datacenter.
+    pub(crate) fn is_not_connected(&self) -> bool {
+        matches!(self, Self::Answered(text) if text.as_str().starts_with(NOT_CONNECTED))
+    }
+
+    /// Returns true if the peer has refused or closed the connection, which costs a caller no timeout.
+    pub(crate) fn is_refused_or_closed(&self) -> bool {
+        self.is_refused() || self.is_closed()
     }
 
     /// Returns a server's error without the words of the servers that forwarded the call.

@@ -14,6 +14,7 @@ mod server_list; // servers of one datacenter in one area
 mod splits; // new lists, with their splits and priorities
 mod steering; // suspicion, health reports, and alternatives
 mod view; // facts for people
+mod write_order; // when the writes of agents and servers change their server
 
 use std::{
     collections::BTreeMap,
@@ -81,6 +82,8 @@ pub struct Directory {
     is_sticky: bool,
     /// Servers that are in use get routine leader checks.
     checks_leaders: bool,
+    /// See [`write_order`].
+    keeps_write_order: bool,
     random: Rng,
     /// Lists of each datacenter, in the order in which its areas became known.
     datacenters: BTreeMap<Arc<str>, Vec<ServerList>>,
@@ -128,9 +131,10 @@ impl Directory {
             has_breaker: order == Order::Balanced,
             is_sticky: false,
             checks_leaders: false,
+            keeps_write_order: false,
             random: Rng::with_seed(seed),
             // The node's own datacenter is known before its first server.
-            datacenters: BTreeMap::from([(Arc::clone(&datacenter), vec![ServerList::new(Area::Lan, None)])]),
+            datacenters: BTreeMap::from([(Arc::clone(&datacenter), vec![ServerList::new(Area::Lan, None, false)])]),
             datacenter,
             misfits: BTreeMap::new(),
             members: BTreeMap::new(),
@@ -333,9 +337,9 @@ impl Directory {
             (true, false) => Some(BreakerChange::Back),
             _ => None,
         };
-        match outcome {
-            Outcome::Busy | Outcome::Failed | Outcome::Frozen => list.cycle(pick.id),
-            Outcome::Answered(_) | Outcome::Abandoned => {}
+        // Whether ordered writes move also depends on the kind of attempt, which only the router knows.
+        if matches!(outcome, Outcome::Busy | Outcome::Failed | Outcome::Frozen) && !list.keeps_write_order {
+            list.cycle(pick.id);
         }
         if change.is_some() {
             list.mark_behind();
@@ -388,7 +392,7 @@ impl Directory {
     fn list(&mut self, area: Area, datacenter: &str) -> &mut ServerList {
         let lists = self.datacenters.entry(datacenter.into()).or_default();
         let at = lists.iter().position(|list| list.area == area).unwrap_or_else(|| {
-            lists.push(ServerList::new(area, self.balance));
+            lists.push(ServerList::new(area, self.balance, self.keeps_write_order));
             lists.len() - 1
         });
         &mut lists[at]

@@ -7,7 +7,7 @@ use std::{
     future::{pending, poll_fn},
     pin::pin,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     task::Poll,
@@ -41,6 +41,7 @@ pub(crate) struct Liveness {
     /// A call has begun that asks for an earlier check of the server's silence.
     begun: Notify,
     changed: Notify,
+    lifetime: Arc<()>,
 }
 
 #[derive(Debug, Default)]
@@ -105,6 +106,11 @@ impl Liveness {
     #[cfg(feature = "grpc")]
     pub(crate) fn draining(&self) {
         self.state.lock().backlog.drained = Some(now());
+    }
+
+    /// Returns a reference that dangles once the connection has closed, and its pool and its calls have dropped it.
+    pub(crate) fn lifetime(&self) -> Weak<()> {
+        Arc::downgrade(&self.lifetime)
     }
 
     pub(crate) fn standing(&self) -> Standing {

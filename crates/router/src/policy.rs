@@ -58,9 +58,25 @@ pub(crate) trait CallerRules {
         Meaning::of(cause.fact())
     }
 
-    /// Returns how a call with this failure waits for a server.
-    fn hold(&self, cause: &Cause, call: HeldCall) -> Hold {
-        Hold::plain(cause, call.hold)
+    /// Returns the time for which a call with this failure is retried.
+    fn retry_time(&self, _cause: &Cause, call: HeldCall) -> Duration {
+        call.hold
+    }
+
+    /// Returns true if that time counts from the call's beginning, and false if it counts from this first failure.
+    fn counts_first_attempt(&self, cause: &Cause) -> bool {
+        // An attempt that was not lost has itself been a wait for a server or a leader.
+        cause.fact() != Fact::Lost || matches!(cause, Cause::Frozen(_))
+    }
+
+    /// Returns how a call with this failure pauses between its attempts. `hold` is the configured hold time.
+    fn pacing(&self, _cause: &Cause, _hold: Duration) -> Pacing {
+        Pacing::DEFAULT
+    }
+
+    /// Returns true if the caller's writes stay on one connection, so that none overtakes another.
+    fn keeps_write_order(&self) -> bool {
+        false
     }
 
     /// Returns what a failure does to its server's place in the list, beside what the breaker and outlier detection do.
@@ -91,7 +107,7 @@ pub(crate) struct Upkeep {
     pub(crate) protocol: Protocol,
     /// Lists are shuffled every few minutes.
     pub(crate) rebalances: bool,
-    /// While a server is silent, the caller dials as rarely, and is as patient, as one that only waits there.
+    /// While a server is silent, reads dial the servers that refuse them rarely, and wait at the silent server instead.
     pub(crate) waits_out_silence: bool,
 }
 
@@ -143,33 +159,15 @@ impl From<Advice> for Remedy {
 pub(crate) struct HeldCall {
     /// The configured hold time.
     pub(crate) hold: Duration,
-    /// Chooses the time of the last retry. It is the same at each failure of the call.
-    pub(crate) random: u64,
-    /// The time limit of a blocking query.
-    pub(crate) query_timeout: Option<Duration>,
-    /// Duration of the failed attempt.
-    pub(crate) attempt_time: Duration,
-    /// The failed attempt was sent, and was in flight when the call became as old as the hold time.
-    pub(crate) has_outlasted_hold: bool,
-    /// No server is usable but the server of the failed attempt.
-    pub(crate) is_at_last_server: bool,
-    /// The call has avoided a silent server at which Consul's would be waiting, even if gossip has lost that server since.
-    pub(crate) began_at_stand_in: bool,
-    /// A server is silent, and the caller [waits that out](Upkeep::waits_out_silence).
-    pub(crate) has_silent_server: bool,
+    /// What was left of a blocking query's time limit at its first failure.
+    pub(crate) query_time_left: Option<Duration>,
     /// Consul would retry the call after a closed connection.
     pub(crate) counts_as_read: bool,
 }
 
-/// How a call waits for a server.
+/// How a call pauses between its attempts.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Hold {
-    /// The call is held for at least this time from its first failure,
-    pub(crate) from_failure: Duration,
-    /// and for at least this time from its beginning.
-    pub(crate) from_beginning: Duration,
-    /// The failed attempt was itself a wait for a server or a leader, so its duration counts towards the hold time.
-    pub(crate) includes_attempt: bool,
+pub(crate) struct Pacing {
     /// Takes the place of the call's backoff.
     pub(crate) backoff: Option<Backoff>,
     /// The backoff alone limits the load, so a retry after a pause takes nothing from the retry budget.
@@ -184,27 +182,22 @@ pub(crate) struct Hold {
     pub(crate) span_name: &'static str,
 }
 
-impl Hold {
-    fn plain(cause: &Cause, hold: Duration) -> Self {
-        Self {
-            from_failure: hold,
-            from_beginning: Duration::ZERO,
-            includes_attempt: cause.fact() != Fact::Lost || matches!(cause, Cause::Frozen(_)),
-            backoff: None,
-            is_limited_by_backoff: false,
-            refusals_before_pause: 3,
-            shortens_last_pause: true,
-            reports_last_error: false,
-            span_name: "pause before retry",
-        }
-    }
+impl Pacing {
+    const DEFAULT: Self = Self {
+        backoff: None,
+        is_limited_by_backoff: false,
+        refusals_before_pause: 3,
+        shortens_last_pause: true,
+        reports_last_error: false,
+        span_name: "pause before retry",
+    };
 }
 
 /// What a failure does to its server's place in the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ServerEffect {
     None,
-    /// Another server may not give this error, so the next calls begin elsewhere.
+    /// The next calls begin at another server.
     LosesPlace,
     /// The same for a timeout, unless the server's connection is silent. Suspicion deals with that, and moves no caller for good.
     LosesPlaceIfResponsive,
@@ -215,8 +208,11 @@ pub(crate) enum ServerEffect {
 impl Policy {
     /// For a service of your own. No error text causes a retry, and an empty list of servers holds calls like an outage.
     pub const SERVICE: Self = Self::of(Caller::Service(Service));
-    /// For Consul's servers. Errors such as `No cluster leader` are retried, and lists are rebalanced every few minutes.
-    pub const CONSUL: Self = Self::of(Caller::Consul(Consul::Server));
+    /// For a client of Consul's servers. Errors such as `No cluster leader` are retried, and lists are rebalanced every few minutes.
+    pub const CONSUL: Self = Self::of(Caller::Consul(Consul::Client));
+    /// For a server that forwards to other datacenters.
+    #[doc(hidden)]
+    pub const CONSUL_SERVER: Self = Self::of(Caller::Consul(Consul::Server));
     /// For a client agent.
     #[doc(hidden)]
     pub const CONSUL_AGENT: Self = Self::of(Caller::Consul(Consul::Agent));

@@ -98,7 +98,9 @@ impl Pool {
     /// # Errors
     /// [`Cause`]; [`Cause::is_unsent`] tells if the server cannot have received the call.
     pub async fn call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
-        self.send(to, call, call.repeatable).await
+        let PoolOptions { dial_patience, connect_timeout, .. } = self.0.options;
+        let patience = if call.repeatable { dial_patience } else { connect_timeout };
+        self.send(to, call, Unrouted { patience, is_ordered: false }).await
     }
 
     /// As [`call`](Self::call), but even a write waits no longer than [`PoolOptions::dial_patience`] for its connection. This is for a
@@ -107,16 +109,25 @@ impl Pool {
     /// # Errors
     /// As [`call`](Self::call).
     pub async fn try_call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
-        self.send(to, call, true).await
+        self.send(to, call, Unrouted { patience: self.0.options.dial_patience, is_ordered: false }).await
     }
 
-    async fn send(&self, to: &Arc<Peer>, call: Call<'_>, is_impatient: bool) -> Result<Bytes, Cause> {
+    /// As [`try_call`](Self::try_call), for a write that must not overtake earlier writes. It takes their session for as
+    /// long as that is open, even if the server is silent there.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn call_in_order(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
+        self.send(to, call, Unrouted { patience: self.0.options.dial_patience, is_ordered: true }).await
+    }
+
+    async fn send(&self, to: &Arc<Peer>, call: Call<'_>, progress: Unrouted) -> Result<Bytes, Cause> {
         // No router steers this call away from a suspected server. It waits unsent for a new session, which has to respond first.
-        if let Some(session) = self.0.table.lock().session(to).as_ref().and_then(|it| it.session.as_rpc_session()) {
+        if !progress.is_ordered
+            && let Some(session) = self.0.table.lock().session(to).as_ref().and_then(|it| it.session.as_rpc_session())
+        {
             session.give_up_if_suspected();
         }
-        let PoolOptions { dial_patience, connect_timeout, .. } = self.0.options;
-        let progress = Unrouted(Some(if is_impatient { dial_patience } else { connect_timeout }));
         let began = Instant::now();
         let attempt = || async {
             if INSECURE_METHODS.contains(&call.method) {
@@ -147,7 +158,7 @@ impl Pool {
         call: Call<'_>,
         progress: &dyn Progress,
     ) -> Result<Bytes, Cause> {
-        let (_place, _) = self.0.enter(to)?;
+        let (_place, _) = self.0.enter(to, false)?;
         let io = self.open(to, Route::RpcInsecure).await?;
         progress.sending(None)?;
         call_alone(io, call).await
@@ -160,13 +171,13 @@ impl Pool {
         progress: &dyn Progress,
         send: impl FnOnce(Arc<Pooled>) -> F,
     ) -> Result<T, Cause> {
-        let (_place, ready) = self.0.enter(to)?;
-        let pooled = match ready.filter(|pooled| !pooled.session.is_over()) {
+        let (_place, ready) = self.0.enter(to, progress.is_ordered())?;
+        let pooled = match ready {
             Some(pooled) => pooled,
             // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
             None => Box::pin(Span::child("connect").instrument_fallible(Inner::session(&self.0, to, progress))).await?,
         };
-        pooled.used();
+        pooled.used(progress.is_ordered());
         progress.sending(pooled.session.as_rpc_session().map(RpcSession::liveness))?;
         // The strong references count the calls of a session.
         let used = Arc::downgrade(&pooled);
@@ -202,6 +213,11 @@ impl Pool {
         self.0.table.lock().session(with).is_some()
     }
 
+    /// Returns true if ordered writes stay on a session with this server that other calls have left for its silence.
+    pub(crate) fn has_silent_write_session(&self, with: &Peer) -> bool {
+        self.0.table.lock().session_for(with, true).is_some_and(|pooled| pooled.session.is_frozen())
+    }
+
     /// Closes sessions without calls for [`PoolOptions::idle_max`].
     pub fn reap(&self) {
         let reaped = self.0.table.lock().reap(Instant::now(), self.0.options.idle_max);
@@ -235,23 +251,23 @@ impl Inner {
         if self.greets { server.name.to_string() } else { server.address.to_string() }
     }
 
-    /// Takes a place for a call, and the session with the server if there is one.
-    fn enter(&self, to: &Arc<Peer>) -> Result<(Arc<()>, Option<Arc<Pooled>>), Cause> {
+    /// Takes a place for a call, and the session with the server if there is one that takes the call.
+    fn enter(&self, to: &Arc<Peer>, is_ordered: bool) -> Result<(Arc<()>, Option<Arc<Pooled>>), Cause> {
         let mut table = self.table.lock();
         let place = table.call(&to.datacenter, &self.options)?;
-        Ok((place, table.session(to)))
+        Ok((place, table.session_for(to, is_ordered)))
     }
 
     /// Waits for a session with a server: from a dial in progress, or from a new dial.
     async fn session(this: &Arc<Self>, to: &Arc<Peer>, progress: &dyn Progress) -> Result<Arc<Pooled>, Cause> {
         let dial = {
             let mut table = this.table.lock();
-            if let Some(pooled) = table.session(to).filter(|pooled| !pooled.session.is_over()) {
+            if let Some(pooled) = table.session_for(to, progress.is_ordered()) {
                 return Ok(pooled);
             }
             match table.dial(to) {
                 Some(dial) => dial,
-                None => progress.may_dial().and_then(|()| Self::begin_dial(this, &mut table, to, progress))?,
+                None => progress.may_dial().and_then(|()| Self::begin_dial(this, &mut table, to))?,
             }
         };
         progress.connecting(dial.began)?;
@@ -263,12 +279,12 @@ impl Inner {
     }
 
     /// Dials in a separate task: the caller that needs the session first may not wait until the end.
-    fn begin_dial(this: &Arc<Self>, table: &mut Table, to: &Arc<Peer>, progress: &dyn Progress) -> Result<Dial, Cause> {
+    fn begin_dial(this: &Arc<Self>, table: &mut Table, to: &Arc<Peer>) -> Result<Dial, Cause> {
         let place = table.connection(&to.datacenter, &this.options)?;
         let (tell, told) = oneshot::channel();
         let dial = Dial { began: now(), result: told.shared() };
         let must_answer = table.begin(to, dial.clone()) || this.greets;
-        let greeting_time = progress.greeting_time().or(must_answer.then_some(this.options.connect_timeout));
+        let greeting_time = must_answer.then_some(this.options.connect_timeout);
         let (this, to) = (Arc::clone(this), Arc::clone(to));
         proconsul_budget::standby::spawn(async move {
             let dialled = this.dial(&to, greeting_time, place).await;

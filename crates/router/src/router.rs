@@ -165,7 +165,15 @@ impl Router {
     /// let router = Router::with_policy(directory, TcpConnect::new("billing", None), RouterOptions::default(), Policy::SERVICE);
     /// router.set_servers("billing", vec![ServerMeta::at("billing", "a", ([127, 0, 0, 1], 7000).into())]);
     /// ```
-    pub fn with_policy(directory: Directory, connect: impl Connect, options: RouterOptions, policy: Policy) -> Self {
+    pub fn with_policy(
+        mut directory: Directory,
+        connect: impl Connect,
+        options: RouterOptions,
+        policy: Policy,
+    ) -> Self {
+        if policy.rules().keeps_write_order() {
+            directory.keep_write_order();
+        }
         Self(Arc::new(Inner {
             metrics: Metrics::new(directory.own_datacenter()),
             directory: Mutex::new(directory),

@@ -1,26 +1,20 @@
 //! Retries of the unary gRPC calls that an agent makes for its HTTP API and its proxies, on client agents and on servers.
+use futures_util::TryFutureExt;
 use proconsul_agent::host::GrpcStatus;
-use proconsul_router::engine::agent_retry_pause;
-use proconsul_trace::Span;
-use tokio::time::sleep;
+use proconsul_router::engine::with_agent_retries;
 use tonic::Status;
 
 /// Makes attempts at the method with this path, and returns the result of the last one. `attempt` is told whether it is a retry.
-pub(super) async fn with_retries<T, F>(path: &str, mut attempt: impl FnMut(bool) -> F) -> Result<T, GrpcStatus>
+pub(super) async fn with_retries<T: Send, F>(
+    path: &str,
+    mut attempt: impl FnMut(bool) -> F + Send,
+) -> Result<T, GrpcStatus>
 where
-    F: Future<Output = Result<T, GrpcStatus>>,
+    F: Future<Output = Result<T, GrpcStatus>> + Send,
 {
-    let mut made = 0;
-    loop {
-        let failure = match attempt(made > 0).await {
-            Ok(reply) => return Ok(reply),
-            Err(failure) => failure,
-        };
-        made += 1;
-        let status = Status::new(i32::from(failure.code).into(), &failure.message);
-        let pause = agent_retry_pause(path, &status, made, fastrand::u64(..)).ok_or(failure)?;
-        Span::child("pause before retry").instrument(sleep(pause)).await;
-    }
+    let as_status = |failure: GrpcStatus| Status::new(i32::from(failure.code).into(), failure.message);
+    let result = with_agent_retries(path, |is_retry| attempt(is_retry).map_err(as_status)).await;
+    result.map_err(|status| GrpcStatus::new(status.code() as u8, status.message()))
 }
 
 #[cfg(test)]

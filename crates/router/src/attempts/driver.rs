@@ -272,21 +272,21 @@ impl<'p> Driver<'p> {
         if let Some(Pushback::RetryAfter(pause)) = pushback {
             next = Some(pause);
         }
-        let held = self.attempts().hold(&self.rules, &failure.cause);
+        let pacing = self.rules.pacing(&failure.cause);
         loop {
-            let fits = |pause: &Duration| !held.reports_last_error || *pause < self.time_left();
+            let fits = |pause: &Duration| !pacing.reports_last_error || *pause < self.time_left();
             let Some(pause) = next.filter(fits) else { return Err(self.error(failure, false)) };
             let mut is_new_server = false;
             if !pause.is_zero() {
                 let paused = picker.pause(pause.min(self.time_left()));
-                is_new_server = Span::child(held.span_name).instrument(paused).await;
+                is_new_server = Span::child(pacing.span_name).instrument(paused).await;
                 self.attempts().round_began = now();
             }
             if self.time_left().is_zero() {
                 return Err(self.error(failure, true));
             }
             let mut attempts = self.attempts();
-            let is_free = is_new_server || held.is_limited_by_backoff && !pause.is_zero();
+            let is_free = is_new_server || pacing.is_limited_by_backoff && !pause.is_zero();
             if is_free || attempts.budget_owed_for.is_none_or(|fact| self.withdraw(picker, fact)) {
                 tracing::debug!(cause = %failure.cause, attempts = attempts.made, "retrying a call");
                 attempts.budget_owed_for = None;
@@ -351,7 +351,7 @@ impl<'p> Driver<'p> {
         let mut attempts = self.attempts();
         let attempts_sent = attempts.sent + attempts.in_flight;
         let is_timeout = matches!(cause, Cause::TimedOut(_));
-        let explains = is_timeout && attempts_sent == 0 && !attempts.hold(&self.rules, &cause).reports_last_error;
+        let explains = is_timeout && attempts_sent == 0 && !self.rules.pacing(&cause).reports_last_error;
         SendError {
             cause: attempts.last_cause.take().filter(|_| explains).unwrap_or(cause),
             server: server.map(|(_, server)| server),

@@ -56,7 +56,7 @@ fn only_a_call_that_was_not_applied_is_made_again_if_it_writes() {
         (Cause::TimedOut(SEC), [None, None]),
         (Cause::Busy(1), [None, None]),
     ] {
-        assert_eq!(next(&Policy::CONSUL, &cause), expected, "{cause:?}");
+        assert_eq!(next(&Policy::CONSUL_SERVER, &cause), expected, "{cause:?}");
         let of_a_service = if matches!(cause, Cause::Answered(_)) { [None, None] } else { expected };
         assert_eq!(next(&Policy::SERVICE, &cause), of_a_service, "{cause:?}");
     }
@@ -64,7 +64,9 @@ fn only_a_call_that_was_not_applied_is_made_again_if_it_writes() {
 
 #[test]
 fn a_refusal_by_a_tokens_own_limit_is_neither_held_nor_repeated() {
-    for policy in [Policy::CONSUL, Policy::CONSUL_AGENT, Policy::CONSUL_NAMED, Policy::CONSUL_LEADER] {
+    for policy in
+        [Policy::CONSUL, Policy::CONSUL_SERVER, Policy::CONSUL_AGENT, Policy::CONSUL_NAMED, Policy::CONSUL_LEADER]
+    {
         for text in [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER] {
             let own = WireText::other(format!("{text} (limits.token_limits)"));
             for cause in [WireText::error_making_call(&own), own].map(Cause::Answered) {
@@ -112,38 +114,48 @@ fn an_agent_holds_a_call_for_as_long_as_consuls_agent_retries_it() {
 }
 
 #[test]
-fn the_first_failure_of_a_call_draws_the_time_of_its_last_retry() {
-    let no_leader = Cause::Answered(WireText::NO_LEADER);
-    for policy in [Policy::CONSUL_AGENT, Policy::CONSUL_LEADER] {
-        let held = [(u64::MAX, 0), (0, u64::MAX)].map(|(mut random, later)| {
-            let began = Instant::now();
-            let (mut attempts, mut now) = (Attempts::new(began), began);
-            while let Some(pause) = attempts.next(&read(&policy), &no_leader, Remaining::Tried, now, random) {
-                (now, random) = (now + pause, later);
-            }
-            (now - began).as_millis()
-        });
-        // Consul's longest pauses are 1, 2, 4, 8 and 16 sixteenths of the hold time.
-        assert_eq!(held, [HOLD * 31 / 16, HOLD * 3 / 2].map(|time| time.as_millis()));
-    }
-}
-
-#[test]
-fn servers_that_turn_a_call_away_do_not_use_up_its_hold_time_while_another_is_silent() {
-    let (began, rules) = (Instant::now(), read(&Policy::CONSUL_AGENT));
-    for waits_out_silence in [true, false] {
-        let mut attempts = Attempts { waits_out_silence, ..Attempts::new(began) };
-        assert_eq!(attempts.next(&rules, &closed(), Remaining::Untried, began, 0), NOW);
-        let mut is_held = |after| attempts.next(&rules, &closed(), Remaining::Tried, began + after, 0).is_some();
-        assert_eq!([is_held(SEC * 25), is_held(SEC * 50)], [waits_out_silence, false]);
-    }
-}
-
-#[test]
 fn an_agent_does_not_hold_a_call_again_that_its_server_has_held() {
     let (began, no_leader) = (Instant::now(), Cause::Answered(WireText::NO_LEADER));
     let rules = read(&Policy::CONSUL_AGENT);
-    assert_eq!(Attempts::new(began).next(&rules, &no_leader, Remaining::Tried, began + HOLD, 0), None);
+    assert_eq!(Attempts::new(began).next(&rules, &no_leader, Remaining::Tried, began + HOLD * 3 / 2, 0), None);
+}
+
+#[test]
+fn retries_for_a_leader_last_one_and_a_half_hold_times_whatever_the_pauses_and_the_first_attempt() {
+    let no_leader = Cause::Answered(WireText::NO_LEADER);
+    for (policy, first_attempt, expected) in [
+        (Policy::CONSUL_AGENT, Duration::ZERO, HOLD * 3 / 2),
+        (Policy::CONSUL_AGENT, HOLD, HOLD * 3 / 2),
+        (Policy::CONSUL_LEADER, Duration::ZERO, HOLD * 3 / 2),
+        (Policy::CONSUL_LEADER, HOLD, HOLD * 5 / 2),
+    ] {
+        for random in [0, u64::MAX] {
+            let began = Instant::now();
+            let (mut attempts, mut now) = (Attempts::new(began), began + first_attempt);
+            while let Some(pause) = attempts.next(&read(&policy), &no_leader, Remaining::Tried, now, random) {
+                now += pause;
+            }
+            assert_eq!(now - began, expected, "{policy:?}");
+        }
+    }
+}
+
+#[test]
+fn an_agent_asks_another_server_after_a_lost_leader_and_holds_only_a_blocking_query() {
+    let (now, cause) = (Instant::now(), Cause::Answered(WireText::LEADER_NOT_TRACKED));
+    for (left, waits, expected) in
+        [(Remaining::Healthy, false, NOW), (Remaining::Tried, false, None), (Remaining::Tried, true, LATER)]
+    {
+        let rules = CallRules { waits, timeout: Some(SEC * 300), ..read(&Policy::CONSUL_AGENT) };
+        assert_eq!(Attempts::new(now).next(&rules, &cause, left, now, 0), expected);
+    }
+}
+
+#[test]
+fn only_a_library_holds_a_call_that_its_server_could_not_forward() {
+    let cause = Cause::Answered(WireText::error_getting_client("failed to get conn: EOF"));
+    let policies = [Policy::CONSUL, Policy::CONSUL_NAMED, Policy::CONSUL_AGENT, Policy::CONSUL_SERVER];
+    assert_eq!(policies.map(|policy| next(&policy, &cause)[1]), [LATER, LATER, None, None]);
 }
 
 #[test]
@@ -151,25 +163,6 @@ fn a_read_that_has_outlasted_its_hold_time_on_a_stalled_connection_only_tries_th
     let (began, rules) = (Instant::now(), read(&Policy::CONSUL_AGENT));
     let next = |left| Attempts::new(began).next(&rules, &Cause::ClosedByPeer, left, began + HOLD * 2, 0);
     assert_eq!([Remaining::Healthy, Remaining::Tried].map(next), [NOW, None]);
-}
-
-#[test]
-fn an_agent_holds_no_read_whose_attempt_has_outlasted_the_hold_time() {
-    let (began, rules) = (Instant::now(), read(&Policy::CONSUL_AGENT));
-    for cause in [Cause::ClosedByPeer, Cause::Answered(WireText::other("rpc error making call: EOF"))] {
-        let is_held = |after| Attempts::new(began).next(&rules, &cause, Remaining::Tried, began + after, 0).is_some();
-        assert_eq!([HOLD - SEC, HOLD + SEC].map(is_held), [true, false], "{cause}");
-    }
-}
-
-#[test]
-fn an_agent_reports_a_lost_leader_at_once_if_no_other_server_is_left_to_elect_one() {
-    let (now, cause) = (Instant::now(), Cause::Answered(WireText::LEADER_NOT_TRACKED));
-    for (is_at_last_server, waits, is_held) in [(true, false, false), (true, true, true), (false, false, true)] {
-        let rules = CallRules { waits, timeout: Some(SEC * 300), ..read(&Policy::CONSUL_AGENT) };
-        let mut attempts = Attempts { is_at_last_server, ..Attempts::new(now) };
-        assert_eq!(attempts.next(&rules, &cause, Remaining::Tried, now, 0).is_some(), is_held);
-    }
 }
 
 #[test]

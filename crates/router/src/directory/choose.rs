@@ -26,6 +26,8 @@ pub(crate) struct Choice<'a> {
     pub(crate) is_sticky: bool,
     /// A server that is merely suspected counts as healthy.
     pub(crate) ignores_suspicion: bool,
+    /// The call goes to the first server whatever its health, until it has failed there.
+    pub(crate) is_ordered: bool,
     /// A silent server ranks above those that the call has failed to reach. They are dialled too rarely for their breakers to open.
     pub(crate) waits_out_silence: bool,
     pub(crate) key: Option<u64>,
@@ -246,7 +248,8 @@ impl ServerList {
     ) -> Option<&mut Listed> {
         let balance = balance_for(self.balance, choice);
         let mut turn_of = None;
-        let at = if self.servers.len() == 1 {
+        let stays_at = |first: &Listed| !first.is_replaced && !choice.avoid.contains(&first.id);
+        let at = if self.servers.len() == 1 || choice.is_ordered && self.servers.first().is_some_and(stays_at) {
             0
         } else {
             let positions = self.rated(choice, now).filter(|(_, rated)| *rated == fitness).map(|(at, _)| at);

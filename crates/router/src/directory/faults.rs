@@ -244,6 +244,7 @@ impl ServerList {
     fn leave_unavailable_server(&mut self, answering: ServerId) {
         if let Some(first) = self.servers.first()
             && first.id != answering
+            && !self.keeps_write_order
             && first.faults.unavailable_since.is_some()
         {
             self.cycle(first.id);

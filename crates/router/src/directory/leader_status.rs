@@ -84,6 +84,11 @@ impl LeaderStatus {
         matches!(self.finding, Finding::NoLeader { .. })
     }
 
+    /// Returns the times of the first and the latest report of a server that has no leader.
+    pub(super) fn leaderless_period(&self) -> Option<(Instant, Instant)> {
+        if let Finding::NoLeader { since, until } = self.finding { Some((since, until)) } else { None }
+    }
+
     /// Returns true if the server has lost its leader so recently that checks are urgent.
     pub fn is_urgent(&self, now: Instant) -> bool {
         matches!(self.finding, Finding::NoLeader { since, .. } if now < since + URGENT_FOR)

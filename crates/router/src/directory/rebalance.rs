@@ -67,7 +67,7 @@ impl Directory {
         let Some(list) = lists.iter_mut().find(|list| list.area == rebalance.area) else { return };
         list.rebalance_at = Some(now + rebalance_delay(list.servers.len(), members, &mut self.random));
         list.is_offline = answered.is_none();
-        if let Some(first) = answered {
+        if let Some(first) = answered.filter(|_| !list.is_pinned()) {
             list.reorder(&rebalance.servers, first);
         }
     }
@@ -118,6 +118,7 @@ impl ServerList {
             at.map_or(usize::MAX, |at| (at + order.len() - first) % order.len())
         };
         self.servers.cold_sort_by_key(|listed| place(listed.id));
+        self.skip_failing_servers();
     }
 }
 

@@ -3,7 +3,10 @@ use std::{sync::Arc, time::Instant};
 
 use proconsul_members::ServerMeta;
 
-use super::{Area, LeaderStatus, Peer, RetryBudget, SERVERS_MAX, ServerId, faults::Faults, health::Health};
+use super::{
+    Area, LeaderStatus, Peer, RetryBudget, SERVERS_MAX, ServerId, faults::Faults, health::Health,
+    write_order::GivenUpWrite,
+};
 use crate::picker::{Balance, Load, Turn, key_of};
 
 /// Server of a list.
@@ -21,6 +24,8 @@ pub(crate) struct Listed {
     pub(crate) has_failed: bool,
     /// It failed, and another server has its address now: a node with a new name.
     pub(crate) is_replaced: bool,
+    /// Time at which the caller last [left](ServerList::leave) it.
+    pub(super) left_at: Option<Instant>,
     pub(crate) leader: LeaderStatus,
     /// It has no leader, and another server of the list has one.
     pub(crate) is_behind: bool,
@@ -70,10 +75,13 @@ pub(crate) struct ServerList {
     /// Number of attempts so far.
     pub(crate) calls: u64,
     pub(crate) budget: RetryBudget,
+    /// See [`write_order`](super::write_order).
+    pub(super) keeps_write_order: bool,
+    pub(super) given_up: Option<GivenUpWrite>,
 }
 
 impl ServerList {
-    pub(crate) fn new(area: Area, balance: Option<Balance>) -> Self {
+    pub(crate) fn new(area: Area, balance: Option<Balance>, keeps_write_order: bool) -> Self {
         Self {
             area,
             split: 0,
@@ -86,6 +94,8 @@ impl ServerList {
             clock: 0,
             calls: 0,
             budget: RetryBudget::default(),
+            keeps_write_order,
+            given_up: None,
         }
     }
 
@@ -127,7 +137,11 @@ impl ServerList {
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Option<Arc<Peer>> {
-        let removed = self.servers.remove(self.position(name)?);
+        let position = self.position(name)?;
+        let removed = self.servers.remove(position);
+        if position == 0 {
+            self.skip_failing_servers();
+        }
         self.mark_replaced();
         self.mark_behind();
         Some(removed.peer)
@@ -138,7 +152,7 @@ impl ServerList {
         let Some(at) = self.position(name) else { return };
         self.servers[at].has_failed = true;
         self.servers[at].health.leave_out(false, now);
-        self.cycle(self.servers[at].id);
+        self.leave(self.servers[at].id, now);
         self.mark_replaced();
     }
 
@@ -149,11 +163,15 @@ impl ServerList {
         }
     }
 
-    /// Moves a server behind all others, unless the user has fixed their order.
+    /// Moves a server behind all others, unless it is pinned or the user has fixed their order.
     pub(crate) fn move_to_end(&mut self, id: ServerId) {
-        let position = self.active().iter().position(|listed| listed.id == id);
-        if let Some(position) = position.filter(|_| self.balance != Some(Balance::FirstListed)) {
-            self.active()[position..].rotate_left(1);
+        let Some(position) = self.active().iter().position(|listed| listed.id == id) else { return };
+        if self.balance == Some(Balance::FirstListed) || position == 0 && self.is_pinned() {
+            return;
+        }
+        self.active()[position..].rotate_left(1);
+        if position == 0 {
+            self.skip_failing_servers();
         }
     }
 
@@ -170,6 +188,9 @@ impl ServerList {
         for at in 0..self.servers.len() {
             let own = self.servers[at].leader;
             self.servers[at].is_behind = own.lacks_leader() && self.alternatives().any(|other| own.is_behind(other));
+        }
+        if self.keeps_write_order {
+            return self.leave_cut_off_server();
         }
         let behind = self.active().iter().take_while(|listed| listed.is_behind).count();
         self.active().rotate_left(behind);
@@ -215,6 +236,7 @@ impl Listed {
             faults: Faults::default(),
             has_failed: false,
             is_replaced: false,
+            left_at: None,
             leader: LeaderStatus::default(),
             is_behind: false,
             not_serving: Vec::new(),

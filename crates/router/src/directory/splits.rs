@@ -67,7 +67,7 @@ impl Directory {
             }
         }
         // The first list has the retry budget, and stays even without servers.
-        lists.resize_with(priorities.len().max(1), || ServerList::new(Area::Lan, self.balance));
+        lists.resize_with(priorities.len().max(1), || ServerList::new(Area::Lan, self.balance, self.keeps_write_order));
         let mut replaced = Replaced::default();
         for (list, (split, priority)) in lists.iter_mut().zip(&priorities) {
             list.split = *split;

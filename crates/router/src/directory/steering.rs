@@ -47,6 +47,14 @@ impl Directory {
         self.best_fitness(datacenter, choice, now).unwrap_or(Fitness::Down)
     }
 
+    /// Returns true if the text of a failed dial has the address of one of a datacenter's servers.
+    pub(crate) fn has_server_named_in(&self, datacenter: &str, error: &str) -> bool {
+        let mut servers = self.datacenters.get(datacenter).into_iter().flatten().flat_map(|list| &list.servers);
+        // Go writes `dial tcp LOCAL->REMOTE: …`. A server that was given by name has its address as that name.
+        let is_named = |address: &str| error.split([' ', '>']).any(|word| word.strip_suffix(':') == Some(address));
+        servers.any(|listed| is_named(&listed.peer.address.to_string()) || is_named(&listed.peer.name))
+    }
+
     pub(crate) fn has_fixed_order(&self) -> bool {
         self.balance == Some(Balance::FirstListed)
     }

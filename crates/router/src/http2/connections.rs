@@ -1,6 +1,6 @@
 //! The HTTP/2 connections to one server: one is dialled at the first call, and another whenever all are full or silent.
 use std::{
-    sync::Arc,
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
@@ -52,6 +52,8 @@ pub(crate) struct Connections {
 pub(crate) struct State {
     /// Each call holds a reference to its connection. A silent connection stays here until it has a successor.
     open: Vec<Arc<Connection>>,
+    /// The connection of the latest ordered write. It stays open beside a successor, and gets the next ordered write.
+    writes: Weak<Connection>,
     dial: Option<(Instant, Dial)>,
     /// Time at which the latest dial has failed. Until a dial succeeds, no call waits for an extra connection.
     failed_at: Option<Instant>,
@@ -74,14 +76,17 @@ impl Connections {
                 let mut state = self.state.lock();
                 state.idle_since = None;
                 state.open.retain(|connection| !connection.is_over());
-                if let Some(connection) = self.choose(&mut state) {
+                if let Some(connection) = self.choose(&mut state, progress.is_ordered()) {
+                    if progress.is_ordered() {
+                        state.writes = Arc::downgrade(&connection);
+                    }
                     return Ok(connection);
                 }
                 let is_extra = state.usable().next().is_some();
                 if !is_extra && state.dial.is_none() && !has_dialled {
                     progress.may_dial()?;
                 }
-                if has_dialled && state.open.is_empty() {
+                if has_dialled && !is_extra {
                     return Err(
                         self.failure(std::io::Error::other("the server takes no calls on a new connection").into())
                     );
@@ -119,12 +124,13 @@ impl Connections {
     }
 
     /// Returns the connection for a call, unless the call has to wait for a dial.
-    fn choose(self: &Arc<Self>, state: &mut State) -> Option<Arc<Connection>> {
+    fn choose(self: &Arc<Self>, state: &mut State, is_ordered: bool) -> Option<Arc<Connection>> {
         let has_room = |connection: &&Arc<Connection>| {
             let allowed = connection.streams_max().saturating_sub(connection.shared.health.count());
             Arc::strong_count(connection) <= allowed.min(self.settings.streams_max).max(1)
         };
-        if let Some(connection) = state.usable().find(has_room) {
+        let of_writes = state.open.iter().filter(|it| is_ordered && Arc::as_ptr(it) == state.writes.as_ptr());
+        if let Some(connection) = of_writes.chain(state.usable()).find(has_room) {
             return Some(Arc::clone(connection));
         }
         // The connection queues a call until the server allows another stream.
@@ -161,9 +167,9 @@ impl Connections {
             state.dial = None;
             state.failed_at = result.is_err().then(now);
             let _nobody_waits = tell.send(result.map(|successor| {
-                for replaced in state.open.extract_if(.., |connection| !connection.takes_calls()) {
-                    replaced.shared.liveness.replaced();
-                }
+                let State { open, writes, .. } = &mut *state;
+                open.iter().filter(|it| !it.takes_calls()).for_each(|silent| silent.shared.liveness.replaced());
+                open.retain(|it| it.takes_calls() || Arc::as_ptr(it) == writes.as_ptr());
                 state.open.push(Arc::new(successor));
             }));
         });

@@ -1,11 +1,9 @@
 //! The rules of Consul's callers: what Consul's error texts mean, and how long Consul retries.
-pub(super) mod server_errors; // the errors after which a caller changes its server
-
 use std::time::Duration;
 
-use proconsul_types::{Advice, Operation, WireText, backoff::last_retry_after};
+use proconsul_types::{Advice, Operation, WireText};
 
-use super::{CallerRules, HeldCall, Hold, Meaning, Protocol, Remedy, ServerEffect, Service, Upkeep};
+use super::{CallerRules, HeldCall, Meaning, Pacing, Protocol, Remedy, ServerEffect, Service, Upkeep};
 use crate::{
     backoff::Backoff,
     cause::{Cause, Fact},
@@ -13,8 +11,7 @@ use crate::{
     status::Code,
 };
 
-/// Time for which Consul waits on a silent connection. While a server is silent, a new connection has as long for its first response, a call
-/// that meets a rate limit is held as long, and a follower keeps a write from its leader as long.
+/// Time for which Consul waits on a silent connection. A follower keeps a write from a silent leader as long.
 pub const SILENCE_WAIT: Duration = Duration::from_secs(40);
 
 /// Least pause after a refused dial while a server is silent. It is shorter than the hold time, so a held call finds a server that returns.
@@ -26,6 +23,8 @@ const CLOSED_WRITE_HOLD: Duration = Duration::from_secs(1);
 
 /// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
 const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
+
+static DENIALS: [WireText; 2] = [WireText::PERMISSION_DENIED, WireText::ACL_NOT_FOUND];
 
 /// Errors with which a Consul server rejects a call that it has not applied.
 static NOT_APPLIED: [WireText; 10] = [
@@ -53,7 +52,9 @@ pub(super) enum Consul {
     Server,
     /// A client agent.
     Agent,
-    /// A client that was given its servers by name.
+    /// A program that calls the servers through a library.
+    Client,
+    /// Such a program, which was given its servers by name.
     Named,
     /// A server that forwards to its leader.
     Follower,
@@ -75,6 +76,8 @@ impl CallerRules for Consul {
             }
             // This limit asks for another server. A follower has no other leader, and its caller repeats the call.
             (Self::Follower, _) if cause.original_text() == Some(WireText::RATE_LIMITED.as_str()) => Remedy::Report,
+            (Self::Agent, _) if cause.has_lost_leader() => Remedy::OtherServer,
+            (Self::Client | Self::Named, _) if cause.is_not_connected() => Remedy::Pause,
             _ if cause.is_datacenter_down() => Remedy::Report,
             _ if self.is_deposed(cause) => Remedy::Pause,
             (_, Cause::Answered(_)) => cause.advice(Operation::Read).into(),
@@ -95,74 +98,72 @@ impl CallerRules for Consul {
     fn interpret(&self, cause: &Cause) -> Meaning {
         let is_rejection = cause.is_rejection();
         // A server that forwards to another datacenter leaves a rejected write to its own caller.
-        let is_proven = cause.is_no_leader() || is_rejection && *self != Self::Server || self.is_deposed(cause);
+        let is_proven = cause.is_no_leader()
+            || is_rejection && *self != Self::Server
+            || self.is_deposed(cause)
+            || self.is_library() && cause.is_not_connected();
         let fact = if is_proven { Fact::Refused } else { cause.fact() };
         let is_refusal = fact == Fact::Refused || is_rejection;
-        let denials = [WireText::PERMISSION_DENIED, WireText::ACL_NOT_FOUND];
         let is_denial =
-            cause.original_text().is_some_and(|text| denials.iter().any(|it| text.starts_with(it.as_str())));
+            cause.original_text().is_some_and(|text| DENIALS.iter().any(|it| text.starts_with(it.as_str())));
         let code =
             if is_denial { Some(Code::PermissionDenied) } else { is_rejection.then_some(Code::ResourceExhausted) };
         Meaning { fact, is_refusal, is_paced: is_refusal || cause.is_lost_elsewhere(), code }
     }
 
-    /// Consul's last attempt comes [some time after](last_retry_after) the hold time. It retries a blocking query until its wait and the
-    /// hold time are over.
-    ///
-    /// A server that has itself waited for a leader for the whole hold time would wait as long again, so that call gets no further
-    /// attempt, as with Consul. The same holds at an agent for any attempt that was in flight at the end of the hold time.
-    fn hold(&self, cause: &Cause, call: HeldCall) -> Hold {
-        let HeldCall { hold, query_timeout, attempt_time, has_silent_server, counts_as_read, .. } = call;
-        let is_follower = *self == Self::Follower;
-        // Only these two have a counterpart in Consul that retries.
-        let holds_as_consul = is_follower || *self == Self::Agent;
-        let limits = [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER];
-        let is_limited = limits.iter().any(|limit| cause.original_text() == Some(limit.as_str()));
-        let is_transient = is_limited || cause.is_closed() || cause.is_lost_elsewhere();
-        let waits_for_leader = is_follower && matches!(cause, Cause::NoRoute(_));
-        let lacks_leader = cause.is_no_leader() || self.is_deposed(cause) || waits_for_leader;
-        let is_plain_call_of_agent = *self == Self::Agent && query_timeout.is_none();
-        let is_late = is_plain_call_of_agent && call.has_outlasted_hold;
-        let is_extended = holds_as_consul && !is_late && (is_transient || lacks_leader && attempt_time < hold);
-        let query_wait = query_timeout.filter(|_| holds_as_consul && (is_transient || lacks_leader));
-        let silence_wait = (has_silent_server && is_limited).then_some(SILENCE_WAIT);
-        // Consul's callers wait on their old connection for as long as two dials to a paused server take, so the first does not count.
-        let is_paused = matches!(cause, Cause::Dial(_)) && (!cause.is_refused() || cause.is_closed());
-        let plain = Hold::plain(cause, hold);
-        // Consul's agent counts from the call's beginning, so the time that a call has waited on a stalled connection is not added.
-        let is_closed_at_agent = *self == Self::Agent && cause.is_closed();
-        // Consul's agent never retries this error. A retry pays only if the remaining servers can elect a leader.
-        let has_lost_leader = matches!(cause, Cause::Answered(text) if *text == WireText::LEADER_NOT_TRACKED);
-        // The silent server may bring the quorum back. A server holds the last attempt too, so its shortest hold is left out.
-        let quorum_wait = (call.began_at_stand_in && (lacks_leader || has_lost_leader))
-            .then(|| SILENCE_WAIT.saturating_sub(last_retry_after(hold, 0)));
-        let from_failure = if is_plain_call_of_agent && has_lost_leader && call.is_at_last_server {
-            Duration::ZERO
-        } else if is_closed_at_agent && !counts_as_read {
-            hold.min(CLOSED_WRITE_HOLD)
-        } else if is_extended {
-            last_retry_after(hold, call.random)
-        } else {
-            hold
-        };
-        Hold {
-            from_failure,
-            from_beginning: query_wait.max(silence_wait).max(quorum_wait).unwrap_or_default(),
-            includes_attempt: (plain.includes_attempt || is_closed_at_agent) && !is_follower && !is_paused,
-            backoff: (!is_follower && self.interpret(cause).is_paced).then(|| refusal_backoff(hold)),
-            // Consul's agent has these pauses and no budget. With a budget, calls would fail while a limited server has room again.
-            is_limited_by_backoff: *self == Self::Agent && self.interpret(cause).is_paced,
-            refusals_before_pause: 2,
-            shortens_last_pause: holds_as_consul,
-            reports_last_error: true,
-            span_name: if waits_for_leader { "wait for a leader" } else { plain.span_name },
+    /// Consul's agents and followers check the hold time before each pause, so their last attempt comes a part of a
+    /// pause later. Half a hold time more outlasts two in three of their calls.
+    fn retry_time(&self, cause: &Cause, HeldCall { hold, query_time_left, counts_as_read }: HeldCall) -> Duration {
+        let with_last_pause = hold.saturating_add(hold / 2);
+        match (self, query_time_left) {
+            (Self::Server | Self::Client | Self::Named, _) => hold,
+            (_, Some(time_left)) if !is_unreachable(cause) => time_left.max(with_last_pause),
+            (Self::Agent, None) if cause.has_lost_leader() => Duration::ZERO,
+            (Self::Agent, None) if cause.is_closed() && !counts_as_read => hold.min(CLOSED_WRITE_HOLD),
+            (Self::Agent | Self::Follower, _) => with_last_pause,
         }
     }
 
+    fn counts_first_attempt(&self, cause: &Cause) -> bool {
+        match (self, cause) {
+            // The election begins only when the leader is lost, however long the call has waited there.
+            (Self::Follower, _) => false,
+            // Consul's callers wait on their old connection for as long as two dials to a paused server take.
+            (_, Cause::Dial(_)) => cause.is_refused() && !cause.is_closed(),
+            // Consul's agent does not add the time that a call has waited on a stalled connection.
+            (Self::Agent, _) if cause.is_closed() => true,
+            _ => Service.counts_first_attempt(cause),
+        }
+    }
+
+    fn pacing(&self, cause: &Cause, hold: Duration) -> Pacing {
+        let is_paced = self.interpret(cause).is_paced;
+        let waits_for_leader = matches!((self, cause), (Self::Follower, Cause::NoRoute(_)));
+        Pacing {
+            backoff: (is_paced && *self != Self::Follower).then(|| refusal_backoff(hold)),
+            // Consul's agent has these pauses and no budget. With a budget, calls would fail while a limited server has
+            // room again.
+            is_limited_by_backoff: is_paced && *self == Self::Agent,
+            refusals_before_pause: 2,
+            shortens_last_pause: matches!(self, Self::Agent | Self::Follower) || cause.is_not_connected(),
+            reports_last_error: true,
+            span_name: if waits_for_leader { "wait for a leader" } else { Pacing::DEFAULT.span_name },
+        }
+    }
+
+    fn keeps_write_order(&self) -> bool {
+        matches!(self, Self::Agent | Self::Server)
+    }
+
+    /// Consul's agents and servers take the next server after every error. Even `ACL not found` can come from a server
+    /// that lags.
     fn effect_on_server(&self, cause: &Cause) -> ServerEffect {
         match cause {
             _ if cause.is_unable_to_serve() => ServerEffect::CannotServe,
-            _ if server_errors::depends_on_server(cause) => ServerEffect::LosesPlace,
+            // A token's own limit follows the token to every server.
+            _ if WireText::is_token_limit(cause.message().as_bytes()) => ServerEffect::None,
+            _ if self.is_library() && cause.is_acl_denial() => ServerEffect::None,
+            _ if matches!(cause.fact(), Fact::Answered | Fact::Refused) => ServerEffect::LosesPlace,
             Cause::TimedOut(_) => ServerEffect::LosesPlaceIfResponsive,
             _ => ServerEffect::None,
         }
@@ -173,7 +174,16 @@ impl CallerRules for Consul {
     }
 }
 
+/// Returns true if a dial was refused or has timed out. Consul does not hold a blocking query after that.
+fn is_unreachable(cause: &Cause) -> bool {
+    matches!(cause, Cause::Dial(_)) && !cause.is_closed()
+}
+
 impl Consul {
+    fn is_library(self) -> bool {
+        matches!(self, Self::Client | Self::Named)
+    }
+
     /// Returns true if a follower's leader says that it no longer leads.
     fn is_deposed(self, cause: &Cause) -> bool {
         self == Self::Follower
@@ -182,6 +192,17 @@ impl Consul {
 }
 
 impl Cause {
+    /// Returns true if a server does not know the token, or denies it the call. As in Consul, a part of the text decides.
+    pub(crate) fn is_acl_denial(&self) -> bool {
+        matches!(self.code(false), Code::PermissionDenied | Code::Unauthenticated)
+            || DENIALS.iter().any(|denial| self.message().contains(denial.as_str()))
+    }
+
+    /// Returns true if the server's gossip has lost its leader. Consul's agent never retries this error.
+    fn has_lost_leader(&self) -> bool {
+        matches!(self, Self::Answered(text) if *text == WireText::LEADER_NOT_TRACKED)
+    }
+
     /// Returns true if the server, or a server to which it forwarded the call, has rejected it without applying it.
     fn is_rejection(&self) -> bool {
         NOT_APPLIED.iter().any(|known| self.original_text() == Some(known.as_str()))

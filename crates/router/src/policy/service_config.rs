@@ -1,10 +1,10 @@
 //! The service config of Consul's agents as a policy of the engine, for [`GrpcOptions::retries`](crate::grpc::GrpcOptions::retries). Pure.
 use std::time::Duration;
 
-use proconsul_types::WireText;
+use proconsul_types::{Operation, WireText};
 use tonic::{Code, Status};
 
-use super::{Caller, CallerRules, Meaning, Policy, Protocol, Remedy, Upkeep, consul::server_errors::depends_on_server};
+use super::{Caller, CallerRules, Meaning, Policy, Protocol, Remedy, Upkeep};
 use crate::{
     Backoff,
     cause::{Cause, Fact, Pushback},
@@ -44,20 +44,21 @@ pub(crate) fn is_subscription(path: &str) -> bool {
     only_reads(path) && (path.contains("/Watch") || path.ends_with("/Subscribe"))
 }
 
-/// Returns the pause before an agent repeats a unary call after `made` attempts; `None`: the status is final. `random` is any number.
-///
-/// This is the service config without the errors that each attempt would get again, such as `ACL not found`.
-pub fn agent_retry_pause(path: &str, status: &Status, made: u32, random: u64) -> Option<Duration> {
-    let cause = Cause::Grpc(Fact::Answered, status.clone());
-    let is_transient = match status.code() {
+/// Returns false for the errors that each attempt would get again, such as `ACL not found`.
+fn is_transient(status: &Status) -> bool {
+    let text = WireText::other(status.message().to_owned());
+    match status.code() {
+        _ if text == WireText::NO_SERVERS || WireText::is_token_limit(text.as_str().as_bytes()) => false,
         // Only this text proves that no handler has run, so that a write may be made again too.
-        Code::ResourceExhausted => status.message() == WireText::RATE_LIMITED.as_str(),
-        // These are the codes of a stream that was reset.
-        Code::Cancelled | Code::Internal => true,
-        _ => status.message() != WireText::NO_SERVERS.as_str() && depends_on_server(&cause),
-    };
-    let config = ServiceConfig { retries: is_transient, is_listed: REPEATABLE.contains(&path), is_declared: false };
-    config.pause(&cause, made, random)
+        Code::ResourceExhausted => text == WireText::RATE_LIMITED,
+        // The first two are the codes of a stream that was reset.
+        Code::Cancelled | Code::Internal | Code::DeadlineExceeded | Code::Unavailable => true,
+        _ if text == WireText::NO_PATH_TO_DATACENTER => true,
+        _ => {
+            let as_on_netrpc = Cause::Answered(text);
+            as_on_netrpc.is_not_forwarded() || as_on_netrpc.advice(Operation::Read).may_retry()
+        }
+    }
 }
 
 /// The service config, as it applies to one call.
@@ -68,13 +69,23 @@ pub(crate) struct ServiceConfig {
     is_listed: bool,
     /// The caller has declared that the request may run twice.
     is_declared: bool,
+    /// Only [transient](is_transient) errors are retried.
+    skips_lasting_errors: bool,
 }
 
 impl ServiceConfig {
     /// Returns the policy of a call, and whether the call is repeatable.
     pub(crate) fn policy(path: &str, is_declared: bool, retries: bool) -> (Policy, bool) {
         let is_listed = REPEATABLE.contains(&path);
-        (Policy::of(Caller::ServiceConfig(Self { retries, is_listed, is_declared })), is_declared || is_listed)
+        let config = Self { retries, is_listed, is_declared, skips_lasting_errors: false };
+        (Policy::of(Caller::ServiceConfig(config)), is_declared || is_listed)
+    }
+
+    /// Returns the same for a call of an agent's own HTTP API.
+    pub(crate) fn policy_of_agent(path: &str) -> (Policy, bool) {
+        let is_listed = REPEATABLE.contains(&path);
+        let config = Self { retries: true, is_listed, is_declared: false, skips_lasting_errors: true };
+        (Policy::of(Caller::ServiceConfig(config)), is_listed)
     }
 
     /// Returns the pause before the next attempt after `made` ones; `None`: there is none. `random` is any number.
@@ -83,6 +94,7 @@ impl ServiceConfig {
             Cause::NoRoute(_) | Cause::TimedOut(_) => return None,
             _ if made >= ATTEMPTS_MAX => return None,
             _ if cause.fact() == Fact::Lost && self.is_declared => return Some(Duration::ZERO),
+            Cause::Grpc(_, status) if self.skips_lasting_errors && !is_transient(status) => return None,
             Cause::Grpc(_, status) => status.code(),
             _ => Code::Unavailable,
         };
@@ -142,7 +154,8 @@ mod tests {
 
     use super::*;
 
-    const LISTED: ServiceConfig = ServiceConfig { retries: true, is_listed: true, is_declared: false };
+    const LISTED: ServiceConfig =
+        ServiceConfig { retries: true, is_listed: true, is_declared: false, skips_lasting_errors: false };
 
     #[test]
     fn repeatable_methods_exist_here_or_in_consul_enterprise() {

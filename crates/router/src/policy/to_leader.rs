@@ -2,10 +2,12 @@
 //!
 //! It retries the leader's rate limits, as Consul's `ForwardGRPC` and its service config do. Every other failure goes to the caller, who
 //! can ask another server.
-use proconsul_types::{WireText, backoff::last_retry_after};
+use std::time::Duration;
+
+use proconsul_types::WireText;
 
 use super::{
-    CallerRules, HeldCall, Hold, Meaning, Remedy, Upkeep,
+    CallerRules, HeldCall, Meaning, Pacing, Remedy, Upkeep,
     consul::{Consul, refusal_backoff},
     service_config::pause_after_attempts,
 };
@@ -42,22 +44,23 @@ impl CallerRules for ToLeader {
         Meaning::of(if is_limited { Fact::Refused } else { cause.fact() })
     }
 
-    /// The time is the same as on net/rpc. The pauses are Consul's, which has no budget.
-    fn hold(&self, cause: &Cause, HeldCall { hold, random, .. }: HeldCall) -> Hold {
-        Hold {
-            from_failure: last_retry_after(hold, random),
+    fn retry_time(&self, cause: &Cause, call: HeldCall) -> Duration {
+        Consul::Follower.retry_time(cause, call)
+    }
+
+    /// The pauses are Consul's, which has no budget.
+    fn pacing(&self, _cause: &Cause, hold: Duration) -> Pacing {
+        Pacing {
             backoff: Some(refusal_backoff(hold)),
             is_limited_by_backoff: true,
             reports_last_error: true,
-            ..Hold::plain(cause, hold)
+            ..Pacing::DEFAULT
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use proconsul_types::Rejected;
     use tonic::Status;
 

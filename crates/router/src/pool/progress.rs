@@ -13,9 +13,9 @@ pub(crate) trait Progress: Sync {
         Ok(())
     }
 
-    /// Returns the time that the server has to respond on that connection, if it must do so before it gets a call.
-    fn greeting_time(&self) -> Option<Duration> {
-        None
+    /// Returns true for a write that must not overtake earlier writes. It takes their connection even if that is silent.
+    fn is_ordered(&self) -> bool {
+        false
     }
 
     /// The attempt waits for a dial that began at `since`.
@@ -56,11 +56,18 @@ pub(crate) trait Progress: Sync {
     fn uploading(&self) {}
 }
 
-/// The progress of an attempt outside a router, with its patience.
-pub(crate) struct Unrouted(pub(crate) Option<Duration>);
+/// The progress of an attempt outside a router.
+pub(crate) struct Unrouted {
+    pub(crate) patience: Duration,
+    pub(crate) is_ordered: bool,
+}
 
 impl Progress for Unrouted {
+    fn is_ordered(&self) -> bool {
+        self.is_ordered
+    }
+
     fn patience(&self) -> Option<Duration> {
-        self.0
+        Some(self.patience)
     }
 }

@@ -176,6 +176,11 @@ impl RpcSession {
         !self.control.takes_streams() && self.end.borrow().is_none()
     }
 
+    /// Returns true if the connection takes new streams, however silent it is.
+    pub(super) fn is_open(&self) -> bool {
+        self.control.takes_streams()
+    }
+
     pub(super) fn new_stream(&self) -> CallStream {
         CallStream::new(self.control.clone())
     }

@@ -22,18 +22,32 @@ pub(crate) struct Pooled {
     pub(crate) session: Arc<dyn Session>,
     /// A call was made since [`Table::reap`] looked last.
     used: AtomicBool,
+    /// It has carried an ordered write.
+    has_writes: AtomicBool,
     /// Its place among the datacenter's connections.
     _place: OwnedSemaphorePermit,
 }
 
 impl Pooled {
     pub(super) fn new(session: Arc<dyn Session>, place: OwnedSemaphorePermit) -> Arc<Self> {
-        Arc::new(Self { session, used: AtomicBool::new(true), _place: place })
+        Arc::new(Self { session, used: AtomicBool::new(true), has_writes: AtomicBool::new(false), _place: place })
     }
 
     /// Notes that a call is made.
-    pub(super) fn used(&self) {
+    pub(super) fn used(&self, is_ordered: bool) {
         self.used.store(true, Relaxed);
+        if is_ordered {
+            self.has_writes.store(true, Relaxed);
+        }
+    }
+
+    fn is_open(&self) -> bool {
+        self.session.as_rpc_session().map_or_else(|| !self.session.is_over(), RpcSession::is_open)
+    }
+
+    /// Returns true if an ordered write on another session could overtake a write on this session.
+    fn keeps_writes(&self) -> bool {
+        self.has_writes.load(Relaxed) && self.is_open()
     }
 }
 
@@ -57,6 +71,8 @@ struct Share {
 /// State of one server: its session, and the dial in progress.
 pub(super) struct Slot {
     session: Option<Arc<Pooled>>,
+    /// The session that `session` has replaced for its silence. Ordered writes stay there until it closes.
+    predecessor: Option<Arc<Pooled>>,
     dial: Option<Dial>,
     /// Its last session was silent or draining, so the next one has to prove that it answers. A proxy accepts connections in any case.
     pub(super) must_answer: bool,
@@ -101,16 +117,24 @@ impl Slot {
         Some(retired)
     }
 
-    /// Retires a session that is over. A silent one stays while it has calls and no successor, because it may respond again first.
+    /// Retires a session that is over. A silent one stays while it has calls or ordered writes, and no successor, because
+    /// it may respond again first.
     fn retire_if_over(&mut self) -> Option<Arc<Pooled>> {
         let pooled = self.session.as_ref().filter(|pooled| pooled.session.is_over())?;
-        if pooled.session.is_frozen() && Arc::strong_count(pooled) > 1 { None } else { self.retire() }
+        let stays = pooled.session.is_frozen() && Arc::strong_count(pooled) > 1 || pooled.keeps_writes();
+        if stays { None } else { self.retire() }
+    }
+
+    /// Returns to one session once the predecessor has closed or responds again, and returns the other session.
+    fn settle_predecessor(&mut self) -> Option<Arc<Pooled>> {
+        let predecessor = self.predecessor.take_if(|it| !it.is_open() || !it.session.is_frozen())?;
+        if predecessor.is_open() { self.session.replace(predecessor) } else { Some(predecessor) }
     }
 
     /// Returns whether nobody has used the session for `idle_max`.
     fn is_idle(&mut self, now: Instant, idle_max: Duration) -> bool {
         let in_use = self.dial.is_some()
-            || self.session.as_ref().is_some_and(|pooled| {
+            || self.session.iter().chain(&self.predecessor).any(|pooled| {
                 let was_used = pooled.used.swap(false, Relaxed);
                 was_used || Arc::strong_count(pooled) > 1
             });
@@ -143,6 +167,16 @@ impl Table {
         self.slots.get(of)?.session.clone()
     }
 
+    /// Returns the session that takes a new call. Silence does not keep an ordered write from a session.
+    pub(super) fn session_for(&self, of: &Peer, is_ordered: bool) -> Option<Arc<Pooled>> {
+        let slot = self.slots.get(of)?;
+        if is_ordered {
+            slot.predecessor.iter().chain(&slot.session).find(|pooled| pooled.is_open()).cloned()
+        } else {
+            slot.session.as_ref().filter(|pooled| !pooled.session.is_over()).cloned()
+        }
+    }
+
     /// Returns the dial of a server that is in progress.
     pub(super) fn dial(&self, of: &Peer) -> Option<Dial> {
         // If a dial is still listed although it has a result, its task has died.
@@ -170,7 +204,9 @@ impl Table {
 
     /// Notes that a server is dialled. Returns whether it has to prove that it answers.
     pub(super) fn begin(&mut self, to: &Arc<Peer>, dial: Dial) -> bool {
-        let unused = || Box::new(Slot { session: None, dial: None, must_answer: false, used_at: Instant::now() });
+        let unused = || {
+            Box::new(Slot { session: None, predecessor: None, dial: None, must_answer: false, used_at: Instant::now() })
+        };
         let slot = self.slots.entry(Arc::clone(to)).or_insert_with(unused);
         drop(slot.retire_if_over());
         slot.must_answer |= slot.session.is_some();
@@ -191,7 +227,10 @@ impl Table {
             if let Some(silent) = silent.as_ref().and_then(|silent| silent.session.as_rpc_session()) {
                 silent.liveness().replaced();
             }
-        } else if !slot.must_answer {
+            if let Some(silent) = silent.filter(|silent| silent.keeps_writes()) {
+                slot.predecessor = Some(silent);
+            }
+        } else if !slot.must_answer && slot.predecessor.is_none() && slot.session.is_none() {
             self.slots.remove(to);
         }
         dialled
@@ -201,7 +240,7 @@ impl Table {
     pub(super) fn forget(&mut self, to: &Peer, session: &Arc<Pooled>) -> Option<Arc<Pooled>> {
         let slot = self.slots.get_mut(to)?;
         let is_used = slot.session.as_ref().is_some_and(|used| Arc::ptr_eq(used, session));
-        if is_used { slot.retire() } else { None }
+        if is_used { slot.retire() } else { slot.predecessor.take_if(|it| Arc::ptr_eq(it, session)) }
     }
 
     /// Takes the session with a server out of use, and forgets the server.
@@ -214,6 +253,7 @@ impl Table {
         let mut reaped = Vec::new();
         self.slots.retain(|_, slot| {
             let is_idle = slot.is_idle(now, idle_max);
+            reaped.extend(slot.settle_predecessor());
             reaped.extend(if is_idle { slot.retire() } else { slot.retire_if_over() });
             !is_idle
         });
@@ -224,7 +264,11 @@ impl Table {
     /// Takes all sessions out of use.
     pub(super) fn close(&mut self) -> Vec<Arc<Pooled>> {
         self.is_closed = true;
-        std::mem::take(&mut self.slots).into_values().filter_map(|slot| slot.session).collect()
+        std::mem::take(&mut self.slots)
+            .into_values()
+            .flat_map(|slot| [slot.session, slot.predecessor])
+            .flatten()
+            .collect()
     }
 
     /// Returns the servers that have a session, each with its number of calls.

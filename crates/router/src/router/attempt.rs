@@ -21,7 +21,7 @@ use crate::{
     budget::QUERY_ACCEPTED_AFTER,
     liveness::{Liveness, PING_TIMEOUT, SILENCE, Standing, now, sleep_until},
     picker::Fitness,
-    policy::consul::{SILENCE_DIAL_PAUSE, SILENCE_WAIT},
+    policy::consul::SILENCE_DIAL_PAUSE,
     pool::Progress,
 };
 
@@ -47,12 +47,14 @@ const DIAL_PAUSE_WAIT_MAX: Duration = Duration::from_secs(1);
 ///                     └──► only a read that waits: its server has left the list, or is cut off from its leader
 /// ```
 ///
-/// Only an unsent attempt is steered. No guess ends one that was sent.
+/// Only an unsent attempt is steered, unless it is an [ordered write](RoutedCall::is_ordered). No guess ends one that was sent.
 pub(crate) struct Attempt<'c> {
     pub(crate) call: &'c RoutedCall<'c>,
     pub(crate) pick: Pick,
     deadline: Option<Instant>,
     pub(super) stage: Mutex<Stage>,
+    /// The attempt began beside another attempt of its call.
+    pub(super) is_hedge: bool,
     /// The attempt has waited for a dial.
     pub(super) has_dialled: AtomicBool,
     /// The transport has returned `Pending`. Until then, the time of the pick stands for the clock.
@@ -89,7 +91,8 @@ impl<'c> Attempt<'c> {
             reporter.attempt_started(call.method);
         }
         let [has_dialled, has_waited, has_ended] = Default::default();
-        Self { call, pick, deadline, stage: Mutex::new(Stage::Starting), has_dialled, has_waited, has_ended }
+        let is_hedge = call.driver.attempts.get().is_some_and(|attempts| attempts.lock().in_flight > 1);
+        Self { call, pick, deadline, is_hedge, stage: Mutex::new(Stage::Starting), has_dialled, has_waited, has_ended }
     }
 
     pub(crate) fn pool(&self) -> &Pool {
@@ -101,7 +104,6 @@ impl<'c> Attempt<'c> {
     }
 
     /// Returns the liveness of the connection on which the request was sent.
-    #[cfg(feature = "grpc")]
     pub(crate) fn liveness(&self) -> Option<Arc<Liveness>> {
         self.stage.lock().liveness().cloned()
     }
@@ -180,7 +182,7 @@ impl<'c> Attempt<'c> {
     fn dial_pause(&self) -> Option<DialPause> {
         let mut pause = self.call.router.dial_pauses.lock().get(&self.pick.id)?.clone();
         // A dial that has timed out was its own pause.
-        if self.call.waits_out_silence() && (pause.cause.is_refused() || pause.cause.is_closed()) {
+        if self.call.waits_out_silence() && pause.cause.is_refused_or_closed() {
             pause.until = pause.until.max(pause.since + SILENCE_DIAL_PAUSE);
         } else if self.call.is_probe {
             return None;
@@ -287,7 +289,8 @@ impl<'c> Attempt<'c> {
     /// Suspects the server of an unsent attempt, and leaves it for a server that is not suspected, unless the call stays with its server.
     fn steer_away(&self) -> Result<(), Cause> {
         self.call.router.suspect(&self.pick);
-        let leaves = !self.call.stays && self.call.alternative_to(&[self.pick.id]) < Fitness::Suspected;
+        let leaves =
+            !self.call.stays && !self.call.is_ordered && self.call.alternative_to(&[self.pick.id]) < Fitness::Suspected;
         if leaves { Err(Cause::Avoided) } else { Ok(()) }
     }
 
@@ -295,7 +298,7 @@ impl<'c> Attempt<'c> {
     fn prefer_untried(&self) -> Result<(), Cause> {
         // A call that has come back to this server has nowhere better to go, whatever another split has.
         let has_come_back = self.call.driver.attempts().tried.contains(&self.pick.id);
-        if has_come_back || self.call.alternative_to(&[self.pick.id]) > Fitness::Fresh {
+        if has_come_back || self.call.is_ordered || self.call.alternative_to(&[self.pick.id]) > Fitness::Fresh {
             return Ok(());
         }
         *self.stage.lock() = Stage::Starting;
@@ -338,8 +341,8 @@ impl Progress for Attempt<'_> {
         self.pick.headers.as_deref()
     }
 
-    fn greeting_time(&self) -> Option<Duration> {
-        self.call.waits_out_silence().then_some(SILENCE_WAIT)
+    fn is_ordered(&self) -> bool {
+        self.call.is_ordered
     }
 
     fn connecting(&self, since: Instant) -> Result<(), Cause> {
@@ -390,6 +393,7 @@ impl Drop for Attempt<'_> {
             let (router, now) = (self.call.router, now());
             if self.is_sent() {
                 router.directory.lock().cancelled(&self.pick, now);
+                self.record_given_up(now);
             } else {
                 router.directory.lock().attempt_ended(&self.pick, Outcome::Abandoned, now);
             }

@@ -12,7 +12,11 @@ use std::{
 use proconsul_trace::Span;
 use tokio::time::timeout;
 
-use super::{Attempt, Exchange, Inner, consul::stale_reads::Query, finished::CallReporter};
+use super::{
+    Attempt, Exchange, Inner,
+    consul::stale_reads::{Query, datacenter_of},
+    finished::CallReporter,
+};
 use crate::{
     Cause, Code, Destination, FinalStatus, NoRoute, Outgoing, Persistence, Pick, Policy, RequestExtras, RouterOptions,
     SendError, SendOptions, ServerId,
@@ -43,8 +47,6 @@ pub(crate) struct RoutedCall<'c> {
     point: AtomicU16,
     /// The call's final status has been reported, or is left to an [`OpenCall`](super::OpenCall).
     is_finished: AtomicBool,
-    /// The first attempt has avoided the caller's own server, which was silent, and no connection has closed since.
-    began_at_stand_in: AtomicBool,
     reporter: OnceLock<CallReporter>,
     /// What a read of Consul's asks for.
     pub(crate) query: Option<Query>,
@@ -54,6 +56,8 @@ pub(crate) struct RoutedCall<'c> {
     is_sticky: bool,
     /// The call is a watch or a subscription. It begins at its own server even if that is suspected, because it would stay elsewhere.
     pub(crate) stays: bool,
+    /// The call is a write that must not overtake an earlier write, so it ignores suspicion.
+    pub(crate) is_ordered: bool,
     /// The call is a ping or a check of one server.
     pub(crate) is_probe: bool,
 }
@@ -85,13 +89,13 @@ impl<'c> RoutedCall<'c> {
             split: AtomicUsize::new(NO_SPLIT),
             point: AtomicU16::new(0),
             is_finished: AtomicBool::new(false),
-            began_at_stand_in: AtomicBool::new(false),
             reporter: OnceLock::new(),
             query,
             seen_index: options.seen_index,
             key: options.key,
             is_sticky,
             stays: is_sticky && waits,
+            is_ordered: !is_repeatable && policy.rules().keeps_write_order(),
             is_probe: false,
         }
     }
@@ -151,6 +155,7 @@ impl<'c> RoutedCall<'c> {
             any_server: request.repeatable,
             is_sticky,
             ignores_suspicion: stays && exclude.is_empty(),
+            is_ordered: self.is_ordered,
             waits_out_silence: self.waits_out_silence(),
             key,
             method: self.method,
@@ -188,9 +193,6 @@ impl<'c> RoutedCall<'c> {
             if self.request.waits {
                 directory.waits(&mut pick);
             }
-            if choice.is_new && choice.waits_out_silence && directory.is_stand_in(&pick) {
-                self.began_at_stand_in.store(true, Relaxed);
-            }
             Ok(pick)
         });
         match &picked {
@@ -213,11 +215,23 @@ impl<'c> RoutedCall<'c> {
     }
 
     pub(crate) fn waits_out_silence(&self) -> bool {
-        self.router.has_silent_server.load(Relaxed) && self.driver.rules.policy.rules().upkeep().waits_out_silence
+        !self.is_ordered
+            && self.router.has_silent_server.load(Relaxed)
+            && self.driver.rules.policy.rules().upkeep().waits_out_silence
     }
 
     pub(crate) fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T {
         use_budget(self.router.directory.lock().budget(self.datacenter()).unwrap_or(&mut RetryBudget::default()))
+    }
+
+    /// Returns true if a server that could not connect onwards may have tried another datacenter, and not its leader.
+    /// No election helps then. A client need not know its datacenter's name, so a listed address in the error decides too.
+    fn may_be_for_other_datacenter(&self, error: &str) -> bool {
+        let directory = self.router.directory.lock();
+        // A change of the keyring goes to all datacenters, and some of them may have applied it.
+        self.driver.rules.persistence == Persistence::HoldAsRead
+            || datacenter_of(self.request.body).is_some_and(|named| named.to_str_lossy() != self.datacenter())
+                && !directory.has_server_named_in(self.datacenter(), error)
     }
 
     fn datacenter(&self) -> &str {
@@ -254,16 +268,14 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     fn remaining(&self, failure: &mut FailedAttempt) -> Remaining {
         let RoutedCall { router, to, driver, .. } = self.0;
         let Destination::Datacenter(datacenter) = *to else { return Remaining::Tried };
+        if failure.cause.is_not_connected()
+            && driver.rules.policy.rules().interpret(&failure.cause).fact == Fact::Refused
+            && self.0.may_be_for_other_datacenter(failure.cause.message())
+        {
+            return Remaining::Nothing;
+        }
         let best = self.0.with_choice(&[], |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
         let waits_out_silence = self.0.waits_out_silence();
-        driver.attempts().waits_out_silence = waits_out_silence;
-        if failure.cause.is_closed() {
-            self.0.began_at_stand_in.store(false, Relaxed);
-        }
-        driver.attempts().began_at_stand_in = self.0.began_at_stand_in.load(Relaxed);
-        let is_at_last_server =
-            failure.server.as_ref().is_some_and(|(id, _)| !self.0.alternative_to(&[*id]).is_usable());
-        driver.attempts().is_at_last_server = is_at_last_server;
         let tried = driver.attempts().tried.clone();
         let has_fixed_server = self.has_fixed_server();
         let directory = router.directory.lock();
@@ -286,8 +298,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         drop(directory);
         // Peers repeat a read after the text of a lost connection. If each attempt would wait, they are told that the datacenter is down.
         let is_harmless = driver.rules.is_repeatable || failure.cause.is_unsent();
-        let is_prompt = failure.cause.is_refused() || failure.cause.is_closed();
-        if remaining == Remaining::Nothing && !is_prompt && is_harmless {
+        if remaining == Remaining::Nothing && !failure.cause.is_refused_or_closed() && is_harmless {
             *failure = Cause::NoRoute(NoRoute::NoServer).into();
         }
         if !driver.rules.policy.holds_empty_list() && matches!(failure.cause, Cause::NoRoute(NoRoute::NoServer)) {

@@ -43,6 +43,7 @@ pub(super) async fn run(inner: &Inner) {
                 let is_stalled = stalled_ticks >= STALL_TICKS;
                 inner.stalls.send_if_modified(|stalls| std::mem::replace(stalls, is_stalled) != is_stalled);
                 let mut directory = inner.directory.lock();
+                directory.release_pins(now());
                 inner.has_silent_server.store(directory.has_silent_server(), Relaxed);
                 let mut pings = directory.trials(now());
                 if inner.policy.protocol() == Protocol::Service {

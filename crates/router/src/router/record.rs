@@ -74,17 +74,25 @@ impl Attempt<'_> {
         let effect = rules.policy.rules().effect_on_server(cause);
         let outcome = self.outcome_of(cause, effect, now.saturating_duration_since(self.pick.began));
         let has_response = matches!(cause.fact(), Fact::Answered | Fact::Refused);
+        let changes_server = self.changes_server(cause, effect, outcome);
 
         let mut directory = router.directory.lock();
         let breaker_change = directory.attempt_ended(&self.pick, outcome, now);
         if let Some(list) = directory.list_of(&self.pick) {
-            if matches!(effect, ServerEffect::LosesPlace | ServerEffect::CannotServe) {
+            self.record_cause(list, cause, outcome, now);
+            if changes_server && self.call.is_ordered && !cause.is_acl_denial() {
+                list.leave(self.pick.id, now);
+            } else if changes_server {
                 list.cycle(self.pick.id);
+            }
+            if changes_server && has_response {
                 list.hasten_trials_of_refusing(now);
             }
-            self.record_cause(list, cause, outcome, now);
         }
         drop(directory);
+        if self.is_sent() && cause.fact() == Fact::Lost && !changes_server {
+            self.record_given_up(now);
+        }
         let mut is_answer = false;
         if self.is_judged(cause, outcome) {
             let is_denial = matches!(status.code, Code::PermissionDenied | Code::Unauthenticated);
@@ -105,6 +113,31 @@ impl Attempt<'_> {
         self.record_connection(breaker_change, Some(cause).filter(|_| outcome == Outcome::Failed), now);
         self.report(&status, now);
         is_answer
+    }
+
+    /// Returns true if this failure sends the caller's next calls to another server.
+    fn changes_server(&self, cause: &Cause, effect: ServerEffect, outcome: Outcome) -> bool {
+        let is_servers_error = matches!(effect, ServerEffect::LosesPlace | ServerEffect::CannotServe);
+        if !self.call.driver.rules.policy.rules().keeps_write_order() {
+            // The directory itself acts on the outcome.
+            return is_servers_error;
+        }
+        match cause {
+            _ if self.is_hedge => false,
+            // A read dials beside a silent session, on which Consul's caller would still be waiting.
+            Cause::Dial(_) => self.call.is_ordered || !self.pool().has_silent_write_session(self.server()),
+            _ => is_servers_error || matches!(outcome, Outcome::Busy | Outcome::Failed | Outcome::Frozen),
+        }
+    }
+
+    /// Records that nobody waits for a sent request any longer. If it is an ordered write, later writes must follow it.
+    pub(super) fn record_given_up(&self, now: Instant) {
+        if self.call.is_ordered {
+            let connection = self.liveness().map(|liveness| liveness.lifetime());
+            self.call.router.directory.lock().write_given_up(&self.pick, connection, now);
+            let (server, method) = (self.server(), self.call.method);
+            tracing::debug!(%server, method, "a sent write was given up, so the next writes stay with its server");
+        }
     }
 
     /// Reports the attempt's final status to the metrics.

@@ -16,3 +16,4 @@ mod stores; // replicas with defects, for balancing and retries
 mod time_limits; // several time limits, and inherited ones
 mod watches; // blocking queries
 mod world; // the servers, and the record of their handlers
+mod write_order; // the writes of agents and forwarding servers

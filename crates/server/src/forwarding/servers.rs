@@ -41,7 +41,8 @@ impl OtherServers {
         let server = Arc::new(Peer { datacenter: datacenter.into(), name: "leader".into(), address, use_tls: false });
         let Outgoing { method, body, timeout, caller, .. } = call;
         // The pool would give up a repeatable call at a silent server. A renewal keeps waiting there, and is hedged like a read.
-        let answer = self.writes.try_call(&server, Call { method, body, timeout, repeatable: false, caller }).await;
+        let answer =
+            self.writes.call_in_order(&server, Call { method, body, timeout, repeatable: false, caller }).await;
         answer.map_err(|cause| RouteError::Call { server, attempts: 1, cause })
     }
 }

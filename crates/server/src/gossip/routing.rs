@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proconsul_gossip::{Event, Member, MemberChange, Pool, Status, consul::USER_EVENT_PREFIX};
-use proconsul_router::{Area, Directory, Order, Router, RouterOptions};
+use proconsul_router::{Area, Directory, Order, Policy, Router, RouterOptions};
 use proconsul_tls::Tls;
 use tokio::sync::mpsc::{Receiver, Sender};
 
@@ -22,7 +22,7 @@ pub(super) fn router(own: &Own<'_>, tls: &Tls, locator: Option<&Arc<Locator>>, h
         Some(locator) => connect.through(Arc::clone(locator)),
         None => connect,
     };
-    Router::new(directory, connect, RouterOptions { hold, ..RouterOptions::default() })
+    Router::with_policy(directory, connect, RouterOptions { hold, ..RouterOptions::default() }, Policy::CONSUL_SERVER)
 }
 
 /// What chooses the server that a node calls in its own datacenter.

@@ -4,7 +4,7 @@ use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
 };
 
-use proconsul_msgpack::{Decoder, from_slice};
+use proconsul_msgpack::{Decoder, GoStr, from_slice};
 
 use crate::{Cause, Outgoing, ServerId, picker::Fitness, router::Attempt};
 
@@ -145,6 +145,12 @@ impl Attempt<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the datacenter that a request names, if it names one.
+pub(crate) fn datacenter_of(request: &[u8]) -> Option<GoStr> {
+    let (_, value) = fields(request).find(|(name, _)| *name == b"Datacenter")?;
+    from_slice::<GoStr>(value).ok().filter(|name| !name.is_empty())
 }
 
 fn number(structure: &[u8], field: &str) -> Option<u64> {

@@ -2,7 +2,7 @@
 use proconsul_gossip::MemberChange;
 use proconsul_mux::Route;
 use proconsul_router::{Area, HOLD, NoRoute, Policy, ServerMeta};
-use proconsul_types::WireText;
+use proconsul_types::{Rejected, WireText};
 use tokio::{io::AsyncReadExt, task::JoinHandle};
 
 use super::{
@@ -23,8 +23,12 @@ impl Run {
 
     /// Starts the router of a client agent, with its policy.
     fn agent() -> Self {
+        Self::agent_with(Directory::sticky)
+    }
+
+    fn agent_with(configure: fn(Directory) -> Directory) -> Self {
         let network = Run::new(0, None, false).network;
-        let directory = Directory::new("dc1", "own", Order::Balanced, 1).sticky();
+        let directory = configure(Directory::new("dc1", "own", Order::Balanced, 1));
         let router = Router::with_policy(directory, network.clone(), RouterOptions::default(), Policy::CONSUL_AGENT);
         let server = |node: usize| ServerMeta::at("dc1", NODES[node], address(0, node));
         router.set_servers("dc1", (0..NODES.len()).map(server).collect());
@@ -254,7 +258,7 @@ async fn a_write_is_not_given_up_while_its_server_pauses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_changes_its_server_only_after_an_error_that_another_server_may_not_give() {
+async fn an_agent_changes_its_server_after_every_error_but_a_tokens_own_limit() {
     let forwarded = |text: &'static str| WireText::error_making_call(&WireText::other(text));
     for (error, changes) in [
         (WireText::NO_PATH_TO_DATACENTER, true),
@@ -262,8 +266,10 @@ async fn an_agent_changes_its_server_only_after_an_error_that_another_server_may
         (WireText::RATE_LIMITED_AT_LEADER, true),
         (forwarded("EOF"), true),
         (forwarded("i/o deadline reached"), true),
-        (WireText::PERMISSION_DENIED, false),
-        (forwarded("Must provide key"), false),
+        (WireText::PERMISSION_DENIED, true),
+        (WireText::ACL_NOT_FOUND, true),
+        (forwarded("Must provide key"), true),
+        (WireText::token_limit(Rejected::RateLimitedAtLeader), false),
     ] {
         for write in [None, Some(1)] {
             let run = Run::agent();
@@ -383,7 +389,7 @@ async fn a_burst_of_limited_calls_succeeds_once_the_servers_have_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times_in_the_shortest_hold() {
+async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times() {
     let run = Run::agent();
     let refuse = |node, is_on: bool| {
         with_machine(&run.network, address(0, node), |machine| {
@@ -392,12 +398,8 @@ async fn a_call_that_all_servers_refuse_is_sent_at_most_eight_times_in_the_short
     };
     (0..NODES.len()).for_each(|node| refuse(node, true));
     for _ in 0..5 {
-        let began = Instant::now();
         let error = call(&run.router, "dc1", None).await.unwrap_err();
-        // A call that has drawn a later last retry goes on with pauses of at least half the hold time.
-        let further = began.elapsed().saturating_sub(HOLD * 3 / 2).as_millis().div_ceil((HOLD / 2).as_millis());
-        let expected = 5..=8 + u32::try_from(further).unwrap();
-        assert!(matches!(error, RouteError::Call { attempts, .. } if expected.contains(&attempts)), "{error:?}");
+        assert!(matches!(error, RouteError::Call { attempts: 5..=8, .. }), "{error:?}");
     }
 
     refuse(1, false);
@@ -419,29 +421,35 @@ async fn an_agent_that_waits_at_a_silent_server_rarely_dials_the_others_and_find
     assert!(dials <= 5, "{dials} dials in 20 s");
     run.network.world().set(address(0, 1), Condition::Up);
     sleep(HOLD).await;
-    run.succeeds("dc1", Some(1), SEC).await.unwrap();
+    run.succeeds("dc1", None, SEC).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_holds_a_limited_call_for_as_long_as_consuls_agent_would_wait_at_a_silent_server() {
-    let run = Run::agent();
-    let limit = |refusal: Option<WireText>| {
-        (1..NODES.len())
-            .for_each(|node| with_machine(&run.network, address(0, node), |it| it.refusal = refusal.clone()))
-    };
-    run.network.world().set(address(0, 0), Condition::CutOff);
-    limit(Some(WireText::RATE_LIMITED));
-    let lift = async {
-        sleep(SEC * 25).await;
-        limit(None);
-    };
-    assert_eq!(tokio::join!(run.succeeds("dc1", Some(1), SEC * 40), lift).0, Ok(()));
+async fn impatient_writes_leave_a_server_that_is_cut_off_when_it_would_have_failed_the_first_of_them() {
+    let run = Run::agent_with(|directory| directory.sticky().with_leader_checks());
+    run.set_leader(1, false);
+    let mut seconds = 0;
+    while seconds < 60 && run.succeeds("dc1", Some(seconds), SEC).await.is_err() {
+        seconds += 1;
+    }
+    assert!((HOLD.as_secs()..=HOLD.as_secs() + 5).contains(&seconds), "{seconds} s");
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_a_server_is_silent_an_agent_sends_no_write_before_its_new_connection_has_responded() {
-    let run = Run::agent();
-    run.network.world().set(address(0, 0), Condition::CutOff);
-    run.network.world().set(address(0, 1), Condition::Frozen);
-    run.succeeds("dc1", Some(1), SEC * 5).await.unwrap();
+async fn a_client_holds_a_call_that_was_not_forwarded_to_the_leader_but_none_for_another_datacenter() {
+    let (unnamed, named) = (&b"\x80"[..], &b"\x81\xaaDatacenter\xa4east"[..]);
+    for (body, dialled, is_held) in
+        [(unnamed, address(1, 0), true), (named, address(0, 1), true), (named, address(1, 0), false)]
+    {
+        let run = Run::start(true);
+        let error =
+            WireText::error_getting_client(&format!("failed to get conn: dial tcp <nil>->{dialled}: i/o timeout"));
+        for node in 0..NODES.len() {
+            with_machine(&run.network, address(0, node), |it| it.refusal = Some(error.clone()));
+        }
+        let read = Outgoing { method: READ, body, repeatable: true, ..Outgoing::default() };
+        let began = Instant::now();
+        let error = run.router.send(Destination::Datacenter("dc1"), read, Default::default()).await.unwrap_err();
+        assert_eq!((began.elapsed() >= HOLD, error.may_have_run()), (is_held, false), "{dialled}");
+    }
 }

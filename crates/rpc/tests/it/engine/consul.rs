@@ -42,7 +42,7 @@ impl Connect for OverLinks {
 
 /// Returns the router of a client agent of `dc2`, or of a server in another datacenter.
 pub(super) fn router(world: &World, is_agent: bool) -> Router {
-    let (own, policy) = if is_agent { ("dc2", Policy::CONSUL_AGENT) } else { ("dc1", Policy::CONSUL) };
+    let (own, policy) = if is_agent { ("dc2", Policy::CONSUL_AGENT) } else { ("dc1", Policy::CONSUL_SERVER) };
     let connect = OverLinks(world.machines.clone());
     let directory = Directory::new(own, "near", Order::Balanced, 1);
     let router = Router::with_policy(
@@ -254,29 +254,6 @@ async fn a_stand_in_that_lags_is_not_asked_first_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_has_avoided_a_paused_server_waits_for_a_leader_as_long_as_it_would_have_waited_there() {
-    for (outage, expected) in [(SECOND * 25, Some(9)), (SECOND * 40, None)] {
-        let world = with_indexes(&[9, 9]).await;
-        let router = router(&world, true);
-        read(&router, STALE).await.unwrap();
-        world.machines[0].freeze(true);
-        read(&router, STALE).await.unwrap();
-        world.machines[1].state.lock().lacks_leader = true;
-        let later_call = async {
-            sleep(MS * 50).await;
-            list(&router, &world, &[1]);
-            assert_eq!(read(&router, Query::default()).await, None, "gossip had lost the server before this call");
-        };
-        let election = async {
-            sleep(outage).await;
-            world.machines[1].state.lock().lacks_leader = false;
-        };
-        let (index, (), ()) = tokio::join!(read(&router, Query::default()), later_call, election);
-        assert_eq!(index, expected, "{outage:?}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_call_that_the_other_servers_refuse_waits_at_the_agents_paused_server() {
     for job in [Job::read(0), Job::write(0)] {
         let world = World::new(3).await;
@@ -297,8 +274,8 @@ async fn agent_in_a_dial_pause() -> (World, Router) {
     send(&router, Job::read(0)).await.unwrap();
     world.machines[0].freeze(true);
     drop(timeout(SECOND * 2, send(&router, Job::write(0))).await);
-    let first_call = meanwhile(send(&router, Job::write(9000)), MS * 300, async || world.machines[1].cut());
-    assert!(matches!(first_call.await, Err(CallError::MayHaveRun(_))));
+    let first_call = timeout(MS * 350, send(&router, Job::read(9000)));
+    meanwhile(first_call, MS * 300, async || world.machines[1].cut()).await.unwrap_err();
     (world, router)
 }
 
@@ -310,10 +287,10 @@ async fn a_call_does_not_sleep_through_the_long_pause_between_dials_once_no_serv
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_that_waits_for_a_dial_goes_to_a_server_that_has_recovered_meanwhile() {
+async fn a_read_that_waits_for_a_dial_goes_to_a_server_that_has_recovered_meanwhile() {
     let (world, router) = agent_in_a_dial_pause().await;
     let thaw = async || world.machines[0].freeze(false);
-    assert_eq!(meanwhile(send(&router, Job::write(0)), MS * 50, thaw).await.unwrap(), 0);
+    assert_eq!(meanwhile(send(&router, Job::read(0)), MS * 50, thaw).await.unwrap(), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -145,8 +145,6 @@ pub(crate) struct State {
     pub(crate) forwards_to: Option<u64>,
     /// Stale reads get the error of Consul's rate limit.
     pub(crate) limits_reads: bool,
-    /// Reads get the error of a follower whose leader has failed in gossip.
-    pub(crate) lacks_leader: bool,
     /// Every handler takes the connections down with it.
     pub(crate) crashes: bool,
     /// The link has been slow or frozen, so nobody knows when the client hears of a stop.
@@ -170,13 +168,10 @@ impl Machine {
                 ready(Ok(watches.value.clone()))
             }))
             .service(Method::once("Jobs.Read", move |_, query: Query| {
-                let State { index, limits_reads, lacks_leader, forwards_to, .. } = *reads.state.lock();
+                let State { index, limits_reads, forwards_to, .. } = *reads.state.lock();
                 let index =
                     forwards_to.filter(|_| !query.allow_stale || index < query.min_query_index).unwrap_or(index);
                 async move {
-                    if lacks_leader {
-                        return Err(proconsul_types::WireText::LEADER_NOT_TRACKED.as_str().into());
-                    }
                     if limits_reads {
                         return Err(proconsul_types::WireText::RATE_LIMITED.as_str().into());
                     }

@@ -1,0 +1,57 @@
+//! Retries of the unary calls that an agent makes for its own HTTP API, whose attempts need not cross a connection.
+use parking_lot::Mutex;
+use tonic::Status;
+
+use super::routed::status_of;
+use crate::{
+    CALL_BACKOFF, Cause, HOLD, Persistence,
+    attempts::{CallRules, Driver, FailedAttempt, Picker},
+    budget::RetryBudget,
+    cause::Fact,
+    policy::service_config::ServiceConfig,
+};
+
+/// Calls the method with this path under the service config of Consul's agents. `attempt` is told whether it is a retry.
+///
+/// # Errors
+/// The status of the last attempt.
+pub async fn with_agent_retries<T: Send, F>(path: &str, attempt: impl FnMut(bool) -> F + Send) -> Result<T, Status>
+where
+    F: Future<Output = Result<T, Status>> + Send,
+{
+    let (policy, is_repeatable) = ServiceConfig::policy_of_agent(path);
+    let driver = Driver::new(CallRules {
+        policy: &policy,
+        is_repeatable,
+        waits: false,
+        persistence: Persistence::Hold,
+        hold: HOLD,
+        backoff: CALL_BACKOFF,
+        timeout: None,
+    });
+    driver.run(&AgentCall(Mutex::new(attempt))).await.map_err(|error| status_of(error, policy))
+}
+
+struct AgentCall<A>(Mutex<A>);
+
+impl<T: Send, F, A> Picker for AgentCall<A>
+where
+    A: FnMut(bool) -> F + Send,
+    F: Future<Output = Result<T, Status>> + Send,
+{
+    type Reply = T;
+
+    async fn attempt(&self, driver: &Driver<'_>) -> Result<T, FailedAttempt> {
+        let attempt = (self.0.lock())(!driver.is_first());
+        attempt.await.map_err(|status| Cause::Grpc(Fact::Answered, status).into())
+    }
+
+    /// The service config limits the attempts of each call, and has no budget that calls share.
+    fn with_budget<R>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> R) -> R {
+        use_budget(&mut RetryBudget::default())
+    }
+
+    fn random(&self) -> u64 {
+        fastrand::u64(..)
+    }
+}
