@@ -106,6 +106,11 @@ struct Ending {
     error: Option<ConnectionError>,
     /// Time at which writing and closing are abandoned.
     deadline: Instant,
+    /// The output is written, and the sending half is closed.
+    is_shut_down: bool,
+    /// Input is read and dropped until the peer closes. TCP answers data for a closed socket with a reset, which
+    /// would discard the output that the peer has not read yet.
+    lingers: bool,
 }
 
 /// Returns the time of tokio's clock, which tests can move.
@@ -279,24 +284,55 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         if error.is_none() && inner.is_closing() && !inner.session.is_local_gone() {
             inner.session.go_away(Code::Normal);
         }
+        let lingers = error.is_none() && inner.closes_lingering();
         inner.end();
         let deadline = now() + inner.session.config().write_timeout;
-        self.ending = Some(Ending { error, deadline });
+        self.ending = Some(Ending { error, deadline, is_shut_down: false, lingers });
     }
 
     /// Writes the rest of the output, then closes the connection. Gives up at the deadline or on an error.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ConnectionError>> {
         let deadline = self.ending.as_ref().map_or_else(now, |ending| ending.deadline);
         if !self.is_broken() && self.poll_sleep(cx, deadline).is_pending() {
-            let is_written = self.poll_output(cx).is_err() || self.shared.lock().output_waiting() == 0;
-            if !is_written || Pin::new(&mut self.io).poll_shutdown(cx).is_pending() {
-                return Poll::Pending;
-            }
+            // Reading comes first, because a peer may not read while its own write is blocked.
+            let closed_by_peer = self.poll_discard(cx);
+            ready!(self.poll_shut_down(cx));
+            ready!(closed_by_peer);
         }
         self.shared.lock().finish_end();
         let error = self.ending.take().and_then(|ending| ending.error);
-        self.ending = Some(Ending { error: None, deadline });
+        self.ending = Some(Ending { error: None, deadline, is_shut_down: true, lingers: false });
         Poll::Ready(error.map_or(Ok(()), Err))
+    }
+
+    /// Writes the rest of the output, and closes the sending half. Also ready after an error.
+    fn poll_shut_down(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.ending.as_ref().is_some_and(|ending| ending.is_shut_down) {
+            return Poll::Ready(());
+        }
+        let is_written = self.poll_output(cx).is_err() || self.shared.lock().output_waiting() == 0;
+        if !is_written || Pin::new(&mut self.io).poll_shutdown(cx).is_pending() {
+            return Poll::Pending;
+        }
+        if let Some(ending) = &mut self.ending {
+            ending.is_shut_down = true;
+        }
+        Poll::Ready(())
+    }
+
+    /// Drops the input of a lingering close. Ready when the peer has closed, or the connection has failed.
+    fn poll_discard(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(ending) = self.ending.as_mut().filter(|ending| ending.lingers) else { return Poll::Ready(()) };
+        let mut space = [0; 4096];
+        for _ in 0..READS_PER_POLL {
+            let mut buffer = ReadBuf::new(&mut space);
+            if ready!(Pin::new(&mut self.io).poll_read(cx, &mut buffer)).is_err() || buffer.filled().is_empty() {
+                ending.lingers = false;
+                return Poll::Ready(());
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
     }
 
     /// Returns true if writing to the connection has failed or stalled, so that it is dropped without a final write.

@@ -88,8 +88,12 @@ async fn small_calls_are_answered_between_the_large_answers_that_nobody_reads() 
     const ASKED: usize = 400;
     const SMALL: usize = 60;
     let rig = rig();
+    // Go's client only finishes the streams that it gives up. A drop would reset them.
+    let mut given_up = Vec::new();
     for _ in 0..ASKED {
-        ask(&rig.control, 4 * MIB).await.shutdown().await.expect("finished");
+        let mut stream = ask(&rig.control, 4 * MIB).await;
+        stream.shutdown().await.expect("finished");
+        given_up.push(stream);
     }
     // From here on, each further large answer has one reset that nobody read.
     until("the first reset", || !rig.resets.lock().is_empty()).await;

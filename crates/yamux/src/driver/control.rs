@@ -91,10 +91,19 @@ impl Control {
         self.shared.lock().go_away();
     }
 
-    /// Ends the session: writes the remaining output, then a normal go-away, then closes the connection. Streams in flight fail.
+    /// Ends the session: writes the remaining output and a normal go-away, and waits until the peer has closed the
+    /// connection too. All that takes at most [`crate::Config::write_timeout`]. Streams in flight fail.
+    ///
     /// Returns when the driver is done, so the driver must be polled. Dropping the future does not cancel the close.
     pub async fn close(&self) {
-        self.shared.lock().close();
+        self.shared.lock().close(true);
+        self.closed().await;
+    }
+
+    /// As [`close`](Self::close), without waiting for the peer, which may lose the output that it has not read yet.
+    /// This suits a client that has all the responses that it wants.
+    pub async fn abandon(&self) {
+        self.shared.lock().close(false);
         self.closed().await;
     }
 

@@ -65,8 +65,10 @@ impl Shared {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// [`super::Control::close`] was called.
-    Closing,
+    /// [`super::Control::close`] was called or, without `lingers`, [`super::Control::abandon`].
+    Closing {
+        lingers: bool,
+    },
     /// The session has ended: streams can only read buffered data. Output may still be written.
     Over,
     /// The driver is done.
@@ -261,9 +263,9 @@ impl Inner {
         }
     }
 
-    pub(super) fn close(&mut self) {
+    pub(super) fn close(&mut self, lingers: bool) {
         if self.is_running() {
-            self.phase = Phase::Closing;
+            self.phase = Phase::Closing { lingers };
             self.wake_driver();
         }
     }

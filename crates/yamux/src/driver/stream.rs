@@ -14,7 +14,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Reading ends with 0 bytes when the peer has finished. It fails with `ConnectionReset` when the peer reset the stream, or
 /// `ConnectionAborted` when the session ended; earlier data can be read first. A write takes as many bytes as the stream's window
 /// and the connection's output have room for; a flush returns at once. Shutting down sends FIN and leaves the reading half open.
-/// Dropping a stream finishes it; [`reset`](Self::reset) cuts it off.
+///
+/// Dropping a stream finishes it; [`reset`](Self::reset) cuts it off. As with a TCP socket, a dropped stream is also
+/// reset if it has unread data or receives more, so that the peer's writes fail. A Go peer then discards what it has
+/// not read yet. To avoid that, shut the stream down and read it to its end.
 #[derive(Debug)]
 pub struct Stream {
     shared: Shared,

@@ -47,7 +47,11 @@ impl Inner {
     }
 
     pub(in crate::driver) fn is_closing(&self) -> bool {
-        self.phase == Phase::Closing
+        matches!(self.phase, Phase::Closing { .. })
+    }
+
+    pub(in crate::driver) fn closes_lingering(&self) -> bool {
+        self.phase == Phase::Closing { lingers: true }
     }
 
     /// Handles input. `readers` gets the tasks that have new data, which the caller wakes after it has released the lock.
@@ -95,7 +99,6 @@ impl Inner {
             }
             Event::Data { stream, bytes, more } => {
                 self.on_response(stream);
-                // Without a handle, the data is dropped and not granted anew: the window runs out, or the peer finishes first.
                 if let Some(cell) = self.cell_of(stream) {
                     cell.exchange.on_data();
                     if more && cell.input.is_empty() {
@@ -106,6 +109,10 @@ impl Inner {
                     if let Some(reader) = cell.reader.take() {
                         readers.push(reader);
                     }
+                } else if !bytes.is_empty() {
+                    // The handle is gone, so the writer would wait for a window that nobody grants.
+                    self.session.reset(stream);
+                    self.wake_openers();
                 }
             }
             Event::Writable(stream) => {

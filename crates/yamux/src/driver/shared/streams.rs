@@ -245,7 +245,7 @@ impl Inner {
     }
 
     /// Drops a stream's handle. The stream is finished if it was not, and stays until the peer finishes too or the close timeout
-    /// ends.
+    /// ends. If it has unread data, it is also reset, as a TCP socket is (RFC 1122, 4.2.2.13).
     pub(in crate::driver) fn drop_handle(&mut self, id: CellId, now: Instant) {
         let Some(cell) = self.cells.try_remove(id) else { return };
         self.output_waiters.retain(|(waiting, _)| *waiting != id);
@@ -256,6 +256,9 @@ impl Inner {
         if self.is_running() && !cell.is_reset {
             self.session.advance(now);
             self.session.finish(cell.key);
+            if !cell.input.is_empty() && !cell.is_finished {
+                self.session.reset(cell.key);
+            }
             self.wake_openers();
             self.wake_driver();
         }

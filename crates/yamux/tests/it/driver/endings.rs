@@ -90,7 +90,7 @@ async fn a_stream_that_the_peer_never_finishes_fails_its_reader_in_the_end() {
     soon(client.ping()).await.expect("the session goes on");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_close_writes_what_was_written_says_so_and_fails_what_is_open() {
     let (mut peer, (control, mut incoming, task)) = by_hand(1024);
     send(&mut peer, Kind::WindowUpdate, Flags::SYN, 1, 0).await;
@@ -197,4 +197,60 @@ async fn a_dropped_driver_fails_every_stream() {
     assert_eq!(end.map_err(|e| e.kind()), Err(ErrorKind::ConnectionAborted));
     assert!(soon(incoming.accept()).await.is_none());
     soon(control.close()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn finished_streams_survive_the_close_of_their_session() {
+    // Like a socket, the pipe fails the receiver's acknowledgements once the sender's end is gone.
+    let (here, there) = tokio::io::duplex(1 << 20);
+    let receiver = tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let (_control, mut incoming, _task) = start(there, Side::Server, Config::default());
+        let mut received = Vec::new();
+        while let Some(mut stream) = incoming.accept().await {
+            stream.read_to_end(&mut received).await.expect("a whole stream");
+        }
+        received.len()
+    });
+    let ((control, _incoming, task), began) = (start(here, Side::Client, Config::default()), Instant::now());
+    for seed in 0..4 {
+        let mut stream = control.open().await.unwrap();
+        stream.write_all(&content(seed, 200_000)).await.unwrap();
+        stream.shutdown().await.unwrap();
+    }
+    soon(control.close()).await;
+    task.await.unwrap().unwrap();
+    assert_eq!(receiver.await.unwrap(), 800_000);
+    assert!(began.elapsed() < WRITE_TIMEOUT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_learns_that_its_reader_was_dropped() {
+    // The reader goes before further data, and with a full window of unread data.
+    for first in [1, 256 * 1024] {
+        let ((client, _in, _a), (_server, mut incoming, _b)) = pair(1024);
+        let mut here = client.open().await.unwrap();
+        here.write_all(&content(0, first)).await.unwrap();
+        client.ping().await.unwrap();
+        let mut there = incoming.accept().await.unwrap();
+        there.read_u8().await.unwrap();
+        there.write_all(b"enough").await.unwrap();
+        drop(there);
+        let written = tokio::time::timeout(Duration::from_secs(1), here.write_all(&content(0, 1_000_000))).await;
+        assert_eq!(written.expect("the write hangs").unwrap_err().kind(), ErrorKind::ConnectionReset);
+        let mut last_words = String::new();
+        here.read_to_string(&mut last_words).await.unwrap();
+        assert_eq!(last_words, "enough");
+        client.ping().await.expect("the session goes on");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_peer_delays_a_close_by_the_write_timeout_unless_it_is_abandoned() {
+    let ((_first, (abandoned, ..)), (_second, (closed, ..))) = (by_hand(1024), by_hand(1024));
+    let began = Instant::now();
+    soon(abandoned.abandon()).await;
+    assert_eq!(began.elapsed(), Duration::ZERO);
+    soon(closed.close()).await;
+    assert_eq!(began.elapsed(), WRITE_TIMEOUT);
 }
