@@ -74,6 +74,13 @@ impl Call<'_> {
         with_context(|context| context.additions.as_ref()?.caller.map(|_| context.peer))
     }
 
+    /// Returns the method's name as the client has sent it. Ask for it within the service's `call`.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn name(&self) -> GoStr {
+        with_context(|context| context.additions.as_ref()?.method.clone())
+            .unwrap_or_else(|| self.info.method.name.into())
+    }
+
     /// Returns the method as the header describes it. Ask for it within the service's `call`.
     #[doc(hidden)]
     #[inline]

@@ -1,4 +1,8 @@
 //! Calls methods of a server over any byte stream: a whole connection (type byte 0) or a yamux stream (byte 4).
+mod call_stream; // stream of a session that carries one call after another
+mod idle_streams; // streams that wait for their next call
+mod multiplexed; // concurrent calls on one connection
+
 use std::{
     future::poll_fn,
     io,
@@ -16,6 +20,12 @@ use proconsul_types::{RequestSeq, Secret};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
+pub use self::multiplexed::MultiplexedClient;
+#[doc(hidden)]
+pub use self::{
+    call_stream::CallStream,
+    idle_streams::{IdleStreams, StreamLease},
+};
 use crate::{
     Extras, Form, HEADER_BYTES_MAX, Payload, ResponseHeader,
     header::{
@@ -43,6 +53,7 @@ type Read<IO> = fn(&mut IO, &mut Context<'_>, &mut BytesMut) -> Poll<io::Result<
 /// Client side of one net/rpc stream: one call at a time. It holds no buffer while it waits for a response, nor between calls.
 ///
 /// Dropping the future of a call leaves the stream in the middle of that call. Drop the client then, which closes the stream.
+/// For concurrent calls, use a [`MultiplexedClient`].
 #[derive(Debug)]
 pub struct Client<IO> {
     io: IO,
@@ -320,8 +331,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         self.io
     }
 
-    /// Returns the byte stream, and the bytes that were read ahead.
-    #[doc(hidden)]
+    /// Returns the byte stream, and the bytes that were read ahead, for a protocol that goes on after a response.
     pub fn into_parts(self) -> (IO, BytesMut) {
         (self.io, self.input)
     }

@@ -80,6 +80,8 @@ pub(crate) enum TokenUse {
 /// The keys of a header that Go peers neither send nor read, beside `Timeout`.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Additions {
+    /// The method's name, on a server whose table has no names.
+    pub(crate) method: Option<GoStr>,
     pub(crate) caller: Option<SocketAddr>,
     pub(crate) token: Option<GoStr>,
     pub(crate) token_use: TokenUse,
@@ -164,6 +166,7 @@ pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>,
                 timeout: u64::try_from(timeout).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos),
             };
             let additions = Additions {
+                method: None,
                 caller: address(&caller),
                 token: Some(token).filter(|token| !token.as_bytes().is_empty()),
                 token_use: match (keep_token, same_token) {

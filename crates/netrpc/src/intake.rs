@@ -98,8 +98,8 @@ enum Look {
     Wait,
     /// The decoder has to find the end.
     Measure,
-    /// The body is larger than its bound; the text is the error.
-    TooLarge(GoStr),
+    /// The body is larger than its bound, or malformed; the text is the error.
+    Refused(GoStr),
 }
 
 impl Partial {
@@ -121,6 +121,8 @@ impl Partial {
                     return Look::Wait;
                 }
                 Ok(Scan::Complete { used }) => return Look::Ends(*scanned + used),
+                // Without a table, no decoder is known that could find the end.
+                Err(error) if methods.takes_any_name => return Look::Refused(error.wire_text().as_ref().into()),
                 // The scanner cannot follow this body. The method's decoder produces the error text.
                 Err(_) => self.body = Body::Odd { seen: 0, length: None },
             }
@@ -129,7 +131,7 @@ impl Partial {
         match length {
             Some(length) => Look::Ends((*length).min(bytes.len())),
             None if bytes.len() <= *seen => Look::Wait,
-            None if *seen > ODD_BODY_BYTES_MAX => Look::TooLarge(ODD_TOO_LARGE.into()),
+            None if *seen > ODD_BODY_BYTES_MAX => Look::Refused(ODD_TOO_LARGE.into()),
             None => {
                 *seen = bytes.len();
                 Look::Measure
@@ -185,13 +187,17 @@ impl Intake {
             }
         };
         let asked = Asked { method, seq: header.seq, timeout: header.timeout };
+        if methods.takes_any_name {
+            self.additions.get_or_insert_default().method = Some(GoStr::from(header.method.into_owned()));
+        }
         let body = &rest[used..];
         if let Some(max) = methods.own_body_bytes_max
             && let Some(length) = proconsul_compact::whole_length(body).filter(|length| *length <= max)
         {
             return self.body(asked, &Look::Ends(length), body, at, methods);
         }
-        let scanner = if methods.own_body_bytes_max.is_some() { Scanner::standard() } else { Scanner::new() };
+        let is_standard = methods.own_body_bytes_max.is_some() || methods.takes_any_name;
+        let scanner = if is_standard { Scanner::standard() } else { Scanner::new() };
         let mut partial = Partial { asked, body: Body::Scanned { scanner, scanned: 0 } };
         let look = partial.look(body, methods);
         // A request that arrives whole, as most do, is never boxed.
@@ -215,7 +221,7 @@ impl Intake {
         match look {
             Look::Wait => Step::Wait,
             Look::Measure => Step::Measure { method, bytes: rest },
-            Look::TooLarge(text) => self.refuse(methods, method, seq, text.clone()),
+            Look::Refused(text) => self.refuse(methods, method, seq, text.clone()),
             Look::Ends(length) => {
                 *at += length;
                 self.phase = Phase::Busy;
@@ -332,7 +338,8 @@ impl Intake {
     fn refuse(&mut self, methods: &MethodTable, method: u16, seq: RequestSeq, text: GoStr) -> Step<'static> {
         self.phase = Phase::Closed;
         let name = methods.row(method).map(|row| row.name).unwrap_or_default();
-        Step::Refuse { seq, method: GoStr::from(name), text }
+        let sent = self.additions.as_mut().and_then(|additions| additions.method.take());
+        Step::Refuse { seq, method: sent.unwrap_or_else(|| name.into()), text }
     }
 
     fn close(&mut self) -> Step<'static> {
@@ -343,7 +350,7 @@ impl Intake {
 
 #[cold]
 fn too_large(own_max: Option<usize>) -> Look {
-    Look::TooLarge(own_max.map_or(TOO_LARGE.into(), |max| {
+    Look::Refused(own_max.map_or(TOO_LARGE.into(), |max| {
         format!("rpc: request body is larger than {max} bytes: send it in parts, or raise the server's netrpc_message_bytes_max").into()
     }))
 }

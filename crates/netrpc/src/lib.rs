@@ -1,11 +1,4 @@
-//! Go's net/rpc with Consul's codec: client and server over any byte stream.
-//!
-//! A call is a header and a body, each one msgpack value; so is its answer. One connection (or one yamux stream) serves one
-//! call at a time. Start at [`Registry`] (methods and their handlers) and [`Intake`] (from bytes to calls).
-//!
-//! The core is pure and builds without tokio: bytes in, [`Step`]s out. The drivers, feature `tokio`, are [`server`] and
-//! [`client`]. `proconsul-mux` routes connections here by their first byte; other crates define the methods.
-#![cfg_attr(feature = "tokio", doc = include_str!("../README.md"))]
+#![cfg_attr(any(feature = "tokio", not(doctest)), doc = include_str!("../README.md"))]
 mod answer; // a handler's answer: a reply now, a reply later, or a fault
 mod call; // one request: header facts and body
 mod extras; // keys of a header for services other than Consul's
@@ -40,3 +33,21 @@ pub use registry::{
     Answering, Dispatch, Handler, PROBE_MEMORY_BYTES_MAX, Registry, Waiting, answering, decode, probe, waiting,
 };
 pub use shared_body::lending;
+#[cfg(feature = "tokio")]
+pub use {
+    client::{CallError, Client, MultiplexedClient},
+    server::{BoxError, Request, Server},
+};
+// What the API names of other crates, so that a program needs none of them in its manifest.
+pub use {
+    bytes::Bytes,
+    proconsul_msgpack as msgpack,
+    proconsul_types::{CallInfo, Listener, MethodRow, RequestSeq, RpcMethod, Secret},
+    proconsul_yamux as yamux,
+};
+
+/// Consul's type byte for a connection that carries one call at a time.
+pub const SINGLE_BYTE: u8 = 0;
+
+/// Consul's type byte for a yamux session, whose streams carry concurrent calls.
+pub const SESSION_BYTE: u8 = 4;

@@ -13,6 +13,8 @@ pub struct MethodTable {
     services: HashSet<&'static [u8], RandomState>,
     /// See [`Registry::for_own_services`](crate::Registry::for_own_services).
     pub(crate) own_body_bytes_max: Option<usize>,
+    /// Every name leads to the first row, and the service tells the methods apart.
+    pub(crate) takes_any_name: bool,
 }
 
 impl MethodTable {
@@ -22,7 +24,7 @@ impl MethodTable {
         let by_name =
             offered().filter_map(|(index, row)| Some((row.name.as_bytes(), u16::try_from(index).ok()?))).collect();
         let services = offered().map(|(_, row)| row.service().as_bytes()).collect();
-        Self { rows, by_name, services, own_body_bytes_max: None }
+        Self { rows, by_name, services, own_body_bytes_max: None, takes_any_name: false }
     }
 
     /// Returns all rows, offered by this listener or not.
@@ -42,6 +44,9 @@ impl MethodTable {
     pub fn find(&self, name: &[u8]) -> Result<u16, Unknown> {
         if let Some(index) = self.by_name.get(name) {
             return Ok(*index);
+        }
+        if self.takes_any_name {
+            return Ok(0);
         }
         Err(match name.iter().rposition(|byte| *byte == b'.') {
             None => Unknown::IllFormed,

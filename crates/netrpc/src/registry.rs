@@ -44,6 +44,15 @@ impl Registry {
         Self { methods: MethodTable::new(rows, listener), handlers }
     }
 
+    /// Creates the registry of a service that looks its methods up by itself.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn for_any_name() -> Self {
+        static ANY: [MethodRow; 1] = [MethodRow::bare("*.*")];
+        let mut registry = Self::new(&ANY, Listener::Rpc);
+        registry.methods.takes_any_name = true;
+        registry
+    }
+
     /// Prepares for services other than Consul's: a body is any standard MessagePack value of up to `body_bytes_max`.
     #[doc(hidden)]
     #[must_use]

@@ -4,6 +4,8 @@
 //! has to wait is kept as a small record that names its stream. See `docs/rpc/netrpc.md`.
 mod asked_hops; // calls whose responses carry their spans
 mod buffers; // per-thread read and write buffers
+mod builder; // handlers by name, and their layers
+mod call_tasks; // runs each call of a built server in a task
 mod calls; // pending calls of one connection
 mod connection; // shared handle of a connection: wake, answer, stop, describe
 mod describe; // description of a connection: its streams and pending calls
@@ -15,7 +17,9 @@ mod lingering_close; // lingering close: the peer can read all that was written 
 mod lookahead; // reads on before requests begin, to find their cancellations
 mod memory; // the bound on the request bytes of a whole server
 mod output; // bytes that the peer has not taken yet
+mod request; // a call as handlers and layers see it
 mod reset; // reports of streams reset for the memory that they hold
+mod serving; // a connection of a built server, with its graceful stop
 mod session; // many streams over yamux: type byte 4
 mod single; // one stream: type byte 0
 mod spans; // tracing spans of a call
@@ -34,6 +38,8 @@ use std::{
 
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use crate::legacy::FAREWELL_MAX;
+pub use builder::{BoxError, Handlers, MethodHandler, ServerBuilder};
+pub use call_tasks::CallTasks;
 pub use connection::Connection;
 pub use describe::{ASKING_MAX, CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, StreamDescription};
 #[doc(hidden)]
@@ -46,8 +52,10 @@ pub use memory::{AccountStream, Admission, Flow, MemoryAccount, MessageKind, Ope
 pub use output::{OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING};
 use proconsul_types::MethodRow;
 pub use proconsul_types::Stop;
+pub use request::Request;
 use reset::ResetObserver;
 pub use reset::{ResetCause, StreamReset};
+pub use serving::Serving;
 pub use session::{BACKLOG_BYTES_STOP_SERVING, HELD_BYTES_MAX, SessionServer};
 pub use single::SingleServer;
 use tokio::task::coop;
@@ -67,10 +75,11 @@ fn unbudgeted<T>(cx: &mut Context<'_>, poll: impl FnMut(&mut Context<'_>) -> Pol
     pin!(coop::unconstrained(poll_fn(poll))).poll(cx)
 }
 
-/// A net/rpc server: service, method registry and limits, shared by all its connections.
+/// A net/rpc server: service, method registry and limits, shared by all its connections. Start at [`Server::builder`].
 #[derive(Clone)]
-pub struct Server<S> {
+pub struct Server<S = CallTasks> {
     service: S,
+    is_always_ready: bool,
     registry: Arc<Registry>,
     limits: Arc<Limits>,
     resets: ResetObserver,
@@ -116,9 +125,15 @@ impl Default for Limits {
 
 impl<S> Server<S> {
     /// Creates a server whose calls go to `service`, which leads to the handlers of `registry`, perhaps through layers.
+    ///
+    /// This is the low-level API: calls run in their connection's task, and borrow its read buffer. So the service's
+    /// future must be `Unpin`, and a call cannot wait for the service. If `poll_ready` is pending, the call is refused
+    /// with `rpc: server is overloaded`. A panic ends the connection, unless `proconsul_layers::CatchPanicLayer` is in
+    /// front of the handlers. [`Server::builder`] has none of these restrictions.
     pub fn new(service: S, registry: Arc<Registry>, limits: Limits) -> Self {
         Self {
             service,
+            is_always_ready: false,
             registry,
             limits: Arc::new(limits),
             resets: ResetObserver::default(),
@@ -132,6 +147,7 @@ impl<S> Server<S> {
         let Self { registry, limits, resets, refusals, memory, .. } = self;
         Server {
             service,
+            is_always_ready: self.is_always_ready,
             registry: Arc::clone(registry),
             limits: Arc::clone(limits),
             resets: resets.clone(),
@@ -140,8 +156,37 @@ impl<S> Server<S> {
         }
     }
 
+    /// Declares that the service reserves nothing in `poll_ready`, which saves a clone of the service for each call.
+    /// Do not use it with a layer such as tower's `ConcurrencyLimit`, whose permits idle connections would keep.
+    #[must_use]
+    pub fn always_ready(self) -> Self {
+        Self { is_always_ready: true, ..self }
+    }
+
+    /// Passes a call to the service, if that is ready.
+    #[inline]
+    fn begin<F>(&mut self, call: Call<'_>, cx: &mut Context<'_>) -> Result<F, Fault>
+    where
+        S: RpcService<F>,
+    {
+        let ready = if self.is_always_ready {
+            self.service.poll_ready(cx)
+        } else {
+            unbudgeted(cx, |cx| self.service.poll_ready(cx))
+        };
+        let begun = match ready {
+            Poll::Ready(ready) => ready.map(|()| self.service.call(call)),
+            Poll::Pending => Err(Fault::answer("rpc: server is overloaded")),
+        };
+        if !self.is_always_ready {
+            // A polled service may hold a permit, or a place in the queue for one. By tower's rules, its clone has neither.
+            let unpolled = self.service.clone();
+            self.service = unpolled;
+        }
+        begun
+    }
+
     /// Returns the server with other limits, for a connection that has its own.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_limits(self, change: impl FnOnce(&Limits) -> Limits) -> Self {
         Self { limits: Arc::new(change(&self.limits)), ..self }

@@ -1,5 +1,4 @@
 //! Pool of sessions with servers: one a server, made at its first call and closed when nobody needs it.
-mod call_stream; // stream of a session that carries one call after another
 mod calls; // calls in progress on one session, and its idle streams
 mod connect; // traits: connections and sessions
 #[cfg(feature = "tls")]

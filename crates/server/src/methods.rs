@@ -82,6 +82,7 @@ pub(crate) fn server(
         Arc::new(registry(&ROWS, methods, listener)),
         limits.clone(),
     )
+    .always_ready()
 }
 
 /// Removes expired calls from the list of slow calls until the future is dropped, so that slower earlier calls do not hide recent ones.

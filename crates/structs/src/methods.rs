@@ -114,6 +114,15 @@ macro_rules! methods {
                 const INDEX: u16 = super::index_of($service, stringify!($method));
                 const ROW: &'static proconsul_types::MethodRow = &super::METHODS[Self::INDEX as usize];
             }
+
+            impl proconsul_types::RpcMethod for $method {
+                type Request = $request;
+                type Reply = $reply;
+                const NAME: &'static str = <Self as super::Method>::ROW.name;
+                // A keyring operation changes the gossip keys, which are not in the state store.
+                const IS_READ_ONLY: bool = <Self as super::Method>::ROW.changes_nothing()
+                    && !proconsul_types::same_text(Self::NAME, "Internal.KeyringOperation");
+            }
         )*
     };
 }

@@ -23,6 +23,7 @@ mod outcome; // the end of a call, for layers in front of a handler
 #[doc(hidden)]
 pub mod quick_set; // the cases that long tests run outside CI
 mod rejected; // refusals by a layer in front of a handler
+mod rpc_method; // a net/rpc method as a type
 mod secret; // texts that must never be printed
 mod stop; // the urgency of a request to end a connection
 mod token_bucket; // the limiter of `limits.rpc_rate`
@@ -39,6 +40,7 @@ pub use ids::{Datacenter, NodeName, RequestSeq};
 pub use method::{AnsweredBy, Category, Listener, MethodRow, Operation, Options};
 pub use outcome::Outcome;
 pub use rejected::Rejected;
+pub use rpc_method::RpcMethod;
 pub use secret::Secret;
 pub use stop::Stop;
 #[doc(hidden)]

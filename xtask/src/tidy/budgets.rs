@@ -29,7 +29,7 @@ const BUDGETS: &[Budget] = &[
     Budget { name: "proto", is_core: false, packages: 16, has_c: false },
     Budget { name: "structs", is_core: false, packages: 20, has_c: false },
     Budget { name: "stream", is_core: false, packages: 8, has_c: false },
-    Budget { name: "netrpc", is_core: false, packages: 36, has_c: false },
+    Budget { name: "netrpc", is_core: false, packages: 37, has_c: false },
     Budget { name: "rpc", is_core: false, packages: 62, has_c: false },
     Budget { name: "mesh", is_core: false, packages: 158, has_c: true },
     Budget { name: "xds-stream", is_core: false, packages: 25, has_c: false },

@@ -90,6 +90,7 @@ fn every_combination_of_additions_is_read_back_however_it_is_cut() {
         let (header, read, _) = read_header_and_additions(&out).unwrap().unwrap();
         let Written { caller, token, token_use, traceparent, tracestate, wants_hops, metadata, form } = written;
         let expected = Additions {
+            method: None,
             caller,
             token: token.map(GoStr::from),
             token_use,

@@ -13,6 +13,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
+use proconsul_msgpack::GoStr;
 use proconsul_types::Stop;
 
 use super::{
@@ -132,6 +133,8 @@ impl Connection {
 /// What a parked call sends to its connection.
 pub(super) enum Delivery {
     Answer(Result<Bytes, Fault>),
+    /// The result of a method that has no row, with the name that its response repeats.
+    Named(Box<(GoStr, Result<Bytes, Fault>)>),
     /// An error with a body.
     Failure(Box<(Fault, Bytes)>),
     /// A reply after which the call keeps its stream.

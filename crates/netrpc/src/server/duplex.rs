@@ -72,7 +72,7 @@ impl ReplyTo {
         self.deliver(Delivery::Failure(Box::new((fault, body))));
     }
 
-    fn deliver(&self, delivery: Delivery) {
+    pub(super) fn deliver(&self, delivery: Delivery) {
         if let Some(connection) = self.connection.as_connection() {
             connection.deliver(self.slot, delivery);
         }

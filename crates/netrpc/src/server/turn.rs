@@ -276,11 +276,9 @@ where
         let _spans = spans::enter(sink, &to);
         let received = call.info.received;
         tracing::trace!("call");
-        let mut future = match self.server.service.poll_ready(cx) {
-            Poll::Ready(Ok(())) => self.server.service.call(call),
-            Poll::Ready(Err(fault)) => return self.fault(sink, to, &fault),
-            // Layers refuse a call by answering it, never by being unready.
-            Poll::Pending => return self.fault(sink, to, &Fault::answer("rpc: server is overloaded")),
+        let mut future = match self.server.begin(call, cx) {
+            Ok(future) => future,
+            Err(fault) => return self.fault(sink, to, &fault),
         };
         match Pin::new(&mut future).poll(cx) {
             Poll::Ready(Err(fault)) if fault.then == Then::ReadOn => Answered::ReadOn,
@@ -329,6 +327,7 @@ where
     ) -> Option<(K, Answered)> {
         let to = match &delivery {
             Delivery::Answer(answer) => self.calls.answered(number, answer.is_ok()),
+            Delivery::Named(named) => self.calls.answered(number, named.1.is_ok()),
             Delivery::Failure(_) => self.calls.answered(number, false),
             Delivery::Duplex(..) | Delivery::Progress => self.calls.destination(number),
         }?;
@@ -336,7 +335,19 @@ where
         let answered = match delivery {
             Delivery::Answer(Ok(body)) => self.late_reply(sink, to, Reply::Encoded(body), 0),
             Delivery::Answer(Err(fault)) => self.fault(sink, to, &fault),
-            Delivery::Failure(failure) => self.fault_with(sink, to, &failure.0, &failure.1),
+            Delivery::Named(named) => match *named {
+                (name, Ok(body)) => {
+                    let (hops, flags) =
+                        (self.asked_hops.take(|| (sink.id(to.stream), to.seq)), ResponseFlags::default());
+                    let header = |out: &mut _| {
+                        write_extended_response(out, b"", to.seq, name.as_bytes(), hops.as_deref(), flags)
+                    };
+                    sink.send_shared(to.stream, header, body);
+                    Answered::Open
+                }
+                (name, Err(fault)) => self.fault_with(sink, to, name.as_bytes(), &fault, NO_BODY),
+            },
+            Delivery::Failure(failure) => self.fault_with(sink, to, to.method.name.as_bytes(), &failure.0, &failure.1),
             Delivery::Duplex(reply, pipe) => {
                 self.late_reply(sink, to, Reply::Encoded(reply), 0);
                 self.calls.attach(number, pipe);
@@ -434,13 +445,14 @@ where
     }
 
     fn fault<L: AnswerSink<Stream = K>>(&mut self, sink: &mut L, to: To<K>, fault: &Fault) -> Answered {
-        self.fault_with(sink, to, fault, NO_BODY)
+        self.fault_with(sink, to, to.method.name.as_bytes(), fault, NO_BODY)
     }
 
     fn fault_with<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
         to: To<K>,
+        name: &[u8],
         fault: &Fault,
         body: &[u8],
     ) -> Answered {
@@ -454,7 +466,7 @@ where
         let is_refusal = self.has_own_services() && text.starts_with(Fault::REFUSED.as_bytes());
         let flags = ResponseFlags { is_refusal, is_token_kept: to.is_token_kept };
         sink.send(to.stream, |out| {
-            write_extended_response(out, &text, to.seq, to.method.name.as_bytes(), hops.as_deref(), flags);
+            write_extended_response(out, &text, to.seq, name, hops.as_deref(), flags);
             out.extend_from_slice(body);
         });
         match fault.then {

@@ -7,9 +7,10 @@ use std::{
     task::{Context, Poll},
 };
 
+use proconsul_netrpc::client::CallStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{call_stream::CallStream, table::Pooled};
+use super::table::Pooled;
 use crate::{Cause, liveness::InFlight};
 
 /// A yamux stream for one long call, which its first write opens. Its session stays open, and its server watched, until it is dropped.

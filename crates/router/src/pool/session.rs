@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proconsul_netrpc::client::{self, Client, RequestBody};
+use proconsul_netrpc::client::{self, CallStream, Client, RequestBody};
 use proconsul_types::Secret;
 use proconsul_yamux::{Config, Connection, ConnectionError, Control, OpenError, PingError, SessionError, Side};
 use tokio::{
@@ -22,7 +22,6 @@ use tokio::{
 };
 
 use super::{
-    call_stream::CallStream,
     calls::Calls,
     connect::{Call, RequestExtras, Session},
 };
@@ -101,7 +100,7 @@ impl RpcSession {
             let end = tokio::select! {
                 biased;
                 end = &mut driver => end,
-                _ = abandoned => tokio::join!(&mut driver, closes.close()).0,
+                _ = abandoned => tokio::join!(&mut driver, closes.abandon()).0,
                 never = watch_silence(&liveness, &closes, timing, handshake) => match never {},
             };
             // Every receiver may have been dropped.
@@ -216,9 +215,7 @@ impl RpcSession {
             (None, _) => (RequestBody::Plain(call.body), &[][..]),
         };
         let mut progress = self.calls.begin();
-        let client = progress.stream.get_or_insert_with(|| {
-            Client::new(self.new_stream()).reading_with(CallStream::poll_read_all).with_token(self.token.clone())
-        });
+        let client = progress.stream.client(&self.control, self.token.as_ref());
         match body {
             RequestBody::Plain(body) => self.liveness().sending(body.len()),
             RequestBody::Payload(payload) => {
@@ -284,7 +281,7 @@ impl RpcSession {
 
     /// Closes the session, and waits until it is closed. Calls in progress fail.
     pub async fn close(&self) {
-        self.control.close().await;
+        self.control.abandon().await;
     }
 }
 

@@ -135,6 +135,7 @@ impl NetRpc {
         let registry = Registry::new(rows, Listener::Rpc).for_own_services(settings.message_bytes_max);
         Ok(Self {
             server: Server::new((), Arc::new(registry), limits)
+                .always_ready()
                 .on_refusal(move |method, text| of_refusals.record_refusal(method, text)),
             stack: StackLayer::new(rows.len(), RpcType::NetRpc, Arc::default(), Arc::default()),
             methods: Arc::new(Methods {

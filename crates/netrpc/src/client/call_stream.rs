@@ -10,15 +10,27 @@ use proconsul_yamux::{Control, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A stream for calls. A call whose request the server has certainly not read fails with an [`OpenError`](proconsul_yamux::OpenError).
-pub(super) enum CallStream {
+#[derive(Debug)]
+pub enum CallStream {
     /// The first write opens the stream, so that a call that is dropped earlier leaves no trace.
-    Unopened { session: Control, lent: Option<Box<Bytes>> },
-    /// `begins`: the next write begins another call.
-    Open { stream: Stream, begins: bool },
+    Unopened {
+        /// The session that will have the stream.
+        session: Control,
+        /// The loan for the first write.
+        lent: Option<Box<Bytes>>,
+    },
+    /// A request has been written.
+    Open {
+        /// The stream.
+        stream: Stream,
+        /// The next write begins another call.
+        begins: bool,
+    },
 }
 
 impl CallStream {
-    pub(super) fn new(session: Control) -> Self {
+    /// Creates a stream of `session` that is not open yet.
+    pub fn new(session: Control) -> Self {
         Self::Unopened { session, lent: None }
     }
 
@@ -40,7 +52,9 @@ impl CallStream {
         self.stream()?.poll_read_all(cx, into)
     }
 
-    pub(super) fn lend(&mut self, bytes: &Bytes) {
+    /// See [`Stream::lend`].
+    #[inline]
+    pub fn lend(&mut self, bytes: &Bytes) {
         match self {
             Self::Unopened { lent, .. } => *lent = Some(Box::new(bytes.clone())),
             Self::Open { stream, .. } => stream.lend(bytes),
@@ -48,13 +62,14 @@ impl CallStream {
     }
 
     /// Cancels the call. What has not left of its request never leaves.
-    pub(super) fn cancel(&mut self) {
+    pub fn cancel(&mut self) {
         if let Self::Open { stream, .. } = self {
             stream.cancel();
         }
     }
 
-    pub(super) fn stream(&mut self) -> io::Result<&mut Stream> {
+    /// Returns the yamux stream, or an error before the first write.
+    pub fn stream(&mut self) -> io::Result<&mut Stream> {
         match self {
             Self::Unopened { .. } => Err(io::Error::other("no request was written to the stream")),
             Self::Open { stream, .. } => Ok(stream),
@@ -63,20 +78,24 @@ impl CallStream {
 }
 
 impl AsyncRead for CallStream {
+    #[inline]
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(self.stream()?).poll_read(cx, into)
     }
 }
 
 impl AsyncWrite for CallStream {
+    #[inline]
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
+    #[inline]
     fn is_write_vectored(&self) -> bool {
         true
     }
 
+    #[inline]
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -98,10 +117,12 @@ impl AsyncWrite for CallStream {
     }
 
     /// The connection's task writes all output by itself.
+    #[inline]
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
 
+    #[inline]
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(self.stream()?).poll_shutdown(cx)
     }

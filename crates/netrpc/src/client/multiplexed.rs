@@ -1,0 +1,150 @@
+//! Concurrent calls on one connection.
+use std::{convert::Infallible, fmt, io, pin::pin, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::future::{Either, join, select};
+use proconsul_types::RpcMethod;
+use proconsul_yamux::{Config, Connection, Control, Side};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
+    sync::oneshot,
+};
+
+use super::{CallError, IdleStreams};
+use crate::{Request, SESSION_BYTE};
+
+/// Idle streams that are kept open for the next calls, as many as a Consul client agent keeps.
+const IDLE_STREAMS_MAX: usize = 32;
+
+/// A client for concurrent calls on one connection. Each call in flight has a yamux stream of its own.
+///
+/// Clones share the connection, which closes when the last clone is dropped. Dropping the future of a call cancels only
+/// that call, so `tokio::time::timeout` gives it a deadline. The client neither reconnects nor retries;
+/// `proconsul-router` does both.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), proconsul_netrpc::BoxError> {
+/// let tcp = tokio::net::TcpStream::connect("127.0.0.1:8300").await?;
+/// tcp.set_nodelay(true)?;
+/// let client = proconsul_netrpc::MultiplexedClient::handshake(tcp).await?;
+/// let (leader, peers): (String, Vec<String>) =
+///     tokio::try_join!(client.call("Status.Leader", &()), client.call("Status.Peers", &()))?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone)]
+pub struct MultiplexedClient(Arc<Shared>);
+
+struct Shared {
+    session: Control,
+    idle: IdleStreams,
+    /// The connection's task closes it when this is gone.
+    _held: oneshot::Sender<Infallible>,
+}
+
+impl MultiplexedClient {
+    /// Writes [`SESSION_BYTE`], which a Consul server and [`Server::serve`](crate::Server::serve) expect first, and
+    /// starts a client.
+    ///
+    /// # Errors
+    /// The write has failed.
+    pub async fn handshake(mut io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> io::Result<Self> {
+        io.write_all(&[SESSION_BYTE]).await?;
+        io.flush().await?;
+        Ok(Self::new(io))
+    }
+
+    /// Starts a client on a connection that needs no type byte, or has had it. It spawns the connection's task.
+    ///
+    /// # Panics
+    /// There is no current tokio runtime.
+    pub fn new(io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Self {
+        let (session, _, driver) = Connection::new(io, Side::Client, Config::default());
+        let ((held, dropped), control) = (oneshot::channel(), session.clone());
+        tokio::spawn(async move {
+            let ended = match select(pin!(driver), dropped).await {
+                Either::Left((ended, _)) => ended,
+                Either::Right((_, driver)) => join(driver, control.abandon()).await.0,
+            };
+            if let Err(error) = ended {
+                tracing::warn!(?error, "the connection of a net/rpc client has failed");
+            }
+        });
+        Self(Arc::new(Shared { session, idle: IdleStreams::default(), _held: held }))
+    }
+
+    /// Calls `method`, and decodes its reply.
+    ///
+    /// # Errors
+    /// [`CallError::Answered`] has the server's error. No error affects other calls, unless the connection has failed.
+    pub async fn call<Reply: DeserializeOwned>(
+        &self,
+        method: &str,
+        request: &(impl Serialize + ?Sized),
+    ) -> Result<Reply, CallError> {
+        let mut body = Vec::new();
+        proconsul_msgpack::encode_into(&mut body, request)?;
+        Ok(proconsul_msgpack::from_slice(&self.call_raw(method, &body).await?)?)
+    }
+
+    /// Calls the method of a marker type, as in `client.call_typed::<kvs::Get>(&request)`.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn call_typed<M>(&self, request: &M::Request) -> Result<M::Reply, CallError>
+    where
+        M: RpcMethod<Request: Serialize, Reply: DeserializeOwned>,
+    {
+        self.call(M::NAME, request).await
+    }
+
+    /// Calls `method` with an encoded argument, and returns the encoded reply. Each is one msgpack value.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn call_raw(&self, method: &str, body: &[u8]) -> Result<Bytes, CallError> {
+        self.exchange(method, body, None, IDLE_STREAMS_MAX).await
+    }
+
+    /// Forwards a request that a server has received, with the rest of its timeout, and returns the encoded reply.
+    ///
+    /// The body is not checked against the method's type, and Go's decoder can take the end of a mistyped body for
+    /// another request. So a relay that restricts its callers must decode each argument, and use [`call`](Self::call).
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn forward(&self, request: &Request) -> Result<Bytes, CallError> {
+        // The stream is not used again, so that such a body cannot affect another caller's call.
+        self.exchange(request.method(), request.body(), request.timeout(), 0).await
+    }
+
+    /// Waits until the connection has closed or failed. The future does not keep the connection open.
+    pub fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
+        let session = self.0.session.clone();
+        async move { session.closed().await }
+    }
+
+    async fn exchange(
+        &self,
+        method: &str,
+        body: &[u8],
+        timeout: Option<Duration>,
+        idle_max: usize,
+    ) -> Result<Bytes, CallError> {
+        let mut lease = self.0.idle.lease();
+        let result = lease.client(&self.0.session, None).call_raw(method, body, timeout).await;
+        match &result {
+            Ok(_) => lease.release(idle_max),
+            // A server may close the stream after an error.
+            Err(CallError::Answered(_)) => lease.release(0),
+            Err(_) => {}
+        }
+        result
+    }
+}
+
+impl fmt::Debug for MultiplexedClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MultiplexedClient").field("streams", &self.0.session.streams()).finish_non_exhaustive()
+    }
+}
