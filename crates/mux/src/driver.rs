@@ -1,4 +1,52 @@
 //! Accepts connections, detects the route of each, and passes it to its handler.
+//!
+//! This is the low-level API, with Consul's routes and TLS policy. For routes of your own, use a [`Port`](crate::Port).
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use proconsul_mux::{
+//!     Reason, Route,
+//!     driver::{
+//!         Accepted, Listener, Registry, Serve, Settings,
+//!         dial::{Via, dial},
+//!         serve,
+//!     },
+//! };
+//! use tokio::io::{AsyncReadExt, AsyncWriteExt};
+//!
+//! struct Greeter;
+//!
+//! impl Serve for Greeter {
+//!     fn serves(&self, route: Route) -> bool {
+//!         route == Route::RpcSingle
+//!     }
+//!
+//!     async fn serve(&self, mut accepted: Accepted) -> Reason {
+//!         let written = accepted.io.write_all(b"hello").await;
+//!         // Over TLS, only a flush or a shutdown makes sure that the last bytes leave.
+//!         match written.and(accepted.io.shutdown().await) {
+//!             Ok(()) => Reason::PeerClosed,
+//!             Err(_) => Reason::Reset,
+//!         }
+//!     }
+//! }
+//!
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let listener = Listener::bind("127.0.0.1:0".parse()?)?;
+//!     let (address, registry) = (listener.address(), Registry::new());
+//!     // With `tls` in the settings the port speaks TLS, too.
+//!     tokio::spawn(serve(listener, Settings::default(), registry.clone(), Greeter, std::future::pending()));
+//!
+//!     let mut peer = dial(&address.to_string(), Route::RpcSingle, &Via::Plain, Duration::from_secs(5)).await?;
+//!     let mut words = String::new();
+//!     peer.read_to_string(&mut words).await?;
+//!     assert_eq!(words, "hello");
+//!     assert!(registry.routes().iter().any(|counts| counts.row.label == "rpc" && counts.accepted == 1));
+//!     Ok(())
+//! }
+//! ```
 mod accept; // accept loop
 mod admission; // the bound on all connections of an application
 mod application; // the port of a program other than Consul
@@ -16,6 +64,9 @@ mod in_words; // TLS errors with cause and remedy as text
 mod lingering_close; // lingering close: the client can read why it is refused
 mod log; // limits repeated log lines to one a minute
 mod own; // protocols of the embedder
+#[cfg(all(feature = "tls", feature = "tonic"))]
+mod peer_certs; // the value behind tonic's `Request::peer_certs`
+pub(crate) mod port; // a port with the user's routes
 mod registry; // registry of live and recently closed connections
 mod reserve; // Raft's share of the port
 mod rewind; // replays bytes that were read ahead
@@ -48,8 +99,9 @@ pub use in_words::InWords;
 pub use lingering_close::{LINGERING_CLOSE_BYTES_MAX, LINGERING_CLOSE_MAX, close_after_certificate_alert};
 pub use log::Quiet;
 pub use own::OwnProtocol;
+#[cfg(all(feature = "tls", feature = "tonic"))]
+pub use peer_certs::tls_connect_info;
 #[cfg(feature = "tls")]
-#[doc(hidden)]
 pub use proconsul_tls::{PeerCertificate, Tls};
 pub use registry::{Registry, RouteCounts};
 pub use reserve::{RESERVED_CONNECTIONS_PER_SERVER, Reserve};

@@ -1,9 +1,4 @@
-//! Chooses the route of a connection on the server port.
-//!
-//! The core is pure: bytes and facts in, a [`Verdict`] out. The tokio driver is `driver`, on by default. Start at
-//! [`by_first_byte`]; the whole protocol is the [`ROUTES`] table. Other crates have yamux, net/rpc and the handlers of the
-//! routes.
-#![doc = include_str!("../README.md")]
+#![cfg_attr(any(all(feature = "tls", feature = "tonic"), not(doctest)), doc = include_str!("../README.md"))]
 pub mod diagram; // the table as SVG and as a flowchart
 mod foreign_protocol; // recognizes protocols meant for another port
 #[cfg(feature = "tls")]
@@ -23,6 +18,11 @@ mod verdict; // decides on a first byte or an ALPN name
 pub mod driver;
 mod legacy; // superseded items
 
+#[cfg(feature = "driver")]
+pub use driver::{
+    dial::{DialError, Dialler},
+    port::{Connection, Incoming, Match, Port, RouteError, Source},
+};
 pub use foreign_protocol::{FOREIGN_PROTOCOL_BYTES, ForeignProtocol};
 #[allow(deprecated, reason = "the names stay for programs that have them")]
 pub use legacy::{STRAY_BYTES, Stray};
@@ -30,9 +30,12 @@ pub use limit::{CONNECTIONS_PER_CLIENT_MAX, ClientCounts};
 pub use preamble::preamble;
 pub use reason::{Reason, Stage};
 pub use routes::{
-    GRPC_PORT, GRPC_TLS_PORT, H2, HTTP2_PREFACE, LAST_TYPE_BYTE, Needs, PORTS, ROUTES, ROW_COUNT, Route, Row, Then,
-    TlsPolicy, alpn_names, row_of, row_of_alpn, row_of_byte, rows,
+    GRPC_PORT, GRPC_TLS_PORT, H2, HTTP2_PREFACE, LAST_TYPE_BYTE, Needs, PORTS, ROUTES, ROW_COUNT, Route, Row, TLS_BYTE,
+    Then, TlsPolicy, alpn_names, row_of, row_of_alpn, row_of_byte, rows,
 };
 pub use table::{TableRow, table};
 pub use unserved::{Unserved, WAN_PACKET_BYTES_MAX, WAN_PACKET_IDLE_MAX, WAN_STREAM_IDLE_MAX};
 pub use verdict::{Posture, Verdict, by_alpn, by_first_byte, by_first_bytes};
+// What the API names of other crates, so that a program needs none of them in its manifest.
+#[cfg(feature = "tls")]
+pub use {proconsul_tls as tls, tokio_rustls::rustls};

@@ -95,7 +95,7 @@ pub const ROUTES: &[Row] = &[
     row(Some(0), Some("consul/rpc-single"), "rpc", Needs::Nothing, Then::Serve(Route::RpcSingle)),
     row(Some(1), Some("consul/raft"), "raft", Needs::ServerCertificate, Then::Serve(Route::Raft)),
     row(Some(2), None, "muxado", Needs::Nothing, Then::Retired),
-    row(Some(3), None, "tls", Needs::Nothing, Then::StartTls(TlsPolicy::Verify)),
+    row(Some(TLS_BYTE), None, "tls", Needs::Nothing, Then::StartTls(TlsPolicy::Verify)),
     row(Some(4), Some("consul/rpc-multi"), "rpc_multi", Needs::Nothing, Then::Serve(Route::RpcMulti)),
     row(Some(5), Some("consul/rpc-snapshot"), "snapshot", Needs::Nothing, Then::Serve(Route::Snapshot)),
     row(Some(6), Some("consul/rpc-gossip"), "gossip", Needs::Nothing, Then::Retired),
@@ -130,6 +130,9 @@ pub const ROW_COUNT: usize = ROUTES.len() + PORTS.len();
 pub fn rows() -> impl Iterator<Item = &'static Row> {
     ROUTES.iter().chain(PORTS)
 }
+
+/// Consul's type byte that starts a TLS handshake. The type byte of a route follows inside.
+pub const TLS_BYTE: u8 = 3;
 
 /// Highest type byte. A byte above it may begin a TLS ClientHello.
 pub const LAST_TYPE_BYTE: u8 = 9;

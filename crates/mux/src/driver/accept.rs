@@ -68,8 +68,7 @@ impl Listener {
         self.address
     }
 
-    /// Returns the socket.
-    #[doc(hidden)]
+    /// Returns the socket, for a [`Port`](crate::Port) or an accept loop of your own.
     pub fn into_tcp(self) -> TcpListener {
         self.tcp
     }

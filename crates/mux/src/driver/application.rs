@@ -5,7 +5,7 @@ use tokio::task::JoinHandle;
 #[cfg(feature = "tls")]
 use {proconsul_tls::Incoming, tokio_rustls::rustls::ServerConfig};
 
-use super::{Admission, Entry, ServingOwn, Stream};
+use super::{Admission, Entry, ServingOwn, Stream, port::RouteTable};
 
 /// What an application's port has beyond Consul's: HTTP/1, and any TLS configuration in place of [`Settings::tls`](super::Settings::tls).
 /// After a handshake that names no route, the first bytes inside choose one.
@@ -17,6 +17,11 @@ pub trait Application: Send + Sync {
     #[cfg(feature = "tls")]
     fn tls_config(&self, how: Incoming) -> Option<Arc<ServerConfig>> {
         let _unused = how;
+        None
+    }
+
+    /// Returns the routes of a [`Port`](crate::Port), which replace Consul's table.
+    fn routes(&self) -> Option<&RouteTable> {
         None
     }
 

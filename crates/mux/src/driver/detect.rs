@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant as Deadline, timeout_at},
 };
 
-use super::{Application, Printable, Serve, own};
+use super::{Application, Printable, Serve, dispatch::Dispatcher, own};
 use crate::{
     FOREIGN_PROTOCOL_BYTES, ForeignProtocol, HTTP2_PREFACE, Posture, Reason, Verdict, by_first_byte, by_first_bytes,
 };
@@ -35,6 +35,8 @@ pub(super) enum Choice {
     Table(Verdict),
     /// The embedder's protocol at this position.
     Own(usize),
+    /// The same for a protocol without a type byte, whose handler gets the first byte too.
+    Recognized(usize),
     /// HTTP/1 on an application's port.
     Http1,
 }
@@ -43,10 +45,10 @@ pub(super) enum Choice {
 pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
     io: &mut IO,
     on: Posture,
-    handler: &impl Serve,
+    port: &Dispatcher<impl Serve>,
     deadline: Deadline,
 ) -> Result<(Choice, Bytes), Failed> {
-    let serves_plain_http = handler.application().is_some_and(Application::serves_plain_http);
+    let serves_plain_http = port.handler.application().is_some_and(Application::serves_plain_http);
     let mut ahead = Bytes::new();
     loop {
         let more = match timeout_at(deadline, read_ahead(io)).await {
@@ -64,11 +66,17 @@ pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
         }
         // The first read is nearly always enough.
         ahead = if ahead.is_empty() { more } else { joined(&ahead, &more) };
-        if let Some(index) = own::by_first_byte(handler.own_protocols(), &ahead) {
+        if let Some(routes) = port.own_routes() {
+            match routes.by_first_bytes(&ahead, on) {
+                Some(choice) => return Ok((choice, ahead)),
+                None => continue,
+            }
+        }
+        if let Some(index) = own::by_first_byte(&port.handler, &port.settings, &ahead) {
             let forbidden = Choice::Table(Verdict::Refuse(Reason::PlaintextForbidden));
             return Ok((if on.require_tls && !on.inside_tls { forbidden } else { Choice::Own(index) }, ahead));
         }
-        if handler.application().is_some() {
+        if port.handler.application().is_some() {
             match begins_http1(&ahead) {
                 Some(true) => return Ok((Choice::Http1, ahead)),
                 Some(false) => {}

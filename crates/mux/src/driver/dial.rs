@@ -1,4 +1,6 @@
 //! Client side of the port: dials a route on a proconsul or Consul server.
+mod dialler; // dials a route of a `Port`
+
 use std::{
     fmt, io,
     net::{IpAddr, SocketAddr},
@@ -12,16 +14,17 @@ use proconsul_tls::{Dial, io_in_words, tls_error};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
     net::{TcpSocket, TcpStream, lookup_host},
-    time::{Instant as Deadline, timeout_at},
+    time::{Instant as Deadline, timeout, timeout_at},
 };
 #[cfg(feature = "tls")]
 use tokio_rustls::rustls::{CommonState, Error as TlsError, pki_types::CertificateDer};
 
+pub use self::dialler::Dialler;
 #[cfg(feature = "tls")]
 use super::{tls, tls_stream::ClientTlsStream};
 use crate::{Route, preamble};
 #[cfg(feature = "tls")]
-use crate::{Then, TlsPolicy, row_of};
+use crate::{TLS_BYTE, row_of};
 
 /// Way to reach a route.
 #[derive(Clone, Debug)]
@@ -37,6 +40,9 @@ pub enum Via {
 }
 
 /// A connection that has chosen its route.
+///
+/// Over TLS, bytes that a full socket has not taken leave only during a later read, write or `flush`. So call `flush`
+/// before you wait for something else, and `shutdown` before the drop. A [`Connection`](crate::Connection) needs neither.
 #[derive(Debug)]
 pub struct Dialled {
     io: Io,
@@ -166,10 +172,18 @@ pub async fn dial_from(
     via: &Via,
     limit: Duration,
 ) -> Result<Dialled, DialError> {
-    let deadline = Deadline::now() + limit;
+    follow(|| plan(route, via), source, server, limit).await
+}
+
+async fn follow(
+    plan: impl FnOnce() -> Result<Plan, Cause>,
+    source: Option<IpAddr>,
+    server: &str,
+    limit: Duration,
+) -> Result<Dialled, DialError> {
     let mut step = Step::Resolve;
-    let connects = connect(source, server, route, via, &mut step);
-    let cause = match timeout_at(deadline, connects).await {
+    let connects = connect(source, server, plan, &mut step);
+    let cause = match timeout(limit, connects).await {
         Ok(Ok(dialled)) => return Ok(dialled),
         Ok(Err(cause)) => cause,
         Err(_) => Cause::TimedOut(limit),
@@ -213,7 +227,7 @@ fn plan(route: Route, via: &Via) -> Result<Plan, Cause> {
         #[cfg(feature = "tls")]
         Via::TypeByte(dial) if insecure => in_tls(byte, dial, None, false),
         #[cfg(feature = "tls")]
-        Via::TypeByte(dial) => in_tls(tls_byte(), dial, Some(need(byte)?), false),
+        Via::TypeByte(dial) => in_tls(Some(TLS_BYTE), dial, Some(need(byte)?), false),
         #[cfg(feature = "tls")]
         Via::Native(_) if row_of(route).is_none_or(|row| row.alpn.is_none()) => return Err(Cause::NoWay("ALPN name")),
         #[cfg(feature = "tls")]
@@ -221,21 +235,20 @@ fn plan(route: Route, via: &Via) -> Result<Plan, Cause> {
     })
 }
 
-/// Returns the type byte that starts TLS, from the table.
+/// Returns [`TLS_BYTE`].
 #[cfg(feature = "tls")]
 #[doc(hidden)]
 pub fn tls_byte() -> Option<u8> {
-    crate::ROUTES.iter().find(|row| row.then == Then::StartTls(TlsPolicy::Verify)).and_then(|row| row.byte)
+    Some(TLS_BYTE)
 }
 
 async fn connect(
     source: Option<IpAddr>,
     server: &str,
-    route: Route,
-    via: &Via,
+    plan: impl FnOnce() -> Result<Plan, Cause>,
     step: &mut Step,
 ) -> Result<Dialled, Cause> {
-    let plan = plan(route, via)?;
+    let plan = plan()?;
     let addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     *step = Step::Connect;
     let mut tcp = first_that_answers(source, &addresses).await?;
@@ -361,7 +374,6 @@ impl AsyncRead for Dialled {
     }
 }
 
-/// Written bytes need no flush.
 impl AsyncWrite for Dialled {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         match &mut self.io {

@@ -18,6 +18,7 @@ use super::{
     detect::{Choice, Failed, first_bytes, read_verdict},
     hold, lingering_close,
     own::OWN_ROW,
+    port::RouteTable,
     registry::Registration,
 };
 use crate::{H2, Needs, Reason, Route, Row, Verdict, row_of_alpn, row_of_byte};
@@ -98,6 +99,9 @@ impl From<Failed> for Refusal {
 impl<H: Serve> Dispatcher<H> {
     /// Creates the state of a listener whose accept loop runs on the current runtime.
     pub(super) fn new(settings: Settings, handler: H, registry: Arc<Registry>) -> Arc<Self> {
+        for protocol in handler.own_protocols().iter().filter(|own| !own.is_available(&handler, &settings)) {
+            tracing::error!(?protocol, "an own protocol is never served: TLS or a served route has its byte or name");
+        }
         Arc::new(Self {
             #[cfg(feature = "tls")]
             handshakes: HandshakeQueue::new(
@@ -201,6 +205,11 @@ impl<H: Serve> Dispatcher<H> {
         }
     }
 
+    /// Returns the routes that replace Consul's table, if the handler has any.
+    pub(super) fn own_routes(&self) -> Option<&RouteTable> {
+        self.handler.application()?.routes()
+    }
+
     /// Waits until the listener stops.
     async fn stopped(&self) {
         // A dropped sender means that the listener has stopped, too.
@@ -216,7 +225,7 @@ impl<H: Serve> Dispatcher<H> {
             None => {}
         }
         let deadline = self.deadline();
-        match read_verdict(&mut transport, self.posture(), &self.handler, deadline).await? {
+        match read_verdict(&mut transport, self.posture(), self, deadline).await? {
             (Choice::Table(verdict @ (Verdict::StartTls(_) | Verdict::NativeTls)), ahead) => {
                 // Boxed: the handshake's state is large, and is freed when it ends.
                 Box::pin(self.start_tls(verdict, ahead, transport, deadline, entry)).await
@@ -235,6 +244,7 @@ fn decided(choice: Choice, mut ahead: Bytes, stream: impl FnOnce(Bytes) -> Strea
     let verdict = match choice {
         Choice::Table(verdict) => verdict,
         Choice::Http1 => return Ok(Routed { row: &OWN_ROW, to: Destination::Http1, io: stream(ahead) }),
+        Choice::Recognized(index) => return Ok(Routed::own(index, stream(ahead))),
         Choice::Own(index) => return Ok(Routed::own(index, stream(ahead.split_off(1)))),
     };
     let row = match verdict {

@@ -1,9 +1,16 @@
 //! Protocols of the program that embeds the port, beside the routes of the table.
-use crate::{HTTP2_PREFACE, LAST_TYPE_BYTE, Needs, Row, Then, row_of_alpn, verdict::CLIENT_HELLO};
+use super::{Serve, Settings};
+use crate::{
+    HTTP2_PREFACE, LAST_TYPE_BYTE, Needs, Route, Row, TLS_BYTE, Then, row_of_alpn, row_of_byte, verdict::CLIENT_HELLO,
+};
 
 /// The way in which a client chooses a protocol of the embedder. [`Serve::own_protocols`](super::Serve::own_protocols) lists them.
 ///
 /// The port's policy holds for them as for every route: with `verify_incoming`, the type byte is accepted only inside TLS.
+///
+/// A protocol may take the byte or name of any route that [`Serve::serves`] declines, and the bytes 3 and 22 on a port
+/// without TLS. Otherwise the route or TLS keeps it, and the port logs an error when it starts. A [`Port`](crate::Port)
+/// reserves nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OwnProtocol {
@@ -18,24 +25,39 @@ pub(super) const OWN_ROW: Row =
     Row { byte: None, alpn: None, label: "own", needs: Needs::Nothing, then: Then::Retired };
 
 impl OwnProtocol {
-    /// Returns true unless the port needs this byte or name itself. It never passes such a connection to the embedder.
+    /// Returns true if neither a route of the table nor TLS has this byte or name, so that every port can serve it.
     pub fn is_free(self) -> bool {
         match self {
             Self::TypeByte(byte) => byte > LAST_TYPE_BYTE && byte != CLIENT_HELLO && byte != HTTP2_PREFACE[0],
             Self::Alpn(name) => (1..=usize::from(u8::MAX)).contains(&name.len()) && row_of_alpn(name).is_none(),
         }
     }
+
+    /// Returns true if a port with this handler and these settings does not need the byte or name itself.
+    pub(super) fn is_available(self, handler: &impl Serve, settings: &Settings) -> bool {
+        let row = match self {
+            Self::TypeByte(TLS_BYTE | CLIENT_HELLO) => {
+                return settings.tls.is_none() && handler.application().is_none();
+            }
+            Self::TypeByte(byte) if byte == HTTP2_PREFACE[0] => {
+                return !(settings.http2_preface && handler.serves(Route::InternalGrpc));
+            }
+            Self::TypeByte(byte) => row_of_byte(byte),
+            Self::Alpn(name) => row_of_alpn(name),
+        };
+        row.and_then(|row| row.then.route()).is_none_or(|route| !handler.serves(route))
+    }
 }
 
 /// Returns the position of the protocol that these first bytes choose.
-pub(super) fn by_first_byte(protocols: &[OwnProtocol], ahead: &[u8]) -> Option<usize> {
+pub(super) fn by_first_byte(handler: &impl Serve, settings: &Settings, ahead: &[u8]) -> Option<usize> {
     let chosen = OwnProtocol::TypeByte(*ahead.first()?);
-    protocols.iter().position(|protocol| *protocol == chosen && protocol.is_free())
+    handler.own_protocols().iter().position(|protocol| *protocol == chosen && protocol.is_available(handler, settings))
 }
 
 /// Returns the position of the protocol with this ALPN name.
 #[cfg(feature = "tls")]
-pub(super) fn by_alpn(protocols: &[OwnProtocol], agreed: &[u8]) -> Option<usize> {
+pub(super) fn by_alpn(handler: &impl Serve, settings: &Settings, agreed: &[u8]) -> Option<usize> {
     let is_named = |protocol: &OwnProtocol| matches!(protocol, OwnProtocol::Alpn(name) if name.as_bytes() == agreed);
-    protocols.iter().position(|protocol| is_named(protocol) && protocol.is_free())
+    handler.own_protocols().iter().position(|protocol| is_named(protocol) && protocol.is_available(handler, settings))
 }

@@ -26,8 +26,10 @@ use super::{Entry, Rewind, Transport, socket::Socket};
 #[cfg(feature = "tls")]
 pub(super) type TlsIo = Box<TlsStream<Socket>>;
 
-/// A connection of the port. Written bytes need no flush, as on a socket. Bytes read and written are counted in its [`Entry`],
-/// without TLS overhead.
+/// A connection of the port. Bytes read and written are counted in its [`Entry`], without TLS overhead.
+///
+/// Over TLS, bytes that a full socket has not taken leave only during a later read, write or `flush`. So call `flush`
+/// before you wait for something else, and `shutdown` before the drop. A [`Connection`](crate::Connection) needs neither.
 ///
 /// After the peer of a plain connection has closed its side, `shutdown` does nothing, and the drop that has to follow closes the
 /// socket. The peer sees the same, and each connection saves a system call.
@@ -36,6 +38,8 @@ pub struct Stream {
     io: Io,
     /// The peer has closed its side.
     ended: bool,
+    /// The owner may keep the stream after `shutdown`, which must then not be left to the drop.
+    pub(super) outlives_shutdown: bool,
     entry: Arc<Entry>,
 }
 
@@ -49,14 +53,19 @@ enum Io {
 impl Stream {
     /// Creates a plain connection with the bytes that were read ahead.
     pub(super) fn plain(ahead: Bytes, transport: Transport, entry: Arc<Entry>) -> Self {
-        Self { io: Io::Plain(Rewind::new(ahead, Socket::new(transport))), ended: false, entry }
+        Self {
+            io: Io::Plain(Rewind::new(ahead, Socket::new(transport))),
+            ended: false,
+            outlives_shutdown: false,
+            entry,
+        }
     }
 
     /// Creates a TLS connection with the decrypted bytes that were read ahead.
     #[cfg(feature = "tls")]
     pub(super) fn tls(ahead: Bytes, mut io: TlsIo, entry: Arc<Entry>) -> Self {
         io.put_back(ahead);
-        Self { io: Io::Tls(io), ended: false, entry }
+        Self { io: Io::Tls(io), ended: false, outlives_shutdown: false, entry }
     }
 
     pub(super) fn socket_mut(&mut self) -> &mut Socket {
@@ -79,7 +88,6 @@ impl Stream {
     }
 
     /// Returns the local address of a TCP connection.
-    #[doc(hidden)]
     pub fn local_address(&mut self) -> Option<SocketAddr> {
         self.socket_mut().transport.tcp()?.local_addr().ok().map(crate::listen::canonical)
     }
@@ -158,7 +166,7 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let ended = self.ended && self.socket_mut().transport.tcp().is_some();
+        let ended = self.ended && !self.outlives_shutdown && self.socket_mut().transport.tcp().is_some();
         match &mut self.io {
             Io::Plain(_) if ended => Poll::Ready(Ok(())),
             Io::Plain(io) => Pin::new(io).poll_shutdown(cx),

@@ -41,8 +41,7 @@ fn with_records<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
     result
 }
 
-/// A TLS connection that is used like a socket: written bytes need no flush, because records that the socket has not taken are
-/// sent during later reads and writes.
+/// A TLS connection. Records that the socket has not taken are sent during later reads, writes and flushes.
 pub(super) struct TlsStream<IO, S = UnbufferedServerConnection> {
     io: IO,
     session: Session<S>,
@@ -73,7 +72,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> ClientTlsStream<IO> {
     }
 }
 
-/// Starts TLS as a client. Written bytes need no flush.
+/// Starts TLS as a client. Written bytes need no flush while the caller goes on reading.
 #[doc(hidden)]
 pub async fn connect_tls<IO: AsyncRead + AsyncWrite + Unpin>(
     dial: Dial,

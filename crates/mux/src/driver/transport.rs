@@ -14,11 +14,11 @@ use tokio::{
 
 use super::auto_flush::AutoFlush;
 
-trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<IO: AsyncRead + AsyncWrite + Send + Unpin> Io for IO {}
 
-/// An accepted byte stream. Written bytes need no flush.
+/// An accepted byte stream. Written bytes need no flush while its owner goes on reading.
 #[derive(Debug)]
 pub struct Transport(Kind);
 

@@ -3,4 +3,6 @@
 
 #[cfg(feature = "tokio")]
 mod driver; // real connections to a listener
+mod own_protocols; // protocols of an embedder on Consul's port
+mod port; // a port with the user's routes
 mod reasons; // the table of close reasons in the docs

@@ -21,8 +21,8 @@ use tokio::{io::AsyncWriteExt, time::timeout};
 #[cfg(feature = "tls")]
 use {
     proconsul_mux::{
-        H2,
-        driver::{InWords, connect_tls, dial::tls_byte},
+        H2, TLS_BYTE,
+        driver::{InWords, connect_tls},
         row_of,
     },
     tokio_rustls::rustls,
@@ -92,7 +92,7 @@ impl Dialler {
             let consuls_name = row_of(route).and_then(|row| row.alpn).filter(|_| target.scheme == Scheme::None);
             let alpn: Vec<_> = [H2].into_iter().chain(consuls_name).filter(|_| is_grpc).collect();
             let dial = tls.dial(target.host(), to.address, target.scheme == Scheme::Https, &alpn)?;
-            io.write_all(tls_byte().filter(|_| !is_grpc).as_slice()).await?;
+            io.write_all((!is_grpc).then_some(TLS_BYTE).as_slice()).await?;
             io = Box::new(InWords(connect_tls(dial, io).await?));
         }
         if !is_grpc {

@@ -3,8 +3,6 @@ mod connect_info; // what tonic's `Request` tells about a connection
 mod descriptors; // the descriptors that one listener shows
 mod health; // the health service of one listener
 mod http1; // HTTP/1 connections
-#[cfg(feature = "tls")]
-mod peer_certs; // the value behind `Request::peer_certs`
 mod routes; // layers that see HTTP
 mod services; // the choice of a service, behind the layers
 mod unread; // whether a request was dropped unread
@@ -89,7 +87,7 @@ pub(crate) struct Grpc {
     /// The task of each call holds a receiver.
     pub(super) tasks: watch::Sender<()>,
     #[cfg(feature = "tls")]
-    peer_certs: Option<peer_certs::PeerCerts>,
+    has_peer_certs: bool,
 }
 
 /// What the listeners of a server share while their surfaces are built.
@@ -124,7 +122,7 @@ impl Grpc {
             health: services.health.clone(),
             tasks: shared.tasks,
             #[cfg(feature = "tls")]
-            peer_certs: (!services.lacks_peer_certs).then(Default::default),
+            has_peer_certs: !services.lacks_peer_certs,
         })
     }
 }

@@ -147,7 +147,7 @@ impl Port {
         #[cfg(feature = "grpc")]
         if accepted.route != Route::RpcSingle {
             let surface = if accepted.route == Route::ExternalGrpc { &self.grpc.external } else { &self.grpc.internal };
-            let info = super::grpc::ConnectInfo::of(&self.grpc, caller, &mut accepted.io).await;
+            let info = super::grpc::ConnectInfo::of(&self.grpc, caller, &mut accepted.io);
             return crate::connections::serve_grpc(&self.grpc.open, surface, info, accepted).await;
         }
         let Accepted { io, peer, entry, .. } = accepted;

@@ -75,7 +75,7 @@ impl<H: Serve> Dispatcher<H> {
             (Verdict::StartTls(_), _) => (TlsStart::TypeByte, self.deadline()),
             _ => (TlsStart::Alpn, deadline),
         };
-        if row.is_some() {
+        if verdict != Verdict::NativeTls {
             ahead.advance(1);
         }
         let Some(config) = self.tls_config(start.incoming()) else {
@@ -118,10 +118,13 @@ impl<H: Serve> Dispatcher<H> {
     ) -> Result<Routed, Refusal> {
         let Established { mut io, facts, deadline } =
             self.handshake(transport, ahead, deadline, entry).accept(config).await?;
-        let name = facts.alpn;
+        let name = facts.alpn.filter(|_| self.own_routes().is_none());
         entry.set_tls(facts);
         let stream = |ahead, io| Stream::tls(ahead, io, Arc::clone(entry));
-        let own = io.state().alpn_protocol().and_then(|agreed| own::by_alpn(self.handler.own_protocols(), agreed));
+        let own = io.state().alpn_protocol().and_then(|agreed| match self.own_routes() {
+            Some(routes) => routes.by_alpn(agreed),
+            None => own::by_alpn(&self.handler, &self.settings, agreed),
+        });
         // HTTP/1 has no row, and many of its clients offer no name.
         let chooses_inside =
             matches!(start, TlsStart::Alpn) && name.is_none() && own.is_none() && self.handler.application().is_some();
@@ -129,7 +132,7 @@ impl<H: Serve> Dispatcher<H> {
         let found = match start {
             TlsStart::TypeByte => {
                 let on = Posture { inside_tls: true, ..self.posture() };
-                let (choice, ahead) = read_verdict(&mut io, on, &self.handler, deadline).await?;
+                let (choice, ahead) = read_verdict(&mut io, on, self, deadline).await?;
                 decided(choice, ahead, |ahead| stream(ahead, io))?
             }
             TlsStart::Insecure(row) => Routed::by(row, stream(Bytes::new(), io)),

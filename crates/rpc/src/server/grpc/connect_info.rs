@@ -22,18 +22,15 @@ pub(crate) struct ConnectInfo {
 
 impl ConnectInfo {
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS has certificates"))]
-    pub(crate) async fn of(grpc: &super::Grpc, caller: Caller, io: &mut Stream) -> Self {
+    pub(crate) fn of(grpc: &super::Grpc, caller: Caller, io: &mut Stream) -> Self {
         let mut extensions = io.attachment::<Extensions>().cloned().unwrap_or_default();
         if let Some(local) = io.local_address() {
             extensions.insert(TcpConnectInfo { local_addr: Some(local), remote_addr: Some(caller.address()) });
         }
         #[cfg(feature = "tls")]
-        if let Some(peer_certs) = grpc.peer_certs.as_ref().filter(|_| !io.peer_certificates().is_empty()) {
+        if grpc.has_peer_certs && !io.peer_certificates().is_empty() {
             let addresses = extensions.get().cloned().unwrap_or(TcpConnectInfo { local_addr: None, remote_addr: None });
-            match Box::pin(peer_certs.of(addresses, io.peer_certificates().to_vec())).await {
-                Ok(info) => _ = extensions.insert(info),
-                Err(error) => tracing::warn!(%error, "the requests of a connection have no `peer_certs`"),
-            }
+            extensions.insert(proconsul_mux::driver::tls_connect_info(addresses, io.peer_certificates()));
         }
         Self { caller, addresses: extensions.remove(), others: (!extensions.is_empty()).then_some(extensions) }
     }

@@ -32,7 +32,7 @@ const NOT_SERVED: &str =
 /// Serves a connection until it ends. A stop lets the request in progress finish.
 pub(crate) async fn serve_http1(port: &Port, mut io: Stream, entry: Arc<Entry>) -> Reason {
     let drain = port.drain_signals.register(entry.id(), DrainSignal::new());
-    let info = ConnectInfo::of(&port.grpc, port.caller(&entry, &mut io), &mut io).await;
+    let info = ConnectInfo::of(&port.grpc, port.caller(&entry, &mut io), &mut io);
     let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
         respond(port, &info, &entry, request.map(Body::new))
     });

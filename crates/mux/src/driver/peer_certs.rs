@@ -4,14 +4,14 @@
 //! which holds no buffer while it is idle. So the chain is passed once through a handshake in memory, between two ends in this module.
 //! Neither end signs or verifies anything, and the session is dropped without having carried a byte. The port's own handshake has
 //! verified the chain before. tonic looks the value up without any hook, so it cannot be made on demand. Its key exchange is
-//! paid once for each chain, and not at all on a server that is built `without_peer_certs`.
+//! paid once for each chain.
 use std::{
     collections::HashMap,
     io,
     net::Ipv4Addr,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
+    pin::{Pin, pin},
+    sync::{Arc, LazyLock},
+    task::{Context, Poll, Waker},
 };
 
 use parking_lot::Mutex;
@@ -25,47 +25,74 @@ use tokio_rustls::{
         client::danger::HandshakeSignatureValid,
         crypto::{CryptoProvider, aws_lc_rs::kx_group::X25519},
         pki_types::{CertificateDer, UnixTime},
-        server::danger::{ClientCertVerified, ClientCertVerifier},
+        server::{
+            NoClientAuth,
+            danger::{ClientCertVerified, ClientCertVerifier},
+        },
         sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey},
         version::TLS13,
     },
 };
 use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
 
-use crate::BoxError;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 const PIPE_BYTES: usize = 16 * 1024;
 
-/// Chains that a server remembers. Beyond it, all are forgotten.
+/// Chains that the process remembers. Beyond it, all are forgotten.
 const REMEMBERED_CHAINS_MAX: usize = 256;
 
 type Chain = Vec<CertificateDer<'static>>;
 
-/// The values that a server has made, by their chains.
-#[derive(Default)]
-pub(crate) struct PeerCerts(Mutex<HashMap<Chain, TlsConnectInfo<TcpConnectInfo>>>);
+/// Polls after which a handshake in memory is given up. Each moves a flight or a full pipe, so a few are enough.
+const POLLS_MAX: usize = 64;
 
-impl PeerCerts {
-    pub(super) async fn of(
-        &self,
-        addresses: TcpConnectInfo,
-        chain: Chain,
-    ) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxError> {
-        if let Some(mut info) = self.0.lock().get(&chain).cloned() {
-            *info.get_mut() = addresses;
-            return Ok(info);
-        }
-        let info = tls_connect_info(addresses, chain.clone()).await?;
-        let mut remembered = self.0.lock();
-        if remembered.len() >= REMEMBERED_CHAINS_MAX {
-            remembered.clear();
-        }
-        remembered.insert(chain, info.clone());
-        Ok(info)
-    }
+/// The values that have been made, by their chains.
+static REMEMBERED: LazyLock<Mutex<HashMap<Chain, TlsConnectInfo<TcpConnectInfo>>>> = LazyLock::new(Mutex::default);
+
+/// Returns the extension from which tonic's `Request` takes `remote_addr`, `local_addr` and `peer_certs`.
+///
+/// `chain` is the result of [`Stream::peer_certificates`](super::Stream::peer_certificates), and is not verified again.
+/// Each new chain costs one key exchange. If it is empty, `peer_certs` returns `None`.
+pub fn tls_connect_info(
+    addresses: TcpConnectInfo,
+    chain: &[CertificateDer<'static>],
+) -> TlsConnectInfo<TcpConnectInfo> {
+    #[expect(clippy::expect_used, reason = "without a chain, the handshake has no input")]
+    let mut info = of_chain(chain).unwrap_or_else(|error| {
+        tracing::warn!(%error, "the requests of a connection have no `peer_certs`");
+        of_chain(&[]).expect("both ends have the same fixed configuration")
+    });
+    *info.get_mut() = addresses;
+    info
 }
 
-async fn tls_connect_info(addresses: TcpConnectInfo, chain: Chain) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxError> {
+fn of_chain(chain: &[CertificateDer<'static>]) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxError> {
+    if let Some(info) = REMEMBERED.lock().get(chain) {
+        return Ok(info.clone());
+    }
+    // The two ends wait only for each other, so they need no waker.
+    let mut handshake = pin!(tokio::task::coop::unconstrained(handshake(chain.to_vec())));
+    let poll = |_| match handshake.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => Some(result),
+        Poll::Pending => None,
+    };
+    let info = (0..POLLS_MAX).find_map(poll).ok_or("the handshake in memory has stalled")??;
+    let mut remembered = REMEMBERED.lock();
+    if remembered.len() >= REMEMBERED_CHAINS_MAX {
+        remembered.clear();
+    }
+    remembered.insert(chain.to_vec(), info.clone());
+    Ok(info)
+}
+
+async fn handshake(chain: Chain) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxError> {
+    // The server's end needs a certificate in any case, which nobody parses.
+    let (chain, verifier): (_, Arc<dyn ClientCertVerifier>) = if chain.is_empty() {
+        (vec![CertificateDer::from(vec![0])], Arc::new(NoClientAuth))
+    } else {
+        (chain, Arc::new(AlreadyVerified))
+    };
     let provider =
         Arc::new(CryptoProvider { kx_groups: vec![X25519], ..CryptoProvider::clone(proconsul_tls::provider()) });
     let chain = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, Arc::new(AlreadyVerified))));
@@ -76,14 +103,14 @@ async fn tls_connect_info(addresses: TcpConnectInfo, chain: Chain) -> Result<Tls
         .with_client_cert_resolver(chain.clone());
     let mut server = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
-        .with_client_cert_verifier(Arc::new(AlreadyVerified))
+        .with_client_cert_verifier(verifier)
         .with_cert_resolver(chain);
     server.send_tls13_tickets = 0;
 
     let (near, pipe) = tokio::io::duplex(PIPE_BYTES);
     let (_, session) = tokio::try_join!(
         TlsConnector::from(Arc::new(client)).connect(Ipv4Addr::LOCALHOST.into(), near),
-        TlsAcceptor::from(Arc::new(server)).accept(AddressedPipe { pipe, addresses }),
+        TlsAcceptor::from(Arc::new(server)).accept(AddressedPipe { pipe }),
     )?;
     Ok(session.connect_info())
 }
@@ -149,17 +176,16 @@ impl ClientCertVerifier for AlreadyVerified {
     }
 }
 
-/// The server's end of the pipe, with the addresses of the real connection.
+/// The server's end of the pipe, with room for the addresses of the real connection.
 struct AddressedPipe {
     pipe: DuplexStream,
-    addresses: TcpConnectInfo,
 }
 
 impl Connected for AddressedPipe {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {
-        self.addresses.clone()
+        TcpConnectInfo { local_addr: None, remote_addr: None }
     }
 }
 

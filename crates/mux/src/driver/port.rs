@@ -1,0 +1,175 @@
+//! A port with the user's routes, on the accept loop and the handshakes of Consul's server port.
+mod connection; // a connection of a route
+mod flusher; // makes a TLS session behave like a socket
+mod hand_over; // passes each connection to its route's queue
+mod incoming; // the connections of one route
+mod source; // the user's listener
+mod table; // the routes, and the decisions that follow from them
+
+use std::{pin::pin, time::Duration};
+
+use proconsul_types::Stop;
+use tokio::{
+    sync::{mpsc, watch},
+    time::timeout,
+};
+#[cfg(feature = "tls")]
+use {std::sync::Arc, tokio_rustls::rustls::ServerConfig};
+
+use self::hand_over::HandOver;
+pub(super) use self::table::RouteTable;
+pub use self::{
+    connection::Connection,
+    incoming::Incoming,
+    source::Source,
+    table::{Match, RouteError},
+};
+use super::{Admission, Registry, Settings, serve_from};
+
+/// Default of [`Port::grace_period`].
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
+
+/// Connections in a route's queue. Further ones wait in their tasks, up to the process's limit of open files.
+const QUEUED_CONNECTIONS_MAX: usize = 128;
+
+/// Serves several protocols on one listener. Add a [`route`](Self::route) for each, and then [`run`](Self::run) it.
+///
+/// ```
+/// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use proconsul_mux::{Dialler, Match, Port};
+/// use tokio::io::{AsyncReadExt, AsyncWriteExt};
+///
+/// let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+/// let address = listener.local_addr()?;
+/// let mut port = Port::new(listener);
+/// let mut numbers = port.route("numbers", [Match::Byte(1)]);
+/// tokio::spawn(port.run(std::future::pending::<()>()));
+///
+/// Dialler::new(Match::Byte(1)).connect(address).await?.write_u32(7).await?;
+/// let mut connection = numbers.accept().await.ok_or("the port has stopped")?;
+/// assert_eq!(connection.read_u32().await?, 7);
+/// # Ok(()) }
+/// ```
+#[derive(Debug)]
+#[must_use = "a port accepts nothing until it is run"]
+pub struct Port {
+    source: Source,
+    handler: HandOver,
+    queues: Vec<mpsc::Sender<Connection>>,
+    settings: Settings,
+    grace_period: Duration,
+    stop: watch::Sender<Stop>,
+}
+
+impl Port {
+    /// Creates a port without routes or TLS on a `TcpListener`, a `UnixListener`, or any other [`Source`].
+    pub fn new(listener: impl Into<Source>) -> Self {
+        let stop = watch::Sender::new(Stop::No);
+        let handler = HandOver {
+            table: RouteTable::default(),
+            queues: Vec::new(),
+            #[cfg(feature = "tls")]
+            tls: None,
+            requires_tls: false,
+            admission: Admission::new(None),
+            stop: stop.subscribe(),
+        };
+        let settings = Settings { max_conns_per_client: 0, ..Settings::default() };
+        Self { source: listener.into(), handler, queues: Vec::new(), settings, grace_period: GRACE_PERIOD, stop }
+    }
+
+    /// Requires TLS of every connection. `config` decides whether clients need certificates.
+    ///
+    /// The port appends the ALPN names of its routes to those of `config`. If a handshake agrees on no route's name, the
+    /// first bytes inside TLS choose the route.
+    #[cfg(feature = "tls")]
+    pub fn tls(mut self, config: impl Into<Arc<ServerConfig>>) -> Self {
+        self.handler.tls = Some(config.into());
+        self.handler.table.has_tls = true;
+        self.handler.requires_tls = true;
+        self
+    }
+
+    /// As [`tls`](Self::tls), but also serves connections in clear. Their clients are not authenticated, even if `config`
+    /// requires certificates.
+    #[cfg(feature = "tls")]
+    pub fn optional_tls(self, config: impl Into<Arc<ServerConfig>>) -> Self {
+        let mut port = self.tls(config);
+        port.handler.requires_tls = false;
+        port
+    }
+
+    /// Also accepts a TLS handshake after this type byte: [3](crate::TLS_BYTE) for Consul's clients, and 4 for Nomad's.
+    /// The first bytes inside TLS then choose the route.
+    #[cfg(feature = "tls")]
+    pub fn tls_after_byte(mut self, byte: u8) -> Self {
+        self.handler.table.tls_byte = Some(byte);
+        self
+    }
+
+    /// Sets the time in which a client has to finish its handshake and choose a route. The default is 5 s; 0 is no limit.
+    pub fn handshake_timeout(mut self, limit: Duration) -> Self {
+        self.settings.handshake_timeout = limit;
+        self
+    }
+
+    /// Limits the open connections of each IP address. The default, 0, is no limit.
+    pub fn connections_per_client(mut self, limit: usize) -> Self {
+        self.settings.max_conns_per_client = limit;
+        self
+    }
+
+    /// Sets how long a stop waits for open connections before it closes them. The default is 10 s.
+    pub fn grace_period(self, grace_period: Duration) -> Self {
+        Self { grace_period, ..self }
+    }
+
+    /// Adds a route, and returns the connections that choose it by any of `matches`. `name` is for logs and errors.
+    pub fn route(&mut self, name: impl Into<String>, matches: impl IntoIterator<Item = Match>) -> Incoming {
+        let (queue, incoming) = mpsc::channel(QUEUED_CONNECTIONS_MAX);
+        self.handler.table.routes.push((name.into(), matches.into_iter().collect()));
+        self.handler.queues.push(queue.downgrade());
+        self.queues.push(queue);
+        Incoming(incoming)
+    }
+
+    /// Returns a future that is ready when the port begins to stop, as tonic's `serve_with_incoming_shutdown` takes it.
+    pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
+        reached(self.stop.subscribe(), Stop::Drain)
+    }
+
+    /// Accepts connections until `stop` is ready, and then stops gracefully.
+    ///
+    /// The listener closes, the streams of the routes end, and the futures of `stopping` become ready. The port then waits
+    /// until every [`Connection`] is dropped. After the [grace period](Self::grace_period), or if this future is dropped,
+    /// it closes the remaining connections, whose reads and writes fail from then on.
+    ///
+    /// # Errors
+    /// Two routes overlap, or a route cannot be reached. The port then fails at once, and accepts nothing.
+    pub async fn run(self, stop: impl Future) -> Result<(), RouteError> {
+        let (stopping, table) = (self.stopping(), &self.handler.table);
+        // A program that spawns this future would not see the error.
+        table.check().inspect_err(|error| tracing::error!(%error, "a port cannot start"))?;
+        let handler = self.handler;
+        #[cfg(feature = "tls")]
+        let handler = handler.offering_alpn_names();
+        let mut serving = pin!(serve_from(self.source.0, self.settings, Registry::new(), handler, stopping));
+        tokio::select! {
+            () = &mut serving => return Ok(()),
+            _ = stop => {}
+        }
+        self.stop.send_replace(Stop::Drain);
+        drop(self.queues);
+        if timeout(self.grace_period, &mut serving).await.is_err() {
+            tracing::info!(grace_period = ?self.grace_period, "a port closes its remaining connections");
+            self.stop.send_replace(Stop::Now);
+            serving.await;
+        }
+        Ok(())
+    }
+}
+
+/// Waits until the port stops at least this urgently, or is gone.
+async fn reached(mut stop: watch::Receiver<Stop>, urgency: Stop) {
+    let _gone = stop.wait_for(|stop| *stop as u8 >= urgency as u8).await;
+}

@@ -1,0 +1,58 @@
+//! The connections of one route.
+use std::{
+    fmt::Display,
+    io,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use tokio::sync::mpsc;
+
+use super::Connection;
+
+/// The connections of one route. It is a `Stream`, which ends when the port stops, and never yields an error.
+///
+/// Connections wait until they are accepted, without delaying other routes. If this is dropped, they are closed.
+#[derive(Debug)]
+#[must_use = "the route's connections are closed unless they are accepted"]
+pub struct Incoming(pub(super) mpsc::Receiver<Connection>);
+
+impl Incoming {
+    /// Returns the next connection, or `None` once the port has stopped. Dropping the future loses no connection.
+    pub async fn accept(&mut self) -> Option<Connection> {
+        self.0.recv().await
+    }
+
+    /// Spawns a clone of `handler` for each connection, until the port stops. Its errors are logged at the level debug.
+    ///
+    /// ```
+    /// # fn example(mut port: proconsul_mux::Port) {
+    /// use tokio::io::AsyncWriteExt;
+    ///
+    /// let greetings = port.route("greeting", [proconsul_mux::Match::Byte(1)]);
+    /// tokio::spawn(greetings.serve(async |mut connection| connection.write_all(b"hello").await));
+    /// # }
+    /// ```
+    pub async fn serve<F, T, E>(mut self, handler: impl FnOnce(Connection) -> F + Clone + Send + 'static)
+    where
+        F: Future<Output = Result<T, E>> + Send,
+        E: Display,
+    {
+        while let Some(connection) = self.accept().await {
+            let (handler, peer) = (handler.clone(), connection.peer_addr());
+            tokio::spawn(async move {
+                if let Err(error) = handler(connection).await {
+                    tracing::debug!(%peer, %error, "the handler of a connection has failed");
+                }
+            });
+        }
+    }
+}
+
+impl futures_core::Stream for Incoming {
+    type Item = io::Result<Connection>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_recv(cx).map(|connection| connection.map(Ok))
+    }
+}

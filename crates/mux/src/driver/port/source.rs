@@ -1,0 +1,78 @@
+//! The listener of a [`Port`](super::Port).
+use std::{
+    any::Any,
+    fmt, io,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    task::{Context, Poll, ready},
+};
+
+use futures_core::Stream;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpStream},
+};
+
+use crate::driver::{Transport, configure_tcp};
+
+/// Stands for the address of a peer that has none.
+const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+type PollAccept = dyn FnMut(&mut Context<'_>) -> Poll<io::Result<(Transport, SocketAddr)>> + Send;
+
+/// The source of a port's connections. tokio's `TcpListener` and `UnixListener` convert to it.
+pub struct Source(pub(super) Box<PollAccept>);
+
+impl Source {
+    /// Takes connections from any stream. Only a `TcpStream` has the address of its peer.
+    ///
+    /// After an error, the port pauses accepting for up to a second. If the stream ends, the port keeps serving the open
+    /// connections until it is stopped.
+    ///
+    /// ```
+    /// use proconsul_mux::{Port, Source};
+    ///
+    /// let (_client, server) = tokio::io::duplex(4096);
+    /// let port = Port::new(Source::from_stream(futures_util::stream::iter([Ok(server)])));
+    /// ```
+    pub fn from_stream<IO>(connections: impl Stream<Item = io::Result<IO>> + Send + 'static) -> Self
+    where
+        IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        let mut connections = Some(Box::pin(connections));
+        Self(Box::new(move |cx| {
+            let Some(stream) = &mut connections else { return Poll::Pending };
+            let Some(io) = ready!(stream.as_mut().poll_next(cx)).transpose()? else {
+                connections = None;
+                return Poll::Pending;
+            };
+            let peer = <dyn Any>::downcast_ref::<TcpStream>(&io).and_then(|tcp| tcp.peer_addr().ok());
+            Poll::Ready(Ok((Transport::other(io, ()), peer.unwrap_or(NO_ADDRESS))))
+        }))
+    }
+}
+
+/// Connections get `TCP_NODELAY` and, unless you have configured it on the listener, TCP's keepalive.
+impl From<TcpListener> for Source {
+    fn from(listener: TcpListener) -> Self {
+        Self(Box::new(move |cx| {
+            listener.poll_accept(cx).map_ok(|(tcp, peer)| {
+                // If the socket has failed, its first read says so.
+                let _ = configure_tcp(&tcp);
+                (tcp.into(), peer)
+            })
+        }))
+    }
+}
+
+#[cfg(unix)]
+impl From<tokio::net::UnixListener> for Source {
+    fn from(listener: tokio::net::UnixListener) -> Self {
+        Self(Box::new(move |cx| listener.poll_accept(cx).map_ok(|(io, _)| (Transport::other(io, ()), NO_ADDRESS))))
+    }
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Source").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,149 @@
+//! The routes of a [`Port`](super::Port), and the decisions that follow from them.
+use crate::{
+    ForeignProtocol, H2, HTTP2_PREFACE, Posture, Reason, TlsPolicy, Verdict,
+    driver::detect::{Choice, begins_http1},
+    verdict::CLIENT_HELLO,
+};
+
+const HTTP1: &str = "http/1.1";
+
+/// The first letters of HTTP's standard methods.
+const HTTP1_FIRST_BYTES: &[u8] = b"CDGHOPT";
+
+/// A way in which a client chooses a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Match {
+    /// A type byte: the first byte of the connection, in clear or inside TLS. The port removes it.
+    Byte(u8),
+    /// A protocol name that the TLS handshake agrees on. The server may speak first.
+    Alpn(&'static str),
+    /// An HTTP/1 request line, or the ALPN name `http/1.1`.
+    Http1,
+    /// The HTTP/2 preface, or the ALPN name `h2`. This includes gRPC.
+    Http2,
+}
+
+impl Match {
+    pub(in crate::driver) fn alpn(self) -> Option<&'static str> {
+        match self {
+            Self::Byte(_) => None,
+            Self::Alpn(name) => Some(name),
+            Self::Http1 => Some(HTTP1),
+            Self::Http2 => Some(H2),
+        }
+    }
+
+    /// Returns false for an ALPN name that TLS cannot carry.
+    pub(in crate::driver) fn is_valid(self) -> bool {
+        self.alpn().is_none_or(|name| (1..=usize::from(u8::MAX)).contains(&name.len()))
+    }
+
+    /// Returns true if a type byte would take this protocol's connections.
+    fn begins_with(self, byte: u8) -> bool {
+        match self {
+            Self::Byte(own) => own == byte,
+            Self::Alpn(_) => false,
+            Self::Http1 => HTTP1_FIRST_BYTES.contains(&byte),
+            Self::Http2 => HTTP2_PREFACE[0] == byte,
+        }
+    }
+
+    fn overlaps(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Byte(byte), other) | (other, Self::Byte(byte)) => other.begins_with(byte),
+            _ => self.alpn() == other.alpn(),
+        }
+    }
+}
+
+/// The reason why a [`Port`](super::Port) cannot serve its routes.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("the route {route:?} {problem}")]
+pub struct RouteError {
+    route: String,
+    problem: String,
+}
+
+/// The routes of a port, by their positions.
+#[derive(Debug, Default)]
+pub struct RouteTable {
+    pub(super) routes: Vec<(String, Vec<Match>)>,
+    pub(super) has_tls: bool,
+    pub(super) tls_byte: Option<u8>,
+}
+
+impl RouteTable {
+    fn matches(&self) -> impl Iterator<Item = (usize, Match)> {
+        self.routes.iter().enumerate().flat_map(|(at, (_, ways))| ways.iter().map(move |way| (at, *way)))
+    }
+
+    pub(super) fn find(&self, wanted: Match) -> Option<usize> {
+        self.matches().find(|(_, way)| *way == wanted).map(|(at, _)| at)
+    }
+
+    /// Checks that each route can be reached, and that no connection could belong to two routes.
+    pub(super) fn check(&self) -> Result<(), RouteError> {
+        for (at, (name, ways)) in self.routes.iter().enumerate() {
+            let fail = |problem| Err(RouteError { route: name.clone(), problem });
+            if !ways.iter().any(|way| self.has_tls || !matches!(way, Match::Alpn(_))) {
+                return fail("cannot be reached: give it a type byte, or an ALPN name on a port with TLS".into());
+            }
+            for way in ways {
+                if !way.is_valid() {
+                    return fail(format!("has {way:?}: an ALPN name needs 1 to 255 bytes"));
+                }
+                if self.has_tls && self.tls_byte.into_iter().chain([CLIENT_HELLO]).any(|byte| way.begins_with(byte)) {
+                    return fail(format!("has {way:?}, whose first byte starts TLS on this port: choose another byte"));
+                }
+                if let Some((rival, its)) = self.matches().find(|(other, its)| *other < at && its.overlaps(*way)) {
+                    let rival = &self.routes[rival].0;
+                    return fail(format!("has {way:?}, which overlaps with {its:?} of {rival:?}: change one of them"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Decides by the bytes that have arrived; `None` when more are needed.
+    pub(in crate::driver) fn by_first_bytes(&self, ahead: &[u8], on: Posture) -> Option<Choice> {
+        let (first, refuse) = (*ahead.first()?, |reason| Choice::Table(Verdict::Refuse(reason)));
+        let is_allowed = on.inside_tls || !on.require_tls;
+        let if_allowed = |choice| if is_allowed { choice } else { refuse(Reason::PlaintextForbidden) };
+        if let Some(route) = self.find(Match::Byte(first)) {
+            return Some(if_allowed(Choice::Own(route)));
+        }
+        if first == CLIENT_HELLO || Some(first) == self.tls_byte {
+            return Some(match first {
+                _ if on.inside_tls => refuse(Reason::TlsInTls),
+                _ if !self.has_tls => refuse(Reason::Stray(ForeignProtocol::Tls)),
+                _ if Some(first) == self.tls_byte => Choice::Table(Verdict::StartTls(TlsPolicy::Verify)),
+                _ => Choice::Table(Verdict::NativeTls),
+            });
+        }
+        if let Some(route) = self.find(Match::Http2)
+            && HTTP2_PREFACE.iter().zip(ahead).all(|(expected, byte)| expected == byte)
+        {
+            return (ahead.len() >= HTTP2_PREFACE.len()).then(|| if_allowed(Choice::Recognized(route)));
+        }
+        // The dispatcher tells a client of HTTP/1 if it needs TLS.
+        let is_http1 = self.find(Match::Http1).is_some() && begins_http1(ahead)?;
+        Some(if is_http1 { Choice::Http1 } else { refuse(Reason::UnknownByte) })
+    }
+
+    #[cfg(feature = "tls")]
+    pub(in crate::driver) fn by_alpn(&self, agreed: &[u8]) -> Option<usize> {
+        self.matches().find(|(_, way)| way.alpn().map(str::as_bytes) == Some(agreed)).map(|(at, _)| at)
+    }
+
+    /// Returns the names to offer, the preferred one first.
+    ///
+    /// Browsers and curl offer both versions of HTTP, and gRPC clients only `h2`. So where the versions have separate
+    /// routes, preferring `http/1.1` keeps a browser away from the gRPC server.
+    #[cfg(feature = "tls")]
+    pub(super) fn alpn_names(&self) -> impl Iterator<Item = &'static str> {
+        let last = if self.by_alpn(HTTP1.as_bytes()) == self.by_alpn(H2.as_bytes()) { HTTP1 } else { H2 };
+        let names = || self.matches().filter_map(|(_, way)| way.alpn());
+        names().filter(move |name| *name != last).chain(names().filter(move |name| *name == last))
+    }
+}
