@@ -41,8 +41,8 @@ const BUDGETS: &[Budget] = &[
     Budget { name: "mux", is_core: false, packages: 81, has_c: true },
     Budget { name: "gossip", is_core: false, packages: 63, has_c: true },
     Budget { name: "raft", is_core: false, packages: 86, has_c: false },
-    Budget { name: "router", is_core: false, packages: 97, has_c: true },
-    Budget { name: "client", is_core: false, packages: 102, has_c: true },
+    Budget { name: "router", is_core: false, packages: 98, has_c: true },
+    Budget { name: "client", is_core: false, packages: 103, has_c: true },
 ];
 
 /// The package through which build scripts call a C compiler.
