@@ -1,20 +1,20 @@
 //! A row of the method table for every gRPC method of this crate, and a type per method that ties the row to its messages.
 //!
-//! Names, streaming and the rate limiter's class are generated from the descriptors. `DUTIES` has the other facts; a method
-//! without a line in it does not compile.
+//! Names, streaming and the rate limiter's class are generated from the descriptors. `DUTIES` has the other facts.
+//! `cargo xtask codegen` reports a method that lacks one of them, and gives it no row.
 
+pub use proconsul_types::{AnsweredBy, Category, GrpcListener, GrpcMethod, GrpcRow, MethodRow, Operation};
 use proconsul_types::{
-    Category, GrpcDuty, GrpcFacts,
+    GrpcDuty, GrpcFacts,
     GrpcListener::{External, Internal},
-    GrpcMethod, GrpcRow, Operation,
 };
 
 include!("generated/methods.rs");
 
 /// Listeners, responsible server and ACL checks of each method. Source: Consul 1.21.4.
 const DUTIES: &[GrpcDuty] = &[
-    GrpcDuty::new("hashicorp.consul.acl.ACLService.Login", &[Internal, External]).leader(Operation::Write),
-    GrpcDuty::new("hashicorp.consul.acl.ACLService.Logout", &[Internal, External]).leader(Operation::Write),
+    GrpcDuty::new("hashicorp.consul.acl.ACLService.Login", &[Internal, External]).leader(Operation::Write).acl(&[]),
+    GrpcDuty::new("hashicorp.consul.acl.ACLService.Logout", &[Internal, External]).leader(Operation::Write).acl(&[]),
     GrpcDuty::new("hashicorp.consul.connectca.ConnectCAService.Sign", &[Internal, External])
         .leader(Operation::Write)
         .acl(&["AuthorizeAndSignCertificate"]),
@@ -24,7 +24,7 @@ const DUTIES: &[GrpcDuty] = &[
         .acl(&["ServiceReadAllowed"]),
     GrpcDuty::new("hashicorp.consul.dataplane.DataplaneService.GetSupportedDataplaneFeatures", &[External])
         .acl(&["RequireAnyValidACLToken"]),
-    GrpcDuty::new("hashicorp.consul.dns.DNSService.Query", &[External]),
+    GrpcDuty::new("hashicorp.consul.dns.DNSService.Query", &[External]).acl(&[]),
     GrpcDuty::new("hashicorp.consul.resource.ResourceService.Delete", &[Internal, External]).acl(&["ACLs.Write"]),
     GrpcDuty::new("hashicorp.consul.resource.ResourceService.List", &[Internal, External])
         .acl(&["ACLs.List", "ACLs.Read"]),

@@ -1,13 +1,14 @@
 //! A row of the method table for every gRPC method of Consul, and a type per method that ties the row to its messages.
 //!
 //! [`METHODS`] has the rows of this crate; [`all`] and [`find`] include the public ones. Names, streaming and the rate limiter's
-//! class are generated from the descriptors. `DUTIES` has the other facts; a method without a line in it does not compile.
+//! class are generated from the descriptors. `DUTIES` has the other facts.
+//! `cargo xtask codegen` reports a method that lacks one of them, and gives it no row.
 
 use proconsul_proto_public::methods as public;
+pub use proconsul_types::{AnsweredBy, Category, GrpcListener, GrpcMethod, GrpcRow, MethodRow, Operation};
 use proconsul_types::{
-    Category, GrpcDuty, GrpcFacts,
+    GrpcDuty, GrpcFacts,
     GrpcListener::{External, Internal, RaftForwarding},
-    GrpcMethod, GrpcRow, Operation,
 };
 
 include!("generated/methods.rs");
@@ -48,13 +49,23 @@ const DUTIES: &[GrpcDuty] = &[
         .leader(Operation::Read)
         .acl(&["ServiceWriteAnyAllowed"]),
     GrpcDuty::new("hashicorp.consul.internal.peerstream.PeerStreamService.ExchangeSecret", &[Internal, External])
-        .leader(Operation::Write),
+        .leader(Operation::Write)
+        .acl(&[]),
     GrpcDuty::new("hashicorp.consul.internal.peerstream.PeerStreamService.StreamResources", &[Internal, External])
-        .leader_alone(),
-    GrpcDuty::new("hashicorp.consul.internal.storage.raft.ForwardingService.Delete", &[RaftForwarding]).leader_alone(),
-    GrpcDuty::new("hashicorp.consul.internal.storage.raft.ForwardingService.List", &[RaftForwarding]).leader_alone(),
-    GrpcDuty::new("hashicorp.consul.internal.storage.raft.ForwardingService.Read", &[RaftForwarding]).leader_alone(),
-    GrpcDuty::new("hashicorp.consul.internal.storage.raft.ForwardingService.Write", &[RaftForwarding]).leader_alone(),
+        .leader_alone()
+        .acl(&[]),
+    GrpcDuty::new("hashicorp.consul.internal.storage.raft.ForwardingService.Delete", &[RaftForwarding])
+        .leader_alone()
+        .acl(&[]),
+    GrpcDuty::new("hashicorp.consul.internal.storage.raft.ForwardingService.List", &[RaftForwarding])
+        .leader_alone()
+        .acl(&[]),
+    GrpcDuty::new("hashicorp.consul.internal.storage.raft.ForwardingService.Read", &[RaftForwarding])
+        .leader_alone()
+        .acl(&[]),
+    GrpcDuty::new("hashicorp.consul.internal.storage.raft.ForwardingService.Write", &[RaftForwarding])
+        .leader_alone()
+        .acl(&[]),
     GrpcDuty::new("subscribe.StateChangeSubscription.Subscribe", &[Internal]).datacenter().acl(&["filterACL"]),
 ];
 

@@ -5,10 +5,16 @@ mod breaking; // breaking changes of the public messages
 mod compile; // .proto files to descriptors and Rust
 mod envoy; // the types and descriptors of Envoy's API
 mod methods; // rows and types of the gRPC methods
+mod missing; // facts that a method still lacks
+mod packages; // the module of each package
 mod secrets; // `Debug` for messages with secrets
 mod tonic_tests; // the services of `tests/tonic`
 
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -19,7 +25,8 @@ const USAGE: &str = "\
 cargo xtask codegen [--check | --baseline]
 
 Writes src/generated in proto, proto-public and tests/tonic from the .proto files there, and in crates/envoy from the .proto
-files of the crate envoy-types, which cargo fetches.
+files of the crate envoy-types, which cargo fetches. A new file gets a module that is named after its folder, with a client and a
+server for each service. The command then lists the facts that its methods still lack, such as the listener and the permission.
 
   --check      write nothing; say what is not as it would be written, and what change of proto-public would break its users
   --baseline   take proto-public as it is now for what its users have: after a release, or when a break is meant";
@@ -35,57 +42,27 @@ struct Crate {
     dir: &'static str,
     /// Name of the library in Rust paths.
     name: &'static str,
-    /// Its protobuf packages, each with its Rust module.
-    modules: &'static [(&'static str, &'static str)],
 }
 
 /// Every generated crate. A crate may use those before it.
-const CRATES: &[Crate] = &[
-    Crate {
-        dir: "proto-public",
-        name: "proconsul_proto_public",
-        modules: &[
-            ("hashicorp.consul.internal.ratelimit", "ratelimit"),
-            ("hashicorp.consul.acl", "pbacl"),
-            ("hashicorp.consul.connectca", "pbconnectca"),
-            ("hashicorp.consul.dataplane", "pbdataplane"),
-            ("hashicorp.consul.dns", "pbdns"),
-            ("hashicorp.consul.multicluster.v2", "pbmulticluster::v2"),
-            ("hashicorp.consul.resource", "pbresource"),
-            ("hashicorp.consul.serverdiscovery", "pbserverdiscovery"),
-        ],
-    },
-    Crate {
-        dir: "proto",
-        name: "proconsul_proto",
-        modules: &[
-            ("hashicorp.consul.internal.acl", "pbacl"),
-            ("hashicorp.consul.internal.autoconf", "pbautoconf"),
-            ("hashicorp.consul.internal.common", "pbcommon"),
-            ("hashicorp.consul.internal.config", "pbconfig"),
-            ("hashicorp.consul.internal.configentry", "pbconfigentry"),
-            ("hashicorp.consul.internal.connect", "pbconnect"),
-            ("hashicorp.consul.internal.demo.v1", "pbdemo::v1"),
-            ("hashicorp.consul.internal.demo.v2", "pbdemo::v2"),
-            ("hashicorp.consul.internal.operator", "pboperator"),
-            ("hashicorp.consul.internal.peering", "pbpeering"),
-            ("hashicorp.consul.internal.peerstream", "pbpeerstream"),
-            ("hashicorp.consul.internal.service", "pbservice"),
-            ("hashicorp.consul.internal.status", "pbstatus"),
-            ("hashicorp.consul.internal.storage.raft", "pbstorage"),
-            ("subscribe", "pbsubscribe"),
-            ("proconsul.events", "pbevents"),
-        ],
-    },
-];
+const CRATES: &[Crate] =
+    &[Crate { dir: "proto-public", name: "proconsul_proto_public" }, Crate { dir: "proto", name: "proconsul_proto" }];
 
 /// Contents of files, by path relative to the workspace's folder.
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
+/// The output of a run.
+#[derive(Default)]
+struct Generated {
+    files: Files,
+    /// A report for each method that lacks facts. Such a method has no row, so no listener offers it.
+    missing: Vec<String>,
+}
+
 /// Runs the command with the arguments that follow `cargo xtask codegen`.
 ///
 /// # Errors
-/// An invalid `.proto` file; with `--check`, a file that is out of date, or a breaking change of `proto-public`.
+/// An invalid `.proto` file; with `--check`, a file that is out of date, a missing fact, or a breaking change of `proto-public`.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     match args.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         [] => write(&make()?),
@@ -104,21 +81,37 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
 }
 
 /// Generates the files of every crate.
-fn make() -> Result<Files> {
-    let mut files = envoy::make(&metadata::dependency_directory(envoy::SOURCE)?, &workspace_root())?;
-    files.extend(tonic_tests::make()?);
+fn make() -> Result<Generated> {
+    let mut generated = make_crates(&workspace_root())?;
+    generated.files.extend(envoy::make(&metadata::dependency_directory(envoy::SOURCE)?, &workspace_root())?);
+    generated.files.extend(tonic_tests::make()?);
+    Ok(generated)
+}
+
+/// Generates the files of [`CRATES`] in the workspace at `root`.
+fn make_crates(root: &Path) -> Result<Generated> {
+    let Generated { mut files, mut missing } = Generated::default();
     for (at, crate_) in CRATES.iter().enumerate() {
-        let compiled = compile::compile(crate_, &CRATES[..at])?;
+        let compiled = compile::compile(root, crate_, &CRATES[..at])?;
         let out = PathBuf::from(crate_.dir).join(OUT);
-        files.insert(out.join("methods.rs"), methods::rust(crate_, &compiled)?.into_bytes());
+        let duties = missing::Duties::read(root, crate_)?;
+        let mut complete = Vec::new();
+        for method in methods::sorted(&compiled) {
+            match duties.missing_facts(&method) {
+                Some(report) => missing.push(report),
+                None => complete.push(method),
+            }
+        }
+        files.insert(out.join("packages.rs"), packages::rust(&root.join(crate_.dir), &compiled)?.into_bytes());
+        files.insert(out.join("methods.rs"), methods::rust(&compiled, &complete)?.into_bytes());
         files.insert(out.join("secrets.rs"), secrets::rust(&compiled)?.into_bytes());
         files.extend(compiled.rust.into_iter().map(|(name, text)| (out.join(name), text.into_bytes())));
         files.insert(out.join("descriptor.bin"), compiled.descriptors);
     }
-    Ok(files)
+    Ok(Generated { files, missing })
 }
 
-fn write(files: &Files) -> Result<()> {
+fn write(Generated { files, missing }: &Generated) -> Result<()> {
     let root = workspace_root();
     for path in left_over(files)? {
         fs::remove_file(root.join(&path)).with_context(|| path.display().to_string())?;
@@ -131,10 +124,15 @@ fn write(files: &Files) -> Result<()> {
             println!("{}: written", path.display());
         }
     }
+    if !missing.is_empty() {
+        println!("\n{}\n", missing.join("\n\n"));
+        println!("The clients and servers are generated, but no listener of proconsul offers these methods yet.");
+        println!("Add the facts, and run `cargo xtask codegen` again. docs/rpc/grpc.md says where the handler goes.");
+    }
     Ok(())
 }
 
-fn check(files: &Files) -> Result<()> {
+fn check(Generated { files, missing }: &Generated) -> Result<()> {
     let root = workspace_root();
     let differ = files.iter().filter(|(path, bytes)| fs::read(root.join(path)).ok().as_ref() != Some(bytes));
     let mut complaints: Vec<String> =
@@ -142,6 +140,7 @@ fn check(files: &Files) -> Result<()> {
     complaints.extend(
         left_over(files)?.iter().map(|path| format!("{} is left over: run `cargo xtask codegen`", path.display())),
     );
+    complaints.extend_from_slice(missing);
     let baseline = fs::read(root.join(BASELINE)).context(BASELINE)?;
     complaints.extend(breaking::compare(&baseline, &public_descriptors()?)?);
     ensure!(complaints.is_empty(), "{}", complaints.join("\n"));
@@ -167,13 +166,8 @@ fn left_over(files: &Files) -> Result<Vec<PathBuf>> {
 
 /// The descriptors of `proto-public`, without its comments.
 fn public_descriptors() -> Result<Vec<u8>> {
-    compile::bare_descriptors(&CRATES[0])
+    compile::bare_descriptors(&workspace_root().join(CRATES[0].dir))
 }
 
 #[cfg(test)]
-mod tests {
-    #[test]
-    fn what_is_committed_is_what_is_generated_and_breaks_nobody() -> anyhow::Result<()> {
-        super::run(&["--check".to_owned()])
-    }
-}
+mod tests;

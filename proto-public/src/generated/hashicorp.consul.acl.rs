@@ -2,6 +2,16 @@
 /// Confirmation that the token is deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogoutResponse {}
+impl ::prost::Name for LogoutResponse {
+    const NAME: &'static str = "LogoutResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.acl";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.acl.LogoutResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.acl.LogoutResponse".into()
+    }
+}
 /// Request for a token, with the credential of the caller.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -29,12 +39,32 @@ pub struct LoginRequest {
     #[prost(string, tag = "6")]
     pub datacenter: ::prost::alloc::string::String,
 }
+impl ::prost::Name for LoginRequest {
+    const NAME: &'static str = "LoginRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.acl";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.acl.LoginRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.acl.LoginRequest".into()
+    }
+}
 /// Result of a login.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoginResponse {
     /// Created token.
     #[prost(message, optional, tag = "1")]
     pub token: ::core::option::Option<LoginToken>,
+}
+impl ::prost::Name for LoginResponse {
+    const NAME: &'static str = "LoginResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.acl";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.acl.LoginResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.acl.LoginResponse".into()
+    }
 }
 /// Token created by a login.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -47,6 +77,16 @@ pub struct LoginToken {
     #[prost(string, tag = "2")]
     pub secret_id: ::prost::alloc::string::String,
 }
+impl ::prost::Name for LoginToken {
+    const NAME: &'static str = "LoginToken";
+    const PACKAGE: &'static str = "hashicorp.consul.acl";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.acl.LoginToken".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.acl.LoginToken".into()
+    }
+}
 /// Request to delete a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -57,6 +97,16 @@ pub struct LogoutRequest {
     /// Datacenter that created the token; empty means that of the receiving server.
     #[prost(string, tag = "2")]
     pub datacenter: ::prost::alloc::string::String,
+}
+impl ::prost::Name for LogoutRequest {
+    const NAME: &'static str = "LogoutRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.acl";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.acl.LogoutRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.acl.LogoutRequest".into()
+    }
 }
 /// Generated client implementations.
 #[cfg(feature = "client")]

@@ -2,6 +2,16 @@
 /// Request for all trusted roots.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchRootsRequest {}
+impl ::prost::Name for WatchRootsRequest {
+    const NAME: &'static str = "WatchRootsRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.connectca";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.connectca.WatchRootsRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.connectca.WatchRootsRequest".into()
+    }
+}
 /// Complete set of trusted roots. Each message replaces the previous one.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchRootsResponse {
@@ -14,6 +24,16 @@ pub struct WatchRootsResponse {
     /// Roots of all certificates that may still be valid, including the active root.
     #[prost(message, repeated, tag = "3")]
     pub roots: ::prost::alloc::vec::Vec<CaRoot>,
+}
+impl ::prost::Name for WatchRootsResponse {
+    const NAME: &'static str = "WatchRootsResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.connectca";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.connectca.WatchRootsResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.connectca.WatchRootsResponse".into()
+    }
 }
 /// Root certificate, active or replaced.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -46,6 +66,16 @@ pub struct CaRoot {
     #[prost(message, optional, tag = "8")]
     pub rotated_out_at: ::core::option::Option<::prost_types::Timestamp>,
 }
+impl ::prost::Name for CaRoot {
+    const NAME: &'static str = "CARoot";
+    const PACKAGE: &'static str = "hashicorp.consul.connectca";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.connectca.CARoot".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.connectca.CARoot".into()
+    }
+}
 /// Request for a leaf certificate.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignRequest {
@@ -53,12 +83,32 @@ pub struct SignRequest {
     #[prost(string, tag = "1")]
     pub csr: ::prost::alloc::string::String,
 }
+impl ::prost::Name for SignRequest {
+    const NAME: &'static str = "SignRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.connectca";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.connectca.SignRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.connectca.SignRequest".into()
+    }
+}
 /// Leaf certificate.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignResponse {
     /// Certificate followed by the required intermediates, PEM.
     #[prost(string, tag = "2")]
     pub cert_pem: ::prost::alloc::string::String,
+}
+impl ::prost::Name for SignResponse {
+    const NAME: &'static str = "SignResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.connectca";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.connectca.SignResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.connectca.SignResponse".into()
+    }
 }
 /// Generated client implementations.
 #[cfg(feature = "client")]

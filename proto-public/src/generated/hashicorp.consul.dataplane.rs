@@ -2,6 +2,17 @@
 /// Request for all features.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSupportedDataplaneFeaturesRequest {}
+impl ::prost::Name for GetSupportedDataplaneFeaturesRequest {
+    const NAME: &'static str = "GetSupportedDataplaneFeaturesRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.dataplane";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.dataplane.GetSupportedDataplaneFeaturesRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.dataplane.GetSupportedDataplaneFeaturesRequest"
+            .into()
+    }
+}
 /// Support for one feature.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataplaneFeatureSupport {
@@ -12,12 +23,33 @@ pub struct DataplaneFeatureSupport {
     #[prost(bool, tag = "2")]
     pub supported: bool,
 }
+impl ::prost::Name for DataplaneFeatureSupport {
+    const NAME: &'static str = "DataplaneFeatureSupport";
+    const PACKAGE: &'static str = "hashicorp.consul.dataplane";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.dataplane.DataplaneFeatureSupport".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.dataplane.DataplaneFeatureSupport".into()
+    }
+}
 /// Features that the server knows.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetSupportedDataplaneFeaturesResponse {
     /// Known features, one element each. A missing feature is not supported.
     #[prost(message, repeated, tag = "1")]
     pub supported_dataplane_features: ::prost::alloc::vec::Vec<DataplaneFeatureSupport>,
+}
+impl ::prost::Name for GetSupportedDataplaneFeaturesResponse {
+    const NAME: &'static str = "GetSupportedDataplaneFeaturesResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.dataplane";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.dataplane.GetSupportedDataplaneFeaturesResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.dataplane.GetSupportedDataplaneFeaturesResponse"
+            .into()
+    }
 }
 /// Request for the bootstrap parameters of a proxy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -51,6 +83,17 @@ pub mod get_envoy_bootstrap_params_request {
         NodeName(::prost::alloc::string::String),
     }
 }
+impl ::prost::Name for GetEnvoyBootstrapParamsRequest {
+    const NAME: &'static str = "GetEnvoyBootstrapParamsRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.dataplane";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.dataplane.GetEnvoyBootstrapParamsRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.dataplane.GetEnvoyBootstrapParamsRequest"
+            .into()
+    }
+}
 /// Parameters of a proxy's bootstrap configuration.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetEnvoyBootstrapParamsResponse {
@@ -79,6 +122,17 @@ pub struct GetEnvoyBootstrapParamsResponse {
     /// Access loggers for Envoy's admin listener, each a JSON object in Envoy's format.
     #[prost(string, repeated, tag = "9")]
     pub access_logs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for GetEnvoyBootstrapParamsResponse {
+    const NAME: &'static str = "GetEnvoyBootstrapParamsResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.dataplane";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.dataplane.GetEnvoyBootstrapParamsResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.dataplane.GetEnvoyBootstrapParamsResponse"
+            .into()
+    }
 }
 /// Server features for a data plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -9,12 +9,32 @@ pub struct QueryRequest {
     #[prost(enumeration = "Protocol", tag = "2")]
     pub protocol: i32,
 }
+impl ::prost::Name for QueryRequest {
+    const NAME: &'static str = "QueryRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.dns";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.dns.QueryRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.dns.QueryRequest".into()
+    }
+}
 /// DNS answer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueryResponse {
     /// DNS message in wire format, without the length prefix of TCP.
     #[prost(bytes = "bytes", tag = "1")]
     pub msg: ::prost::bytes::Bytes,
+}
+impl ::prost::Name for QueryResponse {
+    const NAME: &'static str = "QueryResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.dns";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.dns.QueryResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.dns.QueryResponse".into()
+    }
 }
 /// Protocol over which the query reached the caller of this service. It limits the size of the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

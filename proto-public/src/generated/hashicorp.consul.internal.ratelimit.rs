@@ -9,6 +9,16 @@ pub struct Spec {
     #[prost(enumeration = "OperationCategory", tag = "2")]
     pub operation_category: i32,
 }
+impl ::prost::Name for Spec {
+    const NAME: &'static str = "Spec";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.ratelimit";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.ratelimit.Spec".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.ratelimit.Spec".into()
+    }
+}
 /// Type of operation for the rate limiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

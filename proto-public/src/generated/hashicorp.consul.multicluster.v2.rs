@@ -6,6 +6,17 @@ pub struct ComputedExportedServices {
     #[prost(message, repeated, tag = "1")]
     pub services: ::prost::alloc::vec::Vec<ComputedExportedService>,
 }
+impl ::prost::Name for ComputedExportedServices {
+    const NAME: &'static str = "ComputedExportedServices";
+    const PACKAGE: &'static str = "hashicorp.consul.multicluster.v2";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.multicluster.v2.ComputedExportedServices".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.multicluster.v2.ComputedExportedServices"
+            .into()
+    }
+}
 /// Exported service with its consumers.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ComputedExportedService {
@@ -15,6 +26,17 @@ pub struct ComputedExportedService {
     /// Peers and partitions that may access it. Sameness groups are resolved into their members.
     #[prost(message, repeated, tag = "2")]
     pub consumers: ::prost::alloc::vec::Vec<ComputedExportedServiceConsumer>,
+}
+impl ::prost::Name for ComputedExportedService {
+    const NAME: &'static str = "ComputedExportedService";
+    const PACKAGE: &'static str = "hashicorp.consul.multicluster.v2";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.multicluster.v2.ComputedExportedService".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.multicluster.v2.ComputedExportedService"
+            .into()
+    }
 }
 /// Consumer of an exported service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -34,6 +56,17 @@ pub mod computed_exported_service_consumer {
         /// Name of an admin partition of this cluster.
         #[prost(string, tag = "4")]
         Partition(::prost::alloc::string::String),
+    }
+}
+impl ::prost::Name for ComputedExportedServiceConsumer {
+    const NAME: &'static str = "ComputedExportedServiceConsumer";
+    const PACKAGE: &'static str = "hashicorp.consul.multicluster.v2";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.multicluster.v2.ComputedExportedServiceConsumer".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.multicluster.v2.ComputedExportedServiceConsumer"
+            .into()
     }
 }
 /// Consumer of exported services, as configured by a user.
@@ -61,6 +94,17 @@ pub mod exported_services_consumer {
         SamenessGroup(::prost::alloc::string::String),
     }
 }
+impl ::prost::Name for ExportedServicesConsumer {
+    const NAME: &'static str = "ExportedServicesConsumer";
+    const PACKAGE: &'static str = "hashicorp.consul.multicluster.v2";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.multicluster.v2.ExportedServicesConsumer".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.multicluster.v2.ExportedServicesConsumer"
+            .into()
+    }
+}
 /// Exports services of the resource's namespace.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExportedServices {
@@ -71,6 +115,16 @@ pub struct ExportedServices {
     #[prost(message, repeated, tag = "2")]
     pub consumers: ::prost::alloc::vec::Vec<ExportedServicesConsumer>,
 }
+impl ::prost::Name for ExportedServices {
+    const NAME: &'static str = "ExportedServices";
+    const PACKAGE: &'static str = "hashicorp.consul.multicluster.v2";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.multicluster.v2.ExportedServices".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.multicluster.v2.ExportedServices".into()
+    }
+}
 /// Exports every service of the resource's namespace, including future ones.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NamespaceExportedServices {
@@ -78,10 +132,32 @@ pub struct NamespaceExportedServices {
     #[prost(message, repeated, tag = "1")]
     pub consumers: ::prost::alloc::vec::Vec<ExportedServicesConsumer>,
 }
+impl ::prost::Name for NamespaceExportedServices {
+    const NAME: &'static str = "NamespaceExportedServices";
+    const PACKAGE: &'static str = "hashicorp.consul.multicluster.v2";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.multicluster.v2.NamespaceExportedServices".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.multicluster.v2.NamespaceExportedServices"
+            .into()
+    }
+}
 /// Exports every service of every namespace in the resource's partition, including future ones.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionExportedServices {
     /// Peers, partitions and sameness groups that may access the services.
     #[prost(message, repeated, tag = "1")]
     pub consumers: ::prost::alloc::vec::Vec<ExportedServicesConsumer>,
+}
+impl ::prost::Name for PartitionExportedServices {
+    const NAME: &'static str = "PartitionExportedServices";
+    const PACKAGE: &'static str = "hashicorp.consul.multicluster.v2";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.multicluster.v2.PartitionExportedServices".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.multicluster.v2.PartitionExportedServices"
+            .into()
+    }
 }

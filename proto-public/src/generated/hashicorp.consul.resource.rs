@@ -9,6 +9,16 @@ pub struct ResourceTypeSpec {
     #[prost(bool, tag = "2")]
     pub dont_map_http: bool,
 }
+impl ::prost::Name for ResourceTypeSpec {
+    const NAME: &'static str = "ResourceTypeSpec";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.ResourceTypeSpec".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.ResourceTypeSpec".into()
+    }
+}
 /// Scope in which the names of a type's resources are unique.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -60,6 +70,16 @@ pub struct Type {
     #[prost(string, tag = "3")]
     pub kind: ::prost::alloc::string::String,
 }
+impl ::prost::Name for Type {
+    const NAME: &'static str = "Type";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.Type".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.Type".into()
+    }
+}
 /// Admin partition and namespace of a resource. In lists, `*` stands for all.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Tenancy {
@@ -69,6 +89,16 @@ pub struct Tenancy {
     /// Namespace, `default` if not specified; empty for a resource with cluster or partition scope.
     #[prost(string, tag = "2")]
     pub namespace: ::prost::alloc::string::String,
+}
+impl ::prost::Name for Tenancy {
+    const NAME: &'static str = "Tenancy";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.Tenancy".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.Tenancy".into()
+    }
 }
 /// Id of a resource.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -86,6 +116,16 @@ pub struct Id {
     /// Admin partition and namespace. Absent means the defaults.
     #[prost(message, optional, tag = "4")]
     pub tenancy: ::core::option::Option<Tenancy>,
+}
+impl ::prost::Name for Id {
+    const NAME: &'static str = "ID";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.ID".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.ID".into()
+    }
 }
 /// Stored object of a registered type.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -118,6 +158,16 @@ pub struct Resource {
     #[prost(message, optional, tag = "7")]
     pub data: ::core::option::Option<::prost_types::Any>,
 }
+impl ::prost::Name for Resource {
+    const NAME: &'static str = "Resource";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.Resource".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.Resource".into()
+    }
+}
 /// Status of a resource, reported by one controller.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Status {
@@ -131,6 +181,16 @@ pub struct Status {
     /// Time of the last status write. Set by servers.
     #[prost(message, optional, tag = "3")]
     pub updated_at: ::core::option::Option<::prost_types::Timestamp>,
+}
+impl ::prost::Name for Status {
+    const NAME: &'static str = "Status";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.Status".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.Status".into()
+    }
 }
 /// Finding of a controller about a resource.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -197,6 +257,16 @@ pub mod condition {
         }
     }
 }
+impl ::prost::Name for Condition {
+    const NAME: &'static str = "Condition";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.Condition".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.Condition".into()
+    }
+}
 /// Reference to a resource by name. It has no uid, so it stays valid if the resource is deleted and created again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Reference {
@@ -213,6 +283,16 @@ pub struct Reference {
     #[prost(string, tag = "4")]
     pub section: ::prost::alloc::string::String,
 }
+impl ::prost::Name for Reference {
+    const NAME: &'static str = "Reference";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.Reference".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.Reference".into()
+    }
+}
 /// Marker for a deleted resource whose owned resources still have to be deleted. It is the data of a resource with its
 /// own type.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -221,6 +301,16 @@ pub struct Tombstone {
     #[prost(message, optional, tag = "1")]
     pub owner: ::core::option::Option<Id>,
 }
+impl ::prost::Name for Tombstone {
+    const NAME: &'static str = "Tombstone";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.Tombstone".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.Tombstone".into()
+    }
+}
 /// Request to read a resource.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadRequest {
@@ -228,12 +318,32 @@ pub struct ReadRequest {
     #[prost(message, optional, tag = "1")]
     pub id: ::core::option::Option<Id>,
 }
+impl ::prost::Name for ReadRequest {
+    const NAME: &'static str = "ReadRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.ReadRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.ReadRequest".into()
+    }
+}
 /// Resource that was read.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadResponse {
     /// Resource as stored.
     #[prost(message, optional, tag = "1")]
     pub resource: ::core::option::Option<Resource>,
+}
+impl ::prost::Name for ReadResponse {
+    const NAME: &'static str = "ReadResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.ReadResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.ReadResponse".into()
+    }
 }
 /// Request to list resources of a type.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -248,12 +358,32 @@ pub struct ListRequest {
     #[prost(string, tag = "3")]
     pub name_prefix: ::prost::alloc::string::String,
 }
+impl ::prost::Name for ListRequest {
+    const NAME: &'static str = "ListRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.ListRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.ListRequest".into()
+    }
+}
 /// Resources that match a request.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListResponse {
     /// All matching resources, as there is no pagination.
     #[prost(message, repeated, tag = "1")]
     pub resources: ::prost::alloc::vec::Vec<Resource>,
+}
+impl ::prost::Name for ListResponse {
+    const NAME: &'static str = "ListResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.ListResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.ListResponse".into()
+    }
 }
 /// Request to list the resources of an owner.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -262,12 +392,32 @@ pub struct ListByOwnerRequest {
     #[prost(message, optional, tag = "1")]
     pub owner: ::core::option::Option<Id>,
 }
+impl ::prost::Name for ListByOwnerRequest {
+    const NAME: &'static str = "ListByOwnerRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.ListByOwnerRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.ListByOwnerRequest".into()
+    }
+}
 /// Resources of an owner.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListByOwnerResponse {
     /// Resources of any type with this owner. Indirectly owned resources are not included.
     #[prost(message, repeated, tag = "1")]
     pub resources: ::prost::alloc::vec::Vec<Resource>,
+}
+impl ::prost::Name for ListByOwnerResponse {
+    const NAME: &'static str = "ListByOwnerResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.ListByOwnerResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.ListByOwnerResponse".into()
+    }
 }
 /// Request to write a resource.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -277,12 +427,32 @@ pub struct WriteRequest {
     #[prost(message, optional, tag = "1")]
     pub resource: ::core::option::Option<Resource>,
 }
+impl ::prost::Name for WriteRequest {
+    const NAME: &'static str = "WriteRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.WriteRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.WriteRequest".into()
+    }
+}
 /// Resource after a write.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteResponse {
     /// Resource as stored, with uid, version and generation, after the mutation hooks of its type.
     #[prost(message, optional, tag = "1")]
     pub resource: ::core::option::Option<Resource>,
+}
+impl ::prost::Name for WriteResponse {
+    const NAME: &'static str = "WriteResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.WriteResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.WriteResponse".into()
+    }
 }
 /// Request to write one controller's status of a resource.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -300,12 +470,32 @@ pub struct WriteStatusRequest {
     #[prost(message, optional, tag = "4")]
     pub status: ::core::option::Option<Status>,
 }
+impl ::prost::Name for WriteStatusRequest {
+    const NAME: &'static str = "WriteStatusRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.WriteStatusRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.WriteStatusRequest".into()
+    }
+}
 /// Resource after a status write.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteStatusResponse {
     /// Resource with the new status.
     #[prost(message, optional, tag = "1")]
     pub resource: ::core::option::Option<Resource>,
+}
+impl ::prost::Name for WriteStatusResponse {
+    const NAME: &'static str = "WriteStatusResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.WriteStatusResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.WriteStatusResponse".into()
+    }
 }
 /// Request to delete a resource.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -317,9 +507,29 @@ pub struct DeleteRequest {
     #[prost(string, tag = "2")]
     pub version: ::prost::alloc::string::String,
 }
+impl ::prost::Name for DeleteRequest {
+    const NAME: &'static str = "DeleteRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.DeleteRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.DeleteRequest".into()
+    }
+}
 /// Confirmation that the resource is deleted or does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteResponse {}
+impl ::prost::Name for DeleteResponse {
+    const NAME: &'static str = "DeleteResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.DeleteResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.DeleteResponse".into()
+    }
+}
 /// Request to watch resources of a type.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchListRequest {
@@ -332,6 +542,16 @@ pub struct WatchListRequest {
     /// Prefix of their names; empty means any.
     #[prost(string, tag = "3")]
     pub name_prefix: ::prost::alloc::string::String,
+}
+impl ::prost::Name for WatchListRequest {
+    const NAME: &'static str = "WatchListRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.WatchListRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.WatchListRequest".into()
+    }
 }
 /// Event about a matching resource. Events about the same resource are in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -349,6 +569,16 @@ pub mod watch_event {
         #[prost(message, optional, tag = "1")]
         pub resource: ::core::option::Option<super::Resource>,
     }
+    impl ::prost::Name for Upsert {
+        const NAME: &'static str = "Upsert";
+        const PACKAGE: &'static str = "hashicorp.consul.resource";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.resource.WatchEvent.Upsert".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.resource.WatchEvent.Upsert".into()
+        }
+    }
     /// Deleted resource.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Delete {
@@ -356,9 +586,30 @@ pub mod watch_event {
         #[prost(message, optional, tag = "1")]
         pub resource: ::core::option::Option<super::Resource>,
     }
+    impl ::prost::Name for Delete {
+        const NAME: &'static str = "Delete";
+        const PACKAGE: &'static str = "hashicorp.consul.resource";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.resource.WatchEvent.Delete".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.resource.WatchEvent.Delete".into()
+        }
+    }
     /// Marker between the existing resources and their changes.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct EndOfSnapshot {}
+    impl ::prost::Name for EndOfSnapshot {
+        const NAME: &'static str = "EndOfSnapshot";
+        const PACKAGE: &'static str = "hashicorp.consul.resource";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.resource.WatchEvent.EndOfSnapshot".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.resource.WatchEvent.EndOfSnapshot"
+                .into()
+        }
+    }
     /// Content of the event. The existing resources come first, then the end of the snapshot, then changes.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Event {
@@ -373,6 +624,16 @@ pub mod watch_event {
         EndOfSnapshot(EndOfSnapshot),
     }
 }
+impl ::prost::Name for WatchEvent {
+    const NAME: &'static str = "WatchEvent";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.WatchEvent".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.WatchEvent".into()
+    }
+}
 /// Request to check a resource without storing it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MutateAndValidateRequest {
@@ -380,12 +641,32 @@ pub struct MutateAndValidateRequest {
     #[prost(message, optional, tag = "1")]
     pub resource: ::core::option::Option<Resource>,
 }
+impl ::prost::Name for MutateAndValidateRequest {
+    const NAME: &'static str = "MutateAndValidateRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.MutateAndValidateRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.MutateAndValidateRequest".into()
+    }
+}
 /// Resource that passed the checks.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MutateAndValidateResponse {
     /// Resource with the defaults that servers set.
     #[prost(message, optional, tag = "1")]
     pub resource: ::core::option::Option<Resource>,
+}
+impl ::prost::Name for MutateAndValidateResponse {
+    const NAME: &'static str = "MutateAndValidateResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.resource";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.resource.MutateAndValidateResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.resource.MutateAndValidateResponse".into()
+    }
 }
 /// Generated client implementations.
 #[cfg(feature = "client")]

@@ -6,12 +6,33 @@ pub struct WatchServersRequest {
     #[prost(bool, tag = "1")]
     pub wan: bool,
 }
+impl ::prost::Name for WatchServersRequest {
+    const NAME: &'static str = "WatchServersRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.serverdiscovery";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.serverdiscovery.WatchServersRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.serverdiscovery.WatchServersRequest".into()
+    }
+}
 /// Complete set of usable servers. Each message replaces the previous one.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchServersResponse {
     /// Servers that are healthy and ready to serve.
     #[prost(message, repeated, tag = "1")]
     pub servers: ::prost::alloc::vec::Vec<Server>,
+}
+impl ::prost::Name for WatchServersResponse {
+    const NAME: &'static str = "WatchServersResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.serverdiscovery";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.serverdiscovery.WatchServersResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.serverdiscovery.WatchServersResponse"
+            .into()
+    }
 }
 /// Server of the cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -25,6 +46,16 @@ pub struct Server {
     /// Consul version of the server, without build metadata.
     #[prost(string, tag = "3")]
     pub version: ::prost::alloc::string::String,
+}
+impl ::prost::Name for Server {
+    const NAME: &'static str = "Server";
+    const PACKAGE: &'static str = "hashicorp.consul.serverdiscovery";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.serverdiscovery.Server".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.serverdiscovery.Server".into()
+    }
 }
 /// Generated client implementations.
 #[cfg(feature = "client")]

@@ -9,3 +9,13 @@ pub struct AclLink {
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
 }
+impl ::prost::Name for AclLink {
+    const NAME: &'static str = "ACLLink";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.acl";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.acl.ACLLink".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.acl.ACLLink".into()
+    }
+}

@@ -25,6 +25,16 @@ pub struct AutoConfigRequest {
     #[prost(string, tag = "7")]
     pub csr: ::prost::alloc::string::String,
 }
+impl ::prost::Name for AutoConfigRequest {
+    const NAME: &'static str = "AutoConfigRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.autoconf";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.autoconf.AutoConfigRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.autoconf.AutoConfigRequest".into()
+    }
+}
 /// Settings and certificates that an agent needs to join.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AutoConfigResponse {
@@ -41,4 +51,15 @@ pub struct AutoConfigResponse {
     /// another authority.
     #[prost(string, repeated, tag = "4")]
     pub extra_ca_certificates: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for AutoConfigResponse {
+    const NAME: &'static str = "AutoConfigResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.autoconf";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.autoconf.AutoConfigResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.autoconf.AutoConfigResponse"
+            .into()
+    }
 }

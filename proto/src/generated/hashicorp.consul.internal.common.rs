@@ -9,12 +9,32 @@ pub struct RaftIndex {
     #[prost(uint64, tag = "2")]
     pub modify_index: u64,
 }
+impl ::prost::Name for RaftIndex {
+    const NAME: &'static str = "RaftIndex";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.common";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.common.RaftIndex".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.common.RaftIndex".into()
+    }
+}
 /// Datacenter of a request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TargetDatacenter {
     /// Name of the datacenter; empty means that of the server that receives the request.
     #[prost(string, tag = "1")]
     pub datacenter: ::prost::alloc::string::String,
+}
+impl ::prost::Name for TargetDatacenter {
+    const NAME: &'static str = "TargetDatacenter";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.common";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.common.TargetDatacenter".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.common.TargetDatacenter".into()
+    }
 }
 /// Options of a write.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -23,6 +43,16 @@ pub struct WriteRequest {
     /// Secret: ACL token of the write; empty for the anonymous token.
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
+}
+impl ::prost::Name for WriteRequest {
+    const NAME: &'static str = "WriteRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.common";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.common.WriteRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.common.WriteRequest".into()
+    }
 }
 /// Options of a read that does not block.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -34,6 +64,16 @@ pub struct ReadRequest {
     /// Makes the leader confirm its leadership before it answers.
     #[prost(bool, tag = "2")]
     pub require_consistent: bool,
+}
+impl ::prost::Name for ReadRequest {
+    const NAME: &'static str = "ReadRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.common";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.common.ReadRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.common.ReadRequest".into()
+    }
 }
 /// Options of a read, as in net/rpc.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -74,6 +114,16 @@ pub struct QueryOptions {
     #[prost(string, tag = "11")]
     pub filter: ::prost::alloc::string::String,
 }
+impl ::prost::Name for QueryOptions {
+    const NAME: &'static str = "QueryOptions";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.common";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.common.QueryOptions".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.common.QueryOptions".into()
+    }
+}
 /// Metadata of an answer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueryMeta {
@@ -93,6 +143,16 @@ pub struct QueryMeta {
     #[prost(bool, tag = "7")]
     pub results_filtered_by_ac_ls: bool,
 }
+impl ::prost::Name for QueryMeta {
+    const NAME: &'static str = "QueryMeta";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.common";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.common.QueryMeta".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.common.QueryMeta".into()
+    }
+}
 /// Admin partition and namespace of an object, in the Enterprise edition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EnterpriseMeta {
@@ -102,6 +162,16 @@ pub struct EnterpriseMeta {
     /// Admin partition; empty means `default`, the only one in the community edition.
     #[prost(string, tag = "2")]
     pub partition: ::prost::alloc::string::String,
+}
+impl ::prost::Name for EnterpriseMeta {
+    const NAME: &'static str = "EnterpriseMeta";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.common";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.common.EnterpriseMeta".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.common.EnterpriseMeta".into()
+    }
 }
 /// Change to the generated Envoy configuration, requested by an operator.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -122,6 +192,16 @@ pub struct EnvoyExtension {
     #[prost(string, tag = "5")]
     pub envoy_version: ::prost::alloc::string::String,
 }
+impl ::prost::Name for EnvoyExtension {
+    const NAME: &'static str = "EnvoyExtension";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.common";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.common.EnvoyExtension".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.common.EnvoyExtension".into()
+    }
+}
 /// Geographic location of a node, instance or cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Locality {
@@ -131,4 +211,14 @@ pub struct Locality {
     /// Zone within the region, such as `us-west-1a`.
     #[prost(string, tag = "2")]
     pub zone: ::prost::alloc::string::String,
+}
+impl ::prost::Name for Locality {
+    const NAME: &'static str = "Locality";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.common";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.common.Locality".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.common.Locality".into()
+    }
 }

@@ -30,6 +30,16 @@ pub struct Config {
     #[prost(message, optional, tag = "8")]
     pub tls: ::core::option::Option<Tls>,
 }
+impl ::prost::Name for Config {
+    const NAME: &'static str = "Config";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.config";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.config.Config".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.config.Config".into()
+    }
+}
 /// Settings for gossip.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Gossip {
@@ -39,6 +49,16 @@ pub struct Gossip {
     /// Addresses to join. The agent retries them until one answers. Expressions for cloud auto-join are allowed.
     #[prost(string, repeated, tag = "2")]
     pub retry_join_lan: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for Gossip {
+    const NAME: &'static str = "Gossip";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.config";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.config.Gossip".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.config.Gossip".into()
+    }
 }
 /// Encryption of gossip.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -53,6 +73,16 @@ pub struct GossipEncryption {
     /// Encrypts sent gossip. False only while a cluster changes to encryption.
     #[prost(bool, tag = "3")]
     pub verify_outgoing: bool,
+}
+impl ::prost::Name for GossipEncryption {
+    const NAME: &'static str = "GossipEncryption";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.config";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.config.GossipEncryption".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.config.GossipEncryption".into()
+    }
 }
 /// TLS settings for connections to servers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -72,6 +102,16 @@ pub struct Tls {
     /// Formerly gave precedence to the server's order of cipher suites. Go ignores it now.
     #[prost(bool, tag = "5")]
     pub deprecated_prefer_server_cipher_suites: bool,
+}
+impl ::prost::Name for Tls {
+    const NAME: &'static str = "TLS";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.config";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.config.TLS".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.config.TLS".into()
+    }
 }
 /// Settings for ACLs.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -110,6 +150,16 @@ pub struct Acl {
     #[prost(bool, tag = "11")]
     pub msp_disable_bootstrap: bool,
 }
+impl ::prost::Name for Acl {
+    const NAME: &'static str = "ACL";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.config";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.config.ACL".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.config.ACL".into()
+    }
+}
 /// ACL tokens of an agent.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -133,6 +183,16 @@ pub struct AclTokens {
     #[prost(message, repeated, tag = "6")]
     pub managed_service_provider: ::prost::alloc::vec::Vec<AclServiceProviderToken>,
 }
+impl ::prost::Name for AclTokens {
+    const NAME: &'static str = "ACLTokens";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.config";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.config.ACLTokens".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.config.ACLTokens".into()
+    }
+}
 /// ACL token of a managed service provider.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -143,6 +203,17 @@ pub struct AclServiceProviderToken {
     /// Secret: ACL token.
     #[prost(string, tag = "2")]
     pub secret_id: ::prost::alloc::string::String,
+}
+impl ::prost::Name for AclServiceProviderToken {
+    const NAME: &'static str = "ACLServiceProviderToken";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.config";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.config.ACLServiceProviderToken".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.config.ACLServiceProviderToken"
+            .into()
+    }
 }
 /// Settings for certificates that servers issue to client agents.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -159,4 +230,14 @@ pub struct AutoEncrypt {
     /// Makes a server issue certificates to client agents.
     #[prost(bool, tag = "4")]
     pub allow_tls: bool,
+}
+impl ::prost::Name for AutoEncrypt {
+    const NAME: &'static str = "AutoEncrypt";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.config";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.config.AutoEncrypt".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.config.AutoEncrypt".into()
+    }
 }

@@ -6,12 +6,35 @@ pub struct GetResolvedExportedServicesRequest {
     #[prost(string, tag = "1")]
     pub partition: ::prost::alloc::string::String,
 }
+impl ::prost::Name for GetResolvedExportedServicesRequest {
+    const NAME: &'static str = "GetResolvedExportedServicesRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.GetResolvedExportedServicesRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.GetResolvedExportedServicesRequest"
+            .into()
+    }
+}
 /// Exported services of a partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetResolvedExportedServicesResponse {
     /// One element per exported service.
     #[prost(message, repeated, tag = "1")]
     pub services: ::prost::alloc::vec::Vec<ResolvedExportedService>,
+}
+impl ::prost::Name for GetResolvedExportedServicesResponse {
+    const NAME: &'static str = "GetResolvedExportedServicesResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.GetResolvedExportedServicesResponse"
+            .into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.GetResolvedExportedServicesResponse"
+            .into()
+    }
 }
 /// Exported service with its consumers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -26,6 +49,17 @@ pub struct ResolvedExportedService {
     #[prost(message, optional, tag = "3")]
     pub consumers: ::core::option::Option<Consumers>,
 }
+impl ::prost::Name for ResolvedExportedService {
+    const NAME: &'static str = "ResolvedExportedService";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ResolvedExportedService".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ResolvedExportedService"
+            .into()
+    }
+}
 /// Peers and partitions that may access a service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Consumers {
@@ -35,6 +69,16 @@ pub struct Consumers {
     /// Names of other admin partitions.
     #[prost(string, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for Consumers {
+    const NAME: &'static str = "Consumers";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.Consumers".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.Consumers".into()
+    }
 }
 /// Configuration entry of any kind.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -107,6 +151,16 @@ pub mod config_entry {
         FileSystemCertificate(super::FileSystemCertificate),
     }
 }
+impl ::prost::Name for ConfigEntry {
+    const NAME: &'static str = "ConfigEntry";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ConfigEntry".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ConfigEntry".into()
+    }
+}
 /// Settings for the whole mesh.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MeshConfig {
@@ -139,12 +193,33 @@ pub struct MeshConfig {
     #[prost(bool, tag = "8")]
     pub validate_clusters: bool,
 }
+impl ::prost::Name for MeshConfig {
+    const NAME: &'static str = "MeshConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.MeshConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.MeshConfig".into()
+    }
+}
 /// Settings for proxies in transparent mode.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransparentProxyMeshConfig {
     /// Restricts outbound connections to registered destinations. False: proxies pass others through unchanged.
     #[prost(bool, tag = "1")]
     pub mesh_destinations_only: bool,
+}
+impl ::prost::Name for TransparentProxyMeshConfig {
+    const NAME: &'static str = "TransparentProxyMeshConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.TransparentProxyMeshConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.TransparentProxyMeshConfig"
+            .into()
+    }
 }
 /// TLS within the mesh, by direction as seen from a proxy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -155,6 +230,16 @@ pub struct MeshTlsConfig {
     /// Connections that proxies make.
     #[prost(message, optional, tag = "2")]
     pub outgoing: ::core::option::Option<MeshDirectionalTlsConfig>,
+}
+impl ::prost::Name for MeshTlsConfig {
+    const NAME: &'static str = "MeshTLSConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.MeshTLSConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.MeshTLSConfig".into()
+    }
 }
 /// TLS settings for one direction.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -169,6 +254,17 @@ pub struct MeshDirectionalTlsConfig {
     #[prost(string, repeated, tag = "3")]
     pub cipher_suites: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+impl ::prost::Name for MeshDirectionalTlsConfig {
+    const NAME: &'static str = "MeshDirectionalTLSConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.MeshDirectionalTLSConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.MeshDirectionalTLSConfig"
+            .into()
+    }
+}
 /// Treatment of HTTP requests by proxies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MeshHttpConfig {
@@ -179,12 +275,33 @@ pub struct MeshHttpConfig {
     #[prost(message, optional, tag = "2")]
     pub incoming: ::core::option::Option<MeshDirectionalHttpConfig>,
 }
+impl ::prost::Name for MeshHttpConfig {
+    const NAME: &'static str = "MeshHTTPConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.MeshHTTPConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.MeshHTTPConfig".into()
+    }
+}
 /// HTTP settings for one direction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MeshDirectionalHttpConfig {
     /// Normalization of requests before intentions are checked.
     #[prost(message, optional, tag = "1")]
     pub request_normalization: ::core::option::Option<RequestNormalizationMeshConfig>,
+}
+impl ::prost::Name for MeshDirectionalHttpConfig {
+    const NAME: &'static str = "MeshDirectionalHTTPConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.MeshDirectionalHTTPConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.MeshDirectionalHTTPConfig"
+            .into()
+    }
 }
 /// Connections to peered clusters.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -193,6 +310,17 @@ pub struct PeeringMeshConfig {
     /// reachable from the other cluster.
     #[prost(bool, tag = "1")]
     pub peer_through_mesh_gateways: bool,
+}
+impl ::prost::Name for PeeringMeshConfig {
+    const NAME: &'static str = "PeeringMeshConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.PeeringMeshConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.PeeringMeshConfig"
+            .into()
+    }
 }
 /// Normalization of requests before intentions are checked. Without it, an alternative spelling of a path can evade a
 /// rule.
@@ -210,6 +338,17 @@ pub struct RequestNormalizationMeshConfig {
     /// Treatment of headers with an underscore in their name.
     #[prost(enumeration = "HeadersWithUnderscoresAction", tag = "4")]
     pub headers_with_underscores_action: i32,
+}
+impl ::prost::Name for RequestNormalizationMeshConfig {
+    const NAME: &'static str = "RequestNormalizationMeshConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.RequestNormalizationMeshConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.RequestNormalizationMeshConfig"
+            .into()
+    }
 }
 /// Resolution of a service name to instances.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -259,6 +398,17 @@ pub struct ServiceResolver {
     #[prost(uint64, tag = "10")]
     pub hash: u64,
 }
+impl ::prost::Name for ServiceResolver {
+    const NAME: &'static str = "ServiceResolver";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ServiceResolver".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ServiceResolver"
+            .into()
+    }
+}
 /// Subset of a service's instances.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceResolverSubset {
@@ -268,6 +418,17 @@ pub struct ServiceResolverSubset {
     /// Excludes instances with a check in state `warning`. Instances with a `critical` check are always excluded.
     #[prost(bool, tag = "2")]
     pub only_passing: bool,
+}
+impl ::prost::Name for ServiceResolverSubset {
+    const NAME: &'static str = "ServiceResolverSubset";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ServiceResolverSubset".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ServiceResolverSubset"
+            .into()
+    }
 }
 /// Replacement for a service name. An empty field keeps the original value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -293,6 +454,17 @@ pub struct ServiceResolverRedirect {
     /// Sameness group whose members are tried in order.
     #[prost(string, tag = "7")]
     pub sameness_group: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ServiceResolverRedirect {
+    const NAME: &'static str = "ServiceResolverRedirect";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ServiceResolverRedirect".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ServiceResolverRedirect"
+            .into()
+    }
 }
 /// Alternative destinations for a subset without a healthy instance. `Targets`, `SamenessGroup` and the other fields
 /// exclude each other.
@@ -320,6 +492,17 @@ pub struct ServiceResolverFailover {
     #[prost(string, tag = "7")]
     pub sameness_group: ::prost::alloc::string::String,
 }
+impl ::prost::Name for ServiceResolverFailover {
+    const NAME: &'static str = "ServiceResolverFailover";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ServiceResolverFailover".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ServiceResolverFailover"
+            .into()
+    }
+}
 /// Order in which destinations are tried.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceResolverFailoverPolicy {
@@ -330,6 +513,17 @@ pub struct ServiceResolverFailoverPolicy {
     #[prost(string, repeated, tag = "2")]
     pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+impl ::prost::Name for ServiceResolverFailoverPolicy {
+    const NAME: &'static str = "ServiceResolverFailoverPolicy";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ServiceResolverFailoverPolicy".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ServiceResolverFailoverPolicy"
+            .into()
+    }
+}
 /// Preference for near instances.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceResolverPrioritizeByLocality {
@@ -337,6 +531,18 @@ pub struct ServiceResolverPrioritizeByLocality {
     /// preference.
     #[prost(string, tag = "1")]
     pub mode: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ServiceResolverPrioritizeByLocality {
+    const NAME: &'static str = "ServiceResolverPrioritizeByLocality";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ServiceResolverPrioritizeByLocality"
+            .into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ServiceResolverPrioritizeByLocality"
+            .into()
+    }
 }
 /// Alternative destination. An empty field keeps the value of the destination that failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -360,6 +566,17 @@ pub struct ServiceResolverFailoverTarget {
     #[prost(string, tag = "6")]
     pub peer: ::prost::alloc::string::String,
 }
+impl ::prost::Name for ServiceResolverFailoverTarget {
+    const NAME: &'static str = "ServiceResolverFailoverTarget";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ServiceResolverFailoverTarget".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ServiceResolverFailoverTarget"
+            .into()
+    }
+}
 /// Load balancing among instances.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LoadBalancer {
@@ -377,6 +594,16 @@ pub struct LoadBalancer {
     #[prost(message, repeated, tag = "4")]
     pub hash_policies: ::prost::alloc::vec::Vec<HashPolicy>,
 }
+impl ::prost::Name for LoadBalancer {
+    const NAME: &'static str = "LoadBalancer";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.LoadBalancer".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.LoadBalancer".into()
+    }
+}
 /// Size of the hash ring of `ring_hash`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RingHashConfig {
@@ -387,12 +614,33 @@ pub struct RingHashConfig {
     #[prost(uint64, tag = "2")]
     pub maximum_ring_size: u64,
 }
+impl ::prost::Name for RingHashConfig {
+    const NAME: &'static str = "RingHashConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.RingHashConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.RingHashConfig".into()
+    }
+}
 /// Settings of `least_request`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeastRequestConfig {
     /// Number of randomly chosen instances that are compared. Zero means 2.
     #[prost(uint32, tag = "1")]
     pub choice_count: u32,
+}
+impl ::prost::Name for LeastRequestConfig {
+    const NAME: &'static str = "LeastRequestConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.LeastRequestConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.LeastRequestConfig"
+            .into()
+    }
 }
 /// Part of a request that is hashed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -413,6 +661,16 @@ pub struct HashPolicy {
     #[prost(bool, tag = "5")]
     pub terminal: bool,
 }
+impl ::prost::Name for HashPolicy {
+    const NAME: &'static str = "HashPolicy";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HashPolicy".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HashPolicy".into()
+    }
+}
 /// Cookie that a proxy generates.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CookieConfig {
@@ -425,6 +683,16 @@ pub struct CookieConfig {
     /// Path attribute of the cookie.
     #[prost(string, tag = "3")]
     pub path: ::prost::alloc::string::String,
+}
+impl ::prost::Name for CookieConfig {
+    const NAME: &'static str = "CookieConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.CookieConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.CookieConfig".into()
+    }
 }
 /// Entry point into the mesh: listeners and the services behind them.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -449,6 +717,16 @@ pub struct IngressGateway {
     #[prost(uint64, tag = "5")]
     pub hash: u64,
 }
+impl ::prost::Name for IngressGateway {
+    const NAME: &'static str = "IngressGateway";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.IngressGateway".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.IngressGateway".into()
+    }
+}
 /// Limits for the traffic to one service. Zero means Envoy's default.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IngressServiceConfig {
@@ -464,6 +742,17 @@ pub struct IngressServiceConfig {
     /// Ejection of failing instances.
     #[prost(message, optional, tag = "4")]
     pub passive_health_check: ::core::option::Option<PassiveHealthCheck>,
+}
+impl ::prost::Name for IngressServiceConfig {
+    const NAME: &'static str = "IngressServiceConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.IngressServiceConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.IngressServiceConfig"
+            .into()
+    }
 }
 /// TLS settings of a gateway's listener.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -484,6 +773,17 @@ pub struct GatewayTlsConfig {
     #[prost(string, repeated, tag = "5")]
     pub cipher_suites: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+impl ::prost::Name for GatewayTlsConfig {
+    const NAME: &'static str = "GatewayTLSConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.GatewayTLSConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.GatewayTLSConfig"
+            .into()
+    }
+}
 /// Certificate that Envoy fetches from a secret discovery service (SDS).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayTlssdsConfig {
@@ -493,6 +793,17 @@ pub struct GatewayTlssdsConfig {
     /// Name of the certificate at the SDS.
     #[prost(string, tag = "2")]
     pub cert_resource: ::prost::alloc::string::String,
+}
+impl ::prost::Name for GatewayTlssdsConfig {
+    const NAME: &'static str = "GatewayTLSSDSConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.GatewayTLSSDSConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.GatewayTLSSDSConfig"
+            .into()
+    }
 }
 /// Open port of an ingress gateway.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -509,6 +820,17 @@ pub struct IngressListener {
     /// TLS settings of this listener.
     #[prost(message, optional, tag = "4")]
     pub tls: ::core::option::Option<GatewayTlsConfig>,
+}
+impl ::prost::Name for IngressListener {
+    const NAME: &'static str = "IngressListener";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.IngressListener".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.IngressListener"
+            .into()
+    }
 }
 /// Service behind an ingress listener.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -550,12 +872,33 @@ pub struct IngressService {
     #[prost(message, optional, tag = "11")]
     pub passive_health_check: ::core::option::Option<PassiveHealthCheck>,
 }
+impl ::prost::Name for IngressService {
+    const NAME: &'static str = "IngressService";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.IngressService".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.IngressService".into()
+    }
+}
 /// TLS settings for the host names of one service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayServiceTlsConfig {
     /// Source of the certificate.
     #[prost(message, optional, tag = "1")]
     pub sds: ::core::option::Option<GatewayTlssdsConfig>,
+}
+impl ::prost::Name for GatewayServiceTlsConfig {
+    const NAME: &'static str = "GatewayServiceTLSConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.GatewayServiceTLSConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.GatewayServiceTLSConfig"
+            .into()
+    }
 }
 /// Changes to headers.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -575,6 +918,17 @@ pub struct HttpHeaderModifiers {
     /// Names of headers to remove.
     #[prost(string, repeated, tag = "3")]
     pub remove: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for HttpHeaderModifiers {
+    const NAME: &'static str = "HTTPHeaderModifiers";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPHeaderModifiers".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPHeaderModifiers"
+            .into()
+    }
 }
 /// Access rules for the service that the entry is named after.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -596,12 +950,34 @@ pub struct ServiceIntentions {
     #[prost(uint64, tag = "4")]
     pub hash: u64,
 }
+impl ::prost::Name for ServiceIntentions {
+    const NAME: &'static str = "ServiceIntentions";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ServiceIntentions".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ServiceIntentions"
+            .into()
+    }
+}
 /// JSON Web Tokens that a caller must present.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IntentionJwtRequirement {
     /// Accepted issuers, each with its required claims. A token must satisfy one of them.
     #[prost(message, repeated, tag = "1")]
     pub providers: ::prost::alloc::vec::Vec<IntentionJwtProvider>,
+}
+impl ::prost::Name for IntentionJwtRequirement {
+    const NAME: &'static str = "IntentionJWTRequirement";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.IntentionJWTRequirement".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.IntentionJWTRequirement"
+            .into()
+    }
 }
 /// Issuer whose tokens are accepted.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -613,6 +989,17 @@ pub struct IntentionJwtProvider {
     #[prost(message, repeated, tag = "2")]
     pub verify_claims: ::prost::alloc::vec::Vec<IntentionJwtClaimVerification>,
 }
+impl ::prost::Name for IntentionJwtProvider {
+    const NAME: &'static str = "IntentionJWTProvider";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.IntentionJWTProvider".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.IntentionJWTProvider"
+            .into()
+    }
+}
 /// Required claim of a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IntentionJwtClaimVerification {
@@ -622,6 +1009,17 @@ pub struct IntentionJwtClaimVerification {
     /// Required value. If the claim is a list, one element must equal it.
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
+}
+impl ::prost::Name for IntentionJwtClaimVerification {
+    const NAME: &'static str = "IntentionJWTClaimVerification";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.IntentionJWTClaimVerification".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.IntentionJWTClaimVerification"
+            .into()
+    }
 }
 /// Access rule for one caller.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -670,6 +1068,17 @@ pub struct SourceIntention {
     #[prost(string, tag = "13")]
     pub sameness_group: ::prost::alloc::string::String,
 }
+impl ::prost::Name for SourceIntention {
+    const NAME: &'static str = "SourceIntention";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.SourceIntention".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.SourceIntention"
+            .into()
+    }
+}
 /// Action for matching HTTP requests.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IntentionPermission {
@@ -682,6 +1091,17 @@ pub struct IntentionPermission {
     /// JSON Web Tokens that an allowed request must carry.
     #[prost(message, optional, tag = "3")]
     pub jwt: ::core::option::Option<IntentionJwtRequirement>,
+}
+impl ::prost::Name for IntentionPermission {
+    const NAME: &'static str = "IntentionPermission";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.IntentionPermission".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.IntentionPermission"
+            .into()
+    }
 }
 /// Conditions on HTTP requests. All of them must hold. At most one of the path fields is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -701,6 +1121,17 @@ pub struct IntentionHttpPermission {
     /// Accepted methods; empty means any.
     #[prost(string, repeated, tag = "5")]
     pub methods: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for IntentionHttpPermission {
+    const NAME: &'static str = "IntentionHTTPPermission";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.IntentionHTTPPermission".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.IntentionHTTPPermission"
+            .into()
+    }
 }
 /// Condition on a header. Exactly one of the comparisons is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -732,6 +1163,17 @@ pub struct IntentionHttpHeaderPermission {
     /// Ignores case. Invalid with `Regex` and `Present`.
     #[prost(bool, tag = "9")]
     pub ignore_case: bool,
+}
+impl ::prost::Name for IntentionHttpHeaderPermission {
+    const NAME: &'static str = "IntentionHTTPHeaderPermission";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.IntentionHTTPHeaderPermission".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.IntentionHTTPHeaderPermission"
+            .into()
+    }
 }
 /// Settings for all instances of a service and for its callers.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -793,6 +1235,17 @@ pub struct ServiceDefaults {
     #[prost(uint64, tag = "17")]
     pub hash: u64,
 }
+impl ::prost::Name for ServiceDefaults {
+    const NAME: &'static str = "ServiceDefaults";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ServiceDefaults".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ServiceDefaults"
+            .into()
+    }
+}
 /// Settings for a proxy in transparent mode.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransparentProxyConfig {
@@ -803,12 +1256,34 @@ pub struct TransparentProxyConfig {
     #[prost(bool, tag = "2")]
     pub dialed_directly: bool,
 }
+impl ::prost::Name for TransparentProxyConfig {
+    const NAME: &'static str = "TransparentProxyConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.TransparentProxyConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.TransparentProxyConfig"
+            .into()
+    }
+}
 /// Mesh gateways on the way to other datacenters.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MeshGatewayConfig {
     /// Location of the gateways.
     #[prost(enumeration = "MeshGatewayMode", tag = "1")]
     pub mode: i32,
+}
+impl ::prost::Name for MeshGatewayConfig {
+    const NAME: &'static str = "MeshGatewayConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.MeshGatewayConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.MeshGatewayConfig"
+            .into()
+    }
 }
 /// Paths that a proxy exposes without TLS and without intentions.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -819,6 +1294,16 @@ pub struct ExposeConfig {
     /// Further exposed paths.
     #[prost(message, repeated, tag = "2")]
     pub paths: ::prost::alloc::vec::Vec<ExposePath>,
+}
+impl ::prost::Name for ExposeConfig {
+    const NAME: &'static str = "ExposeConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ExposeConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ExposeConfig".into()
+    }
 }
 /// Path that a proxy exposes without TLS and without intentions.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -839,6 +1324,16 @@ pub struct ExposePath {
     #[prost(bool, tag = "5")]
     pub parsed_from_check: bool,
 }
+impl ::prost::Name for ExposePath {
+    const NAME: &'static str = "ExposePath";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ExposePath".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ExposePath".into()
+    }
+}
 /// Settings for a service's calls to other services.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpstreamConfiguration {
@@ -848,6 +1343,17 @@ pub struct UpstreamConfiguration {
     /// Settings for all other called services.
     #[prost(message, optional, tag = "2")]
     pub defaults: ::core::option::Option<UpstreamConfig>,
+}
+impl ::prost::Name for UpstreamConfiguration {
+    const NAME: &'static str = "UpstreamConfiguration";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.UpstreamConfiguration".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.UpstreamConfiguration"
+            .into()
+    }
 }
 /// Settings for calls to a service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -886,6 +1392,16 @@ pub struct UpstreamConfig {
     #[prost(string, tag = "11")]
     pub peer: ::prost::alloc::string::String,
 }
+impl ::prost::Name for UpstreamConfig {
+    const NAME: &'static str = "UpstreamConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.UpstreamConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.UpstreamConfig".into()
+    }
+}
 /// Limits on concurrent connections and requests. Net/rpc distinguishes an unset limit from zero; here both are zero.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpstreamLimits {
@@ -898,6 +1414,16 @@ pub struct UpstreamLimits {
     /// Maximum number of concurrent requests over HTTP/2.
     #[prost(int32, tag = "3")]
     pub max_concurrent_requests: i32,
+}
+impl ::prost::Name for UpstreamLimits {
+    const NAME: &'static str = "UpstreamLimits";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.UpstreamLimits".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.UpstreamLimits".into()
+    }
 }
 /// Ejection of instances that fail in use.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -919,6 +1445,17 @@ pub struct PassiveHealthCheck {
     #[prost(message, optional, tag = "5")]
     pub base_ejection_time: ::core::option::Option<::prost_types::Duration>,
 }
+impl ::prost::Name for PassiveHealthCheck {
+    const NAME: &'static str = "PassiveHealthCheck";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.PassiveHealthCheck".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.PassiveHealthCheck"
+            .into()
+    }
+}
 /// Service outside the mesh, reached through a terminating gateway.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DestinationConfig {
@@ -929,12 +1466,33 @@ pub struct DestinationConfig {
     #[prost(int32, tag = "2")]
     pub port: i32,
 }
+impl ::prost::Name for DestinationConfig {
+    const NAME: &'static str = "DestinationConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.DestinationConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.DestinationConfig"
+            .into()
+    }
+}
 /// Limits on the rate of a service's requests.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RateLimits {
     /// Limits for each instance.
     #[prost(message, optional, tag = "1")]
     pub instance_level: ::core::option::Option<InstanceLevelRateLimits>,
+}
+impl ::prost::Name for RateLimits {
+    const NAME: &'static str = "RateLimits";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.RateLimits".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.RateLimits".into()
+    }
 }
 /// Limits on the rate of an instance's requests.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -948,6 +1506,17 @@ pub struct InstanceLevelRateLimits {
     /// Limits for single paths, which replace the limit of the instance. The first match applies.
     #[prost(message, repeated, tag = "3")]
     pub routes: ::prost::alloc::vec::Vec<InstanceLevelRouteRateLimits>,
+}
+impl ::prost::Name for InstanceLevelRateLimits {
+    const NAME: &'static str = "InstanceLevelRateLimits";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.InstanceLevelRateLimits".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.InstanceLevelRateLimits"
+            .into()
+    }
 }
 /// Limits on the rate of an instance's requests for some paths. Exactly one of the path fields is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -967,6 +1536,17 @@ pub struct InstanceLevelRouteRateLimits {
     /// Maximum number of requests at once. Zero means `RequestsPerSecond`.
     #[prost(uint32, tag = "5")]
     pub requests_max_burst: u32,
+}
+impl ::prost::Name for InstanceLevelRouteRateLimits {
+    const NAME: &'static str = "InstanceLevelRouteRateLimits";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.InstanceLevelRouteRateLimits".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.InstanceLevelRouteRateLimits"
+            .into()
+    }
 }
 /// Entry point into the mesh, to which routes are bound.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -988,12 +1568,32 @@ pub struct ApiGateway {
     #[prost(uint64, tag = "4")]
     pub hash: u64,
 }
+impl ::prost::Name for ApiGateway {
+    const NAME: &'static str = "APIGateway";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.APIGateway".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.APIGateway".into()
+    }
+}
 /// State of an entry, reported by controllers.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Status {
     /// Findings of the controllers.
     #[prost(message, repeated, tag = "1")]
     pub conditions: ::prost::alloc::vec::Vec<Condition>,
+}
+impl ::prost::Name for Status {
+    const NAME: &'static str = "Status";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.Status".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.Status".into()
+    }
 }
 /// Finding of a controller.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1016,6 +1616,16 @@ pub struct Condition {
     /// Time of the last change of `Status`.
     #[prost(message, optional, tag = "6")]
     pub last_transition_time: ::core::option::Option<::prost_types::Timestamp>,
+}
+impl ::prost::Name for Condition {
+    const NAME: &'static str = "Condition";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.Condition".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.Condition".into()
+    }
 }
 /// Open port of an API gateway.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1042,6 +1652,17 @@ pub struct ApiGatewayListener {
     #[prost(message, optional, tag = "7")]
     pub default: ::core::option::Option<ApiGatewayPolicy>,
 }
+impl ::prost::Name for ApiGatewayListener {
+    const NAME: &'static str = "APIGatewayListener";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.APIGatewayListener".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.APIGatewayListener"
+            .into()
+    }
+}
 /// TLS settings of a listener.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApiGatewayTlsConfiguration {
@@ -1058,6 +1679,17 @@ pub struct ApiGatewayTlsConfiguration {
     #[prost(string, repeated, tag = "4")]
     pub cipher_suites: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+impl ::prost::Name for ApiGatewayTlsConfiguration {
+    const NAME: &'static str = "APIGatewayTLSConfiguration";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.APIGatewayTLSConfiguration".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.APIGatewayTLSConfiguration"
+            .into()
+    }
+}
 /// Rules for requests that a listener accepts.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApiGatewayPolicy {
@@ -1065,12 +1697,34 @@ pub struct ApiGatewayPolicy {
     #[prost(message, optional, tag = "1")]
     pub jwt: ::core::option::Option<ApiGatewayJwtRequirement>,
 }
+impl ::prost::Name for ApiGatewayPolicy {
+    const NAME: &'static str = "APIGatewayPolicy";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.APIGatewayPolicy".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.APIGatewayPolicy"
+            .into()
+    }
+}
 /// JSON Web Tokens that a request must carry.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApiGatewayJwtRequirement {
     /// Accepted issuers, each with its required claims. A token must satisfy one of them.
     #[prost(message, repeated, tag = "1")]
     pub providers: ::prost::alloc::vec::Vec<ApiGatewayJwtProvider>,
+}
+impl ::prost::Name for ApiGatewayJwtRequirement {
+    const NAME: &'static str = "APIGatewayJWTRequirement";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.APIGatewayJWTRequirement".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.APIGatewayJWTRequirement"
+            .into()
+    }
 }
 /// Issuer whose tokens are accepted.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1082,6 +1736,17 @@ pub struct ApiGatewayJwtProvider {
     #[prost(message, repeated, tag = "2")]
     pub verify_claims: ::prost::alloc::vec::Vec<ApiGatewayJwtClaimVerification>,
 }
+impl ::prost::Name for ApiGatewayJwtProvider {
+    const NAME: &'static str = "APIGatewayJWTProvider";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.APIGatewayJWTProvider".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.APIGatewayJWTProvider"
+            .into()
+    }
+}
 /// Required claim of a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApiGatewayJwtClaimVerification {
@@ -1091,6 +1756,17 @@ pub struct ApiGatewayJwtClaimVerification {
     /// Required value. If the claim is a list, one element must equal it.
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ApiGatewayJwtClaimVerification {
+    const NAME: &'static str = "APIGatewayJWTClaimVerification";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.APIGatewayJWTClaimVerification".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.APIGatewayJWTClaimVerification"
+            .into()
+    }
 }
 /// Reference to another entry.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1107,6 +1783,17 @@ pub struct ResourceReference {
     /// Admin partition and namespace of the entry.
     #[prost(message, optional, tag = "4")]
     pub enterprise_meta: ::core::option::Option<super::common::EnterpriseMeta>,
+}
+impl ::prost::Name for ResourceReference {
+    const NAME: &'static str = "ResourceReference";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ResourceReference".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ResourceReference"
+            .into()
+    }
 }
 /// Routes and certificates bound to a gateway. Servers compute it from gateways and routes.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1131,12 +1818,34 @@ pub struct BoundApiGateway {
     #[prost(uint64, tag = "4")]
     pub hash: u64,
 }
+impl ::prost::Name for BoundApiGateway {
+    const NAME: &'static str = "BoundAPIGateway";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.BoundAPIGateway".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.BoundAPIGateway"
+            .into()
+    }
+}
 /// List of references. A protobuf map cannot hold lists itself.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListOfResourceReference {
     /// References to entries.
     #[prost(message, repeated, tag = "1")]
     pub r#ref: ::prost::alloc::vec::Vec<ResourceReference>,
+}
+impl ::prost::Name for ListOfResourceReference {
+    const NAME: &'static str = "ListOfResourceReference";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ListOfResourceReference".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ListOfResourceReference"
+            .into()
+    }
 }
 /// Routes and certificates bound to a listener.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1150,6 +1859,17 @@ pub struct BoundApiGatewayListener {
     /// Routes bound to the listener.
     #[prost(message, repeated, tag = "3")]
     pub routes: ::prost::alloc::vec::Vec<ResourceReference>,
+}
+impl ::prost::Name for BoundApiGatewayListener {
+    const NAME: &'static str = "BoundAPIGatewayListener";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.BoundAPIGatewayListener".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.BoundAPIGatewayListener"
+            .into()
+    }
 }
 /// Certificate in files on the gateway's machine.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1171,6 +1891,17 @@ pub struct FileSystemCertificate {
     #[prost(uint64, tag = "4")]
     pub hash: u64,
 }
+impl ::prost::Name for FileSystemCertificate {
+    const NAME: &'static str = "FileSystemCertificate";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.FileSystemCertificate".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.FileSystemCertificate"
+            .into()
+    }
+}
 /// Certificate for gateways, stored in the entry.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -1191,6 +1922,17 @@ pub struct InlineCertificate {
     /// nothing.
     #[prost(uint64, tag = "4")]
     pub hash: u64,
+}
+impl ::prost::Name for InlineCertificate {
+    const NAME: &'static str = "InlineCertificate";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.InlineCertificate".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.InlineCertificate"
+            .into()
+    }
 }
 /// Routing of HTTP requests from gateways to services.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1218,6 +1960,16 @@ pub struct HttpRoute {
     #[prost(uint64, tag = "6")]
     pub hash: u64,
 }
+impl ::prost::Name for HttpRoute {
+    const NAME: &'static str = "HTTPRoute";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPRoute".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPRoute".into()
+    }
+}
 /// Rule that sends matching requests to services.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HttpRouteRule {
@@ -1233,6 +1985,16 @@ pub struct HttpRouteRule {
     /// Changes to the responses.
     #[prost(message, optional, tag = "4")]
     pub response_filters: ::core::option::Option<HttpResponseFilters>,
+}
+impl ::prost::Name for HttpRouteRule {
+    const NAME: &'static str = "HTTPRouteRule";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPRouteRule".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPRouteRule".into()
+    }
 }
 /// Condition on requests. All fields that are set must match.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1250,6 +2012,16 @@ pub struct HttpMatch {
     #[prost(message, repeated, tag = "4")]
     pub query: ::prost::alloc::vec::Vec<HttpQueryMatch>,
 }
+impl ::prost::Name for HttpMatch {
+    const NAME: &'static str = "HTTPMatch";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPMatch".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPMatch".into()
+    }
+}
 /// Condition on a header.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HttpHeaderMatch {
@@ -1263,6 +2035,17 @@ pub struct HttpHeaderMatch {
     #[prost(string, tag = "3")]
     pub value: ::prost::alloc::string::String,
 }
+impl ::prost::Name for HttpHeaderMatch {
+    const NAME: &'static str = "HTTPHeaderMatch";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPHeaderMatch".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPHeaderMatch"
+            .into()
+    }
+}
 /// Condition on a path.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HttpPathMatch {
@@ -1272,6 +2055,16 @@ pub struct HttpPathMatch {
     /// Value to compare with.
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
+}
+impl ::prost::Name for HttpPathMatch {
+    const NAME: &'static str = "HTTPPathMatch";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPPathMatch".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPPathMatch".into()
+    }
 }
 /// Condition on a query parameter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1285,6 +2078,16 @@ pub struct HttpQueryMatch {
     /// Value to compare with; empty if the parameter only has to be present.
     #[prost(string, tag = "3")]
     pub value: ::prost::alloc::string::String,
+}
+impl ::prost::Name for HttpQueryMatch {
+    const NAME: &'static str = "HTTPQueryMatch";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPQueryMatch".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPQueryMatch".into()
+    }
 }
 /// Treatment of requests.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1305,6 +2108,16 @@ pub struct HttpFilters {
     #[prost(message, optional, tag = "5")]
     pub jwt: ::core::option::Option<JwtFilter>,
 }
+impl ::prost::Name for HttpFilters {
+    const NAME: &'static str = "HTTPFilters";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPFilters".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPFilters".into()
+    }
+}
 /// Treatment of responses.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HttpResponseFilters {
@@ -1312,12 +2125,33 @@ pub struct HttpResponseFilters {
     #[prost(message, repeated, tag = "1")]
     pub headers: ::prost::alloc::vec::Vec<HttpHeaderFilter>,
 }
+impl ::prost::Name for HttpResponseFilters {
+    const NAME: &'static str = "HTTPResponseFilters";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPResponseFilters".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPResponseFilters"
+            .into()
+    }
+}
 /// Change to the path of a request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UrlRewrite {
     /// Replacement for the part of the path that matched.
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
+}
+impl ::prost::Name for UrlRewrite {
+    const NAME: &'static str = "URLRewrite";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.URLRewrite".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.URLRewrite".into()
+    }
 }
 /// Conditions for retries.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1335,6 +2169,16 @@ pub struct RetryFilter {
     #[prost(bool, tag = "4")]
     pub retry_on_connect_failure: bool,
 }
+impl ::prost::Name for RetryFilter {
+    const NAME: &'static str = "RetryFilter";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.RetryFilter".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.RetryFilter".into()
+    }
+}
 /// Timeouts of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TimeoutFilter {
@@ -1345,12 +2189,32 @@ pub struct TimeoutFilter {
     #[prost(message, optional, tag = "2")]
     pub idle_timeout: ::core::option::Option<::prost_types::Duration>,
 }
+impl ::prost::Name for TimeoutFilter {
+    const NAME: &'static str = "TimeoutFilter";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.TimeoutFilter".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.TimeoutFilter".into()
+    }
+}
 /// JSON Web Tokens that a request must carry.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JwtFilter {
     /// Accepted issuers, each with its required claims. A token must satisfy one of them.
     #[prost(message, repeated, tag = "1")]
     pub providers: ::prost::alloc::vec::Vec<ApiGatewayJwtProvider>,
+}
+impl ::prost::Name for JwtFilter {
+    const NAME: &'static str = "JWTFilter";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWTFilter".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWTFilter".into()
+    }
 }
 /// Changes to headers.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1371,6 +2235,17 @@ pub struct HttpHeaderFilter {
         ::prost::alloc::string::String,
     >,
 }
+impl ::prost::Name for HttpHeaderFilter {
+    const NAME: &'static str = "HTTPHeaderFilter";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPHeaderFilter".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPHeaderFilter"
+            .into()
+    }
+}
 /// Service that receives requests.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HttpService {
@@ -1389,6 +2264,16 @@ pub struct HttpService {
     /// Changes to responses of this service.
     #[prost(message, optional, tag = "5")]
     pub response_filters: ::core::option::Option<HttpResponseFilters>,
+}
+impl ::prost::Name for HttpService {
+    const NAME: &'static str = "HTTPService";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.HTTPService".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.HTTPService".into()
+    }
 }
 /// Routing of TCP connections from gateways to a service.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1413,6 +2298,16 @@ pub struct TcpRoute {
     #[prost(uint64, tag = "5")]
     pub hash: u64,
 }
+impl ::prost::Name for TcpRoute {
+    const NAME: &'static str = "TCPRoute";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.TCPRoute".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.TCPRoute".into()
+    }
+}
 /// Service that receives connections.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TcpService {
@@ -1422,6 +2317,16 @@ pub struct TcpService {
     /// Admin partition and namespace of the service.
     #[prost(message, optional, tag = "2")]
     pub enterprise_meta: ::core::option::Option<super::common::EnterpriseMeta>,
+}
+impl ::prost::Name for TcpService {
+    const NAME: &'static str = "TCPService";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.TCPService".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.TCPService".into()
+    }
 }
 /// Partitions and peers in which services of the same name are equivalent.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1453,6 +2358,16 @@ pub struct SamenessGroup {
     #[prost(uint64, tag = "7")]
     pub hash: u64,
 }
+impl ::prost::Name for SamenessGroup {
+    const NAME: &'static str = "SamenessGroup";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.SamenessGroup".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.SamenessGroup".into()
+    }
+}
 /// Member of a sameness group. Exactly one of the fields is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SamenessGroupMember {
@@ -1462,6 +2377,17 @@ pub struct SamenessGroupMember {
     /// Peering to another cluster.
     #[prost(string, tag = "2")]
     pub peer: ::prost::alloc::string::String,
+}
+impl ::prost::Name for SamenessGroupMember {
+    const NAME: &'static str = "SamenessGroupMember";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.SamenessGroupMember".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.SamenessGroupMember"
+            .into()
+    }
 }
 /// Issuer of JSON Web Tokens, referenced by access rules.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1498,6 +2424,16 @@ pub struct JwtProvider {
     #[prost(uint64, tag = "9")]
     pub hash: u64,
 }
+impl ::prost::Name for JwtProvider {
+    const NAME: &'static str = "JWTProvider";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWTProvider".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWTProvider".into()
+    }
+}
 /// Source of keys. Exactly one of the fields is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JsonWebKeySet {
@@ -1508,6 +2444,16 @@ pub struct JsonWebKeySet {
     #[prost(message, optional, tag = "2")]
     pub remote: ::core::option::Option<RemoteJwks>,
 }
+impl ::prost::Name for JsonWebKeySet {
+    const NAME: &'static str = "JSONWebKeySet";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JSONWebKeySet".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JSONWebKeySet".into()
+    }
+}
 /// Keys in the entry or in a file. Exactly one of the fields is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LocalJwks {
@@ -1517,6 +2463,16 @@ pub struct LocalJwks {
     /// Path of a file with the key set on the proxy's machine.
     #[prost(string, tag = "2")]
     pub filename: ::prost::alloc::string::String,
+}
+impl ::prost::Name for LocalJwks {
+    const NAME: &'static str = "LocalJWKS";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.LocalJWKS".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.LocalJWKS".into()
+    }
 }
 /// Keys on a server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1544,6 +2500,16 @@ pub struct RemoteJwks {
     #[prost(bool, tag = "7")]
     pub use_sni: bool,
 }
+impl ::prost::Name for RemoteJwks {
+    const NAME: &'static str = "RemoteJWKS";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.RemoteJWKS".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.RemoteJWKS".into()
+    }
+}
 /// Connection to a server with keys.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwksCluster {
@@ -1557,6 +2523,16 @@ pub struct JwksCluster {
     #[prost(message, optional, tag = "3")]
     pub connect_timeout: ::core::option::Option<::prost_types::Duration>,
 }
+impl ::prost::Name for JwksCluster {
+    const NAME: &'static str = "JWKSCluster";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWKSCluster".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWKSCluster".into()
+    }
+}
 /// Trusted certificates for fetching keys. Exactly one of the fields is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwkstlsCertificate {
@@ -1569,6 +2545,17 @@ pub struct JwkstlsCertificate {
     #[prost(message, optional, tag = "2")]
     pub trusted_ca: ::core::option::Option<JwkstlsCertTrustedCa>,
 }
+impl ::prost::Name for JwkstlsCertificate {
+    const NAME: &'static str = "JWKSTLSCertificate";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWKSTLSCertificate".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWKSTLSCertificate"
+            .into()
+    }
+}
 /// Certificate source of Envoy's bootstrap.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwkstlsCertProviderInstance {
@@ -1578,6 +2565,17 @@ pub struct JwkstlsCertProviderInstance {
     /// Name of the certificate within the source. Empty means the source's default.
     #[prost(string, tag = "2")]
     pub certificate_name: ::prost::alloc::string::String,
+}
+impl ::prost::Name for JwkstlsCertProviderInstance {
+    const NAME: &'static str = "JWKSTLSCertProviderInstance";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWKSTLSCertProviderInstance".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWKSTLSCertProviderInstance"
+            .into()
+    }
 }
 /// Trusted certificates, PEM. Exactly one of the fields is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1595,6 +2593,17 @@ pub struct JwkstlsCertTrustedCa {
     #[prost(bytes = "bytes", tag = "4")]
     pub inline_bytes: ::prost::bytes::Bytes,
 }
+impl ::prost::Name for JwkstlsCertTrustedCa {
+    const NAME: &'static str = "JWKSTLSCertTrustedCA";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWKSTLSCertTrustedCA".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWKSTLSCertTrustedCA"
+            .into()
+    }
+}
 /// Retries after a failed attempt to fetch keys.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwksRetryPolicy {
@@ -1605,6 +2614,17 @@ pub struct JwksRetryPolicy {
     #[prost(message, optional, tag = "2")]
     pub retry_policy_back_off: ::core::option::Option<RetryPolicyBackOff>,
 }
+impl ::prost::Name for JwksRetryPolicy {
+    const NAME: &'static str = "JWKSRetryPolicy";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWKSRetryPolicy".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWKSRetryPolicy"
+            .into()
+    }
+}
 /// Delay between two attempts. It grows with each attempt and is randomized.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryPolicyBackOff {
@@ -1614,6 +2634,17 @@ pub struct RetryPolicyBackOff {
     /// Maximum delay. Absent means ten times the first.
     #[prost(message, optional, tag = "2")]
     pub max_interval: ::core::option::Option<::prost_types::Duration>,
+}
+impl ::prost::Name for RetryPolicyBackOff {
+    const NAME: &'static str = "RetryPolicyBackOff";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.RetryPolicyBackOff".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.RetryPolicyBackOff"
+            .into()
+    }
 }
 /// Location of a token in a request. Exactly one of the fields is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1628,6 +2659,16 @@ pub struct JwtLocation {
     #[prost(message, optional, tag = "3")]
     pub cookie: ::core::option::Option<JwtLocationCookie>,
 }
+impl ::prost::Name for JwtLocation {
+    const NAME: &'static str = "JWTLocation";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWTLocation".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWTLocation".into()
+    }
+}
 /// Header with a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwtLocationHeader {
@@ -1641,6 +2682,17 @@ pub struct JwtLocationHeader {
     #[prost(bool, tag = "3")]
     pub forward: bool,
 }
+impl ::prost::Name for JwtLocationHeader {
+    const NAME: &'static str = "JWTLocationHeader";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWTLocationHeader".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWTLocationHeader"
+            .into()
+    }
+}
 /// Query parameter with a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwtLocationQueryParam {
@@ -1648,12 +2700,34 @@ pub struct JwtLocationQueryParam {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
 }
+impl ::prost::Name for JwtLocationQueryParam {
+    const NAME: &'static str = "JWTLocationQueryParam";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWTLocationQueryParam".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWTLocationQueryParam"
+            .into()
+    }
+}
 /// Cookie with a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwtLocationCookie {
     /// Name of the cookie.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+}
+impl ::prost::Name for JwtLocationCookie {
+    const NAME: &'static str = "JWTLocationCookie";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWTLocationCookie".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWTLocationCookie"
+            .into()
+    }
 }
 /// Header that passes a token's payload to the application.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1665,12 +2739,33 @@ pub struct JwtForwardingConfig {
     #[prost(bool, tag = "2")]
     pub pad_forward_payload_header: bool,
 }
+impl ::prost::Name for JwtForwardingConfig {
+    const NAME: &'static str = "JWTForwardingConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWTForwardingConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWTForwardingConfig"
+            .into()
+    }
+}
 /// Cache of verified tokens in a proxy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwtCacheConfig {
     /// Maximum number of tokens.
     #[prost(int32, tag = "1")]
     pub size: i32,
+}
+impl ::prost::Name for JwtCacheConfig {
+    const NAME: &'static str = "JWTCacheConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.JWTCacheConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.JWTCacheConfig".into()
+    }
 }
 /// Services that a partition exports.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1695,6 +2790,17 @@ pub struct ExportedServices {
     #[prost(message, repeated, tag = "5")]
     pub services: ::prost::alloc::vec::Vec<ExportedServicesService>,
 }
+impl ::prost::Name for ExportedServices {
+    const NAME: &'static str = "ExportedServices";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ExportedServices".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ExportedServices"
+            .into()
+    }
+}
 /// Exported service.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExportedServicesService {
@@ -1708,6 +2814,17 @@ pub struct ExportedServicesService {
     #[prost(message, repeated, tag = "3")]
     pub consumers: ::prost::alloc::vec::Vec<ExportedServicesConsumer>,
 }
+impl ::prost::Name for ExportedServicesService {
+    const NAME: &'static str = "ExportedServicesService";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ExportedServicesService".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ExportedServicesService"
+            .into()
+    }
+}
 /// Consumer of an exported service. Exactly one of the fields is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExportedServicesConsumer {
@@ -1720,6 +2837,17 @@ pub struct ExportedServicesConsumer {
     /// Sameness group; all its members are consumers.
     #[prost(string, tag = "3")]
     pub sameness_group: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ExportedServicesConsumer {
+    const NAME: &'static str = "ExportedServicesConsumer";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.configentry";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.configentry.ExportedServicesConsumer".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.configentry.ExportedServicesConsumer"
+            .into()
+    }
 }
 /// Kinds of entry in events. Proxies and gateways are configured from these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

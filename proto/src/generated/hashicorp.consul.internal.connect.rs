@@ -15,6 +15,16 @@ pub struct CaRoots {
     #[prost(message, optional, tag = "4")]
     pub query_meta: ::core::option::Option<super::common::QueryMeta>,
 }
+impl ::prost::Name for CaRoots {
+    const NAME: &'static str = "CARoots";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.connect";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.connect.CARoots".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.connect.CARoots".into()
+    }
+}
 /// Root certificate, active or replaced.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -69,6 +79,16 @@ pub struct CaRoot {
     #[prost(message, optional, tag = "16")]
     pub raft_index: ::core::option::Option<super::common::RaftIndex>,
 }
+impl ::prost::Name for CaRoot {
+    const NAME: &'static str = "CARoot";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.connect";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.connect.CARoot".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.connect.CARoot".into()
+    }
+}
 /// Issued certificate of a service, an agent, a kind of gateway or a server. The fields of the other holders are empty.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -115,4 +135,14 @@ pub struct IssuedCert {
     /// Raft indexes of its creation and last change. Servers set them and ignore them in requests.
     #[prost(message, optional, tag = "11")]
     pub raft_index: ::core::option::Option<super::common::RaftIndex>,
+}
+impl ::prost::Name for IssuedCert {
+    const NAME: &'static str = "IssuedCert";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.connect";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.connect.IssuedCert".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.connect.IssuedCert".into()
+    }
 }

@@ -6,6 +6,16 @@ pub struct Executive {
     #[prost(string, tag = "1")]
     pub position: ::prost::alloc::string::String,
 }
+impl ::prost::Name for Executive {
+    const NAME: &'static str = "Executive";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.demo.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.demo.v1.Executive".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.demo.v1.Executive".into()
+    }
+}
 /// Record label. Scope: partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordLabel {
@@ -15,6 +25,16 @@ pub struct RecordLabel {
     /// Description of the label.
     #[prost(string, tag = "2")]
     pub description: ::prost::alloc::string::String,
+}
+impl ::prost::Name for RecordLabel {
+    const NAME: &'static str = "RecordLabel";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.demo.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.demo.v1.RecordLabel".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.demo.v1.RecordLabel".into()
+    }
 }
 /// Artist or band, the owner of albums.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -32,6 +52,16 @@ pub struct Artist {
     #[prost(int32, tag = "4")]
     pub group_members: i32,
 }
+impl ::prost::Name for Artist {
+    const NAME: &'static str = "Artist";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.demo.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.demo.v1.Artist".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.demo.v1.Artist".into()
+    }
+}
 /// Album of an artist.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Album {
@@ -48,9 +78,29 @@ pub struct Album {
     #[prost(string, repeated, tag = "4")]
     pub tracks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+impl ::prost::Name for Album {
+    const NAME: &'static str = "Album";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.demo.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.demo.v1.Album".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.demo.v1.Album".into()
+    }
+}
 /// Resource without data. It shows that an empty message is valid.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Concept {}
+impl ::prost::Name for Concept {
+    const NAME: &'static str = "Concept";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.demo.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.demo.v1.Concept".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.demo.v1.Concept".into()
+    }
+}
 /// Genre of music.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

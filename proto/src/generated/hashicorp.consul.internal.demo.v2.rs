@@ -15,6 +15,16 @@ pub struct Artist {
         ::prost::alloc::string::String,
     >,
 }
+impl ::prost::Name for Artist {
+    const NAME: &'static str = "Artist";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.demo.v2";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.demo.v2.Artist".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.demo.v2.Artist".into()
+    }
+}
 /// Album of an artist.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Album {
@@ -30,6 +40,16 @@ pub struct Album {
     /// Names of the tracks, in order.
     #[prost(string, repeated, tag = "4")]
     pub tracks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for Album {
+    const NAME: &'static str = "Album";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.demo.v2";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.demo.v2.Album".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.demo.v2.Album".into()
+    }
 }
 /// Festival with several artists. It demonstrates references between resources.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -48,6 +68,16 @@ pub struct Festival {
     pub bound_references: ::prost::alloc::vec::Vec<
         ::proconsul_proto_public::pbresource::Reference,
     >,
+}
+impl ::prost::Name for Festival {
+    const NAME: &'static str = "Festival";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.demo.v2";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.demo.v2.Festival".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.demo.v2.Festival".into()
+    }
 }
 /// Genre of music. `GENRE_ROCK` is new in this version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -6,12 +6,34 @@ pub struct TransferLeaderRequest {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
+impl ::prost::Name for TransferLeaderRequest {
+    const NAME: &'static str = "TransferLeaderRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.operator";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.operator.TransferLeaderRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.operator.TransferLeaderRequest"
+            .into()
+    }
+}
 /// Result of a transfer of leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderResponse {
     /// Reports that another server is the leader.
     #[prost(bool, tag = "1")]
     pub success: bool,
+}
+impl ::prost::Name for TransferLeaderResponse {
+    const NAME: &'static str = "TransferLeaderResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.operator";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.operator.TransferLeaderResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.operator.TransferLeaderResponse"
+            .into()
+    }
 }
 /// Generated client implementations.
 #[cfg(feature = "client")]

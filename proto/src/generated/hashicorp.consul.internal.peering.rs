@@ -19,6 +19,18 @@ pub mod secrets_write_request {
         #[prost(string, tag = "1")]
         pub establishment_secret: ::prost::alloc::string::String,
     }
+    impl ::prost::Name for GenerateTokenRequest {
+        const NAME: &'static str = "GenerateTokenRequest";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peering.SecretsWriteRequest.GenerateTokenRequest"
+                .into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peering.SecretsWriteRequest.GenerateTokenRequest"
+                .into()
+        }
+    }
     /// Exchange of a token's secret for a stream secret.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     #[prost(skip_debug)]
@@ -30,6 +42,18 @@ pub mod secrets_write_request {
         #[prost(string, tag = "2")]
         pub pending_stream_secret: ::prost::alloc::string::String,
     }
+    impl ::prost::Name for ExchangeSecretRequest {
+        const NAME: &'static str = "ExchangeSecretRequest";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peering.SecretsWriteRequest.ExchangeSecretRequest"
+                .into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peering.SecretsWriteRequest.ExchangeSecretRequest"
+                .into()
+        }
+    }
     /// Activation of a pending stream secret, after the other side has used it.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     #[prost(skip_debug)]
@@ -38,6 +62,18 @@ pub mod secrets_write_request {
         #[prost(string, tag = "1")]
         pub active_stream_secret: ::prost::alloc::string::String,
     }
+    impl ::prost::Name for PromotePendingRequest {
+        const NAME: &'static str = "PromotePendingRequest";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peering.SecretsWriteRequest.PromotePendingRequest"
+                .into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peering.SecretsWriteRequest.PromotePendingRequest"
+                .into()
+        }
+    }
     /// Stream secret that the dialling side has received.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     #[prost(skip_debug)]
@@ -45,6 +81,18 @@ pub mod secrets_write_request {
         /// Secret: stream secret, which authenticates new streams.
         #[prost(string, tag = "1")]
         pub active_stream_secret: ::prost::alloc::string::String,
+    }
+    impl ::prost::Name for EstablishRequest {
+        const NAME: &'static str = "EstablishRequest";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peering.SecretsWriteRequest.EstablishRequest"
+                .into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peering.SecretsWriteRequest.EstablishRequest"
+                .into()
+        }
     }
     /// Step of the exchange.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
@@ -61,6 +109,17 @@ pub mod secrets_write_request {
         /// Stores the received stream secret on the dialling side.
         #[prost(message, tag = "5")]
         Establish(EstablishRequest),
+    }
+}
+impl ::prost::Name for SecretsWriteRequest {
+    const NAME: &'static str = "SecretsWriteRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.SecretsWriteRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.SecretsWriteRequest"
+            .into()
     }
 }
 /// Stored secrets of a peering.
@@ -86,6 +145,17 @@ pub mod peering_secrets {
         #[prost(string, tag = "1")]
         pub secret_id: ::prost::alloc::string::String,
     }
+    impl ::prost::Name for Establishment {
+        const NAME: &'static str = "Establishment";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peering.PeeringSecrets.Establishment".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peering.PeeringSecrets.Establishment"
+                .into()
+        }
+    }
     /// Secrets that authenticate streams.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     #[prost(skip_debug)]
@@ -97,6 +167,27 @@ pub mod peering_secrets {
         /// exchange does not lock the other side out.
         #[prost(string, tag = "2")]
         pub pending_secret_id: ::prost::alloc::string::String,
+    }
+    impl ::prost::Name for Stream {
+        const NAME: &'static str = "Stream";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peering.PeeringSecrets.Stream".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peering.PeeringSecrets.Stream"
+                .into()
+        }
+    }
+}
+impl ::prost::Name for PeeringSecrets {
+    const NAME: &'static str = "PeeringSecrets";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringSecrets".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringSecrets".into()
     }
 }
 /// Peering with another cluster, as seen from this side.
@@ -155,6 +246,16 @@ pub struct Peering {
         ::prost::alloc::string::String,
     >,
 }
+impl ::prost::Name for Peering {
+    const NAME: &'static str = "Peering";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.Peering".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.Peering".into()
+    }
+}
 /// Description of the other side, for users.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoteInfo {
@@ -167,6 +268,16 @@ pub struct RemoteInfo {
     /// Region and zone of its servers.
     #[prost(message, optional, tag = "3")]
     pub locality: ::core::option::Option<super::common::Locality>,
+}
+impl ::prost::Name for RemoteInfo {
+    const NAME: &'static str = "RemoteInfo";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.RemoteInfo".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.RemoteInfo".into()
+    }
 }
 /// Activity of a stream, reported by the server that holds it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -186,6 +297,16 @@ pub struct StreamStatus {
     /// Time of the last sent message other than a heartbeat.
     #[prost(message, optional, tag = "5")]
     pub last_send: ::core::option::Option<::prost_types::Timestamp>,
+}
+impl ::prost::Name for StreamStatus {
+    const NAME: &'static str = "StreamStatus";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.StreamStatus".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.StreamStatus".into()
+    }
 }
 /// Trusted root certificates for calls to a peer's services.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -212,12 +333,33 @@ pub struct PeeringTrustBundle {
     #[prost(uint64, tag = "7")]
     pub modify_index: u64,
 }
+impl ::prost::Name for PeeringTrustBundle {
+    const NAME: &'static str = "PeeringTrustBundle";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringTrustBundle".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringTrustBundle".into()
+    }
+}
 /// Addresses of a cluster's servers, sent over the stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringServerAddresses {
     /// Host and port of each server's external gRPC listener with TLS.
     #[prost(string, repeated, tag = "1")]
     pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for PeeringServerAddresses {
+    const NAME: &'static str = "PeeringServerAddresses";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringServerAddresses".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringServerAddresses"
+            .into()
+    }
 }
 /// Request to read a peering.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -229,6 +371,16 @@ pub struct PeeringReadRequest {
     #[prost(string, tag = "2")]
     pub partition: ::prost::alloc::string::String,
 }
+impl ::prost::Name for PeeringReadRequest {
+    const NAME: &'static str = "PeeringReadRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringReadRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringReadRequest".into()
+    }
+}
 /// Peering that was read.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeeringReadResponse {
@@ -236,12 +388,33 @@ pub struct PeeringReadResponse {
     #[prost(message, optional, tag = "1")]
     pub peering: ::core::option::Option<Peering>,
 }
+impl ::prost::Name for PeeringReadResponse {
+    const NAME: &'static str = "PeeringReadResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringReadResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringReadResponse"
+            .into()
+    }
+}
 /// Request to read the peerings of a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringListRequest {
     /// Admin partition. `*` stands for all; empty means `default`.
     #[prost(string, tag = "1")]
     pub partition: ::prost::alloc::string::String,
+}
+impl ::prost::Name for PeeringListRequest {
+    const NAME: &'static str = "PeeringListRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringListRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringListRequest".into()
+    }
 }
 /// Peerings of a partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -252,6 +425,17 @@ pub struct PeeringListResponse {
     /// Index of the answer, for older peers. Newer ones read it from the metadata (`index`).
     #[prost(uint64, tag = "2")]
     pub obsolete_index: u64,
+}
+impl ::prost::Name for PeeringListResponse {
+    const NAME: &'static str = "PeeringListResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringListResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringListResponse"
+            .into()
+    }
 }
 /// Request to write a peering. Also an entry of the Raft log.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -269,9 +453,31 @@ pub struct PeeringWriteRequest {
         ::prost::alloc::string::String,
     >,
 }
+impl ::prost::Name for PeeringWriteRequest {
+    const NAME: &'static str = "PeeringWriteRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringWriteRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringWriteRequest"
+            .into()
+    }
+}
 /// Confirmation of the write.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringWriteResponse {}
+impl ::prost::Name for PeeringWriteResponse {
+    const NAME: &'static str = "PeeringWriteResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringWriteResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringWriteResponse"
+            .into()
+    }
+}
 /// Request to delete a peering. Also an entry of the Raft log, which removes a peering marked for deletion.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringDeleteRequest {
@@ -282,9 +488,31 @@ pub struct PeeringDeleteRequest {
     #[prost(string, tag = "2")]
     pub partition: ::prost::alloc::string::String,
 }
+impl ::prost::Name for PeeringDeleteRequest {
+    const NAME: &'static str = "PeeringDeleteRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringDeleteRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringDeleteRequest"
+            .into()
+    }
+}
 /// Confirmation that the peering is marked for deletion or does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringDeleteResponse {}
+impl ::prost::Name for PeeringDeleteResponse {
+    const NAME: &'static str = "PeeringDeleteResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringDeleteResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringDeleteResponse"
+            .into()
+    }
+}
 /// Request for the trust bundles of the peers that a service is exported to.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrustBundleListByServiceRequest {
@@ -302,6 +530,17 @@ pub struct TrustBundleListByServiceRequest {
     #[prost(string, tag = "4")]
     pub kind: ::prost::alloc::string::String,
 }
+impl ::prost::Name for TrustBundleListByServiceRequest {
+    const NAME: &'static str = "TrustBundleListByServiceRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.TrustBundleListByServiceRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.TrustBundleListByServiceRequest"
+            .into()
+    }
+}
 /// Trust bundles of the peers that a service is exported to.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TrustBundleListByServiceResponse {
@@ -311,6 +550,17 @@ pub struct TrustBundleListByServiceResponse {
     /// Trust bundles, one per peer.
     #[prost(message, repeated, tag = "2")]
     pub bundles: ::prost::alloc::vec::Vec<PeeringTrustBundle>,
+}
+impl ::prost::Name for TrustBundleListByServiceResponse {
+    const NAME: &'static str = "TrustBundleListByServiceResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.TrustBundleListByServiceResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.TrustBundleListByServiceResponse"
+            .into()
+    }
 }
 /// Request for the trust bundle of a peer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -322,6 +572,17 @@ pub struct TrustBundleReadRequest {
     #[prost(string, tag = "2")]
     pub partition: ::prost::alloc::string::String,
 }
+impl ::prost::Name for TrustBundleReadRequest {
+    const NAME: &'static str = "TrustBundleReadRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.TrustBundleReadRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.TrustBundleReadRequest"
+            .into()
+    }
+}
 /// Trust bundle of a peer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrustBundleReadResponse {
@@ -332,6 +593,17 @@ pub struct TrustBundleReadResponse {
     #[prost(message, optional, tag = "2")]
     pub bundle: ::core::option::Option<PeeringTrustBundle>,
 }
+impl ::prost::Name for TrustBundleReadResponse {
+    const NAME: &'static str = "TrustBundleReadResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.TrustBundleReadResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.TrustBundleReadResponse"
+            .into()
+    }
+}
 /// Termination of a peering by the other side. An entry of the Raft log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringTerminateByIdRequest {
@@ -339,9 +611,31 @@ pub struct PeeringTerminateByIdRequest {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
+impl ::prost::Name for PeeringTerminateByIdRequest {
+    const NAME: &'static str = "PeeringTerminateByIDRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringTerminateByIDRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringTerminateByIDRequest"
+            .into()
+    }
+}
 /// Confirmation of the termination.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringTerminateByIdResponse {}
+impl ::prost::Name for PeeringTerminateByIdResponse {
+    const NAME: &'static str = "PeeringTerminateByIDResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringTerminateByIDResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringTerminateByIDResponse"
+            .into()
+    }
+}
 /// Storage of the other side's trust bundle. An entry of the Raft log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringTrustBundleWriteRequest {
@@ -349,9 +643,31 @@ pub struct PeeringTrustBundleWriteRequest {
     #[prost(message, optional, tag = "1")]
     pub peering_trust_bundle: ::core::option::Option<PeeringTrustBundle>,
 }
+impl ::prost::Name for PeeringTrustBundleWriteRequest {
+    const NAME: &'static str = "PeeringTrustBundleWriteRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringTrustBundleWriteRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringTrustBundleWriteRequest"
+            .into()
+    }
+}
 /// Confirmation of the write.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringTrustBundleWriteResponse {}
+impl ::prost::Name for PeeringTrustBundleWriteResponse {
+    const NAME: &'static str = "PeeringTrustBundleWriteResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringTrustBundleWriteResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringTrustBundleWriteResponse"
+            .into()
+    }
+}
 /// Deletion of a peer's trust bundle. An entry of the Raft log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringTrustBundleDeleteRequest {
@@ -362,9 +678,31 @@ pub struct PeeringTrustBundleDeleteRequest {
     #[prost(string, tag = "2")]
     pub partition: ::prost::alloc::string::String,
 }
+impl ::prost::Name for PeeringTrustBundleDeleteRequest {
+    const NAME: &'static str = "PeeringTrustBundleDeleteRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringTrustBundleDeleteRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringTrustBundleDeleteRequest"
+            .into()
+    }
+}
 /// Confirmation of the deletion.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringTrustBundleDeleteResponse {}
+impl ::prost::Name for PeeringTrustBundleDeleteResponse {
+    const NAME: &'static str = "PeeringTrustBundleDeleteResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.PeeringTrustBundleDeleteResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.PeeringTrustBundleDeleteResponse"
+            .into()
+    }
+}
 /// Request for a peering token.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GenerateTokenRequest {
@@ -387,6 +725,17 @@ pub struct GenerateTokenRequest {
         ::prost::alloc::string::String,
     >,
 }
+impl ::prost::Name for GenerateTokenRequest {
+    const NAME: &'static str = "GenerateTokenRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.GenerateTokenRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.GenerateTokenRequest"
+            .into()
+    }
+}
 /// Peering token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -395,6 +744,17 @@ pub struct GenerateTokenResponse {
     /// to exchange.
     #[prost(string, tag = "1")]
     pub peering_token: ::prost::alloc::string::String,
+}
+impl ::prost::Name for GenerateTokenResponse {
+    const NAME: &'static str = "GenerateTokenResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.GenerateTokenResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.GenerateTokenResponse"
+            .into()
+    }
 }
 /// Request to establish a peering with a token.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -416,9 +776,29 @@ pub struct EstablishRequest {
         ::prost::alloc::string::String,
     >,
 }
+impl ::prost::Name for EstablishRequest {
+    const NAME: &'static str = "EstablishRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.EstablishRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.EstablishRequest".into()
+    }
+}
 /// Confirmation that the secret was exchanged. The stream may not be connected yet.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EstablishResponse {}
+impl ::prost::Name for EstablishResponse {
+    const NAME: &'static str = "EstablishResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peering";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peering.EstablishResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peering.EstablishResponse".into()
+    }
+}
 /// State of a peering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

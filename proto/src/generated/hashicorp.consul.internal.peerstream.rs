@@ -22,6 +22,17 @@ pub mod replication_message {
         #[prost(message, optional, tag = "3")]
         pub remote: ::core::option::Option<super::super::peering::RemoteInfo>,
     }
+    impl ::prost::Name for Open {
+        const NAME: &'static str = "Open";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peerstream.ReplicationMessage.Open".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peerstream.ReplicationMessage.Open"
+                .into()
+        }
+    }
     /// Request for all resources of a type and their changes. With a nonce, it acknowledges or rejects a response.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Request {
@@ -37,6 +48,17 @@ pub mod replication_message {
         /// Reason for rejecting the response; absent if it was accepted.
         #[prost(message, optional, tag = "5")]
         pub error: ::core::option::Option<super::super::status::Status>,
+    }
+    impl ::prost::Name for Request {
+        const NAME: &'static str = "Request";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peerstream.ReplicationMessage.Request".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peerstream.ReplicationMessage.Request"
+                .into()
+        }
     }
     /// Current state of an exported resource.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -57,12 +79,45 @@ pub mod replication_message {
         #[prost(enumeration = "super::Operation", tag = "5")]
         pub operation: i32,
     }
+    impl ::prost::Name for Response {
+        const NAME: &'static str = "Response";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peerstream.ReplicationMessage.Response".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peerstream.ReplicationMessage.Response"
+                .into()
+        }
+    }
     /// End of the peering.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Terminated {}
+    impl ::prost::Name for Terminated {
+        const NAME: &'static str = "Terminated";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peerstream.ReplicationMessage.Terminated".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peerstream.ReplicationMessage.Terminated"
+                .into()
+        }
+    }
     /// Sign of life.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Heartbeat {}
+    impl ::prost::Name for Heartbeat {
+        const NAME: &'static str = "Heartbeat";
+        const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+        fn full_name() -> ::prost::alloc::string::String {
+            "hashicorp.consul.internal.peerstream.ReplicationMessage.Heartbeat".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/hashicorp.consul.internal.peerstream.ReplicationMessage.Heartbeat"
+                .into()
+        }
+    }
     /// Content of the message.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Payload {
@@ -83,12 +138,33 @@ pub mod replication_message {
         Heartbeat(Heartbeat),
     }
 }
+impl ::prost::Name for ReplicationMessage {
+    const NAME: &'static str = "ReplicationMessage";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peerstream.ReplicationMessage".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peerstream.ReplicationMessage"
+            .into()
+    }
+}
 /// Address of the leader, in the error of a server that is not the leader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaderAddress {
     /// Host and port of the leader's external gRPC listener; empty if there is no leader.
     #[prost(string, tag = "1")]
     pub address: ::prost::alloc::string::String,
+}
+impl ::prost::Name for LeaderAddress {
+    const NAME: &'static str = "LeaderAddress";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peerstream.LeaderAddress".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peerstream.LeaderAddress".into()
+    }
 }
 /// Instances of an exported service.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -97,6 +173,16 @@ pub struct ExportedService {
     #[prost(message, repeated, tag = "1")]
     pub nodes: ::prost::alloc::vec::Vec<super::service::CheckServiceNode>,
 }
+impl ::prost::Name for ExportedService {
+    const NAME: &'static str = "ExportedService";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peerstream.ExportedService".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peerstream.ExportedService".into()
+    }
+}
 /// Complete list of the services exported to the receiver. The receiver removes the imported data of services that are
 /// not listed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -104,6 +190,17 @@ pub struct ExportedServiceList {
     /// Names of the services, with their namespaces if they have any.
     #[prost(string, repeated, tag = "1")]
     pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for ExportedServiceList {
+    const NAME: &'static str = "ExportedServiceList";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peerstream.ExportedServiceList".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peerstream.ExportedServiceList"
+            .into()
+    }
 }
 /// Request to exchange the secret of a peering token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -116,6 +213,17 @@ pub struct ExchangeSecretRequest {
     #[prost(string, tag = "2")]
     pub establishment_secret: ::prost::alloc::string::String,
 }
+impl ::prost::Name for ExchangeSecretRequest {
+    const NAME: &'static str = "ExchangeSecretRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peerstream.ExchangeSecretRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peerstream.ExchangeSecretRequest"
+            .into()
+    }
+}
 /// Result of the exchange.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -123,6 +231,17 @@ pub struct ExchangeSecretResponse {
     /// Secret: stream secret, which authenticates new streams.
     #[prost(string, tag = "1")]
     pub stream_secret: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ExchangeSecretResponse {
+    const NAME: &'static str = "ExchangeSecretResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.peerstream";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.peerstream.ExchangeSecretResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.peerstream.ExchangeSecretResponse"
+            .into()
+    }
 }
 /// Operation on the resource in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

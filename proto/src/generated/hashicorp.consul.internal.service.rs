@@ -54,12 +54,32 @@ pub struct HealthCheck {
     #[prost(string, tag = "17")]
     pub peer_name: ::prost::alloc::string::String,
 }
+impl ::prost::Name for HealthCheck {
+    const NAME: &'static str = "HealthCheck";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.HealthCheck".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.HealthCheck".into()
+    }
+}
 /// Values of one header. A protobuf map cannot hold lists itself.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeaderValue {
     /// The values, in order.
     #[prost(string, repeated, tag = "1")]
     pub value: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for HeaderValue {
+    const NAME: &'static str = "HeaderValue";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.HeaderValue".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.HeaderValue".into()
+    }
 }
 /// Definition of a health check. The fields that name a target, such as `HTTP`, `TCP`, `UDP`, `GRPC`, `H2PING`,
 /// `OSService` and `AliasNode`, determine its type.
@@ -148,6 +168,17 @@ pub struct HealthCheckDefinition {
     /// Session whose end makes the check critical.
     #[prost(string, tag = "26")]
     pub session_name: ::prost::alloc::string::String,
+}
+impl ::prost::Name for HealthCheckDefinition {
+    const NAME: &'static str = "HealthCheckDefinition";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.HealthCheckDefinition".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.HealthCheckDefinition"
+            .into()
+    }
 }
 /// Health check in a service's registration with an agent. The fields that name a target determine its type.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -263,6 +294,16 @@ pub struct CheckType {
     #[prost(string, tag = "35")]
     pub session_name: ::prost::alloc::string::String,
 }
+impl ::prost::Name for CheckType {
+    const NAME: &'static str = "CheckType";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.CheckType".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.CheckType".into()
+    }
+}
 /// Settings of a proxy or a gateway.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConnectProxyConfig {
@@ -305,6 +346,16 @@ pub struct ConnectProxyConfig {
     /// Access logs of the proxy.
     #[prost(message, optional, tag = "13")]
     pub access_logs: ::core::option::Option<AccessLogsConfig>,
+}
+impl ::prost::Name for ConnectProxyConfig {
+    const NAME: &'static str = "ConnectProxyConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.ConnectProxyConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.ConnectProxyConfig".into()
+    }
 }
 /// Service that an application calls through a local port of its proxy.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -349,6 +400,16 @@ pub struct Upstream {
     #[prost(string, tag = "11")]
     pub local_bind_socket_mode: ::prost::alloc::string::String,
 }
+impl ::prost::Name for Upstream {
+    const NAME: &'static str = "Upstream";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.Upstream".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.Upstream".into()
+    }
+}
 /// Mesh settings of an application.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceConnect {
@@ -364,6 +425,16 @@ pub struct ServiceConnect {
     #[prost(message, optional, tag = "4")]
     pub peer_meta: ::core::option::Option<PeeringServiceMeta>,
 }
+impl ::prost::Name for ServiceConnect {
+    const NAME: &'static str = "ServiceConnect";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.ServiceConnect".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.ServiceConnect".into()
+    }
+}
 /// Data for calls to an imported instance.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeeringServiceMeta {
@@ -377,6 +448,16 @@ pub struct PeeringServiceMeta {
     #[prost(string, tag = "3")]
     pub protocol: ::prost::alloc::string::String,
 }
+impl ::prost::Name for PeeringServiceMeta {
+    const NAME: &'static str = "PeeringServiceMeta";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.PeeringServiceMeta".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.PeeringServiceMeta".into()
+    }
+}
 /// Paths that a proxy exposes without TLS and without intentions.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExposeConfig {
@@ -386,6 +467,16 @@ pub struct ExposeConfig {
     /// Further exposed paths.
     #[prost(message, repeated, tag = "2")]
     pub paths: ::prost::alloc::vec::Vec<ExposePath>,
+}
+impl ::prost::Name for ExposeConfig {
+    const NAME: &'static str = "ExposeConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.ExposeConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.ExposeConfig".into()
+    }
 }
 /// Path that a proxy exposes without TLS and without intentions.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -406,12 +497,32 @@ pub struct ExposePath {
     #[prost(bool, tag = "5")]
     pub parsed_from_check: bool,
 }
+impl ::prost::Name for ExposePath {
+    const NAME: &'static str = "ExposePath";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.ExposePath".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.ExposePath".into()
+    }
+}
 /// Mesh gateways on the way to other datacenters.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MeshGatewayConfig {
     /// `none`, `local` or `remote`; empty means the mode of the next less specific setting.
     #[prost(string, tag = "1")]
     pub mode: ::prost::alloc::string::String,
+}
+impl ::prost::Name for MeshGatewayConfig {
+    const NAME: &'static str = "MeshGatewayConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.MeshGatewayConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.MeshGatewayConfig".into()
+    }
 }
 /// Settings for a proxy in transparent mode.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -422,6 +533,17 @@ pub struct TransparentProxyConfig {
     /// Makes instances reachable by their own addresses, besides the service's virtual address.
     #[prost(bool, tag = "2")]
     pub dialed_directly: bool,
+}
+impl ::prost::Name for TransparentProxyConfig {
+    const NAME: &'static str = "TransparentProxyConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.TransparentProxyConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.TransparentProxyConfig"
+            .into()
+    }
 }
 /// Access logs of a proxy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -444,6 +566,16 @@ pub struct AccessLogsConfig {
     /// Format as a line with Envoy's placeholders.
     #[prost(string, tag = "6")]
     pub text_format: ::prost::alloc::string::String,
+}
+impl ::prost::Name for AccessLogsConfig {
+    const NAME: &'static str = "AccessLogsConfig";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.AccessLogsConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.AccessLogsConfig".into()
+    }
 }
 /// Service in a registration with an agent.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -510,6 +642,16 @@ pub struct ServiceDefinition {
     #[prost(message, optional, tag = "19")]
     pub locality: ::core::option::Option<super::common::Locality>,
 }
+impl ::prost::Name for ServiceDefinition {
+    const NAME: &'static str = "ServiceDefinition";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.ServiceDefinition".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.ServiceDefinition".into()
+    }
+}
 /// Additional address of an instance.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceAddress {
@@ -519,6 +661,16 @@ pub struct ServiceAddress {
     /// Port.
     #[prost(int32, tag = "2")]
     pub port: i32,
+}
+impl ::prost::Name for ServiceAddress {
+    const NAME: &'static str = "ServiceAddress";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.ServiceAddress".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.ServiceAddress".into()
+    }
 }
 /// Weights of an instance in DNS SRV records.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -530,6 +682,16 @@ pub struct Weights {
     #[prost(int32, tag = "2")]
     pub warning: i32,
 }
+impl ::prost::Name for Weights {
+    const NAME: &'static str = "Weights";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.Weights".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.Weights".into()
+    }
+}
 /// Service instances with the index of their state.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IndexedCheckServiceNodes {
@@ -539,6 +701,17 @@ pub struct IndexedCheckServiceNodes {
     /// Instances with their nodes and checks.
     #[prost(message, repeated, tag = "2")]
     pub nodes: ::prost::alloc::vec::Vec<CheckServiceNode>,
+}
+impl ::prost::Name for IndexedCheckServiceNodes {
+    const NAME: &'static str = "IndexedCheckServiceNodes";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.IndexedCheckServiceNodes".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.IndexedCheckServiceNodes"
+            .into()
+    }
 }
 /// Service instance with its node and checks.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -552,6 +725,16 @@ pub struct CheckServiceNode {
     /// Checks of the instance and of its node.
     #[prost(message, repeated, tag = "3")]
     pub checks: ::prost::alloc::vec::Vec<HealthCheck>,
+}
+impl ::prost::Name for CheckServiceNode {
+    const NAME: &'static str = "CheckServiceNode";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.CheckServiceNode".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.CheckServiceNode".into()
+    }
 }
 /// Node in the catalog.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -592,6 +775,16 @@ pub struct Node {
     /// Region and zone.
     #[prost(message, optional, tag = "10")]
     pub locality: ::core::option::Option<super::common::Locality>,
+}
+impl ::prost::Name for Node {
+    const NAME: &'static str = "Node";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.Node".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.Node".into()
+    }
 }
 /// Service instance on a node.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -657,4 +850,14 @@ pub struct NodeService {
     /// Region and zone; absent means those of its node.
     #[prost(message, optional, tag = "19")]
     pub locality: ::core::option::Option<super::common::Locality>,
+}
+impl ::prost::Name for NodeService {
+    const NAME: &'static str = "NodeService";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.service";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.service.NodeService".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.service.NodeService".into()
+    }
 }

@@ -12,3 +12,13 @@ pub struct Status {
     #[prost(message, repeated, tag = "3")]
     pub details: ::prost::alloc::vec::Vec<::prost_types::Any>,
 }
+impl ::prost::Name for Status {
+    const NAME: &'static str = "Status";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.status";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.status.Status".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.status.Status".into()
+    }
+}

@@ -22,6 +22,16 @@ pub mod log {
         Delete(super::DeleteRequest),
     }
 }
+impl ::prost::Name for Log {
+    const NAME: &'static str = "Log";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.storage.raft";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.storage.raft.Log".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.storage.raft.Log".into()
+    }
+}
 /// Result of an applied log entry. Servers do not send it to each other.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogResponse {
@@ -42,6 +52,16 @@ pub mod log_response {
         Delete(()),
     }
 }
+impl ::prost::Name for LogResponse {
+    const NAME: &'static str = "LogResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.storage.raft";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.storage.raft.LogResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.storage.raft.LogResponse".into()
+    }
+}
 /// Request to store a resource.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteRequest {
@@ -49,12 +69,32 @@ pub struct WriteRequest {
     #[prost(message, optional, tag = "1")]
     pub resource: ::core::option::Option<::proconsul_proto_public::pbresource::Resource>,
 }
+impl ::prost::Name for WriteRequest {
+    const NAME: &'static str = "WriteRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.storage.raft";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.storage.raft.WriteRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.storage.raft.WriteRequest".into()
+    }
+}
 /// Resource after a write.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteResponse {
     /// Resource with its new version.
     #[prost(message, optional, tag = "1")]
     pub resource: ::core::option::Option<::proconsul_proto_public::pbresource::Resource>,
+}
+impl ::prost::Name for WriteResponse {
+    const NAME: &'static str = "WriteResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.storage.raft";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.storage.raft.WriteResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.storage.raft.WriteResponse".into()
+    }
 }
 /// Request to delete a resource.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -66,6 +106,16 @@ pub struct DeleteRequest {
     #[prost(string, tag = "2")]
     pub version: ::prost::alloc::string::String,
 }
+impl ::prost::Name for DeleteRequest {
+    const NAME: &'static str = "DeleteRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.storage.raft";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.storage.raft.DeleteRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.storage.raft.DeleteRequest".into()
+    }
+}
 /// Request to read a resource.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadRequest {
@@ -73,12 +123,32 @@ pub struct ReadRequest {
     #[prost(message, optional, tag = "1")]
     pub id: ::core::option::Option<::proconsul_proto_public::pbresource::Id>,
 }
+impl ::prost::Name for ReadRequest {
+    const NAME: &'static str = "ReadRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.storage.raft";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.storage.raft.ReadRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.storage.raft.ReadRequest".into()
+    }
+}
 /// Resource that was read.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadResponse {
     /// Resource as stored.
     #[prost(message, optional, tag = "1")]
     pub resource: ::core::option::Option<::proconsul_proto_public::pbresource::Resource>,
+}
+impl ::prost::Name for ReadResponse {
+    const NAME: &'static str = "ReadResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.storage.raft";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.storage.raft.ReadResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.storage.raft.ReadResponse".into()
+    }
 }
 /// Request to list resources of a type.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -93,6 +163,16 @@ pub struct ListRequest {
     #[prost(string, tag = "3")]
     pub name_prefix: ::prost::alloc::string::String,
 }
+impl ::prost::Name for ListRequest {
+    const NAME: &'static str = "ListRequest";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.storage.raft";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.storage.raft.ListRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.storage.raft.ListRequest".into()
+    }
+}
 /// Resources that match a request.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListResponse {
@@ -101,6 +181,16 @@ pub struct ListResponse {
     pub resources: ::prost::alloc::vec::Vec<
         ::proconsul_proto_public::pbresource::Resource,
     >,
+}
+impl ::prost::Name for ListResponse {
+    const NAME: &'static str = "ListResponse";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.storage.raft";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.storage.raft.ListResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.storage.raft.ListResponse".into()
+    }
 }
 /// Details of the error for a resource that is stored in another group version than requested. They let a follower
 /// report the same error.
@@ -114,6 +204,17 @@ pub struct GroupVersionMismatchErrorDetails {
     /// Resource as stored.
     #[prost(message, optional, tag = "2")]
     pub stored: ::core::option::Option<::proconsul_proto_public::pbresource::Resource>,
+}
+impl ::prost::Name for GroupVersionMismatchErrorDetails {
+    const NAME: &'static str = "GroupVersionMismatchErrorDetails";
+    const PACKAGE: &'static str = "hashicorp.consul.internal.storage.raft";
+    fn full_name() -> ::prost::alloc::string::String {
+        "hashicorp.consul.internal.storage.raft.GroupVersionMismatchErrorDetails".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/hashicorp.consul.internal.storage.raft.GroupVersionMismatchErrorDetails"
+            .into()
+    }
 }
 /// Operation of a log entry on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

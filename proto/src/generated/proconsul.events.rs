@@ -37,12 +37,32 @@ pub mod event {
         Session(super::SessionUpdate),
     }
 }
+impl ::prost::Name for Event {
+    const NAME: &'static str = "Event";
+    const PACKAGE: &'static str = "proconsul.events";
+    fn full_name() -> ::prost::alloc::string::String {
+        "proconsul.events.Event".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/proconsul.events.Event".into()
+    }
+}
 /// Events that take effect together.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventBatch {
     /// At least one. None of them is a batch.
     #[prost(message, repeated, tag = "1")]
     pub events: ::prost::alloc::vec::Vec<Event>,
+}
+impl ::prost::Name for EventBatch {
+    const NAME: &'static str = "EventBatch";
+    const PACKAGE: &'static str = "proconsul.events";
+    fn full_name() -> ::prost::alloc::string::String {
+        "proconsul.events.EventBatch".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/proconsul.events.EventBatch".into()
+    }
 }
 /// Change of an entry of the key-value store.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -53,6 +73,16 @@ pub struct KeyUpdate {
     /// The entry. Of a removed one, only the key.
     #[prost(message, optional, tag = "2")]
     pub entry: ::core::option::Option<KeyEntry>,
+}
+impl ::prost::Name for KeyUpdate {
+    const NAME: &'static str = "KeyUpdate";
+    const PACKAGE: &'static str = "proconsul.events";
+    fn full_name() -> ::prost::alloc::string::String {
+        "proconsul.events.KeyUpdate".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/proconsul.events.KeyUpdate".into()
+    }
 }
 /// Entry of the key-value store.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -78,6 +108,16 @@ pub struct KeyEntry {
         super::super::hashicorp::consul::internal::common::RaftIndex,
     >,
 }
+impl ::prost::Name for KeyEntry {
+    const NAME: &'static str = "KeyEntry";
+    const PACKAGE: &'static str = "proconsul.events";
+    fn full_name() -> ::prost::alloc::string::String {
+        "proconsul.events.KeyEntry".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/proconsul.events.KeyEntry".into()
+    }
+}
 /// Change of a node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeUpdate {
@@ -89,6 +129,16 @@ pub struct NodeUpdate {
     pub node: ::core::option::Option<
         super::super::hashicorp::consul::internal::service::Node,
     >,
+}
+impl ::prost::Name for NodeUpdate {
+    const NAME: &'static str = "NodeUpdate";
+    const PACKAGE: &'static str = "proconsul.events";
+    fn full_name() -> ::prost::alloc::string::String {
+        "proconsul.events.NodeUpdate".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/proconsul.events.NodeUpdate".into()
+    }
 }
 /// Change of a health check.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -102,6 +152,16 @@ pub struct CheckUpdate {
         super::super::hashicorp::consul::internal::service::HealthCheck,
     >,
 }
+impl ::prost::Name for CheckUpdate {
+    const NAME: &'static str = "CheckUpdate";
+    const PACKAGE: &'static str = "proconsul.events";
+    fn full_name() -> ::prost::alloc::string::String {
+        "proconsul.events.CheckUpdate".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/proconsul.events.CheckUpdate".into()
+    }
+}
 /// Change of a session.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionUpdate {
@@ -111,6 +171,16 @@ pub struct SessionUpdate {
     /// The session. Of a removed one, only its id and node.
     #[prost(message, optional, tag = "2")]
     pub session: ::core::option::Option<Session>,
+}
+impl ::prost::Name for SessionUpdate {
+    const NAME: &'static str = "SessionUpdate";
+    const PACKAGE: &'static str = "proconsul.events";
+    fn full_name() -> ::prost::alloc::string::String {
+        "proconsul.events.SessionUpdate".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/proconsul.events.SessionUpdate".into()
+    }
 }
 /// Session, which holds locks on keys.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -144,6 +214,16 @@ pub struct Session {
     pub raft_index: ::core::option::Option<
         super::super::hashicorp::consul::internal::common::RaftIndex,
     >,
+}
+impl ::prost::Name for Session {
+    const NAME: &'static str = "Session";
+    const PACKAGE: &'static str = "proconsul.events";
+    fn full_name() -> ::prost::alloc::string::String {
+        "proconsul.events.Session".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/proconsul.events.Session".into()
+    }
 }
 /// Private topics. The number of a topic is also that of its payload's field in `Event`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

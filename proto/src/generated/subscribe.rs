@@ -15,6 +15,16 @@ pub struct NamedSubject {
     #[prost(string, tag = "4")]
     pub peer_name: ::prost::alloc::string::String,
 }
+impl ::prost::Name for NamedSubject {
+    const NAME: &'static str = "NamedSubject";
+    const PACKAGE: &'static str = "subscribe";
+    fn full_name() -> ::prost::alloc::string::String {
+        "subscribe.NamedSubject".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/subscribe.NamedSubject".into()
+    }
+}
 /// Request for the events about a subject.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -62,6 +72,16 @@ pub mod subscribe_request {
         NamedSubject(super::NamedSubject),
     }
 }
+impl ::prost::Name for SubscribeRequest {
+    const NAME: &'static str = "SubscribeRequest";
+    const PACKAGE: &'static str = "subscribe";
+    fn full_name() -> ::prost::alloc::string::String {
+        "subscribe.SubscribeRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/subscribe.SubscribeRequest".into()
+    }
+}
 /// Change of the state store, or a marker in the stream of changes.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Event {
@@ -98,12 +118,32 @@ pub mod event {
         Service(super::ServiceListUpdate),
     }
 }
+impl ::prost::Name for Event {
+    const NAME: &'static str = "Event";
+    const PACKAGE: &'static str = "subscribe";
+    fn full_name() -> ::prost::alloc::string::String {
+        "subscribe.Event".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/subscribe.Event".into()
+    }
+}
 /// Events of one write.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventBatch {
     /// Events; at least one. None of them is a batch.
     #[prost(message, repeated, tag = "1")]
     pub events: ::prost::alloc::vec::Vec<Event>,
+}
+impl ::prost::Name for EventBatch {
+    const NAME: &'static str = "EventBatch";
+    const PACKAGE: &'static str = "subscribe";
+    fn full_name() -> ::prost::alloc::string::String {
+        "subscribe.EventBatch".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/subscribe.EventBatch".into()
+    }
 }
 /// Change of a service instance.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -116,6 +156,16 @@ pub struct ServiceHealthUpdate {
     pub check_service_node: ::core::option::Option<
         super::hashicorp::consul::internal::service::CheckServiceNode,
     >,
+}
+impl ::prost::Name for ServiceHealthUpdate {
+    const NAME: &'static str = "ServiceHealthUpdate";
+    const PACKAGE: &'static str = "subscribe";
+    fn full_name() -> ::prost::alloc::string::String {
+        "subscribe.ServiceHealthUpdate".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/subscribe.ServiceHealthUpdate".into()
+    }
 }
 /// Change of a configuration entry.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -171,6 +221,16 @@ pub mod config_entry_update {
         }
     }
 }
+impl ::prost::Name for ConfigEntryUpdate {
+    const NAME: &'static str = "ConfigEntryUpdate";
+    const PACKAGE: &'static str = "subscribe";
+    fn full_name() -> ::prost::alloc::string::String {
+        "subscribe.ConfigEntryUpdate".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/subscribe.ConfigEntryUpdate".into()
+    }
+}
 /// Change of the set of service names.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceListUpdate {
@@ -188,6 +248,16 @@ pub struct ServiceListUpdate {
     /// Peering that imported it; empty for a service of this cluster.
     #[prost(string, tag = "4")]
     pub peer_name: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ServiceListUpdate {
+    const NAME: &'static str = "ServiceListUpdate";
+    const PACKAGE: &'static str = "subscribe";
+    fn full_name() -> ::prost::alloc::string::String {
+        "subscribe.ServiceListUpdate".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/subscribe.ServiceListUpdate".into()
+    }
 }
 /// Topic of events. It determines their payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

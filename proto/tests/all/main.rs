@@ -4,6 +4,7 @@ mod call; // clients and servers
 mod encodings; // recorded messages
 mod events; // events of private topics
 mod facts; // descriptors and rows
+mod names; // type URLs
 mod secrets; // what must not be printed
 
 use std::{fs, path::Path, sync::LazyLock};

@@ -103,3 +103,16 @@ fn secrets_within_other_messages_are_hidden_as_well() {
     let payload = pbpeerstream::replication_message::Payload::Open(open);
     shows(&pbpeerstream::ReplicationMessage { payload: Some(payload) }, &["Open"]);
 }
+
+#[test]
+fn a_token_is_hidden_and_does_not_replace_the_token_of_a_call() {
+    use proconsul_proto_public::{TOKEN_KEY, Token};
+    use tonic::service::Interceptor;
+
+    let mut token = Token::new(SECRET).unwrap();
+    let request = token.call(tonic::Request::new(())).unwrap();
+    assert!(!format!("{token:?} {request:?}").contains(SECRET));
+    let request = Token::new("other").unwrap().call(request).unwrap();
+    assert_eq!(request.metadata().get(TOKEN_KEY).unwrap(), SECRET);
+    assert!(Token::new("line\n").is_err());
+}

@@ -1,13 +1,12 @@
 //! Compiles `.proto` files to descriptors and Rust.
 use std::{collections::BTreeMap, fs, path::Path};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, Value, prost::Message};
 use protox::Compiler;
-use tonic_prost_build::FileDescriptorSet;
+use tonic_prost_build::{Config, FileDescriptorSet};
 
-use super::{Crate, secrets};
-use crate::interop::servers::workspace_root;
+use super::{Crate, packages::module_of, secrets};
 
 /// Compiled `.proto` files of a crate.
 pub(super) struct Compiled {
@@ -17,6 +16,8 @@ pub(super) struct Compiled {
     pub(super) pool: DescriptorPool,
     /// Paths of the crate's own files, as in `import` statements.
     pub(super) own: Vec<String>,
+    /// The Rust module of each package of the crates before.
+    pub(super) external: BTreeMap<String, String>,
     /// Rust source by file name: a file per package, and `modules.rs`, which declares their modules.
     pub(super) rust: BTreeMap<String, String>,
 }
@@ -29,32 +30,35 @@ impl Compiled {
 }
 
 /// Compiles a crate's files. `before`: the crates that it may use.
-pub(super) fn compile(crate_: &Crate, before: &[Crate]) -> Result<Compiled> {
-    let own = proto_files(crate_)?;
-    let mut compiler = Compiler::new([crate_].into_iter().chain(before).map(|c| workspace_root().join(c.dir)))?;
-    compiler.include_imports(true).include_source_info(true).open_files(&own)?;
+pub(super) fn compile(root: &Path, crate_: &Crate, before: &[Crate]) -> Result<Compiled> {
+    let own = proto_files_below(&root.join(crate_.dir))?;
+    let mut compiler = Compiler::new([crate_].into_iter().chain(before).map(|c| root.join(c.dir)))?;
+    // Only the error's `Debug` has the file and the line.
+    compiler.include_imports(true).include_source_info(true).open_files(&own).map_err(|error| anyhow!("{error:?}"))?;
+    let mut libraries = BTreeMap::new();
     for crate_ in before {
         // All their files are included, so that one set describes everything.
-        compiler.open_files(proto_files(crate_)?)?;
+        let files = proto_files_below(&root.join(crate_.dir))?;
+        compiler.open_files(&files)?;
+        libraries.extend(files.into_iter().map(|file| (file, crate_.name)));
     }
     // Only this form keeps the options that are extensions, such as the rate limit's.
     let descriptors = keep_own_comments(&compiler.encode_file_descriptor_set())?;
     let pool = DescriptorPool::decode(descriptors.as_slice())?;
-    let mut compiled = Compiled { descriptors, pool, own, rust: BTreeMap::new() };
-    compiled.rust = rust(&compiled, before, compiler.file_descriptor_set())?;
+    let with_module = |file: FileDescriptor| {
+        Some((file.package_name().to_owned(), format!("::{}::{}", libraries.get(file.name())?, module_of(&file))))
+    };
+    let external = pool.files().filter_map(with_module).collect();
+    let mut compiled = Compiled { descriptors, pool, own, external, rust: BTreeMap::new() };
+    compiled.rust = rust(&compiled, compiler.file_descriptor_set())?;
     Ok(compiled)
 }
 
 /// Encoded descriptors of a crate's files and their imports, without comments and source positions.
-pub(super) fn bare_descriptors(crate_: &Crate) -> Result<Vec<u8>> {
-    let mut compiler = Compiler::new([workspace_root().join(crate_.dir)])?;
-    compiler.include_imports(true).open_files(proto_files(crate_)?)?;
+pub(super) fn bare_descriptors(folder: &Path) -> Result<Vec<u8>> {
+    let mut compiler = Compiler::new([folder])?;
+    compiler.include_imports(true).open_files(proto_files_below(folder)?)?;
     Ok(compiler.encode_file_descriptor_set())
-}
-
-/// Every `.proto` file of a crate, relative to its folder, sorted.
-fn proto_files(crate_: &Crate) -> Result<Vec<String>> {
-    proto_files_below(&workspace_root().join(crate_.dir))
 }
 
 /// Every `.proto` file below a folder, relative to the folder, sorted.
@@ -106,7 +110,7 @@ fn keep_own_comments(set: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// Generates the messages, clients and servers.
-fn rust(compiled: &Compiled, before: &[Crate], mut set: FileDescriptorSet) -> Result<BTreeMap<String, String>> {
+fn rust(compiled: &Compiled, mut set: FileDescriptorSet) -> Result<BTreeMap<String, String>> {
     // Messages of other crates are extern paths, and must be there to be looked at; their services would be generated again.
     for file in set.file.iter_mut().filter(|file| !compiled.own.iter().any(|own| own == file.name())) {
         file.service.clear();
@@ -121,12 +125,12 @@ fn rust(compiled: &Compiled, before: &[Crate], mut set: FileDescriptorSet) -> Re
         .client_mod_attribute(".", "#[cfg(feature = \"client\")]")
         .server_mod_attribute(".", "#[cfg(feature = \"server\")]")
         .skip_debug(secrets::messages(compiled));
-    for crate_ in before {
-        for (package, module) in crate_.modules {
-            builder = builder.extern_path(format!(".{package}"), format!("::{}::{module}", crate_.name));
-        }
+    for (package, module) in &compiled.external {
+        builder = builder.extern_path(format!(".{package}"), module);
     }
-    builder.compile_fds(set)?;
+    let mut config = Config::new();
+    config.enable_type_names().type_name_domain(["."], "type.googleapis.com");
+    builder.compile_fds_with_config(set, config)?;
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(dir.path())? {
         let entry = entry?;

@@ -1,10 +1,11 @@
-//! Every method can be called by its type, and every one that waits for news can be watched.
+//! Every method of Consul can be called by its type, and every one that waits for news can be watched.
 use std::collections::BTreeSet;
 
 use proconsul_client::{
     Client, Options, Transport,
     structs::{HasQueryMeta, HasQueryOptions, METHODS, Method, methods},
 };
+use proconsul_types::MethodRow;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// Names of these methods, each from a call of the function `$through` for its marker.
@@ -12,6 +13,12 @@ macro_rules! names {
     ($through:ident; $($service:ident: $($method:ident)*;)*) => {
         [$($($through::<methods::$service::$method>(),)*)*]
     };
+}
+
+/// Returns the rows of the methods that were recorded from Consul.
+fn of_consul() -> impl Iterator<Item = &'static MethodRow> {
+    let recording = include_str!("../../../../tests/golden/wire/netrpc.json");
+    METHODS.iter().filter(move |row| recording.contains(&format!("{:?}", row.name)))
 }
 
 /// Checks that a method satisfies the bounds of [`Client::call`].
@@ -66,7 +73,7 @@ fn every_method_can_be_called_by_its_type() {
     txn: Apply Read;
     };
     let names = BTreeSet::from(names);
-    let all: BTreeSet<&str> = METHODS.iter().map(|row| row.name).collect();
+    let all: BTreeSet<&str> = of_consul().map(|row| row.name).collect();
     assert_eq!(names, all);
 }
 
@@ -92,6 +99,6 @@ fn every_method_that_waits_for_news_can_be_watched() {
     session: Get List NodeSessions;
     };
     let names = BTreeSet::from(names);
-    let all: BTreeSet<&str> = METHODS.iter().filter(|row| row.blocking).map(|row| row.name).collect();
+    let all: BTreeSet<&str> = of_consul().filter(|row| row.blocking).map(|row| row.name).collect();
     assert_eq!(names, all);
 }

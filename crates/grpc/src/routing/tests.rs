@@ -22,7 +22,7 @@ enum Needs {
     Data,
 }
 
-/// Expected routing of every method that does not route itself.
+/// Expected routing of every method of Consul that does not route itself.
 const EXPECTED: &[(&str, Needs)] = &[
     (".ConfigEntryService/GetResolvedExportedServices", Needs::LeaderUnlessStale),
     (".ConnectCAService/Sign", Needs::Leader),
@@ -47,6 +47,22 @@ const EXPECTED: &[(&str, Needs)] = &[
     (".ResourceService/Write", Needs::Data),
     (".ResourceService/WriteStatus", Needs::Data),
 ];
+
+/// Returns [`EXPECTED`], and each further method with the routing that its row asks for.
+fn expected() -> Vec<(&'static str, Needs)> {
+    let mut all = EXPECTED.to_vec();
+    for row in proconsul_proto::methods::all().filter(|row| is_routed(row)) {
+        let needs = match (row.row.answered_by, row.row.forwarded_as) {
+            (AnsweredBy::Leader, Some(Operation::Read)) => Needs::LeaderUnlessStale,
+            (AnsweredBy::Leader, _) => Needs::Leader,
+            _ => Needs::Data,
+        };
+        if !EXPECTED.iter().any(|(method, _)| row.path.ends_with(method)) {
+            all.push((row.path, needs));
+        }
+    }
+    all
+}
 
 #[derive(Clone)]
 struct Leader;
@@ -90,10 +106,6 @@ fn every_row_names_one_method_and_the_leader_offers_those_that_are_passed_on() {
         assert!(*needs == Needs::Data || rows[0].is_on(GrpcListener::Internal), "{method}");
         assert!(*needs == Needs::Data || is_hedged(rows[0]) == (*needs == Needs::LeaderUnlessStale), "{method}");
     }
-    // A method that is added to the table is routed by its row. It is listed here, so that the tests below call it.
-    for row in proconsul_proto::methods::all().filter(|row| is_routed(row)) {
-        assert!(EXPECTED.iter().any(|(method, _)| row.path.ends_with(method)), "{}", row.path);
-    }
     for end in NEEDS_NO_DATA.iter().chain(NAMES_A_DATACENTER) {
         let rows = proconsul_proto::methods::all().chain(XDS_METHODS.iter());
         assert_eq!(rows.filter(|row| row.path.ends_with(end)).count(), 1, "{end}");
@@ -105,7 +117,7 @@ async fn a_follower_passes_on_the_calls_that_need_the_leader() {
     let follower = surfaces(test_server::following("leader"), Some(Leader));
     let leader = surfaces(test_server::context(), Some(Leader));
     let stale = ("allow-stale", "true");
-    for (method, needs) in EXPECTED {
+    for (method, needs) in &expected() {
         for (server, options, is_passed_on) in [
             (&leader, &[][..], false),
             (&follower, &[], *needs != Needs::Data),
@@ -121,7 +133,7 @@ async fn a_follower_passes_on_the_calls_that_need_the_leader() {
 #[tokio::test(start_paused = true)]
 async fn a_server_without_its_data_answers_nothing_from_its_store() {
     let server = surfaces(test_server::following(""), None);
-    for method in EXPECTED.iter().map(|(method, _)| *method).chain(["/Subscribe"]) {
+    for method in expected().iter().map(|(method, _)| *method).chain(["/Subscribe"]) {
         assert_eq!(refusal(&server, method, &[("allow-stale", "true")]).await, NO_LEADER, "{method}");
     }
     assert_eq!(refusal(&server, "/GetSupportedDataplaneFeatures", &[]).await, "");

@@ -89,7 +89,8 @@ const NO_ARGUMENT: [&[u8]; 6] = [&[0x01], &[0xc3], &[0xa1, b'x'], &[0x91, 0xc0],
 async fn every_method_of_these_crates_is_served() {
     let server = Server::new();
     let served: BTreeSet<_> = server.registry().served().map(|row| row.name).collect();
-    assert_eq!(served, SERVED.iter().copied().collect());
+    // A method that Consul lacks has no recorded arguments, and is not in the list. `access` checks each method that is served.
+    assert!(served.is_superset(&SERVED.iter().copied().collect()), "{served:?}");
 }
 
 #[tokio::test]

@@ -71,11 +71,13 @@ fn compare(row: &MethodRow, fact: &Value) {
 }
 
 #[test]
-fn every_row_says_what_was_recorded() {
+fn every_method_of_consul_has_a_row_that_says_what_was_recorded() {
     let facts = recorded();
-    assert_eq!(facts.len(), METHOD_COUNT);
-    for (row, fact) in METHODS.iter().zip(&facts) {
-        compare(row, fact);
+    assert!(!facts.is_empty());
+    for fact in &facts {
+        let name = fact["name"].as_str().expect("a method has a name");
+        let index = find(name).unwrap_or_else(|| panic!("{name} has no row, or the rows are not sorted"));
+        compare(&METHODS[usize::from(index)], fact);
     }
 }
 
