@@ -153,7 +153,7 @@ impl Port {
         let handler = self.handler;
         #[cfg(feature = "tls")]
         let handler = handler.offering_alpn_names();
-        let mut serving = pin!(serve_from(self.source.0, self.settings, Registry::new(), handler, stopping));
+        let mut serving = pin!(serve_from(self.source.0, self.settings, Registry::without_advice(), handler, stopping));
         tokio::select! {
             () = &mut serving => return Ok(()),
             _ = stop => {}

@@ -30,6 +30,8 @@ pub struct Registry {
     left: [AtomicU64; ROW_COUNT],
     past: Mutex<Past>,
     log_limit: Quiet<(Option<IpAddr>, &'static str)>,
+    /// Log lines have the advice of their reasons, which is about Consul's routes and configuration.
+    logs_advice: bool,
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +62,7 @@ impl Default for Registry {
             left: [const { AtomicU64::new(0) }; ROW_COUNT],
             past: Mutex::default(),
             log_limit: Quiet::default(),
+            logs_advice: true,
         }
     }
 }
@@ -73,6 +76,11 @@ impl Registry {
     /// Creates an empty registry.
     pub fn new() -> Arc<Self> {
         Arc::default()
+    }
+
+    /// Creates the registry of a port with the user's routes.
+    pub(super) fn without_advice() -> Arc<Self> {
+        Arc::new(Self { logs_advice: false, ..Self::default() })
     }
 
     /// Creates an empty registry whose ports keep a reserve for Raft.
@@ -197,7 +205,8 @@ impl Registry {
         if closed.peer.is_none() {
             tracing::error!(detail, repeated, "failed to accept RPC conn: {reason}");
         } else {
-            tracing::warn!(peer, route, reason = reason.label(), detail, repeated, "connection closed: {reason}");
+            let text = if self.logs_advice { reason.to_string() } else { reason.what().into() };
+            tracing::warn!(peer, route, reason = reason.label(), detail, repeated, "connection closed: {text}");
         }
     }
 }
