@@ -63,7 +63,7 @@ def main(options: Options) -> int:
     }
     if options.json:
         options.json.write_text(json.dumps(results, indent=1))
-    brackets = ", with Consul's in brackets" * ("consul" in results)
+    brackets = ", with Consul's in brackets" if "consul" in results else ""
     print(f"\nSeconds of outage{brackets}. * needs the failed part; + had not recovered.")
     print(tables.details(list(results.values())), tables.summary(list(results.values())), "", sep="\n\n")
 
@@ -77,7 +77,7 @@ def main(options: Options) -> int:
         goal(f"every row of {program} is measured", judge.measurement_faults(rows, options.rows) + crashes)
     goal(
         f"no outage where a probe does not need the failed part (tolerance {judge.UNRELATED_SECONDS_MAX:g} s, "
-        f"or {judge.FAILOVER_SECONDS_MAX} s to fail over)",
+        f"or {judge.FAILOVER_SECONDS_MAX} s to fail over), and none beyond Consul's worst case",
         judge.spread_faults(results["proconsul"]),
     )
     if "consul" in results:

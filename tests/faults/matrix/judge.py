@@ -1,11 +1,21 @@
 """Turns the attempts of probes into seconds of outage, and those into faults. Pure."""
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias, TypedDict
 
-from faults.matrix.plan import BACK_SECONDS_MAX, CALM_SECONDS, DEADLINE, DEPENDENCIES, EXEMPTIONS, PERIOD, PROBES
+from faults.matrix.plan import (
+    BACK_SECONDS_MAX,
+    CALM_SECONDS,
+    DEADLINE,
+    DEPENDENCIES,
+    EXEMPTIONS,
+    PERIOD,
+    PROBES,
+    WORST_CASES,
+)
 
 FAILOVER_SECONDS_MAX = 15
 """For a probe that has to leave the failed part for its replacement."""
@@ -71,20 +81,27 @@ def cell(attempts: Sequence[Attempt], began: float, back: float, ended: float) -
     }
 
 
+def _limit(row: str, probe: str) -> float:
+    """The seconds for which a cell may be out, during and after the fault."""
+    dependency = row.partition(":")[0]
+    if own := (EXEMPTIONS | WORST_CASES).get((row, probe)):
+        return own
+    if dependency in PROBES[probe].needs:
+        return math.inf
+    return FAILOVER_SECONDS_MAX if dependency in PROBES[probe].leaves else UNRELATED_SECONDS_MAX
+
+
 def spread_faults(ours: Rows) -> list[str]:
     """The cells in which a failure did not stay where it happened, or outlasted its cause."""
     faults = []
     for name, row in ours.items():
-        dependency = name.partition(":")[0]
         for probe, found in row["cells"].items():
-            limit = FAILOVER_SECONDS_MAX if dependency in PROBES[probe].leaves else UNRELATED_SECONDS_MAX
-            if exemption := EXEMPTIONS.get((name, probe)):
-                limit = exemption.seconds_max
+            limit = _limit(name, probe)
             seconds = round(found["during"] + found["back"], 1)
             cause = next(iter(found["errors"]), "no attempt has finished")
             if not found["recovered"]:
                 faults.append(f"{name} {probe}: still out {BACK_SECONDS_MAX} s after the fault ({cause})")
-            elif dependency not in PROBES[probe].needs and seconds > limit:
+            elif seconds > limit:
                 faults.append(f"{name} {probe}: out for {seconds:g} s, and the limit is {limit:g} s ({cause})")
     return faults
 
@@ -94,7 +111,7 @@ def comparison_faults(ours: Rows, consuls: Rows) -> list[str]:
     faults = []
     for name in filter(consuls.__contains__, ours):
         for probe, own in ours[name]["cells"].items():
-            if (exemption := EXEMPTIONS.get((name, probe))) and not exemption.is_compared:
+            if (name, probe) in WORST_CASES:
                 continue
             other = consuls[name]["cells"].get(probe, own)  # an earlier run may lack a probe
             for when, mine, theirs in (

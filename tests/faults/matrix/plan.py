@@ -88,42 +88,43 @@ PROBES = {
 }
 
 
-@dataclass(frozen=True)
-class Exemption:
-    """A cell in which a probe waits although it does not need the failed part, as it does with Consul."""
-
-    seconds_max: float
-    """The limit of its outage, during and after the fault."""
-    is_compared: bool = True
-    """Whether it must also stay within the tolerance of Consul's cell."""
+def _cells(row: str, probes: str, seconds: float) -> dict[tuple[str, str], float]:
+    return {(row, probe): seconds for probe in probes.split()}
 
 
-# An agent stays with a server that responds, however slowly. A probe that crosses the slow link twice misses its
-# deadline, and must work again within one deadline after the fault.
-_WHILE_SLOW = Exemption(DEPENDENCIES["server"].seconds + DEADLINE)
-# An agent's syncs wait behind a write that it has sent, until TCP repeats it after the fault or the keepalive gives up.
-# Consul's keepalive does so at a random time between 10 and 40 s, which makes one run of it no reference.
-_BEHIND_A_WRITE = Exemption(DEPENDENCIES["server"].seconds + 2 * DEADLINE, is_compared=False)
+_WHOLE_FAULT = DEPENDENCIES["server"].seconds + DEADLINE
 
 EXEMPTIONS = {
-    ("server:slow", "read"): _WHILE_SLOW,
-    ("server:slow", "write"): _WHILE_SLOW,
-    ("server:slow", "register"): _WHILE_SLOW,
-    ("server:slow", "maintenance"): _WHILE_SLOW,
-    ("server:slow", "watch"): _WHILE_SLOW,
-    ("server:slow", "stale-watch"): _WHILE_SLOW,
-    ("server:slow", "health-watch"): _WHILE_SLOW,
-    ("server:slow", "peer-watch"): _WHILE_SLOW,
-    ("server:slow", "query"): _WHILE_SLOW,
-    ("server:slow", "query-failover"): _WHILE_SLOW,
-    ("server:slow", "xds"): _WHILE_SLOW,
-    ("server:slow", "lock"): _WHILE_SLOW,
-    ("server:slow", "remote-read"): _WHILE_SLOW,
+    # An agent stays with a server that responds, however slowly. These probes cross the slow link twice.
+    **_cells("server:slow", "read write register maintenance query query-failover lock remote-read", _WHOLE_FAULT),
+    **_cells("server:slow", "watch stale-watch health-watch peer-watch xds", _WHOLE_FAULT),
     # An agent writes its records in turn, and over a slow link they take longer than the probes take to change them.
-    ("link:slow", "register"): Exemption(DEPENDENCIES["link"].seconds + DEADLINE),
-    ("server:silent", "register"): _BEHIND_A_WRITE,
-    ("server:silent", "maintenance"): _BEHIND_A_WRITE,
-    ("server:cut-off", "register"): _BEHIND_A_WRITE,
-    ("server:cut-off", "maintenance"): _BEHIND_A_WRITE,
+    **_cells("link:slow", "register", _WHOLE_FAULT),
 }
-"""By row and probe. No cell of `proconsul-client` is exempt."""
+"""The cells in which a probe waits although it does not need the failed part, as it does with Consul.
+
+Each has a limit for its outage during and after the fault, and is also compared with Consul's cell.
+"""
+
+_GOSSIP_SECONDS = 10
+"""For a pool of four to lose a member: up to 5 s until it is probed, 1 s for the probe, and 4 s of suspicion."""
+_LEADER_LOSS_SECONDS = 15
+"""The longest time until Consul's follower gives up a silent leader, which is three heartbeat timeouts."""
+_HOLD_SECONDS = 7
+"""The default of `rpc_hold_timeout`."""
+
+WORST_CASES = {
+    # Writes stay with their server until gossip loses it, or until it rejects one for want of a leader.
+    **_cells("server:silent", "write lock", _GOSSIP_SECONDS + DEADLINE),
+    **_cells("server:cut-off", "write lock", _LEADER_LOSS_SECONDS + _HOLD_SECONDS + DEADLINE),
+    **_cells("leader:silent", "read write query lock peer-watch", _LEADER_LOSS_SECONDS + DEADLINE),
+    # An agent's syncs wait behind a write that it has sent, until TCP repeats that write after the fault. Consul's
+    # keepalive ends the wait at a random time between 10 and 40 s.
+    **_cells("server:silent", "register maintenance", _WHOLE_FAULT),
+    **_cells("server:cut-off", "register maintenance", _WHOLE_FAULT),
+    **_cells("leader:silent", "register maintenance", _WHOLE_FAULT),
+}
+"""The cells whose outage depends on a random timer, so that one run of Consul is no reference.
+
+Consul's worst case is the limit of each, during and after the fault, even if the probe needs the failed part.
+"""

@@ -9,7 +9,7 @@ from faults.cluster.judge import Write
 from faults.lab import Refused
 from faults.matrix import judge, rows_named, tables
 from faults.matrix.judge import Attempt
-from faults.matrix.plan import DEPENDENCIES, EXEMPTIONS, PROBES, ROWS
+from faults.matrix.plan import DEPENDENCIES, EXEMPTIONS, PROBES, ROWS, WORST_CASES
 from faults.matrix.watches import Beacon, Watch
 from faults.soak.judge import RESOURCES, growth_faults
 
@@ -58,7 +58,7 @@ class Goals(unittest.TestCase):
             (rows("server:refusing", "register", 24), True),
             (rows("server:slow", "read", 24), False),
             (rows("server:slow", "read", 24, back=4), True),
-            (rows("server:silent", "register", 24, back=7), True),
+            (rows("server:silent", "register", 24, back=4), True),
             (rows("server:slow", "stale-read", 16), True),
             (rows("server:slow", "client-write", 16), True),
             (rows("server:slow", "leaf", 2), True),
@@ -66,10 +66,18 @@ class Goals(unittest.TestCase):
             self.assertEqual(bool(judge.spread_faults(measured)), is_fault, measured)
 
     def test_each_phase_is_compared_with_consul(self) -> None:
-        consuls = rows("leader:silent", "write", 8)
+        consuls = rows("leader:refusing", "write", 8)
         for during, back, faults in ((11, 3, 0), (12, 0, 1), (0, 4, 1)):
-            ours = rows("leader:silent", "write", during, back)
+            ours = rows("leader:refusing", "write", during, back)
             self.assertEqual(len(judge.comparison_faults(ours, consuls)), faults)
+
+    def test_consuls_worst_case_replaces_the_comparison_with_one_run(self) -> None:
+        for (row, probe), limit in WORST_CASES.items():
+            self.assertIn(row, ROWS)
+            self.assertNotEqual(PROBES[probe].group, "Rust client")
+            self.assertFalse(judge.comparison_faults(rows(row, probe, limit), rows(row, probe, 0)))
+            self.assertFalse(judge.spread_faults(rows(row, probe, limit)))
+            self.assertTrue(judge.spread_faults(rows(row, probe, limit, back=1)))
 
     def test_a_missing_row_a_fault_without_effect_and_an_overloaded_machine_prove_nothing(self) -> None:
         measured = rows("leader:silent", "write", 5)
@@ -103,7 +111,8 @@ class Goals(unittest.TestCase):
             cell = judge.cell(stalled, 0, back, back + 20)
             for probe in PROBES:
                 faults = judge.spread_faults(rows(row, probe, cell["during"], cell["back"], cell["recovered"]))
-                self.assertEqual(bool(faults), dependency not in PROBES[probe].needs, (row, probe))
+                has_limit = dependency not in PROBES[probe].needs or (row, probe) in WORST_CASES
+                self.assertEqual(bool(faults), has_limit, (row, probe))
 
     def test_rows_are_chosen_by_name_or_dependency(self) -> None:
         self.assertEqual(rows_named("disk,peer:slow"), ["peer:slow", "disk:refusing", "disk:silent", "disk:slow"])
