@@ -1,4 +1,4 @@
-"""TCP relays that stall, slow down, refuse or lose chosen connections, and that count dials and requests."""
+"""TCP relays that add latency, stall, slow down, refuse or lose chosen connections, and count dials and requests."""
 
 import contextlib
 import re
@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterator
 from typing import TypeAlias, TypeVar
 
 from faults.lab.rpc import Address
+from faults.lab.wire import PIECE_BYTES, STALL_POLL_SECONDS, Wire
 
 RAFT, YAMUX, GRPC = 1, 4, 8
 """The first bytes of connections to the server port."""
 
-_PIECE_BYTES = 16384
 _HTTP2_PREFACE_BYTES, _HTTP2_HEADER_BYTES, _HTTP2_HEADERS = 24, 9, 1
 _REQUEST = re.compile(rb"ServiceMethod.{1,3}?([A-Z]\w+)\.", re.DOTALL)
 _REQUEST_BYTES_MAX = 48
@@ -90,6 +90,8 @@ class Relays:
 
     def __init__(self) -> None:
         self.links: list[Link] = []
+        self.round_trip = 0.0
+        """The seconds that each connection adds to a request and its response together."""
         self._refusals: list[Choice] = []
         self._stalls: list[Choice] = []
         self._delays: list[tuple[Choice, Delay]] = []
@@ -138,6 +140,9 @@ class Relays:
     def _is_refused(self, link: Link) -> bool:
         return any(choice(link) for choice in tuple(self._refusals))
 
+    def _is_stalled(self, link: Link) -> bool:
+        return any(choice(link) for choice in tuple(self._stalls))
+
     def _serve(self, link: Link, back: Address) -> None:
         with (
             contextlib.suppress(OSError),
@@ -155,7 +160,7 @@ class Relays:
 
     def _copy(self, link: Link, source: socket.socket, sink: socket.socket) -> None:
         with contextlib.suppress(OSError):
-            while piece := source.recv(_PIECE_BYTES):
+            for piece in Wire(source, lambda: self.round_trip, lambda: self._is_stalled(link)):
                 if source is link.ends[0]:
                     link.requests += [time.monotonic()] * link.counter.feed(piece)
                     if self._is_refused(link):  # by its protocol, which was unknown when it was admitted
@@ -172,8 +177,8 @@ class Relays:
         for choice, delay in tuple(self._delays):
             if choice(link):
                 time.sleep(delay(size))
-        while any(choice(link) for choice in tuple(self._stalls)):
-            time.sleep(0.05)
+        while self._is_stalled(link):
+            time.sleep(STALL_POLL_SECONDS)
 
 
 def _close_in_order(end: socket.socket) -> None:
@@ -184,7 +189,7 @@ def _close_in_order(end: socket.socket) -> None:
     """
     with contextlib.suppress(OSError), end:
         end.shutdown(socket.SHUT_WR)
-        while end.recv(_PIECE_BYTES):
+        while end.recv(PIECE_BYTES):
             pass
 
 

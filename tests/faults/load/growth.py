@@ -110,7 +110,9 @@ def main(options: Options) -> int:
             flagged.append(row.name)
         cells = "".join(f" {value:,.0f} |" for value in values)
         growth = f"{values[-1] / values[0]:.1f}" if values[0] else "-"
-        print(f"| {row.name} | {'n' if row.linear else '1'} |{cells} {growth}{' **!**' * (row.name in flagged)} |")
+        print(
+            f"| {row.name} | {'n' if row.linear else '1'} |{cells} {growth}{' **!**' if row.name in flagged else ''} |"
+        )
     return verdict(not flagged, f"flagged rows: {'; '.join(flagged) or 'none'}")
 
 

@@ -1,24 +1,25 @@
 """Seeded bad minutes, while applications call through client agents.
 
-A seed picks one or two datacenters, and two to four faults: pauses, stalled, lossy or refused links, lag, a frozen
-subscriber, overload, an isolated agent, a server outside the WAN pool, a follower that cannot forward, or an address
-that another cluster takes over. One violation of a safety property fails the seed. With --consul, proconsul must also
-serve the calls that Consul serves, about as fast, with at most twice its dials and attempts. tests/faults/README.md has
+A seed picks one or two datacenters, a round trip of 1 to 50 ms, and two to four faults: pauses, stalled, lossy or
+refused links, lag, a frozen subscriber, overload, an isolated agent, a server outside the WAN pool, a follower that
+cannot forward, or an address that another cluster takes over. One violation of a safety property fails the seed. With
+--consul, the failures, latencies and load of all seeds together are compared with Consul's. tests/faults/README.md has
 the rules.
 """
 
 import argparse
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
 from pathlib import Path
 
 from faults.lab import Checks, Failure
-from faults.lab.trials import run_trial, side_by_side
+from faults.lab.trials import side_by_side
 from faults.minutes import judge
 from faults.minutes.history import QUICK_SEEDS, History, generate
+from faults.minutes.judge import Run
+from faults.minutes.runs import Program, measure
 from faults.options import Options, UsageError, positive
 
-_SETUPS_MAX = 2
 _STAGGER_SECONDS = 6
 """Starting processes costs most of the CPU time, so the first seeds do not begin together."""
 
@@ -32,6 +33,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--faults", type=numbers, help="shorten each history to the faults with these numbers")
     parser.add_argument("--jobs", type=positive, default=8, help="seeds at a time (default: 8)")
+    parser.add_argument(
+        "--results", type=Path, metavar="DIR", help="store each run in this folder, and repeat none that it already has"
+    )
 
 
 def validate(options: Options) -> None:
@@ -48,94 +52,61 @@ def numbers(text: str) -> list[int]:
     return [number for ends in ranges for number in range(ends[0], ends[-1] + 1)]
 
 
-@dataclass(frozen=True)
-class Program:
-    name: str
-    binary: Path
-    plants: tuple[str, ...] = ()
-    """Deliberate faults, from the module `plants`."""
-
-
-@dataclass
-class Comparison:
-    ours: list[judge.Run] = field(default_factory=list)
-    consuls: list[judge.Run] = field(default_factory=list)
-    faults: list[str] = field(default_factory=list)
-
-    @property
-    def is_starved(self) -> bool:
-        return any(run["starved"] > judge.STARVED_SHARE for run in self.ours + self.consuls)
-
-
 def main(options: Options) -> int:
-    ours = Program("proconsul", options.binary)
-    consul = Program("consul", options.consul) if options.consul else None
+    programs = [Program("proconsul", options.binary)]
+    if options.consul:
+        programs.append(Program("consul", options.consul))
     histories = [generate(seed) for seed in options.seeds]
     if options.faults:
         histories = [history.only(options.faults) for history in histories]
-    checks, comparisons = Checks(), []
-    for history, comparison in side_by_side(
-        lambda history: compare(history, ours, consul), histories, options.jobs, _STAGGER_SECONDS
-    ):
-        comparisons.append(comparison)
-        lines = [f"seed {history.seed}{' (starved)' * comparison.is_starved}: {history}", *comparison.faults]
-        if not comparison.faults:
-            dismissed = judge.sightings(comparison.ours[:1], comparison.consuls[:1])
-            lines += [f"not repeated: {line}" for line in judge.summary({k: v[0] for k, v in dismissed.items()})]
-        for run in comparison.ours[:1]:
-            lines += [f"exempt: {line}" for line in judge.summary(run["exempt"])]
-        for run in comparison.consuls[:1]:
-            lines += [f"with Consul: {line}" for line in judge.summary(run["anomalies"] | run["exempt"])]
-        checks.check(not comparison.faults, "\n       ".join(lines))
-    starved = sum(comparison.is_starved for comparison in comparisons)
+
+    def on_each_program(history: History) -> list[Run | Failure]:
+        with ThreadPoolExecutor(len(programs)) as pool:
+            return list(pool.map(lambda program: measure(history, program, options.results), programs))
+
+    checks, measured = Checks(), []
+    for history, results in side_by_side(on_each_program, histories, options.jobs, _STAGGER_SECONDS):
+        checks.check(*seed_verdict(history, results))
+        if len(runs := [run for run in results if not isinstance(run, Failure)]) == len(programs):
+            measured.append(runs)
+    starved = sum(any(run["starved"] > judge.STARVED_SHARE for run in runs) for runs in measured)
     checks.check(
-        starved <= len(comparisons) // 10,
-        f"{starved} of {len(comparisons)} seeds were starved of CPU time; beyond a tenth, lower --jobs",
+        starved <= len(histories) // 10,
+        f"{starved} of {len(histories)} seeds were starved of CPU time; beyond a tenth, lower --jobs",
     )
-    measured = [comparison for comparison in comparisons if comparison.ours]
-    print(f"In the first round of {len(measured)} seeds:")
-    print(_totals("proconsul", [comparison.ours[0] for comparison in measured]))
-    if consul:
-        print(_totals("Consul", [run for comparison in measured for run in comparison.consuls[:1]]))
+    by_program = list(zip(*measured, strict=True))
+    for program, its_runs in zip(programs, by_program, strict=False):
+        print(f"{program.name}: {_summary(its_runs)}")
+    if options.consul and len(measured) >= judge.SEEDS_MIN:
+        for total in judge.totals(*by_program):
+            checks.check(total.holds, str(total))
     else:
-        print("  Without --consul, only the safety properties were checked.")
+        print(f"Only safety was judged. The comparison of totals needs --consul, and {judge.SEEDS_MIN} seeds or more.")
     return checks.exit_code()
 
 
-def compare(history: History, program: Program, reference: Program | None) -> Comparison:
-    """Runs a history for as many rounds as its verdict needs."""
-    comparison, found = Comparison(), None
-    try:
-        while found is None:
-            with ThreadPoolExecutor(1) as beside:
-                theirs = [beside.submit(_run, history, reference)] if reference else []
-                comparison.ours.append(_run(history, program))
-                comparison.consuls += [run.result() for run in theirs]
-            found = judge.verdict(comparison.ours, comparison.consuls)
-        comparison.faults = judge.summary(found)
-    except Failure as failure:
-        comparison.faults = [*judge.summary(judge.verdict(comparison.ours, []) or {}), f"not measured: {failure}"]
-    return comparison
+def seed_verdict(history: History, results: Sequence[Run | Failure]) -> tuple[bool, str]:
+    """Whether a seed passes, and its report. `results` has proconsul's, followed by Consul's if there is one."""
+    faults: list[str] = []
+    notes: list[str] = []
+    for prefix, run in zip(("", "with Consul: "), results, strict=False):
+        if isinstance(run, Failure):
+            faults.append(f"{prefix}not measured: {run}")
+            continue
+        violations = [f"{prefix}{kind}: {evidence}" for kind, evidence in run["anomalies"].items()]
+        (notes if prefix else faults).extend(violations)
+        notes += [f"{prefix}exempt: {kind}: {evidence}" for kind, evidence in run["exempt"].items()]
+        if run["starved"] > judge.STARVED_SHARE:
+            notes.append(f"{prefix}starved of CPU time")
+    return not faults, "\n       ".join([f"seed {history.seed}: {history}", *faults, *notes])
 
 
-def _run(history: History, program: Program, setups: int = _SETUPS_MAX) -> judge.Run:
-    label, arguments = f"{history.seed}-{program.name}", (program.binary, history.to_json(), *program.plants)
-    try:
-        run: judge.Run = run_trial(label, "faults.minutes.trial", *arguments)
-    except Failure as failure:
-        if setups == 1 or judge.SETUP_FAILED not in str(failure):
-            raise
-        return _run(history, program, setups - 1)
-    return run
-
-
-def _totals(program: str, runs: list[judge.Run]) -> str:
-    loads = [run["load"]["the history"] for run in runs]
-    errors = [(name.startswith("freshness"), error) for run in runs for name, error in run["calls"].items()]
-    return (
-        f"  {program}: {sum(bool(run['anomalies']) for run in runs)} seeds with an anomaly, "
-        f"{sum(load['calls'] for load in loads)} calls, "
-        f"{sum(bool(error) for is_view, error in errors if not is_view)} failures, "
-        f"{sum(bool(error) for is_view, error in errors if is_view)} outdated views, "
-        f"{sum(load['attempts'] for load in loads)} attempts, {sum(load['dials'] for load in loads)} dials"
-    )
+def _summary(runs: Sequence[Run]) -> str:
+    figures = [
+        f"{sum(bool(run['anomalies']) for run in runs)} of {len(runs)} seeds with a violation",
+        f"{sum(len(run['calls']) for run in runs)} calls",
+        f"{sum(run['given_up'] for run in runs)} given-up writes",
+        *(f"{sum(map(count.of, runs))} {name}" for name, count in judge.COUNTS.items()),
+        *(f"p{rank} {judge.latency(runs, rank):g} s" for rank in judge.PERCENTILES),
+    ]
+    return ", ".join(figures)

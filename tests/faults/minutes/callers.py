@@ -4,6 +4,7 @@ A call is named after its caller and the second at which it is due, so that it c
 It is made at that second, whether or not the caller's earlier calls have ended. Only a lock's calls are sequential.
 """
 
+import base64
 import contextlib
 import json
 import math
@@ -14,28 +15,31 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from typing import TypeAlias
 
-from faults.lab import CALL_ERRORS, Json
+from faults.lab import CALL_ERRORS, Json, until
 from faults.lab.agents import Response
 from faults.lab.bed import Node, gossip_key, instance
 from faults.minutes import safety
 from faults.minutes.deployment import SERVICE, Datacenter, responds
-from faults.minutes.history import BEAT
-from faults.minutes.safety import Call, Exemptions, Finding, LockCall, Replica, Tenure
+from faults.minutes.history import BEAT, LEAD_SECONDS
+from faults.minutes.safety import NEW, OLD, Call, Exemptions, Finding, LockCall, Overwrite, Replica, Tenure
 
 PATIENCE_SECONDS = 90
-"""Longer than any history, so that no caller gives up a call by itself."""
-CURRENT_SECONDS, OUTDATED_SECONDS = 4, 12
-"""The ages of the oldest acknowledged change that a view lacks. Between these two, a check has no outcome."""
+"""Longer than any history, so that only `ImpatientWriter` gives up calls."""
+GIVE_UP_SECONDS = 2
+OUTDATED_SECONDS = 12
+"""A view is outdated if it lacks a change that was acknowledged this long ago."""
 
+_READ_BACK_SECONDS = 0.5
+"""From an acknowledgement to the read. By then a server has applied both of two writes that arrived together."""
 _PERIOD = BEAT // 2
 _THREADS_MAX = 1000
 
-Send: TypeAlias = Callable[[Node, str, str, Json], Response]
-"""Makes a request to an agent, with a method, a path and a body."""
+Send: TypeAlias = Callable[[Node, str, str, Json, float], Response]
+"""Makes a request to an agent, with a method, a path, a body and a timeout in seconds."""
 
 
-def send(agent: Node, method: str, path: str, body: Json) -> Response:
-    return agent.http(method, path, body, token="", timeout=PATIENCE_SECONDS)
+def send(agent: Node, method: str, path: str, body: Json, timeout: float) -> Response:
+    return agent.http(method, path, body, token="", timeout=timeout)
 
 
 class Journal:
@@ -45,9 +49,8 @@ class Journal:
         self.origin = time.monotonic()
         self.seconds = seconds
         self.calls: list[Call] = []
-        self.checks: dict[str, str] = {}
-        """Outcomes that belong to no single request, in the form of `Call.error`."""
-        self.views: dict[str, int] = {}
+        self.outdated: list[str] = []
+        """The checks that have found a view outdated."""
         self.queued: dict[str, Call] = {}
         """For each call that fell due behind an earlier call, that earlier call."""
         self.tasks: list[Future[None]] = []
@@ -74,22 +77,25 @@ class Journal:
         for second in self.every(period, first):
             self.start(task, second)
 
-    def call(self, name: str, agent: Node, method: str, path: str, body: Json = None) -> tuple[Call, Response | None]:
+    def call(
+        self, name: str, agent: Node, method: str, path: str, body: Json = None, timeout: float = PATIENCE_SECONDS
+    ) -> tuple[Call, Response | None]:
         self.calls.append(call := Call(name, self.now()))
         try:
-            response = self._send(agent, method, path, body)
+            response = self._send(agent, method, path, body, timeout)
         except CALL_ERRORS as error:
             call.ended, call.error = self.now(), f"{error} after {self.now() - call.began:.1f} s"
+            call.is_given_up = isinstance(error, TimeoutError) and timeout < PATIENCE_SECONDS
             return call, None
         call.ended, call.error = self.now(), ""
         return call, response
 
     def outcomes(self, exemptions: Exemptions) -> dict[str, str]:
-        """The error of each call and check by its name, or "" for a success.
+        """The error of each call by its name, or "" for a success.
 
         The calls of a watch have no schedule, and all have one name. Each counts for the beats in which it was open.
         """
-        outcomes = dict(self.checks)
+        outcomes: dict[str, str] = {}
         for call in self._comparable(exemptions):
             if _due(call.name) is not None:
                 outcomes[call.name] = call.error
@@ -103,13 +109,13 @@ class Journal:
         """For each scheduled call, the seconds from its due time to its end, and whether it was served."""
         calls = self.queued | {call.name: call for call in self._comparable(exemptions)}
         return {
-            name: (round(min(call.ended, self.now()) - due, 1), not call.error)
+            name: (round(min(call.ended, self.now()) - due, 3), not call.error)
             for name, call in calls.items()
             if (due := _due(name)) is not None
         }
 
     def _comparable(self, exemptions: Exemptions) -> Iterator[Call]:
-        """All calls, but for the changes of the keyring that the history has made fail.
+        """All calls, but for given-up writes, and the changes of the keyring that the history has made fail.
 
         Such a change waits for each member that gossip has not yet given up, which takes a random time in both
         programs. And only Consul repeats a change that was cut off, at the risk of bringing a removed key back.
@@ -117,13 +123,13 @@ class Journal:
         for call in list(self.calls):
             lacks_member = "nodes reported success" in call.error and exemptions.outside_gossip(call.began, call.ended)
             was_cut_off = ": EOF" in call.error and exemptions.cut_off(call, is_far=True)
-            if not (" a key at " in call.name and (lacks_member or was_cut_off)):
+            if not call.is_given_up and not (" a key at " in call.name and (lacks_member or was_cut_off)):
                 yield call
 
 
-def _due(name: str) -> int | None:
-    second = name.rpartition(" at ")[2]
-    return int(second) if second.isdecimal() else None
+def _due(name: str) -> float | None:
+    _, at, second = name.rpartition(" at ")
+    return float(second) if at else None
 
 
 class Writer:
@@ -143,12 +149,56 @@ class Writer:
 
     def audit(self, exemptions: Exemptions) -> Iterator[Finding]:
         writes, name = dict(self._ended), self._datacenter.name
-        # A list without any key is an error.
-        self._datacenter.leader().insist("PUT", "kv/audit", "x")
-        entries = self._datacenter.leader().insist("GET", "kv/?recurse&consistent")
+        entries = _keys(self._datacenter)
         applied = {int(e["Key"][4:]): e["CreateIndex"] for e in entries if e["Key"].startswith("log/")}
         for finding in safety.write_findings(writes, applied, exemptions, is_far=name != "dc1"):
             yield replace(finding, kind=f"{finding.kind} in {name}")
+
+
+class ImpatientWriter:
+    """Gives up a write that takes too long, writes another value to the same key, and reads that value back."""
+
+    def __init__(self, journal: Journal, agent: Node, datacenter: Datacenter) -> None:
+        self._journal, self._agent, self._datacenter = journal, agent, datacenter
+        self._overwrites: dict[str, Overwrite] = {}
+        self.swapped = 0
+        """Known after the audit."""
+
+    def run(self) -> None:
+        self._journal.repeat(_PERIOD, self._write)
+
+    def _write(self, second: int) -> None:
+        # After a fault's start and ahead of the other callers, so that the agent has had no sign of the fault.
+        due = second + _PERIOD - LEAD_SECONDS / 2
+        self._journal.sleep_until(due)
+        key, name = f"overwritten/{second}", self._datacenter.name
+        request = (self._agent, "PUT", f"kv/{key}?dc={name}")
+        first, _ = self._journal.call(f"impatient write to {name} at {due:g}", *request, OLD, GIVE_UP_SECONDS)
+        if not first.is_given_up:
+            return
+        successor, _ = self._journal.call(f"overwrite in {name} at {due + GIVE_UP_SECONDS:g}", *request, NEW)
+        if not successor.error:
+            self._overwrites[key] = overwrite = Overwrite(first, successor)
+            time.sleep(_READ_BACK_SECONDS)
+            overwrite.read_back = until(lambda: self._read(key), PATIENCE_SECONDS, pause=_READ_BACK_SECONDS)
+
+    def _read(self, key: str) -> str:
+        """Reads at the leader, because a read through the agent could wait until both writes have been applied."""
+        return self._datacenter.leader().http("GET", f"kv/{key}?raw&consistent", timeout=2).body.decode()
+
+    def audit(self, exemptions: Exemptions) -> Iterator[Finding]:
+        overwrites, name = dict(self._overwrites), self._datacenter.name
+        values = {entry["Key"]: base64.b64decode(entry["Value"] or "").decode() for entry in _keys(self._datacenter)}
+        audited = [replace(overwrite, final=values.get(key)) for key, overwrite in overwrites.items()]
+        self.swapped = sum(overwrite.is_swapped for overwrite in audited)
+        for finding in safety.overwrite_findings(audited, exemptions, is_far=name != "dc1"):
+            yield replace(finding, kind=f"{finding.kind} in {name}")
+
+
+def _keys(datacenter: Datacenter) -> Json:
+    # A list without any key is an error.
+    datacenter.leader().insist("PUT", "kv/audit", "x")
+    return datacenter.leader().insist("GET", "kv/?recurse&consistent")
 
 
 class Locks:
@@ -301,11 +351,8 @@ class View:
             time.sleep(0.1 if response else 1)
 
     def check(self, second: int) -> None:
-        age = self._beacon.age(self._port)
-        if not CURRENT_SECONDS < age < OUTDATED_SECONDS:
-            outdated = f"it lacks a change that is {age:.0f} s old" if age > CURRENT_SECONDS else ""
-            name = f"freshness of the {self._name} at {second}"
-            self._journal.views[name], self._journal.checks[name] = self._port, outdated
+        if self._beacon.age(self._port) >= OUTDATED_SECONDS:
+            self._journal.outdated.append(f"{self._name} at {second}")
 
     def audit(self, exemptions: Exemptions) -> Iterator[Finding]:
         for call in list(self._empty):

@@ -61,6 +61,7 @@ class Deployment:
 
     def __init__(self, binary: Path, history: History, now: Callable[[], float]) -> None:
         self.bed = Bed(binary)
+        self.bed.relays.round_trip = history.round_trip_ms / 1000
         self.refusals: list[Fault] = []
         """The short refusals by which other faults have moved the agents."""
         self._dice, self._now = random.Random(history.seed), now

@@ -1,4 +1,4 @@
-"""What a seed stands for: a deployment, and the faults of one bad minute."""
+"""What a seed stands for: a deployment, its latency, and the faults of one bad minute."""
 
 import json
 import math
@@ -11,7 +11,7 @@ CALM_SECONDS = 14
 """How long the callers go on after the last fault."""
 BEAT = 4
 """All callers begin a call at each multiple of this many seconds. Faults begin just before one, so none goes unfelt."""
-_LEAD_SECONDS = 0.4
+LEAD_SECONDS = 0.4
 
 # A target is the role that a server has at the start. It keeps that role, so that two faults of one role hit one server
 # in both programs, wherever their callers have moved meanwhile.
@@ -33,10 +33,11 @@ KINDS: dict[str, tuple[int, float, tuple[str, ...], tuple[str, ...]]] = {
     "takeover": (2, 38, ("spare",), ()),
 }
 _SECONDS_MAX = 45
+_ROUND_TRIP_MS_MAX = 50
 _ELECTION_SECONDS = 15
 
-QUICK_SEEDS = (3, 7, 12, 13, 27, 29)
-"""Seeds that together have every kind of fault."""
+QUICK_SEEDS = (3, 7, 12, 13, 27, 29, 314)
+"""Seeds that together have every kind of fault. The last has a stall that delivers a given-up write late."""
 
 RESTARTS = ("outside-wan", "takeover")
 """The kinds that kill their server, and start it again."""
@@ -65,6 +66,8 @@ class History:
     own_leads: bool
     """Whether the server that the agents call at first is the leader."""
     faults: tuple[Fault, ...]
+    round_trip_ms: int = 0
+    """Of each connection to a server's RPC port."""
 
     @property
     def seconds(self) -> float:
@@ -87,7 +90,7 @@ class History:
 
     def __str__(self) -> str:
         place = f"{self.datacenters} dc, agents at {'the leader' if self.own_leads else 'a follower'}"
-        return "; ".join([place, *map(str, self.faults)])
+        return "; ".join([place, f"round trip {self.round_trip_ms} ms", *map(str, self.faults)])
 
 
 def generate(seed: int) -> History:
@@ -96,7 +99,8 @@ def generate(seed: int) -> History:
     while True:
         history = History(seed, datacenters, own_leads, _draw(dice, datacenters))
         if all(_can_begin(fault, history) for fault in history.faults):
-            return history
+            # Evenly over the orders of magnitude, so that a LAN's round trips are as common as a WAN's.
+            return replace(history, round_trip_ms=round(_ROUND_TRIP_MS_MAX ** dice.random()))
 
 
 def _draw(dice: random.Random, datacenters: int) -> tuple[Fault, ...]:
@@ -108,7 +112,7 @@ def _draw(dice: random.Random, datacenters: int) -> tuple[Fault, ...]:
         # Half of the durations are spread evenly over their orders of magnitude, so that short ones are common too.
         short = math.exp(dice.uniform(math.log(shortest), math.log(_SECONDS_MAX)))
         seconds = round(dice.choice([short, dice.uniform(shortest, _SECONDS_MAX)]), 1)
-        start = BEAT * dice.randint(1, int(MINUTE - seconds) // BEAT) - _LEAD_SECONDS
+        start = BEAT * dice.randint(1, int(MINUTE - seconds) // BEAT) - LEAD_SECONDS
         drawn.append((start, kind, dice.choice(targets[kind]), seconds))
     return tuple(
         Fault(number, kind, target, start, seconds)

@@ -6,15 +6,18 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Collection
+from typing import NoReturn
 
 from faults.lab import CALL_ERRORS, Json, Refused
 from faults.lab.agents import PORTS, Response
 from faults.lab.bed import Node
 from faults.minutes.callers import send
+from faults.minutes.safety import OLD
 
 VIOLATIONS = {
     "drop-write": "an acknowledged write is lost",
     "late-write": "a write is applied after a newer",
+    "undo-write": "a given-up write undoes its successor",
     "drop-session": "an acknowledged session is lost",
     "repeat-write": "a write is applied twice",
     "grant-lock": "two sessions hold one lock",
@@ -33,11 +36,12 @@ FURTHER_VIOLATIONS = {
 """More of them, for a second run. `grant-lock` would hide the refusal that shows a lost release."""
 
 DIFFERENCES = {
-    "stall-writes": "write to dc1 is slow",
-    "fail-sessions": "session fails",
-    "freeze-watch": "freshness of the health watch of dc1 fails",
-    "repeat-reads": "too many attempts",
-    "redial": "too many dials",
+    "stall-writes": "p99 latency",
+    "fail-sessions": "failed calls",
+    "freeze-watch": "outdated views",
+    "swap-writes": "swapped writes",
+    "repeat-reads": "attempts",
+    "redial": "dials",
 }
 """The same for the plants that only a comparison shows."""
 
@@ -54,9 +58,9 @@ class FaultyAgent:
         self._first: Response | None = None
         self._stall_end: float | None = None
 
-    def __call__(self, agent: Node, method: str, path: str, body: Json) -> Response:
+    def __call__(self, agent: Node, method: str, path: str, body: Json, timeout: float) -> Response:
         def forward() -> Response:
-            return send(agent, method, path, body)
+            return send(agent, method, path, body, timeout)
 
         if path.startswith("kv/log/"):
             if self._strikes("stay-down") and self._counts["stay-down"] > 1:
@@ -69,6 +73,15 @@ class FaultyAgent:
             if self._strikes("stall-writes"):
                 self._stall_end = self._stall_end or time.monotonic() + _STALL_SECONDS
                 time.sleep(max(0, self._stall_end - time.monotonic()))
+        elif path.startswith("kv/overwritten/"):
+            if body == OLD and self._strikes("undo-write", 7):
+                threading.Timer(timeout + 3, forward).start()
+                _time_out(timeout)
+            if self._strikes("swap-writes"):
+                if body == OLD:
+                    _time_out(timeout)
+                forward()
+                return send(agent, method, path, OLD, timeout)
         elif path == "session/create":
             if self._strikes("drop-session", 3):
                 return _TRUE
@@ -106,6 +119,11 @@ class FaultyAgent:
     def _strikes(self, plant: str, one_in: int = 1) -> bool:
         self._counts[plant] += 1
         return plant in self._plants and self._counts[plant] % one_in == 0
+
+
+def _time_out(seconds: float) -> NoReturn:
+    time.sleep(seconds)
+    raise TimeoutError("timed out")
 
 
 def _dial_a_server(agent: Node) -> None:

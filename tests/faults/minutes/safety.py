@@ -5,7 +5,7 @@ One violation fails a seed, whatever Consul does. An exemption follows from the 
 
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from faults.minutes.history import RESTARTS, Fault
 
@@ -28,6 +28,7 @@ class Call:
     began: float
     ended: float = math.inf
     error: str = "no reply by the end of the history"
+    is_given_up: bool = False
 
 
 @dataclass(frozen=True)
@@ -120,9 +121,42 @@ def write_findings(
         for later, newer in acknowledged.items():
             if call.ended < newer.began and applied.get(later, math.inf) < applied[second]:
                 evidence = f"the write at {second} ({call.error or 'acknowledged'}) after the write at {later}"
-                exemption = _CUT_OFF * exemptions.cut_off(call, is_far)
+                exemption = _CUT_OFF if exemptions.cut_off(call, is_far) else ""
                 yield Finding("a write is applied after a newer, acknowledged one", evidence, exemption)
                 break
+
+
+OLD, NEW = "old", "new"
+
+
+@dataclass
+class Overwrite:
+    """A write of `OLD` that its caller gave up, and the acknowledged write of `NEW` to the same key that followed."""
+
+    given_up: Call
+    successor: Call
+    read_back: str | None = None
+    """The key's value soon after the acknowledgement, if it could be read."""
+    final: str | None = None
+    """The key's value after the history, if the key exists."""
+
+    @property
+    def is_swapped(self) -> bool:
+        """Two writes that a stall releases together can be applied in either order, in Consul too."""
+        return self.final == OLD and self.read_back != NEW
+
+
+def overwrite_findings(
+    overwrites: Iterable[Overwrite], exemptions: Exemptions, is_far: bool = False
+) -> Iterator[Finding]:
+    """Judges given-up writes. Such a write stays in flight, so faults count until its successor is acknowledged."""
+    for each in overwrites:
+        if each.final is None:
+            yield Finding("an acknowledged write is lost", f"the {each.successor.name}")
+        elif each.final == OLD and each.read_back == NEW:
+            is_cut_off = exemptions.cut_off(replace(each.given_up, ended=each.successor.ended), is_far)
+            evidence = f"the {each.given_up.name}, whose successor was acknowledged at {each.successor.ended:.1f}"
+            yield Finding("a given-up write undoes its successor", evidence, _CUT_OFF if is_cut_off else "")
 
 
 @dataclass
@@ -180,7 +214,7 @@ def release_findings(calls: Sequence[LockCall], exemptions: Exemptions) -> Itera
         if last and last.is_release and not last.call.error and last.call.ended < refused.call.began:
             may_land_late = any(not it.is_release and exemptions.cut_off(it.call) for it in others)
             evidence = f"by {last.contender} at {last.call.began:.0f}"
-            yield Finding("an acknowledged release is lost", evidence, _CUT_OFF * may_land_late)
+            yield Finding("an acknowledged release is lost", evidence, _CUT_OFF if may_land_late else "")
 
 
 @dataclass(frozen=True)
@@ -216,5 +250,5 @@ def key_findings(
     """Judges the members that still have a gossip key, although its installation and its removal have succeeded."""
     outside = exemptions.outside_gossip(calls[0].began, calls[-1].ended)
     for holder in holders:
-        exemption = "the history had taken that member out of gossip" * (holder in outside)
+        exemption = "the history had taken that member out of gossip" if holder in outside else ""
         yield Finding("a removed gossip key returns", f"the key of second {second} on {holder}", exemption)

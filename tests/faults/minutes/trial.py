@@ -11,10 +11,10 @@ from faults.lab.bed import dialled_by
 from faults.lab.checks import Failure, until
 from faults.lab.processes import core_waits
 from faults.lab.trials import be_trial
-from faults.minutes.callers import Beacon, Journal, Keyring, Locks, View, Writer, send
+from faults.minutes.callers import Beacon, ImpatientWriter, Journal, Keyring, Locks, View, Writer, send
 from faults.minutes.deployment import SERVICE, Deployment
 from faults.minutes.history import BEAT, Fault, History
-from faults.minutes.judge import SETUP_FAILED, Load, Run
+from faults.minutes.judge import SETUP_FAILED, Run
 from faults.minutes.plants import FaultyAgent
 from faults.minutes.safety import KEEPALIVE_SECONDS, REJOIN_SECONDS, Call, Exemptions, Finding
 
@@ -30,7 +30,9 @@ def run(binary: Path, history: History, plants: Sequence[str]) -> Run:
         locks, keyring = Locks(journal, deployment.agents, near), Keyring(journal, agent, deployment.bed.nodes)
     except Failure as failure:
         raise Failure(f"{failure} {SETUP_FAILED}") from None
-    writers = [Writer(journal, agent, datacenter) for datacenter in deployment.datacenters]
+    impatient = [ImpatientWriter(journal, agent, datacenter) for datacenter in deployment.datacenters]
+    writers: list[Writer | ImpatientWriter] = [Writer(journal, agent, each) for each in deployment.datacenters]
+    writers += impatient
     beacons = [Beacon(journal, datacenter) for datacenter in deployment.datacenters]
 
     def views(name: str, query: str) -> list[View]:
@@ -69,12 +71,13 @@ def run(binary: Path, history: History, plants: Sequence[str]) -> Run:
     exemptions = Exemptions(applied + deployment.refusals, deployment.roles())
     outcomes, latencies = journal.outcomes(exemptions), journal.waits(exemptions)
     starved = max(seconds - waits.get(thread, 0) for thread, seconds in _core_waits(deployment).items()) / journal.now()
-    load = {"the history": _load(deployment, journal, 0, history.seconds)}
-    load |= {f"fault #{fault.number}": _load(deployment, journal, fault.start, fault.end) for fault in history.faults}
-    for link in deployment.bed.relays.chosen(dialled_by(deployment.agents, near.servers)):
+    links = deployment.bed.relays.chosen(dialled_by(deployment.agents, near.servers))
+    dials = sum(0 <= link.dialled - journal.origin < history.seconds for link in links)
+    attempts = sum(0 <= at - journal.origin < history.seconds for link in links for at in link.requests)
+    for link in links:
         second = link.dialled - journal.origin
         print(f"second {second:.1f}: {link.source} dials {link.target}, type byte {link.protocol}", file=sys.stderr)
-    if not load["the history"]["attempts"]:
+    if not attempts:
         raise Failure("the relays have recognized no request")
     if all(call.error for call in journal.calls if call.name.startswith("write")):
         raise Failure("no write was acknowledged, so the history proves nothing")
@@ -88,11 +91,13 @@ def run(binary: Path, history: History, plants: Sequence[str]) -> Run:
     return {
         "calls": outcomes,
         "waits": latencies,
-        "queued": list(journal.queued),
-        "views": dict(journal.views),
+        "outdated": list(journal.outdated),
+        "given_up": sum(call.is_given_up for call in journal.calls),
+        "swapped": sum(writer.swapped for writer in impatient),
+        "dials": dials,
+        "attempts": attempts,
         "anomalies": {each.kind: each.evidence for each in reversed(findings) if not each.exemption},
         "exempt": {each.kind: f"{each.evidence}; {each.exemption}" for each in reversed(findings) if each.exemption},
-        "load": load,
         "starved": starved,
     }
 
@@ -133,16 +138,8 @@ def _apply(deployment: Deployment, journal: Journal, fault: Fault, applied: list
             print(f"{fault} cannot begin yet: {error}", file=sys.stderr)
             time.sleep(1)
         else:
-            applied += [replace(fault, seconds=journal.now() - fault.start)] * has_begun
-
-
-def _load(deployment: Deployment, journal: Journal, start: float, end: float) -> Load:
-    links = deployment.bed.relays.chosen(dialled_by(deployment.agents, deployment.near.servers))
-    return {
-        "calls": sum(call.began < end and call.ended >= start for call in journal.calls),
-        "dials": sum(start <= link.dialled - journal.origin < end for link in links),
-        "attempts": sum(start <= at - journal.origin < end for link in links for at in link.requests),
-    }
+            if has_begun:
+                applied.append(replace(fault, seconds=journal.now() - fault.start))
 
 
 if __name__ == "__main__":

@@ -50,7 +50,7 @@ class Path:
         return replace(self, client=client, server=server)
 
     def __str__(self) -> str:
-        proxy = self.proxy + " (tuned)" * self.is_tuned
+        proxy = f"{self.proxy} (tuned)" if self.is_tuned else self.proxy
         return " > ".join(filter(None, [self.client, proxy, self.server]))
 
 

@@ -1,35 +1,42 @@
-"""The generator and the judges of `bad-minutes` and `proxies`, and the relays' count of requests."""
+"""The generator and the judges of `bad-minutes` and `proxies`, and the relays' latency and count of requests."""
 
 import argparse
+import pathlib
 import unittest
 from collections import Counter
+from unittest import mock
 
-from faults.lab import request
+from faults.lab import Failure, request
 from faults.lab.relay import GRPC, RAFT, YAMUX, RequestCounter
-from faults.minutes import judge, numbers
+from faults.lab.wire import Wire
+from faults.minutes import judge, numbers, seed_verdict
 from faults.minutes.callers import Journal
 from faults.minutes.history import KINDS, MINUTE, QUICK_SEEDS, RESTARTS, Fault, History, generate
+from faults.minutes.runs import Program, file_name
 from faults.minutes.safety import Call, Exemptions
 from faults.proxies.plan import PATHS, RELOAD, Path, is_worse
 
 CALM = Exemptions([], {})
 
 
-def run(calls: dict[str, str] | None = None, anomaly: str = "", load: tuple[int, int, int] = (50, 0, 50)) -> judge.Run:
+def run(failed: int = 0, slow: int = 0, anomaly: str = "") -> judge.Run:
+    """A run of 200 calls."""
     return {
-        "calls": calls or {},
-        "waits": {},
-        "queued": [],
-        "views": {},
+        "calls": {f"write at {second}": "EOF" if second < failed else "" for second in range(200)},
+        "waits": {f"write at {second}": (9 if second < slow else 0.02, second >= failed) for second in range(200)},
+        "outdated": [],
+        "given_up": 0,
+        "swapped": 0,
+        "dials": 20,
+        "attempts": 200,
         "anomalies": {anomaly: "seen"} if anomaly else {},
         "exempt": {},
-        "load": {"the history": {"calls": load[0], "dials": load[1], "attempts": load[2]}},
         "starved": 0,
     }
 
 
-def differences(ours: judge.Run, *consuls: judge.Run) -> list[str]:
-    return [name for name, _ in judge.differences(ours, consuls)]
+def differences(ours: list[judge.Run], consuls: list[judge.Run]) -> list[str]:
+    return [total.name.split()[0] for total in judge.totals(ours, consuls) if not total.holds]
 
 
 class Histories(unittest.TestCase):
@@ -40,6 +47,10 @@ class Histories(unittest.TestCase):
         self.assertTrue(all(0 < fault.start < fault.end <= MINUTE for fault in faults))
         pauses = [fault.seconds for fault in faults if fault.kind == "pause"]
         self.assertTrue(0.5 <= min(pauses) < 1 and 40 < max(pauses) <= 45)
+
+    def test_round_trips_range_from_1_to_50_ms(self) -> None:
+        round_trips = [generate(seed).round_trip_ms for seed in range(1, 1001)]
+        self.assertEqual((min(round_trips), max(round_trips)), (1, 50))
 
     def test_the_seeds_of_the_full_tier_have_every_kind(self) -> None:
         self.assertEqual({fault.kind for seed in QUICK_SEEDS for fault in generate(seed).faults}, set(KINDS))
@@ -85,61 +96,59 @@ class BadMinutes(unittest.TestCase):
         self.assertTrue(journal.outcomes(CALM))
         self.assertFalse(journal.outcomes(Exemptions([Fault(1, "pause", "own", 3, 5)], {"own": ["a"]})))
 
-    def test_a_call_is_slow_beyond_twice_consuls_time_unless_only_proconsul_serves_it(self) -> None:
-        for own, other, is_slow in (
-            ((7, True), (2, True), False),
-            ((7.1, True), (2, True), True),
-            ((19, False), (0, False), True),
-            ((19, True), (0, False), False),
-        ):
-            ours, consuls = run(), run()
-            ours["waits"], consuls["waits"] = {"write at 4": own}, {"write at 4": other}
-            self.assertEqual(differences(ours, consuls), ["write is slow at 4"] * is_slow, (own, other))
+    def test_a_given_up_write_is_no_failed_call(self) -> None:
+        journal = Journal(20)
+        journal.calls = [Call("write at 3.8", 3.8, 5.8, "timed out", is_given_up=True), Call("write at 5.8", 6, 7, "")]
+        self.assertEqual(journal.outcomes(CALM), {"write at 5.8": ""})
 
-    def test_a_wait_is_judged_once_at_its_call_even_if_consul_was_waiting_then(self) -> None:
-        ours, consuls = run(), run()
-        ours["waits"], ours["queued"] = {"lock at 4": (20, True), "lock at 6": (18, True)}, ["lock at 6"]
-        consuls["waits"], consuls["queued"] = {"lock at 4": (1, True), "lock at 6": (0, True)}, ["lock at 4"]
-        self.assertEqual(differences(ours, consuls), ["lock is slow at 4"])
+    def test_a_violation_fails_its_seed_whatever_consul_does(self) -> None:
+        for consuls in ([], [run()], [run(anomaly="lost")]):
+            self.assertFalse(seed_verdict(generate(1), [run(anomaly="lost"), *consuls])[0])
+            self.assertTrue(seed_verdict(generate(1), [run(failed=90), *consuls])[0])
 
-    def test_a_failed_call_counts_only_if_consul_made_it_and_always_served_it(self) -> None:
-        failed, served = run({"write at 4": "EOF"}), run({"write at 4": ""})
-        self.assertEqual(differences(failed, served, run()), ["write at 4"])
-        for references in ([failed], [run()], [served, failed]):
-            self.assertFalse(differences(failed, *references))
+    def test_a_seed_fails_unless_both_programs_were_measured(self) -> None:
+        self.assertFalse(seed_verdict(generate(1), [Failure("no leader"), run()])[0])
+        self.assertFalse(seed_verdict(generate(1), [run(), Failure("no leader")])[0])
 
-    def test_an_outdated_view_counts_only_if_that_of_consul_is_newer(self) -> None:
-        for second, expected in ((7, []), (11, ["view at 29"])):
-            ours, consuls = run({"view at 29": "outdated"}), run({"view at 29": ""})
-            ours["views"], consuls["views"] = {"view at 29": 7}, {"view at 29": second}
-            self.assertEqual(differences(ours, consuls), expected)
+    def test_a_stored_run_belongs_to_one_build_and_one_history(self) -> None:
+        one, other = (Program("proconsul", pathlib.Path(file)) for file in (__file__, judge.__file__))
+        keys = ((generate(7), one), (generate(7), other), (generate(7).only([1]), one), (generate(7), one))
+        self.assertEqual(len({file_name(*key) for key in keys}), 3)
 
-    def test_an_anomaly_fails_at_its_first_sighting_whatever_consul_does(self) -> None:
-        for references in ([], [run()], [run(anomaly="lost")]):
-            self.assertEqual(judge.verdict([run(anomaly="lost")], references), {"lost": "seen"})
-        noisy = run({"write at 4": "EOF"})
-        self.assertTrue(judge.verdict([noisy, run(anomaly="lost")], [run({"write at 4": ""})]))
 
-    def test_without_consul_no_count_is_judged(self) -> None:
-        self.assertEqual(judge.verdict([run({"write at 4": "EOF"}, load=(50, 900, 900))], []), {})
+class Totals(unittest.TestCase):
+    def test_a_worse_seed_is_offset_by_a_better_one(self) -> None:
+        bad = run(failed=80, slow=80)
+        self.assertFalse(differences([bad, run()], [run(), bad]))
 
-    def test_load_may_be_twice_that_of_consul_for_as_many_calls(self) -> None:
-        for load, count in (((50, 40, 100), 0), ((50, 41, 100), 1), ((50, 41, 101), 2), ((100, 0, 200), 0)):
-            self.assertEqual(len(differences(run(load=load), run(load=(50, 20, 50)))), count, load)
+    def test_more_seeds_show_a_smaller_excess_of_failures(self) -> None:
+        for seeds, failed, found in ((30, 33, []), (30, 35, ["failed"]), (200, 33, ["failed"])):
+            self.assertEqual(differences([run(failed)] * seeds, [run(30)] * seeds), found, (seeds, failed))
 
-    def test_a_difference_counts_if_it_shows_in_three_of_four_rounds(self) -> None:
-        for rounds, verdict in (
-            (".", {}),
-            ("x", None),
-            ("x.", None),
-            ("x..", {}),
-            ("xx.", None),
-            ("xx..", {}),
-            ("xxx", {"write at 4": "EOF"}),
-            ("x.xx", {"write at 4": "EOF"}),
-        ):
-            runs = [run({"write at 4": "EOF" * (mark == "x")}) for mark in rounds]
-            self.assertEqual(judge.verdict(runs, [run({"write at 4": ""})]), verdict, rounds)
+    def test_each_count_has_a_limit(self) -> None:
+        worse = run()
+        worse.update({"outdated": ["read at 5"], "swapped": 1, "attempts": 401, "dials": 41})
+        self.assertEqual(differences([worse] * 30, [run()] * 30), ["outdated", "swapped", "attempts", "dials"])
+
+    def test_a_percentile_fails_if_many_more_calls_wait_but_not_if_a_few_cross_it(self) -> None:
+        for ours, consuls, found in ((21, 19, []), (21, 8, ["p90"]), (3, 0, ["p99"]), (101, 60, ["p50"])):
+            self.assertEqual(differences([run(slow=ours)], [run(slow=consuls)]), found, (ours, consuls))
+
+
+class Latency(unittest.TestCase):
+    def arrivals(self, stalled_until: float) -> list[int]:
+        """The seconds at which eight pieces arrive that are sent at once, on a virtual clock with a round trip of 2."""
+        sleeps: list[float] = []
+        clock = mock.Mock(monotonic=lambda: sum(sleeps), sleep=sleeps.append)
+        receiver = mock.Mock(recv=mock.Mock(side_effect=[b"piece"] * 8 + [ConnectionResetError()]))
+        with mock.patch("faults.lab.wire.select"), mock.patch("faults.lab.wire.time", clock):
+            return [round(sum(sleeps)) for _ in Wire(receiver, lambda: 2, lambda: sum(sleeps) < stalled_until)]
+
+    def test_pieces_travel_together_for_half_a_round_trip(self) -> None:
+        self.assertEqual(self.arrivals(stalled_until=0), [1] * 8)
+
+    def test_after_a_stall_the_window_doubles_with_each_round_trip(self) -> None:
+        self.assertEqual(self.arrivals(stalled_until=10), [10, 12, 12, 14, 14, 14, 14, 16])
 
 
 class Requests(unittest.TestCase):

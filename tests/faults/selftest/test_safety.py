@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from faults.minutes import safety
 from faults.minutes.history import Fault
-from faults.minutes.safety import Call, Exemptions, Finding, LockCall, Replica, Tenure
+from faults.minutes.safety import NEW, OLD, Call, Exemptions, Finding, LockCall, Overwrite, Replica, Tenure
 
 ROLES = {"own": ["a"], "leader": ["b"], "spare": ["c"], "all": ["a", "b", "c"], "far-own": ["x"], "far-all": ["x"]}
 
@@ -47,6 +47,35 @@ class Writes(unittest.TestCase):
             writes = {4: Call("", 4, failed_at, "EOF"), 22: served(22)}
             findings = list(safety.write_findings(writes, {22: 10, 4: 11}, history(*faults)))
             self.assertEqual((len(findings), bool(violations(findings))), (1, is_violation), (faults, failed_at))
+
+
+class GivenUpWrites(unittest.TestCase):
+    GIVEN_UP = Call("", 3.8, 5.8, "timed out", is_given_up=True)
+
+    def test_a_successor_is_undone_once_it_was_read_back_and_swapped_before(self) -> None:
+        for read_back, final, found, is_swapped in (
+            (NEW, NEW, [], False),
+            (NEW, OLD, ["a given-up write undoes its successor"], False),
+            (OLD, OLD, [], True),
+            (None, OLD, [], True),
+            (None, None, ["an acknowledged write is lost"], False),
+        ):
+            overwrite = Overwrite(self.GIVEN_UP, served(5.8), read_back, final)
+            findings = safety.overwrite_findings([overwrite], history())
+            self.assertEqual((violations(findings), overwrite.is_swapped), (found, is_swapped), (read_back, final))
+
+    def test_only_what_happens_before_the_successors_acknowledgement_exempts(self) -> None:
+        stall = ("stall", "agent-own", 3.6, 30)
+        for faults, acknowledged, is_violation in (
+            ([stall], 6, True),
+            ([stall], 14, False),
+            ([stall, ("refuse", "agent-own", 7, 2)], 6, True),
+            ([stall, ("refuse", "agent-own", 7, 2)], 8, False),
+            ([("stall", "agent-own", 3.6, 8)], 14, True),
+        ):
+            overwrite = Overwrite(self.GIVEN_UP, Call("", 5.8, acknowledged, ""), NEW, OLD)
+            findings = list(safety.overwrite_findings([overwrite], history(*faults)))
+            self.assertEqual((len(findings), bool(violations(findings))), (1, is_violation), (faults, acknowledged))
 
 
 class Locks(unittest.TestCase):
