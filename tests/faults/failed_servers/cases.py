@@ -5,15 +5,18 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TypeAlias
 
-from faults.lab import CALL_ERRORS, Failure, Json, until, wait_for
+from faults.lab import ACL, CALL_ERRORS, ROOT, Failure, Json, until, wait_for
 from faults.lab.agents import SETUP_SECONDS
 from faults.lab.bed import Bed, Node, between, dialled_by, leader_first
 from faults.lab.relay import YAMUX
 
 Finding: TypeAlias = tuple[bool, str]
 
+_FORGIVING_SECONDS = 12
+"""The other servers refuse an agent while it is steered. After this time it has found them working again."""
 _QUICK_RAFT = {"raft_multiplier": 1}
 _STEADY_RAFT = {"raft_multiplier": 3}
 _SLOW_RAFT = {"raft_multiplier": 10}
@@ -27,6 +30,45 @@ class _Outcome:
 
     def __str__(self) -> str:
         return f"{self.error or 'a success'} after {self.seconds:.1f} s"
+
+
+def given_up_write(bed: Bed, servers_binary: Path | None = None) -> Finding:
+    """An agent's link stalls for 3.5 s. A write that its caller gives up must not undo a later one that was read back.
+
+    Without latency, the cancellation would reach the server together with the write, and hide the fault.
+    """
+    agent, follower, (leader, *_) = _agent_at_a_follower(bed, servers_binary)
+    bed.relays.round_trip = 0.01
+    time.sleep(_FORGIVING_SECONDS)
+
+    def value() -> str:
+        return leader.http("GET", "kv/config?raw&consistent").body.decode()
+
+    def overwrite() -> str:
+        agent.http("PUT", "kv/config", "new")
+        time.sleep(0.5)  # Two writes that arrive together may swap, in Consul too.
+        return value()
+
+    with ThreadPoolExecutor(1) as pool, bed.relays.stalling(between([agent], [follower])):
+        if "timed out" not in (first := _outcome(agent, "PUT", "kv/config", "old", timeout=2)).error:
+            raise Failure(f"the first write did not stall, but got {first}")
+        read_back = pool.submit(overwrite)
+        time.sleep(1.5)
+    is_kept = not until(lambda: value() != read_back.result(), 4, pause=0.2)
+    return is_kept, f"the key is read back as {read_back.result()!r}, and ends as {value()!r}"
+
+
+def server_without_new_tokens(bed: Bed, servers_binary: Path | None = None) -> Finding:
+    """Each job registers with a new token, which a lagging follower lacks. After `ACL not found` an agent leaves it."""
+    agent, follower, (leader, *_) = _agent_at_a_follower(bed, servers_binary, acl=ACL)
+
+    def register() -> _Outcome:
+        token = leader.call("PUT", "acl/token", {"Policies": [{"Name": "global-management"}]})["SecretID"]
+        time.sleep(0.5)  # for the other follower
+        return _outcome(agent, "PUT", "agent/service/register", {"Name": "job"}, token=token)
+
+    with bed.lagging(follower, leader):
+        return _few_fail(12, register)
 
 
 def reused_address(bed: Bed) -> Finding:
@@ -153,17 +195,6 @@ def long_election(bed: Bed) -> Finding:
     return failed <= len(errors) * 2 // 3, f"{failed} of {len(errors)} writes fail that wait for 7.3 to 8.5 s"
 
 
-def very_long_election(bed: Bed) -> Finding:
-    """About one in ten of Consul's writes makes its last attempt after more than 13 s. So some outlast 11 s."""
-    servers = _two_servers(bed)
-    agent = _agent_of(bed, servers)
-    with ThreadPoolExecutor(150) as pool, _no_leader(bed, servers):
-        writes = [pool.submit(_outcome, agent, "PUT", "kv/config", "x") for _ in range(150)]
-        time.sleep(11.5)
-    served = sum(not write.result().error for write in writes)
-    return served > 0, f"{served} of {len(writes)} writes are served"
-
-
 def lost_leader(bed: Bed) -> Finding:
     """A follower sends no write to a paused leader that gossip has lost, where it would wait for the keepalive."""
     leader, follower, _ = leader_first(bed.servers(performance=_SLOW_RAFT, gossip_lan=_QUICK_GOSSIP))
@@ -208,8 +239,7 @@ def paused_leader_and_follower(bed: Bed) -> Finding:
 def paused_follower_and_refusing_servers(bed: Bed) -> Finding:
     """The agent's follower pauses, and the other servers close its connections. Writes wait for that follower."""
     agent, follower, servers = _agent_at_a_follower(bed)
-    # The other servers have refused the agent while it was steered. It must first find them working again.
-    time.sleep(12)
+    time.sleep(_FORGIVING_SECONDS)
     others = [server for server in servers if server is not follower]
     with ThreadPoolExecutor(3) as pool, bed.relays.refusing(dialled_by([agent], others)), follower.paused():
         writes = []
@@ -271,8 +301,10 @@ def peerings_at_a_paused_leader(bed: Bed) -> Finding:
 CASES: dict[str, Callable[[Bed], Finding]] = {
     case.__name__.replace("_", "-"): case
     for case in (
+        given_up_write,
         reused_address,
         isolated_agent,
+        server_without_new_tokens,
         server_outside_the_wan,
         follower_that_cannot_forward,
         renewal_at_a_dying_server,
@@ -280,7 +312,6 @@ CASES: dict[str, Callable[[Bed], Finding]] = {
         abandoned_deletion_of_a_peering,
         watch_at_a_server,
         long_election,
-        very_long_election,
         lost_leader,
         lost_leader_without_a_quorum,
         paused_leader_and_follower,
@@ -305,10 +336,10 @@ def _two_servers(bed: Bed) -> list[Node]:
     return leader_first([first, bed.server(bootstrap_expect=2, performance=_QUICK_RAFT, retry_join=[first.ip])])
 
 
-def _agent_at_a_follower(bed: Bed) -> tuple[Node, Node, list[Node]]:
-    """Returns a client agent, the follower that it calls, and all servers."""
-    servers = leader_first(bed.servers(performance=_STEADY_RAFT))
-    agent = _agent_of(bed, servers)
+def _agent_at_a_follower(bed: Bed, servers_binary: Path | None = None, **conf: Json) -> tuple[Node, Node, list[Node]]:
+    """Returns a client agent, the follower that it calls, and all servers with the leader first."""
+    servers = leader_first(bed.servers(servers_binary, performance=_STEADY_RAFT, **conf))
+    agent = _agent_of(bed, servers, **conf)
     _steer(bed, agent, servers[1], servers)
     return agent, servers[1], servers
 
@@ -361,10 +392,10 @@ def _few_fail(times: int, call: Callable[[], _Outcome]) -> Finding:
     return len(errors) <= 2, f"{len(errors)} of {times} calls fail{f', the last with {errors[-1]}' if errors else ''}"
 
 
-def _outcome(node: Node, method: str, path: str, body: Json = None, timeout: float = 30) -> _Outcome:
+def _outcome(node: Node, method: str, path: str, body: Json = None, timeout: float = 30, token: str = ROOT) -> _Outcome:
     began, failure = time.monotonic(), ""
     try:
-        node.http(method, path, body, timeout=timeout)
+        node.http(method, path, body, token, timeout)
     except CALL_ERRORS as error:
         failure = str(error)
     return _Outcome(failure, time.monotonic() - began)

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeAlias
 
+from faults.failed_servers.cases import given_up_write, server_without_new_tokens
 from faults.lab import CALL_ERRORS, Failure, Json, until, wait_for
 from faults.lab.agents import GRPC_TLS_PORT, SETUP_SECONDS
 from faults.lab.bed import Bed, Node, between, bulky, dialled_by, federate, gossip_key, instance, leader_first
@@ -29,6 +30,16 @@ def late_write(bed: Bed, _consul: Path) -> Finding:
     time.sleep(4)
     value = _outcome(leader, "GET", "kv/config?raw&consistent")
     return value == "new", f"the key ends as {value!r}; the first write got {first!r}"
+
+
+def given_up_write_at_consul(bed: Bed, consul: Path) -> Finding:
+    """Consul's servers ignore a cancellation, so only the agent can keep a given-up write from undoing the next."""
+    return given_up_write(bed, consul)
+
+
+def consul_without_new_tokens(bed: Bed, consul: Path) -> Finding:
+    """A lagging follower of Consul rejects every token that it lacks, so the agent has to leave it."""
+    return server_without_new_tokens(bed, consul)
 
 
 def removed_key(bed: Bed, _consul: Path) -> Finding:
@@ -199,6 +210,8 @@ CASES: dict[str, Callable[[Bed, Path], Finding]] = {
     for case in (
         lost_peering,
         late_write,
+        given_up_write_at_consul,
+        consul_without_new_tokens,
         removed_key,
         frozen_subscriber,
         short_pause,

@@ -119,6 +119,9 @@ pub(super) const STEPS: &[Step] = &[
     ours("failed", "cargo xtask faults failed-servers", || faults::run_on_debug_binary(&["failed-servers"]))
         .needs("manual_tools")
         .full(),
+    ours("replace", "cargo xtask faults replace-all", || faults::run_on_debug_binary(&["replace-all"]))
+        .needs("manual_tools")
+        .full(),
     ours("matrix", "cargo xtask faults matrix", || faults::run_on_debug_binary(&["matrix"]))
         .needs("manual_tools ext4")
         .full(),
