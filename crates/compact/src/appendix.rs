@@ -8,7 +8,9 @@
 //!
 //! Each alternative is two integers and a byte string: the offset and the length of a part of the value, and the encoded value that
 //! takes its place. No name ends with `ff`, which is not UTF-8, so the last byte of a table shows whether it has an appendix.
-use std::ops::Range;
+//!
+//! Neither integer ever needs 64 bits. That width is a flag of the alternative, which a peer of 0.1.6 does not notice.
+use std::{cell::Cell, ops::Range};
 
 use proconsul_msgpack::EncodeError;
 
@@ -32,6 +34,19 @@ pub(crate) struct Alternative<'m> {
     pub(crate) place: Range<usize>,
     /// The binary representation. It has maps in place of records, so it does not depend on the table.
     pub(crate) binary: &'m [u8],
+    /// The sender's type reads it without serde's buffer. This is the flag of the offset.
+    pub(crate) is_direct: bool,
+    /// The part has no readable representation, so `place` has the binary one too. This is the flag of the length.
+    pub(crate) lacks_readable: bool,
+}
+
+/// An alternative in the value that is being decoded.
+pub(crate) struct Substitution {
+    pub(crate) place: Range<usize>,
+    /// The end of the readable representation in the message.
+    pub(crate) original_end: usize,
+    /// A type has asked here whether the format is human-readable.
+    pub(crate) is_asked: Cell<bool>,
 }
 
 /// What the sender knows about the alternatives.
@@ -79,25 +94,28 @@ impl<'m> Opened<'m> {
         let mut alternatives = Vec::new();
         let mut end = 0;
         while !entries.is_empty() {
-            let mut next = || Head::read(&mut entries).ok();
-            let (Head::Uint(offset), Head::Uint(length), Head::Bytes(binary)) = (next()?, next()?, next()?) else {
+            let mut next = || Some((entries.first() == Some(&m::U64), Head::read(&mut entries).ok()?));
+            let ((is_direct, Head::Uint(offset)), (lacks_readable, Head::Uint(length)), (_, Head::Bytes(binary))) =
+                (next()?, next()?, next()?)
+            else {
                 return None;
             };
             let start = usize::try_from(offset).ok().filter(|start| *start >= end)?;
             end = start.checked_add(usize::try_from(length).ok()?).filter(|end| start < *end && *end <= value.len())?;
-            alternatives.push(Alternative { place: start..end, binary });
+            alternatives.push(Alternative { place: start..end, binary, is_direct, lacks_readable });
         }
         Some(Self { value, table, alternatives, status })
     }
 
     /// Returns the value with these alternatives in their places, and where they are in the result.
-    pub(crate) fn substituted(&self, chosen: &[Alternative<'_>]) -> (Vec<u8>, Vec<Range<usize>>) {
+    pub(crate) fn substituted(&self, chosen: &[Alternative<'_>]) -> (Vec<u8>, Vec<Substitution>) {
         let mut value = Vec::with_capacity(self.value.len());
         let mut places = Vec::with_capacity(chosen.len());
         let mut copied = 0;
-        for Alternative { place, binary } in chosen {
+        for Alternative { place, binary, .. } in chosen {
             value.extend_from_slice(&self.value[copied..place.start]);
-            places.push(value.len()..value.len() + binary.len());
+            let substituted = value.len()..value.len() + binary.len();
+            places.push(Substitution { place: substituted, original_end: place.end, is_asked: Cell::new(false) });
             value.extend_from_slice(binary);
             copied = place.end;
         }
@@ -118,9 +136,10 @@ pub(crate) fn write<'a>(
     out.extend_from_slice(&HEAD);
     out.extend_from_slice(&[0; 4]);
     let start = out.len();
-    for Alternative { place, binary } in alternatives {
-        put::uint(out, place.start as u64);
-        put::uint(out, place.len() as u64);
+    for Alternative { place, binary, is_direct, lacks_readable } in alternatives {
+        for (number, has_flag) in [(place.start as u64, is_direct), (place.len() as u64, lacks_readable)] {
+            if has_flag { put::marked(out, m::U64, number.to_be_bytes()) } else { put::uint(out, number) }
+        }
         put::string(out, Counted::Bytes, binary)?;
     }
     let length = be_length(out.len() - start + 6)?;

@@ -4,6 +4,7 @@
 //! no empty string, as it is in Consul's dialect.
 mod access; // the parts of lists, maps, records and enums
 mod budget; // the limit on the memory of a decoded value
+mod key; // a key that is no string
 mod name; // a key that is a string
 mod number; // numbers whose type differs between the sender and the receiver
 mod passes; // decodes again where a type wants something else than it was offered
@@ -16,16 +17,21 @@ use serde::{
     de::{Error, Visitor, value::BorrowedStrDeserializer},
 };
 
-pub use self::budget::{Budget, ELEMENT_BYTES};
-pub(crate) use self::passes::{Decoded, Inspect, read};
+pub(crate) use self::passes::{Check, Decoded, read};
 use self::{
     access::{ByteList, Elements, Entries, KnownFields},
+    key::Key,
     number::widened,
     passes::{Hints, Input, Seen},
 };
+pub use self::{
+    budget::{Budget, ELEMENT_BYTES},
+    passes::Offers,
+};
 use crate::{
     DecodeError,
-    error::Cause,
+    appendix::Substitution,
+    error::{Cause, UNFIT_KEY},
     marker as m,
     reader::{Head, PRECISE_NUMBER, RAW_JSON, Reader},
 };
@@ -39,6 +45,8 @@ struct Decoder<'de> {
     depth: u16,
     /// The length of `reader.rest` at the last key of a map.
     key_at: usize,
+    /// The rest of the value from the last key on, if its entry is to be read twice.
+    repeat_from: Option<&'de [u8]>,
     hints: Hints,
     seen: Seen,
     has_asked: Cell<bool>,
@@ -55,15 +63,26 @@ impl<'de> Decoder<'de> {
         let mut budget = input.budget;
         let reader = Reader::new(input.value, input.table, &mut budget)?;
         let (seen, has_asked) = Default::default();
-        Ok(Self { input, reader, budget, depth: 0, key_at: usize::MAX, hints, seen, has_asked })
+        Ok(Self { input, reader, budget, depth: 0, key_at: usize::MAX, repeat_from: None, hints, seen, has_asked })
     }
 
-    /// Returns true if the next value is a binary representation, or a part of one.
     #[inline]
-    fn is_in_binary(&self) -> bool {
-        let Input { value, binary, .. } = self.input;
-        let offset = value.len() - self.reader.rest.len();
-        binary.get(binary.partition_point(|place| place.end <= offset)).is_some_and(|place| place.contains(&offset))
+    fn position(&self) -> usize {
+        self.input.value.len() - self.reader.rest.len()
+    }
+
+    /// Returns the binary representation that the next value is, or is a part of.
+    #[inline]
+    fn binary_part(&self) -> Option<&'de Substitution> {
+        let (binary, position) = (self.input.binary, self.position());
+        binary.get(binary.partition_point(|it| it.place.end <= position)).filter(|it| it.place.contains(&position))
+    }
+
+    /// Returns the offset in the message of the readable value at `position`, if it is among these offers.
+    fn offered(&self, position: usize, offers: Option<&[usize]>) -> Option<usize> {
+        let earlier = &self.input.binary[..self.input.binary.partition_point(|it| it.place.end <= position)];
+        let offset = earlier.last().map_or(position, |it| position - it.place.end + it.original_end);
+        offers.is_none_or(|offers| offers.binary_search(&offset).is_ok()).then_some(offset)
     }
 
     fn whole<T: Deserialize<'de>>(&mut self) -> Result<T> {
@@ -110,6 +129,8 @@ impl<'de> Decoder<'de> {
             Head::F32(number) => widened(number),
             Head::Uint(number) => number as f64,
             Head::Int(number) => number as f64,
+            Head::WideUint(bytes) => u128::from_be_bytes(*bytes) as f64,
+            Head::WideInt(bytes) => i128::from_be_bytes(*bytes) as f64,
             other => return Err(other.unexpected("a number")),
         })
     }
@@ -140,19 +161,6 @@ impl<'de> Decoder<'de> {
             Head::Str(bytes) => text(bytes),
             other => Err(other.unexpected("a string")),
         }
-    }
-
-    /// Reads a key that is no string for a type that wants one. JSON has only such keys.
-    #[cold]
-    fn key_as_text(&mut self) -> Result<String> {
-        Ok(match self.reader.head()? {
-            Head::Bool(key) => key.to_string(),
-            Head::Uint(key) => key.to_string(),
-            Head::Int(key) => key.to_string(),
-            Head::WideUint(key) => u128::from_be_bytes(*key).to_string(),
-            Head::WideInt(key) => i128::from_be_bytes(*key).to_string(),
-            other => return Err(other.unexpected("a string")),
-        })
     }
 
     /// Runs `visit` one level deeper.
@@ -250,19 +258,35 @@ macro_rules! integers {
     )*};
 }
 
+macro_rules! signed_integers {
+    ($($method:ident $visit:ident $type:ty,)*) => {$(
+        #[inline]
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+            let number: $type = self.integer()?;
+            match u64::try_from(number) {
+                Ok(number) if self.hints.prefers_unsigned => visitor.visit_u64(number),
+                _ => visitor.$visit(number),
+            }
+        }
+    )*};
+}
+
 impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     type Error = DecodeError;
 
     fn is_human_readable(&self) -> bool {
         self.has_asked.set(true);
-        !self.is_in_binary()
+        self.binary_part().inspect(|part| part.is_asked.set(true)).is_none()
+    }
+
+    signed_integers! {
+        deserialize_i8 visit_i8 i8,
+        deserialize_i16 visit_i16 i16,
+        deserialize_i32 visit_i32 i32,
+        deserialize_i64 visit_i64 i64,
     }
 
     integers! {
-        deserialize_i8 visit_i8,
-        deserialize_i16 visit_i16,
-        deserialize_i32 visit_i32,
-        deserialize_i64 visit_i64,
         deserialize_i128 visit_i128,
         deserialize_u8 visit_u8,
         deserialize_u16 visit_u16,
@@ -272,7 +296,15 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let is_binary = self.is_in_binary();
+        let (position, is_binary) = (self.position(), self.binary_part().is_some());
+        if self.is_at_key() && !is_binary {
+            match self.untyped_key()? {
+                Key::Text(text) => return visitor.visit_string(text),
+                Key::U32(number) => return visitor.visit_u32(number),
+                Key::Unfit => return visitor.visit_char(UNFIT_KEY),
+                Key::Unread => {}
+            }
+        }
         match self.reader.head()? {
             Head::Nil | Head::UnitStruct => visitor.visit_unit(),
             Head::Bool(value) => visitor.visit_bool(value),
@@ -285,9 +317,11 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
             Head::F64(number) => visitor.visit_f64(number),
             Head::Str(bytes) => visitor.visit_borrowed_str(text(bytes)?),
             Head::Bytes(bytes) if is_binary => visitor.visit_borrowed_bytes(bytes),
-            Head::Bytes(bytes) if self.hints.lists_bytes => self.byte_list(bytes, visitor),
             Head::Bytes(bytes) => {
-                self.seen.note_untyped(bytes);
+                let Some(offset) = self.offered(position, self.hints.offers.bytes.as_deref()) else {
+                    return self.byte_list(bytes, visitor);
+                };
+                self.seen.note_bytes(offset, bytes);
                 visitor.visit_borrowed_bytes(bytes)
             }
             Head::List(count) => self.list::<V, true>(count, visitor),
@@ -319,7 +353,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     #[inline]
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if self.key_at == self.reader.rest.len() {
+        if self.is_at_key() {
             return visitor.visit_string(self.key_as_text()?);
         }
         visitor.visit_borrowed_str(self.string()?)
@@ -331,13 +365,11 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let is_binary = self.is_in_binary();
+        if self.is_at_scalar_key() {
+            return visitor.visit_bytes(self.key_as_text()?.as_bytes());
+        }
         match self.reader.head()? {
-            Head::Bytes(bytes) => {
-                self.seen.byte_strings += usize::from(!is_binary);
-                visitor.visit_borrowed_bytes(bytes)
-            }
-            Head::Str(bytes) => visitor.visit_borrowed_bytes(bytes),
+            Head::Bytes(bytes) | Head::Str(bytes) => visitor.visit_borrowed_bytes(bytes),
             Head::List(count) => self.list::<V, true>(count, visitor),
             other => Err(other.unexpected("a byte string")),
         }
@@ -442,9 +474,12 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &'static str,
-        _: &'static [&'static str],
+        variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
+        if self.is_at_scalar_key() {
+            return visitor.visit_enum(BorrowedStrDeserializer::new(self.key_as_variant(variants)?));
+        }
         match self.reader.head()? {
             Head::Str(name) => visitor.visit_enum(BorrowedStrDeserializer::new(text(name)?)),
             head @ (Head::Map(_) | Head::Record(_)) => {
@@ -456,11 +491,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     /// A flattened map may have any key. A tag is a string, because serde would take a number for the position of a variant.
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if self.key_at == self.reader.rest.len() {
-            self.deserialize_any(visitor)
-        } else {
-            self.deserialize_str(visitor)
-        }
+        if self.is_at_key() { self.deserialize_any(visitor) } else { self.deserialize_str(visitor) }
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {

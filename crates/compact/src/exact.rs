@@ -1,15 +1,15 @@
-//! Chooses, for each part of a value that has two representations, one that brings it back unchanged.
+//! Chooses between the readable and the binary representations of a message.
 //!
 //! A type may write one thing to human-readable formats and another to binary ones, and either can lose information: the text of a
 //! `ByteSize` is rounded, and the binary form of a `SocketAddrV6` has no scope. Under `tag`, `untagged` and `flatten`, serde can read
-//! only some binary forms. A serializer sees none of this, so the choice is made by trial: the message is decoded, the result is encoded
-//! again, and a part has survived if both of its representations occur in the result.
+//! only some binary forms, and misreads others. A serializer sees none of this, so the choice is made by trial.
 //!
-//! The readable representations come first. They give `serde_json`'s result to every receiver, whatever its type and its release. A
-//! binary one is used only where it saves a part. The sender makes the trial if it can read its own type, and otherwise the receiver does.
+//! A set of binary representations is taken only if the whole message round-trips with it. Otherwise the readable form
+//! applies, which gives `serde_json`'s result. The sender chooses if it can read its own type, and otherwise the receiver
+//! does. A receiver checks the sender's choice, because its type may differ, and a sender of 0.1.6 may choose wrongly.
 use std::{
+    any::type_name,
     collections::HashSet,
-    hash::{DefaultHasher, Hasher},
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
@@ -17,12 +17,12 @@ use proconsul_msgpack::EncodeError;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Budget, DecodeError, ENVELOPE_BYTES, Gaps, Outcome,
+    Budget, DecodeError, ENVELOPE_BYTES, Gaps, Offers, Outcome,
     appendix::{self, Alternative, Opened, Status},
-    de::{Decoded, Inspect, read},
-    encode_into,
-    reader::Head,
-    survey::contents,
+    compare::{Arrival, compare, content_hashes, hash},
+    de::{Check, Decoded, read},
+    error::Cause,
+    ser::{Reencode, Tuples},
 };
 
 /// Appends the message of `value`, with only the binary representations that a `T` needs to arrive unchanged. `T` is the type of the
@@ -62,17 +62,20 @@ pub fn encode_with_gaps<T: Serialize + DeserializeOwned>(
 fn keep_needed<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: usize) -> Result<(), EncodeError> {
     let Ok(message) = Opened::of(&out[start..]) else { return Ok(()) };
     // A type that is only ever sent may have a `Deserialize` that panics.
-    let trial = catch_unwind(AssertUnwindSafe(|| best::<T>(&message, Budget::of_reply(usize::MAX))));
-    let Ok(Trial { decoded: Decoded { result: Ok(_), has_asked }, chosen, .. }) = trial else { return Ok(()) };
+    let trial = catch_unwind(AssertUnwindSafe(|| choose::<T>(&message, Budget::of_reply(usize::MAX))));
+    let Ok(Trial { decoded: Decoded { result: Ok(_), has_asked, asked_at, .. }, chosen }) = trial else {
+        return Ok(());
+    };
+    let chosen = chosen.into_iter().zip(asked_at).map(|(part, is_direct)| Alternative { is_direct, ..part });
     let mut needed = Vec::new();
-    appendix::write(&mut needed, chosen.into_iter(), if has_asked { Status::Needed } else { Status::NeededInBuffer })?;
+    appendix::write(&mut needed, chosen, if has_asked { Status::Needed } else { Status::NeededInBuffer })?;
     let value_bytes = message.value.len();
     out.truncate(start + ENVELOPE_BYTES + value_bytes + message.table.len());
     out.extend(needed);
     appendix::seal(out, start, value_bytes)
 }
 
-/// Decodes a message, and checks the result by serializing it: no byte string has become something else, and no part has lost precision.
+/// Decodes a message so that each field is exact, or is what `serde_json` would give. It may serialize the result.
 ///
 /// # Errors
 /// The message is malformed, is no `T`, or exceeds `budget`.
@@ -80,29 +83,58 @@ fn keep_needed<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: usize)
 pub fn decode_verified<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Result<T, DecodeError> {
     let message = Opened::of(message)?;
     if message.alternatives.is_empty() || message.status == Status::Settled {
-        return read(&message, &message.alternatives, budget, Some(contents::<T>)).result;
+        return read(&message, &message.alternatives, budget, &by_result()).result;
     }
-    best(&message, budget).decoded.result
+    choose(&message, budget).decoded.result
 }
 
 /// Decodes a message. Prefer [`decode_verified`] for a type that has `Serialize`.
 ///
-/// A type gets the binary representations if it asks which kind of format it reads, or if the sender's type reads them from serde's
-/// buffer. So a `serde_json::Value` gets the readable ones.
+/// A type gets a binary representation where it asks which kind of format it reads, and where the sender's type reads
+/// it from serde's buffer. A `serde_json::Value` gets the readable ones.
 ///
 /// # Errors
 /// As [`decode_verified`].
 pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, DecodeError> {
     let message = Opened::of(message)?;
-    if message.status == Status::Settled {
-        return read(&message, &message.alternatives, budget, None).result;
+    let (all, read) = (&message.alternatives, |chosen: &[_]| read::<T>(&message, chosen, budget, &Check::None));
+    if all.is_empty() || message.status == Status::Settled {
+        return read(all).result;
     }
-    let Decoded { result, has_asked } = read(&message, &[], budget, None);
-    let wants_binary = result.is_err() || has_asked || message.status == Status::NeededInBuffer;
-    if message.alternatives.is_empty() || !wants_binary {
-        return result;
+    if type_name::<T>() == "serde_json::value::Value" {
+        return read(&[]).result;
     }
-    read(&message, &message.alternatives, budget, None).result.or(result)
+    let readable = || if lacks_readable(all) { Err(Cause::NoReadableForm.into()) } else { read(&[]).result };
+    // Nobody has checked these alternatives, so they must not turn a failure into a result.
+    if message.status == Status::Unchecked {
+        readable()?;
+    }
+    let Decoded { mut result, has_asked, asked_at, .. } = read(all);
+    let may_buffer = message.status == Status::NeededInBuffer || message.status == Status::Needed && has_asked;
+    let usable = all.iter().zip(asked_at).filter(|(part, is_asked)| *is_asked || may_buffer && !part.is_direct);
+    let usable = Vec::from_iter(usable.map(|(part, _)| part.clone()));
+    if usable.len() < all.len() {
+        result = if lacks_readable(all) { readable() } else { read(&usable).result };
+    }
+    result.or_else(|_| readable())
+}
+
+/// Decodes a [settled](settle) message as another of its readers does, whose [`offers_to`] is `offers`.
+///
+/// # Errors
+/// As [`decode_verified`].
+pub fn decode_like<T: DeserializeOwned>(
+    message: &[u8],
+    budget: Budget,
+    offers: fn(&[u8], Budget) -> Offers,
+) -> Result<T, DecodeError> {
+    let opened = Opened::of(message)?;
+    read(&opened, &opened.alternatives, budget, &Check::Like(&|| offers(message, budget))).result
+}
+
+/// Returns how [`decode_verified`] presents the byte strings and keys of a [settled](settle) message to a `T`.
+pub fn offers_to<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Offers {
+    Opened::of(message).map(|it| read::<T>(&it, &it.alternatives, budget, &by_result()).offers).unwrap_or_default()
 }
 
 /// Returns the message with the alternatives that a `T` takes from it, and marks them so that every type takes the same. Returns `None`
@@ -112,15 +144,21 @@ pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, 
 /// another to the handler.
 ///
 /// # Errors
-/// [`EncodeError::TooLong`].
+/// [`EncodeError::TooLong`], or the message has no readable form and does not round-trip.
 #[inline]
 pub fn settle<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Result<Option<Vec<u8>>, EncodeError> {
     let has_choice = |it: &Opened<'_>| !it.alternatives.is_empty() && it.status != Status::Settled;
     let Some(opened) = crate::is_compact(message).then(|| Opened::of(message).ok()).flatten().filter(has_choice) else {
         return Ok(None);
     };
+    let Trial { decoded, chosen } = choose::<T>(&opened, budget);
+    if let Err(error) = decoded.result
+        && lacks_readable(&opened.alternatives)
+    {
+        return Err(EncodeError::Custom(error.to_string().into()));
+    }
     let mut settled = message[..ENVELOPE_BYTES + opened.value.len() + opened.table.len()].to_vec();
-    appendix::write(&mut settled, best::<T>(&opened, budget).chosen.into_iter(), Status::Settled)?;
+    appendix::write(&mut settled, chosen.into_iter(), Status::Settled)?;
     appendix::seal(&mut settled, 0, opened.value.len())?;
     Ok(Some(settled))
 }
@@ -128,13 +166,16 @@ pub fn settle<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -
 /// Returns true if two values have the same contents in both representations, in any order. Two equal `HashMap`s do.
 pub fn have_same_contents<T: Serialize>(one: &T, other: &T) -> bool {
     // The digest also covers the types of Consul's dialect, which have no compact form.
-    let contents = |value| {
-        let encoded = encoded(value)?;
-        let message = Opened::of(&encoded).ok()?;
-        let parts = message.alternatives.iter().map(|part| part.binary).chain([message.value]);
-        Some(parts.fold(0_u64, |sum, part| sum.wrapping_add(fingerprints(&[part])[1])))
-    };
-    crate::digest(one) == crate::digest(other) || contents(one).is_some_and(|one| Some(one) == contents(other))
+    let compared = || compare(&Opened::of(&other.reencode(Tuples::Plain)?).ok()?, one, None, &[]);
+    crate::digest(one) == crate::digest(other) || compared().is_some_and(|it| it.round_trips())
+}
+
+fn by_result<'a, T: Serialize>() -> Check<'a, T> {
+    Check::Result(|value| value)
+}
+
+fn lacks_readable(parts: &[Alternative<'_>]) -> bool {
+    parts.iter().any(|part| part.lacks_readable)
 }
 
 /// One way to read a message.
@@ -142,77 +183,92 @@ struct Trial<'m, T> {
     decoded: Decoded<T>,
     /// The alternatives that have taken the place of readable representations.
     chosen: Vec<Alternative<'m>>,
-    /// For each alternative of the message, how many of its [`fingerprints`] the result lacks.
-    losses: Vec<u8>,
 }
 
 impl<'m, T: Serialize + DeserializeOwned> Trial<'m, T> {
     fn run(message: &Opened<'m>, chosen: Vec<Alternative<'m>>, budget: Budget) -> Self {
-        let decoded = read(message, &chosen, budget, Some(contents::<T> as Inspect<T>));
-        let losses = losses(message, decoded.result.as_ref().ok().and_then(encoded).as_deref());
-        Self { decoded, chosen, losses }
+        Self { decoded: read(message, &chosen, budget, &by_result()), chosen }
     }
 
-    fn loss(&self) -> usize {
-        self.losses.iter().map(|loss| usize::from(*loss)).sum()
+    fn value(&self) -> Option<&dyn Reencode> {
+        Some(self.decoded.result.as_ref().ok()?)
     }
-}
 
-/// Reads a message with no alternative, then with the alternatives of the parts that have not survived, and then with all of them.
-/// Returns the first trial with the least loss. A receiver whose type lacks a part loses it in every trial.
-#[inline(never)]
-fn best<'m, T: Serialize + DeserializeOwned>(message: &Opened<'m>, budget: Budget) -> Trial<'m, T> {
-    let all = &message.alternatives;
-    let mut best = Trial::run(message, Vec::new(), budget);
-    if best.loss() == 0 {
-        return best;
-    }
-    let lost = Vec::from_iter(all.iter().zip(&best.losses).filter(|(_, loss)| **loss > 0).map(|(it, _)| it.clone()));
-    let everything = (lost.len() < all.len()).then(|| all.clone());
-    for chosen in [Some(lost), everything].into_iter().flatten() {
-        if best.loss() > 0 {
-            let trial = Trial::run(message, chosen, budget);
-            if trial.loss() < best.loss() {
-                best = trial;
+    /// Returns `None` unless the message has round-tripped, apart from what the type also adds or drops when it reads
+    /// the `readable` form. Otherwise returns the chosen alternatives that are known to be harmless.
+    ///
+    /// A part that the result lacks is usually in a field that this version does not have. But the field may also have
+    /// another name, or `skip_serializing`, and then nothing shows what it has made of a binary representation.
+    fn verified(&self, message: &Opened<'m>, readable: &Self) -> Option<Vec<Alternative<'m>>> {
+        let comparison = compare(message, self.value()?, readable.value(), &[]).filter(|it| it.is_consistent)?;
+        let mut chosen = self.chosen.iter().zip(&self.decoded.asked_at).peekable();
+        let mut harmless = Vec::new();
+        for (part, arrival) in message.alternatives.iter().zip(comparison.alternatives) {
+            match (arrival, chosen.next_if(|(it, _)| it.place == part.place)) {
+                (Arrival::Changed, _) => return None,
+                (Arrival::Exact, Some(_)) => harmless.push(part.clone()),
+                (Arrival::Absent, Some((_, true))) if message.status != Status::Unchecked => {
+                    harmless.push(part.clone())
+                }
+                (Arrival::Absent, _) if part.lacks_readable => return None,
+                _ => {}
             }
         }
+        Some(harmless)
     }
-    best
 }
 
-fn encoded<T: Serialize>(value: &T) -> Option<Vec<u8>> {
-    let mut message = Vec::new();
-    (encode_into(&mut message, value) == Ok(Outcome::Written)).then_some(message)
+/// Returns the first of these readings with which the message round-trips: the sender's choice, the readable form,
+/// binary representations for the parts which that form changes, and binary representations for all parts. If there is
+/// none, returns the readable form.
+#[inline(never)]
+fn choose<'m, T: Serialize + DeserializeOwned>(message: &Opened<'m>, budget: Budget) -> Trial<'m, T> {
+    let (all, run) = (&message.alternatives, |chosen| Trial::<T>::run(message, chosen, budget));
+    if message.status != Status::Unchecked {
+        let trial = run(all.clone());
+        if trial.value().and_then(|value| compare(message, value, None, &[])).is_some_and(|it| it.round_trips()) {
+            return trial;
+        }
+    }
+    let mut readable = run(Vec::new());
+    let changed = changed_parts(message, readable.value());
+    if changed.is_empty() && !lacks_readable(all) {
+        return readable;
+    }
+    let attempt = |chosen| {
+        let trial = run(chosen);
+        let harmless = trial.verified(message, &readable)?;
+        if harmless.len() == trial.chosen.len() {
+            return Some(trial);
+        }
+        drop(trial);
+        Some(run(harmless)).filter(|it| it.verified(message, &readable).is_some_and(|all| all.len() == it.chosen.len()))
+    };
+    let everything = (changed.len() < all.len()).then(|| all.clone());
+    if let Some(trial) = attempt(changed).or_else(|| attempt(everything?)) {
+        return trial;
+    }
+    if lacks_readable(all) {
+        readable.decoded.result = readable.decoded.result.and(Err(Cause::NoReadableForm.into()));
+    }
+    readable
 }
 
-/// Returns, for each alternative of `sent`, the number of its fingerprints that the message `again` lacks.
-fn losses(sent: &Opened<'_>, again: Option<&[u8]>) -> Vec<u8> {
+/// Returns the parts of `sent` that occur nowhere in `result`. Paths do not count here, because a rounded key changes
+/// the path of a value that is intact.
+fn changed_parts<'m>(sent: &Opened<'m>, result: Option<&dyn Reencode>) -> Vec<Alternative<'m>> {
     fn parts<'a>(message: &'a Opened<'_>) -> impl Iterator<Item = [&'a [u8]; 2]> {
         message.alternatives.iter().map(|part| [&message.value[part.place.clone()], part.binary])
     }
-    let again = again.and_then(|again| Opened::of(again).ok());
+    fn fingerprint(part: [&[u8]; 2]) -> u64 {
+        part.into_iter().flat_map(content_hashes).fold(0, |earlier, next| hash((earlier, next)))
+    }
+    let again = result.and_then(|result| result.reencode(Tuples::Plain));
+    let again = again.as_ref().and_then(|again| Opened::of(again).ok());
     if again.as_ref().is_some_and(|again| parts(again).eq(parts(sent))) {
-        return vec![0; sent.alternatives.len()];
+        return Vec::new();
     }
-    let found: HashSet<_> = again.iter().flat_map(parts).flat_map(|part| fingerprints(&part)).collect();
-    parts(sent).map(|part| fingerprints(&part).iter().map(|print| u8::from(!found.contains(print))).sum()).collect()
-}
-
-/// Returns two hashes of encoded values. The second ignores the order, because a part may contain a `HashMap`. Both ignore the numbers
-/// of shapes, which differ between messages.
-fn fingerprints(values: &[&[u8]]) -> [u64; 2] {
-    let mut ordered = DefaultHasher::new();
-    let mut unordered = 0_u64;
-    for mut rest in values.iter().copied() {
-        while let (before, Ok(head)) = (rest, Head::read(&mut rest)) {
-            if !matches!(head, Head::Record(_)) {
-                let mut hasher = DefaultHasher::new();
-                hasher.write(&before[..before.len() - rest.len()]);
-                let hash = hasher.finish();
-                ordered.write_u64(hash);
-                unordered = unordered.wrapping_add(hash);
-            }
-        }
-    }
-    [ordered.finish(), unordered]
+    let found: HashSet<_> = again.iter().flat_map(parts).map(fingerprint).collect();
+    let changed = sent.alternatives.iter().zip(parts(sent)).filter(|(_, part)| !found.contains(&fingerprint(*part)));
+    changed.map(|(part, _)| part.clone()).collect()
 }

@@ -13,9 +13,10 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 mod appendix; // the binary representations that a message carries beside the readable ones
+mod compare; // compares a decoded value with its message
 mod de; // decodes a message
 mod error; // why a message cannot be decoded
-mod exact; // chooses the representation that brings a value back unchanged
+mod exact; // chooses the representations with which a message round-trips
 mod marker; // the first byte of each kind of value
 mod message; // the envelope, and the parts of a message that is not decoded
 mod reader; // reads the heads of values
@@ -24,9 +25,11 @@ mod sharing; // large byte strings that are not copied
 mod survey; // the digest and the byte strings of a value
 mod table; // reads the table of shapes, and remembers recent ones
 
-pub use de::{Budget, ELEMENT_BYTES};
+pub use de::{Budget, ELEMENT_BYTES, Offers};
 pub use error::DecodeError;
-pub use exact::{decode, decode_verified, encode_verified, encode_with_gaps, have_same_contents, settle};
+pub use exact::{
+    decode, decode_like, decode_verified, encode_verified, encode_with_gaps, have_same_contents, offers_to, settle,
+};
 pub use message::{ENVELOPE_BYTES, Parts, counted_bytes, is_compact, number_field, whole_length};
 pub use ser::{Outcome, encode_into};
 pub use sharing::{Gaps, SHARED_BYTES_MIN, lending, shared};

@@ -142,10 +142,9 @@ impl<'m> Parts<'m> {
                 let (from, to) = (piece.as_ptr().addr() - value.as_ptr().addr(), out.len() - ENVELOPE_BYTES);
                 let within =
                     alternatives.iter().filter(|it| from <= it.place.start && it.place.end <= from + piece.len());
-                moved.extend(within.map(|Alternative { place, binary }| Alternative {
-                    place: place.start - from + to..place.end - from + to,
-                    binary,
-                }));
+                moved.extend(
+                    within.map(|it| Alternative { place: it.place.start - from + to..it.place.end - from + to, ..*it }),
+                );
             }
             out.extend_from_slice(piece);
         }

@@ -16,7 +16,13 @@ use self::{
     shapes::{Node, Shapes},
     two_forms::TwoForms,
 };
-use crate::{ENVELOPE_BYTES, Gaps, error::BoxedError, marker as m, message::envelope, shared};
+use crate::{
+    ENVELOPE_BYTES, Gaps,
+    error::BoxedError,
+    marker as m,
+    message::{be_length, envelope},
+    shared,
+};
 
 type Result<T = (), E = BoxedError> = std::result::Result<T, E>;
 
@@ -51,6 +57,29 @@ pub(crate) fn encode<T: Serialize + ?Sized>(
     Ok(encoder.finish(result)?)
 }
 
+/// How an encoder writes the head of a tuple.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tuples {
+    Plain,
+    /// With a length of 32 bits, so that a comparison can tell it from a list whose order may not matter.
+    Marked,
+}
+
+/// A decoded value that can be compared with its message.
+pub(crate) trait Reencode {
+    /// Returns the value's message, if it has one.
+    fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>>;
+}
+
+impl<T: Serialize> Reencode for T {
+    fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>> {
+        let mut message = Vec::new();
+        let mut encoder = Encoder { tuples, ..Encoder::begin(&mut message, None) };
+        let result = encoder.value(self);
+        matches!(encoder.finish(result), Ok(Outcome::Written)).then_some(message)
+    }
+}
+
 /// Returns true for a type of `proconsul-msgpack`, also behind a pointer. These write their JSON form to a human-readable format, and
 /// that form replaces invalid UTF-8 and drops unknown fields.
 pub(crate) fn is_of_dialect(type_name: &str) -> bool {
@@ -68,6 +97,7 @@ struct Encoder<'o> {
     needs_dialect: Cell<bool>,
     two_forms: TwoForms,
     gaps: Option<&'o mut Gaps>,
+    tuples: Tuples,
 }
 
 impl<'o> Encoder<'o> {
@@ -75,7 +105,17 @@ impl<'o> Encoder<'o> {
         let start = out.len();
         out.extend_from_slice(&[0; ENVELOPE_BYTES]);
         let (needs_dialect, two_forms) = Default::default();
-        Self { out, start, shapes: Shapes::borrow(), depth: 0, current: "", needs_dialect, two_forms, gaps }
+        Self {
+            out,
+            start,
+            shapes: Shapes::borrow(),
+            depth: 0,
+            current: "",
+            needs_dialect,
+            two_forms,
+            gaps,
+            tuples: Tuples::Plain,
+        }
     }
 
     fn finish(self, result: Result) -> Result<Outcome> {
@@ -170,6 +210,15 @@ impl<'o> Encoder<'o> {
         let start = self.out.len();
         put::head(self.out, kind, declared)?;
         Ok(Items { head: start..self.out.len(), encoder: self, kind, declared, count: 0, levels })
+    }
+
+    #[inline]
+    fn tuple(&mut self, length: usize, levels: u16) -> Result<Items<'_, 'o>> {
+        let mut items = self.items(Counted::List, Some(length), levels)?;
+        if items.encoder.tuples == Tuples::Marked {
+            items.mark_as_tuple()?;
+        }
+        Ok(items)
     }
 
     #[inline]
@@ -336,11 +385,11 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
 
     #[inline]
     fn serialize_tuple(self, length: usize) -> Result<Items<'a, 'o>> {
-        self.items(Counted::List, Some(length), 1)
+        self.tuple(length, 1)
     }
 
     fn serialize_tuple_struct(self, _: &'static str, length: usize) -> Result<Items<'a, 'o>> {
-        self.items(Counted::List, Some(length), 1)
+        self.tuple(length, 1)
     }
 
     fn serialize_tuple_variant(
@@ -351,7 +400,7 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
         length: usize,
     ) -> Result<Items<'a, 'o>> {
         self.enter_variant(variant)?;
-        self.items(Counted::List, Some(length), 2)
+        self.tuple(length, 2)
     }
 
     #[inline]
@@ -388,6 +437,14 @@ struct Items<'a, 'o> {
 }
 
 impl Items<'_, '_> {
+    #[cold]
+    fn mark_as_tuple(&mut self) -> Result {
+        self.encoder.out.truncate(self.head.start);
+        put::marked(self.encoder.out, m::LIST32, be_length(self.declared)?);
+        self.head.end = self.encoder.out.len();
+        Ok(())
+    }
+
     #[inline]
     fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
         self.count += 1;

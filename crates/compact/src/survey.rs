@@ -8,7 +8,7 @@ use std::{
 use proconsul_msgpack::EncodeError;
 use serde::{Serialize, Serializer, ser};
 
-use crate::{reader::PRECISE_NUMBER, ser::is_of_dialect};
+use crate::ser::is_of_dialect;
 
 type Result<T = ()> = std::result::Result<T, EncodeError>;
 
@@ -25,20 +25,6 @@ pub fn digest<T: Serialize + ?Sized>(value: &T) -> Result<u64> {
         result = result.or(survey.value(value));
     }
     result.map(|()| survey.hasher.finish())
-}
-
-/// What a decoder looks for in its result.
-#[derive(Clone, Copy)]
-pub(crate) struct Contents {
-    pub(crate) byte_strings: usize,
-    /// It has a number of `serde_json` with `arbitrary_precision`.
-    pub(crate) has_precise_number: bool,
-}
-
-pub(crate) fn contents<T: Serialize>(value: &T) -> Contents {
-    let mut survey = Survey::<NoHash>::new(true);
-    let _an_encoder_reports_it = survey.value(value);
-    Contents { byte_strings: survey.byte_strings.all, has_precise_number: survey.has_precise_number }
 }
 
 /// The byte strings of a value.
@@ -102,7 +88,6 @@ struct Survey<H> {
     byte_strings: ByteStrings,
     is_human_readable: bool,
     has_two_forms: Cell<bool>,
-    has_precise_number: bool,
     /// The type whose `Serialize` was called last.
     current: &'static str,
 }
@@ -110,7 +95,7 @@ struct Survey<H> {
 impl<H: Hasher + Default> Survey<H> {
     fn new(is_human_readable: bool) -> Self {
         let (hasher, byte_strings, has_two_forms) = Default::default();
-        Self { hasher, byte_strings, is_human_readable, has_two_forms, has_precise_number: false, current: "" }
+        Self { hasher, byte_strings, is_human_readable, has_two_forms, current: "" }
     }
 
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
@@ -244,8 +229,7 @@ impl<'s, H: Hasher + Default> Serializer for &'s mut Survey<H> {
         self.begin("{")
     }
 
-    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Container<'s, H>> {
-        self.has_precise_number |= name == PRECISE_NUMBER;
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Container<'s, H>> {
         self.begin("{")
     }
 

@@ -6,7 +6,7 @@
 mod standard; // rmp-serde, within limits
 
 use proconsul_compact::{
-    Budget, ELEMENT_BYTES, Gaps, Outcome, byte_strings, encode_verified, encode_with_gaps, has_two_forms,
+    Budget, ELEMENT_BYTES, Gaps, Offers, Outcome, byte_strings, encode_verified, encode_with_gaps, has_two_forms,
     have_same_contents, is_compact,
 };
 use proconsul_msgpack::{DecodeError, EncodeError, REQUEST_MEMORY_BYTES_MAX, decoding_message, expanding_up_to};
@@ -26,6 +26,9 @@ pub(crate) const MESSAGE_BYTES: usize = 256;
 
 /// The remedy for a value that only the compact form carries.
 pub(crate) const UPGRADE_THE_PEER: &str = "build the peer with proconsul-rpc 0.1.5 or later";
+
+/// [`proconsul_compact::offers_to`] for the type of a handler's argument.
+pub(crate) type OffersTo = fn(&[u8], Budget) -> Offers;
 
 /// The form of a service's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -236,6 +239,11 @@ impl Codec {
     #[inline]
     pub(crate) fn decode_within<T: DeserializeOwned>(self, bytes: &[u8], limit: Limit) -> Result<T> {
         self.decode_by(bytes, limit, |bytes, budget| proconsul_compact::decode(bytes, budget))
+    }
+
+    /// Decodes a [settled](settle) request for a layer, which must get the value that the handler gets.
+    pub(crate) fn decode_like<T: DeserializeOwned>(self, bytes: &[u8], limit: Limit, handler: OffersTo) -> Result<T> {
+        self.decode_by(bytes, limit, |bytes, budget| proconsul_compact::decode_like(bytes, budget, handler))
     }
 
     /// Decodes an argument, a reply or an item.

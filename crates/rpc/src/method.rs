@@ -72,6 +72,7 @@ pub struct Method {
     /// `None` for a method without a trait, which takes the body as it is.
     pub(crate) fits: Option<Fits>,
     pub(crate) settle: Settle,
+    pub(crate) offers: crate::codec::OffersTo,
 }
 
 /// [`codec::settle`](crate::codec::settle) for the type of the body.

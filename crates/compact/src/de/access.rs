@@ -7,7 +7,7 @@ use serde::{
     de::{DeserializeSeed, EnumAccess, Error, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor},
 };
 
-use super::{Budget, Decoder, Result, name::Name, text};
+use super::{Budget, Decoder, Result, name::Name, passes::KeyForm, text};
 use crate::{
     DecodeError, marker as m,
     reader::{self, Head},
@@ -108,6 +108,8 @@ pub(super) struct Entries<'a, 'de> {
     pub(super) left: usize,
     /// The visitor keeps every entry, so they count towards the budget.
     is_open: bool,
+    /// The current entry is being read for the second time.
+    is_repeating: bool,
 }
 
 impl<'a, 'de> Entries<'a, 'de> {
@@ -117,16 +119,28 @@ impl<'a, 'de> Entries<'a, 'de> {
             Head::Map(count) => (count, None),
             other => return Err(other.unexpected(if is_open { "a map" } else { "a structure" })),
         };
-        Ok(Self { decoder, names, left, is_open })
+        Ok(Self { decoder, names, left, is_open, is_repeating: false })
     }
 
     pub(super) fn into_variant(self) -> Result<Self> {
         if self.left == 1 { Ok(self) } else { Err(Error::invalid_length(self.left, &"a map of one variant")) }
     }
 
+    /// Goes back to the entry at `start`, or ends its repetition. The entries within a repetition come only once, so that
+    /// the work does not double with each level.
+    #[cold]
+    fn repeat(&mut self, start: Option<&'de [u8]>) {
+        self.is_repeating = start.is_some();
+        self.decoder.hints.key_form = if self.is_repeating { KeyForm::AsSent } else { KeyForm::Twice };
+        if let Some(start) = start {
+            self.decoder.reader.rest = start;
+            self.left += 1;
+        }
+    }
+
     /// Reads the next key if it is a string.
     fn name(&mut self) -> Result<Option<Name<'_, 'de>>> {
-        let is_readable = self.names.is_some() || !self.decoder.is_in_binary();
+        let binary = self.decoder.binary_part().filter(|_| self.names.is_none());
         let Decoder { reader, budget, key_at, has_asked, .. } = &mut *self.decoder;
         let name = match (&mut self.names, reader.rest.first()) {
             (Some(names), _) => {
@@ -140,7 +154,7 @@ impl<'a, 'de> Entries<'a, 'de> {
                 return Ok(None);
             }
         };
-        text(name).map(|text| Some(Name { text, is_readable, has_asked: Some(has_asked) }))
+        text(name).map(|text| Some(Name { text, binary, has_asked: Some(has_asked) }))
     }
 
     #[inline]
@@ -167,10 +181,17 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
     #[inline]
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
         self.left = self.left.saturating_sub(1);
-        let before = self.decoder.reader.rest.len();
+        let (before, repeat_from) = (self.decoder.reader.rest.len(), self.decoder.repeat_from.take());
         let value = seed.deserialize(&mut *self.decoder)?;
         if self.is_open {
             self.decoder.budget.charge_element(size_of::<V::Value>(), before - self.decoder.reader.rest.len(), true)?;
+        }
+        if let Some(start) = repeat_from {
+            // The elements of a repeated entry are charged again, but its strings would be free.
+            self.decoder.budget.charge(start.len() - self.decoder.reader.rest.len())?;
+        }
+        if repeat_from.is_some() || self.is_repeating {
+            self.repeat(repeat_from);
         }
         Ok(value)
     }

@@ -12,20 +12,20 @@ use serde::{
 };
 
 use super::Result;
-use crate::DecodeError;
+use crate::{DecodeError, appendix::Substitution};
 
 pub(super) struct Name<'a, 'de> {
     pub(super) text: &'de str,
-    /// False within a binary representation.
-    pub(super) is_readable: bool,
-    /// Where the decoder notes that a type has asked for that. A field's name has no second representation, and needs none.
+    /// The binary representation that the key is, or is a part of.
+    pub(super) binary: Option<&'de Substitution>,
+    /// Where the decoder notes that a type has asked for the kind of format. A field's name has no second form.
     pub(super) has_asked: Option<&'a Cell<bool>>,
 }
 
 impl<'de> Name<'_, 'de> {
     #[inline]
     pub(super) fn readable(text: &'de str) -> Self {
-        Self { text, is_readable: true, has_asked: None }
+        Self { text, binary: None, has_asked: None }
     }
 
     /// Parses the key if it is spelt as a serializer would. Otherwise `"1"`, `"01"` and `"+1"` would become one key.
@@ -51,7 +51,7 @@ impl<'de> Deserializer<'de> for Name<'_, 'de> {
 
     fn is_human_readable(&self) -> bool {
         self.has_asked.inspect(|has_asked| has_asked.set(true));
-        self.is_readable
+        self.binary.inspect(|part| part.is_asked.set(true)).is_none()
     }
 
     #[inline]

@@ -1,27 +1,43 @@
-//! Decodes a value again where the first pass shows that its type wants something else than it was offered.
+//! Decodes a value again where a pass shows that its type wants something else than it was offered.
 //!
-//! A visitor is used up by the first thing that it is given, and serde's buffer for `tag`, `untagged` and `flatten` hides the type
-//! behind it. So a decoder cannot ask. It offers what is cheapest and usually right, and checks the result.
-use std::ops::Range;
-
+//! A visitor is used up by the first thing that it is given, and serde's buffer for `tag`, `untagged` and `flatten` hides
+//! the type behind it. So a decoder cannot ask. It first *offers* byte strings and numeric keys as they are, although
+//! JSON has lists and strings there: a list takes 32 times the memory, and the buffer does not parse a key.
+//!
+//! A type can mistake an offer. A `String` takes bytes that are UTF-8, a struct takes a number for the position of a
+//! field, and a flattened `Option` turns an error into `None`. So an offer stands only if the result has the same value
+//! at the same path. Every other offer is withdrawn, and the next pass gives the type what JSON has there.
 use serde::de::DeserializeOwned;
 
 use super::{Budget, Decoder, Result};
 use crate::{
-    appendix::{Alternative, Opened},
-    survey::Contents,
+    appendix::{Alternative, Opened, Substitution},
+    compare::compare,
+    error::Refusals,
+    reader::PRECISE_NUMBER,
+    ser::{Reencode, Tuples},
 };
 
-/// Length up to which a byte string that is no text may be taken for an ID or a hash, by a type whose result cannot be checked.
+/// Length up to which a byte string that is no text may be taken for an ID or a hash.
 const ID_BYTES_MAX: usize = 1024;
 
-/// Serializes a result to find out what it contains.
-pub(crate) type Inspect<T> = fn(&T) -> Contents;
+/// How the offers to a `T` are checked.
+pub(crate) enum Check<'a, T> {
+    /// The result is serialized, and compared with the message.
+    Result(fn(&T) -> &dyn Reencode),
+    /// The type has no `Serialize`, but another reader of the same message has.
+    Like(&'a dyn Fn() -> Offers),
+    /// The type has no `Serialize`.
+    None,
+}
 
-pub(crate) struct Decoded<T> {
-    pub(crate) result: Result<T>,
-    /// The type has asked whether the format is human-readable.
-    pub(crate) has_asked: bool,
+/// The byte strings and keys of a message that serde's buffer gets as they are. It gets the others as in JSON.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Offers {
+    /// Ascending offsets in the message's value. `None` stands for all.
+    pub(super) bytes: Option<Vec<usize>>,
+    pub(super) keys: Option<Vec<usize>>,
 }
 
 /// Identifies the visitor of a struct, by the address of its fields and by its type.
@@ -30,41 +46,63 @@ pub(super) type StructVisitor = (usize, &'static str);
 /// What earlier passes have shown.
 #[derive(Clone, Default)]
 pub(super) struct Hints {
-    /// A visitor that does not ask for bytes gets them as a list of numbers.
-    pub(super) lists_bytes: bool,
+    pub(super) offers: Offers,
+    pub(super) key_form: KeyForm,
     /// A number of arbitrary precision becomes an `f64`.
     pub(super) rounds_numbers: bool,
+    /// A number that is not negative goes to `visit_u64`, whichever type was asked for, as in JSON.
+    pub(super) prefers_unsigned: bool,
     /// These visitors take no map. They were written for formats such as bincode.
     pub(super) by_position: Vec<StructVisitor>,
 }
 
+/// How a key is offered. A *small* key is one that could be the position of a field or a variant.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum KeyForm {
+    #[default]
+    AsSent,
+    /// A small key's entry comes twice. A map accepts that, and a struct or an enum refuses it.
+    Twice,
+    /// A small key is a `u32`, which serde's buffer takes neither for a position nor for a key of a flattened map.
+    U32,
+    /// Every key is [`UNFIT_KEY`](crate::error::UNFIT_KEY), so that each type's error says what it wants.
+    Unfit,
+}
+
 /// What visitors have got in one pass.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(super) struct Seen {
-    pub(super) byte_strings: usize,
-    /// A visitor that had not asked for bytes has got some.
-    has_untyped_bytes: bool,
-    /// Such bytes were UTF-8.
-    has_untyped_text: bool,
-    /// Such bytes were as short as an ID.
-    has_untyped_id: bool,
+    /// The offsets of the offered byte strings.
+    bytes: Vec<usize>,
+    /// Those among them that are neither UTF-8 nor as short as an ID.
+    blobs: Vec<usize>,
+    /// The offsets of the offered keys.
+    pub(super) keys: Vec<usize>,
+    pub(super) has_small_key: bool,
     /// A number of arbitrary precision has gone to a visitor that may have taken it for an object.
     pub(super) has_unknown_number: bool,
     /// A visitor has refused a record with exactly its fields, without looking at any of them.
     pub(super) refuses_map: Option<StructVisitor>,
+    refusals: Refusals,
     has_asked: bool,
 }
 
 impl Seen {
-    pub(super) fn note_untyped(&mut self, bytes: &[u8]) {
-        self.byte_strings += 1;
-        self.has_untyped_bytes = true;
-        self.has_untyped_text = self.has_untyped_text || str::from_utf8(bytes).is_ok();
-        self.has_untyped_id |= bytes.len() <= ID_BYTES_MAX;
+    pub(super) fn note_bytes(&mut self, offset: usize, bytes: &[u8]) {
+        self.bytes.push(offset);
+        if bytes.len() > ID_BYTES_MAX && str::from_utf8(bytes).is_err() {
+            self.blobs.push(offset);
+        }
     }
 
-    fn is_plain(&self) -> bool {
-        !self.has_untyped_bytes && !self.has_unknown_number && self.refuses_map.is_none()
+    /// Returns the byte strings that need no check: no type mistakes them, and none has refused them.
+    fn certain_bytes(&self) -> &[usize] {
+        if self.refusals.bytes { &[] } else { &self.blobs }
+    }
+
+    #[inline]
+    fn is_certain(&self) -> bool {
+        self.keys.is_empty() && self.certain_bytes().len() == self.bytes.len()
     }
 }
 
@@ -74,8 +112,17 @@ pub(super) struct Input<'de> {
     pub(super) value: &'de [u8],
     pub(super) table: &'de [u8],
     /// The parts of `value` that have their binary representation, in order.
-    pub(super) binary: &'de [Range<usize>],
+    pub(super) binary: &'de [Substitution],
     pub(super) budget: Budget,
+}
+
+pub(crate) struct Decoded<T> {
+    pub(crate) result: Result<T>,
+    /// The type has asked whether the format is human-readable.
+    pub(crate) has_asked: bool,
+    /// For each chosen alternative, whether the type has asked there. serde's buffer does not ask.
+    pub(crate) asked_at: Vec<bool>,
+    pub(crate) offers: Offers,
 }
 
 /// Decodes a message with these alternatives in their places.
@@ -84,64 +131,189 @@ pub(crate) fn read<T: DeserializeOwned>(
     message: &Opened<'_>,
     chosen: &[Alternative<'_>],
     budget: Budget,
-    inspect: Option<Inspect<T>>,
+    check: &Check<'_, T>,
 ) -> Decoded<T> {
     let substituted = (!chosen.is_empty()).then(|| message.substituted(chosen));
     let (value, binary) = substituted.as_ref().map_or((message.value, &[][..]), |(value, binary)| (value, binary));
     let input = Input { value, table: message.table, binary, budget };
-    let (result, seen) = pass(input, Hints::default());
-    if seen.is_plain() { Decoded { result, has_asked: seen.has_asked } } else { repeat(input, result, seen, inspect) }
-}
-
-fn pass<T: DeserializeOwned>(input: Input<'_>, hints: Hints) -> (Result<T>, Seen) {
-    match Decoder::new(input, hints) {
-        Ok(mut decoder) => {
-            let result = decoder.whole();
-            decoder.reader.shapes.give_back();
-            (result, Seen { has_asked: decoder.has_asked.get(), ..decoder.seen })
-        }
-        Err(error) => (Err(error), Seen::default()),
+    let mut pass = Pass::run(input, Hints::default());
+    if pass.result.is_err() || !pass.seen.is_certain() || pass.seen.has_unknown_number {
+        pass = Passes { message, input, check }.after(pass);
+    }
+    Decoded {
+        result: pass.result,
+        has_asked: pass.seen.has_asked,
+        asked_at: binary.iter().map(|part| part.is_asked.get()).collect(),
+        offers: Offers { bytes: Some(pass.seen.bytes), keys: pass.hints.offers.keys },
     }
 }
 
-/// Runs the further passes. Each one adds a hint, and a program has only so many visitors, so a peer cannot choose their number.
-#[cold]
-fn repeat<T: DeserializeOwned>(
-    input: Input<'_>,
-    mut result: Result<T>,
-    mut seen: Seen,
-    inspect: Option<Inspect<T>>,
-) -> Decoded<T> {
-    let contents = |result: &Result<T>| Some(inspect?(result.as_ref().ok()?));
-    let mut hints = Hints::default();
-    loop {
-        if let Some(visitor) = seen.refuses_map.filter(|it| result.is_err() && !hints.by_position.contains(it)) {
-            hints.by_position.push(visitor);
-        } else if seen.has_unknown_number && !contents(&result).is_some_and(|it| it.has_precise_number) {
-            hints.rounds_numbers = true;
-        } else {
+struct Pass<T> {
+    result: Result<T>,
+    hints: Hints,
+    seen: Seen,
+}
+
+impl<T: DeserializeOwned> Pass<T> {
+    fn run(input: Input<'_>, hints: Hints) -> Self {
+        match Decoder::new(input, hints) {
+            Ok(mut decoder) => {
+                let (result, refusals) = Refusals::during(|| decoder.whole());
+                decoder.reader.shapes.give_back();
+                let seen = Seen { has_asked: decoder.has_asked.get(), refusals, ..decoder.seen };
+                Self { result, hints: decoder.hints, seen }
+            }
+            Err(error) => Self { result: Err(error), hints: Hints::default(), seen: Seen::default() },
+        }
+    }
+
+    fn is_too_large(&self) -> bool {
+        self.result.as_ref().is_err_and(|error| error.is_too_large())
+    }
+}
+
+/// Runs the further passes. Each one adds a hint, and a program has only so many visitors. Each kind of offer is
+/// withdrawn at most twice. So a peer cannot choose the number of passes.
+struct Passes<'a, T> {
+    message: &'a Opened<'a>,
+    input: Input<'a>,
+    check: &'a Check<'a, T>,
+}
+
+impl<T: DeserializeOwned> Passes<'_, T> {
+    #[cold]
+    fn after(&self, first: Pass<T>) -> Pass<T> {
+        let pass = self.until_decoded(first);
+        if pass.result.is_err() {
+            return pass;
+        }
+        match self.check {
+            Check::Result(view) => self.until_confirmed(pass, *view),
+            Check::Like(offers) => {
+                let alike = self.until_decoded(self.run(Hints { offers: offers(), ..pass.hints.clone() }));
+                if alike.result.is_ok() { self.without_positions(alike) } else { self.unchecked(pass) }
+            }
+            Check::None => self.unchecked(pass),
+        }
+    }
+
+    fn run(&self, hints: Hints) -> Pass<T> {
+        Pass::run(self.input, hints)
+    }
+
+    /// Adds hints until the type decodes the message, or none is left.
+    fn until_decoded(&self, mut pass: Pass<T>) -> Pass<T> {
+        let mut with_numeric_keys = None;
+        while !pass.is_too_large() {
+            let Pass { result, hints, seen } = &mut pass;
+            if let Some(visitor) = seen.refuses_map.filter(|it| result.is_err() && !hints.by_position.contains(it)) {
+                hints.by_position.push(visitor);
+            } else if seen.has_unknown_number && !self.has_precise_number(result) {
+                hints.rounds_numbers = true;
+            } else if result.is_ok() {
+                break;
+            } else if !seen.bytes.is_empty() {
+                hints.offers.bytes = Some(Vec::new());
+            } else if seen.refusals.signed && !hints.prefers_unsigned {
+                hints.prefers_unsigned = true;
+            } else if !seen.keys.is_empty() {
+                hints.offers.keys = Some(Vec::new());
+                with_numeric_keys = result.as_ref().err().map(ToString::to_string);
+            } else {
+                break;
+            }
+            drop(pass.result);
+            pass = self.run(pass.hints);
+        }
+        if pass.hints.offers.keys.is_some() {
+            pass.result = pass.result.map_err(|error| error.with_keys_as_text(with_numeric_keys));
+        }
+        pass
+    }
+
+    fn has_precise_number(&self, result: &Result<T>) -> bool {
+        let (Check::Result(view), Ok(value)) = (self.check, result) else { return false };
+        let (message, name) = (view(value).reencode(Tuples::Plain).unwrap_or_default(), PRECISE_NUMBER.as_bytes());
+        Opened::of(&message).is_ok_and(|message| message.table.windows(name.len()).any(|window| window == name))
+    }
+
+    /// Withdraws offers until the result confirms all that remain.
+    fn until_confirmed(&self, mut pass: Pass<T>, view: fn(&T) -> &dyn Reencode) -> Pass<T> {
+        while let Pass { result: Ok(value), hints, seen } = &mut pass
+            && !seen.is_certain()
+        {
+            let mut offered = [&seen.bytes[..], &seen.keys].concat();
+            offered.sort_unstable();
+            let comparison = compare(self.message, view(value), None, &offered);
+            let (is_equal, confirmed) = comparison.map(|it| (it.is_equal, it.confirmed)).unwrap_or_default();
+            // Byte strings go first. Most types read them from a list too, while a numeric key has no substitute.
+            if withdraw(&mut hints.offers.bytes, &seen.bytes, &[&confirmed, seen.certain_bytes()])
+                || withdraw(&mut hints.offers.keys, &seen.keys, &[&confirmed])
+            {
+                drop(pass.result);
+                pass = self.until_decoded(self.run(pass.hints));
+                continue;
+            }
+            // A numeric key may have arrived, but in a variant of an untagged enum that lacks some other field.
+            if !is_equal && !seen.keys.is_empty() {
+                let offers = Offers { keys: Some(Vec::new()), ..hints.offers.clone() };
+                let as_text = self.run(Hints { offers, ..hints.clone() });
+                if let Ok(baseline) = &as_text.result
+                    && !compare(self.message, view(value), Some(view(baseline)), &[]).is_some_and(|it| it.is_consistent)
+                {
+                    pass = as_text;
+                    continue;
+                }
+            }
             break;
         }
-        drop(result);
-        (result, seen) = pass(input, hints.clone());
+        pass
     }
-    // From serde's buffer a `String` takes any byte string that is UTF-8, and a `Uuid` any of 16 bytes. JSON avoids that by writing bytes
-    // as a list of numbers, which takes 32 times the memory in the buffer. So that is the second choice.
-    let kept = contents(&result).map(|it| it.byte_strings);
-    let is_settled = match kept {
-        _ if !seen.has_untyped_bytes => true,
-        Some(kept) => kept >= seen.byte_strings,
-        None => result.is_ok() && !seen.has_untyped_text && !seen.has_untyped_id,
-    };
-    if is_settled {
-        return Decoded { result, has_asked: seen.has_asked };
+
+    /// Without a check, a byte string that could be mistaken becomes a list, provided that the type reads one.
+    fn unchecked(&self, pass: Pass<T>) -> Pass<T> {
+        let pass = self.without_positions(self.with_wanted_keys(pass));
+        if pass.seen.blobs.len() == pass.seen.bytes.len() {
+            return pass;
+        }
+        let offers = Offers { bytes: Some(pass.seen.certain_bytes().to_vec()), ..pass.hints.offers.clone() };
+        let listed = self.run(Hints { offers, ..pass.hints.clone() });
+        if listed.result.is_ok() { self.without_positions(listed) } else { pass }
     }
-    let (second, seen_again) = pass(input, Hints { lists_bytes: true, ..hints });
-    let prefers_first = match (&second, kept) {
-        (Ok(_), _) => contents(&second).map(|it| it.byte_strings) < kept,
-        // The first result has lost a byte string. One that is no text and no ID was in a field that this version lacks.
-        (Err(error), Some(_)) => error.is_too_large() && !seen.has_untyped_text,
-        (Err(_), None) => true,
-    };
-    Decoded { result: if prefers_first { result } else { second }, has_asked: seen.has_asked || seen_again.has_asked }
+
+    /// Withdraws the keys if only types that want strings have got them, and those have discarded their errors.
+    fn with_wanted_keys(&self, mut pass: Pass<T>) -> Pass<T> {
+        let wants_strings = !pass.seen.keys.is_empty() && pass.seen.refusals.scalar && {
+            let Pass { result, seen, .. } = self.run(Hints { key_form: KeyForm::Unfit, ..pass.hints.clone() });
+            result.is_ok() && seen.refusals.key_for_string && !seen.refusals.key_for_other
+        };
+        if !wants_strings {
+            return pass;
+        }
+        pass.hints.offers.keys = Some(Vec::new());
+        self.until_decoded(self.run(pass.hints))
+    }
+
+    /// Makes sure, without a look at the result, that no key has selected a field or a variant by its position.
+    fn without_positions(&self, pass: Pass<T>) -> Pass<T> {
+        let takes_positions = pass.seen.has_small_key && {
+            let probe = self.run(Hints { key_form: KeyForm::Twice, ..pass.hints.clone() });
+            probe.seen.refusals.repeated_key || probe.is_too_large()
+        };
+        if !takes_positions {
+            return pass;
+        }
+        self.until_decoded(self.run(Hints { key_form: KeyForm::U32, ..pass.hints }))
+    }
+}
+
+/// Returns false if all that was `offered` is `confirmed`. Otherwise limits `offers` to the confirmed ones, or to none
+/// if they were limited before.
+fn withdraw(offers: &mut Option<Vec<usize>>, offered: &[usize], confirmed: &[&[usize]]) -> bool {
+    let is_confirmed = |offset: &usize| confirmed.iter().any(|list| list.binary_search(offset).is_ok());
+    if offered.iter().all(is_confirmed) {
+        return false;
+    }
+    *offers = Some(if offers.is_none() { offered.iter().copied().filter(is_confirmed).collect() } else { Vec::new() });
+    true
 }

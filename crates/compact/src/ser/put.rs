@@ -18,7 +18,7 @@ pub(crate) enum Counted {
 }
 
 #[inline]
-pub(super) fn marked<const N: usize>(out: &mut Vec<u8>, marker: u8, bytes: [u8; N]) {
+pub(crate) fn marked<const N: usize>(out: &mut Vec<u8>, marker: u8, bytes: [u8; N]) {
     let mut whole = [marker; 17];
     whole[1..=N].copy_from_slice(&bytes);
     out.extend_from_slice(&whole[..=N]);

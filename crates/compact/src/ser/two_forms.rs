@@ -21,8 +21,8 @@ pub(super) struct TwoForms {
     pub(super) is_binary: bool,
     /// The end of the first run's output, or its error.
     readable: Option<Result<usize>>,
-    /// For each alternative, its place in the output and in `binary`.
-    places: Vec<(Range<usize>, Range<usize>)>,
+    /// For each alternative, its place in the output and in `binary`, and whether it lacks a readable form.
+    places: Vec<(Range<usize>, Range<usize>, bool)>,
     binary: Vec<u8>,
 }
 
@@ -33,7 +33,7 @@ impl TwoForms {
 
     /// Follows the output, whose bytes from `position` on have moved by `distance`.
     pub(super) fn shift(&mut self, position: usize, distance: isize) {
-        for (place, _) in self.places.iter_mut().rev().take_while(|(place, _)| place.start >= position) {
+        for (place, ..) in self.places.iter_mut().rev().take_while(|(place, ..)| place.start >= position) {
             *place = place.start.wrapping_add_signed(distance)..place.end.wrapping_add_signed(distance);
         }
     }
@@ -42,9 +42,11 @@ impl TwoForms {
     #[inline]
     pub(super) fn append_to(&self, out: &mut Vec<u8>, start: usize) -> Result {
         let value = start + ENVELOPE_BYTES;
-        let alternatives = self.places.iter().map(|(place, binary)| Alternative {
+        let alternatives = self.places.iter().map(|(place, binary, lacks_readable)| Alternative {
             place: place.start - value..place.end - value,
             binary: &self.binary[binary.clone()],
+            is_direct: false,
+            lacks_readable: *lacks_readable,
         });
         Ok(appendix::write(out, alternatives, Status::Unchecked)?)
     }
@@ -67,6 +69,7 @@ impl Encoder<'_> {
         };
         forms.is_binary = false;
         forms.is_asked.set(false);
+        let lacks_readable = readable.is_err();
         let (place, binary) = match (readable, result) {
             (Err(error), Err(_)) => return Some(Err(error)),
             // The value has only a binary representation, which then stands in both places.
@@ -80,7 +83,7 @@ impl Encoder<'_> {
         let earlier = forms.binary.len();
         forms.binary.extend_from_slice(&out[binary..]);
         out.truncate(place.end);
-        forms.places.push((place, earlier..forms.binary.len()));
+        forms.places.push((place, earlier..forms.binary.len(), lacks_readable));
         Some(Ok(()))
     }
 }

@@ -1,8 +1,12 @@
 //! The compact form by itself, and beside other formats.
 #![allow(clippy::unwrap_used)]
 mod digests; // any change gives another digest
+mod each_field; // each field is exact, or is what serde_json gives
 mod gaps; // byte strings that are left out of the output
 mod limits; // depth, memory and malformed messages
+mod lossy; // types that lose information
+mod neighbours; // no field pays for another
+mod older_peers; // recorded messages from and to earlier releases
 mod other_types; // a receiver whose type differs gets what serde_json gives it
 mod records; // shapes, and other versions of a struct
 mod two_forms; // readable and binary representations

@@ -160,10 +160,13 @@ fn between_different_types_the_result_and_the_error_are_those_of_serde_json() {
         let (json, messages) = (sender.send)(&mut Rng::with_seed(seed));
         for (receiver, message) in versions.iter().flat_map(|it| messages.iter().map(move |message| (it, message))) {
             let case = || format!("{json} from {} to {}", sender.name, receiver.name);
-            // serde's buffer gets a numeric key as a number, where JSON has made it a string.
-            let buffers_numeric_keys = sender.name.contains("BTreeMap<u8") && receiver.name.contains("Flattened");
+            // Unlike JSON, the compact form brings numeric keys through serde's buffer.
+            let has_numeric_keys = [sender, receiver].iter().all(|it| it.name.contains("BTreeMap<u8"));
             match (receiver.receive)(&json, message) {
-                _ if buffers_numeric_keys => {}
+                [Err(_), Ok(decoded)] if has_numeric_keys => {
+                    let [exact, _] = (version::<Only<BTreeMap<u8, u8>>>().receive)(&json, message);
+                    assert_eq!(decoded, format!("Flattened {{ inner: {} }}", exact.unwrap()), "{}", case());
+                }
                 [Err(_), Err(_)] => errors += 1,
                 [of_json, decoded] => {
                     assert_eq!(decoded, of_json, "{}", case());

@@ -16,7 +16,7 @@ use serde::{
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::{BUDGET, encoded, verified};
+use crate::{BUDGET, encoded, lossy::Tagged, verified};
 
 /// Its text is "5.0 GiB".
 const SIZE: ByteSize = ByteSize(5_400_000_000);
@@ -27,12 +27,6 @@ fn assert_arrives<T: Debug + PartialEq + Serialize + DeserializeOwned>(value: &T
     assert_eq!(&decode_verified::<T>(&verified(value), BUDGET).unwrap(), value);
     assert_eq!(&decode_verified::<T>(&encoded(value), BUDGET).unwrap(), value);
     assert_eq!(&decode::<T>(&verified(value), BUDGET).unwrap(), value);
-}
-
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-#[serde(tag = "type")]
-enum Tagged<T> {
-    Has { value: T },
 }
 
 #[test]
@@ -71,7 +65,8 @@ fn a_message_has_only_the_alternatives_that_it_needs_and_its_value_is_readable()
     assert_eq!(encoded(&Uuid::max()), verified(&Uuid::max()));
 
     let message = verified(&(SIZE,));
-    let appendix = b"\x91\xdb\0\0\0\x13\x01\x09\xc4\x09\xcf\0\0\0\x01\x41\xdd\x76\0\0\0\0\x13\x01\xff";
+    let appendix =
+        b"\x91\xdb\0\0\0\x1b\xcf\0\0\0\0\0\0\0\x01\x09\xc4\x09\xcf\0\0\0\x01\x41\xdd\x76\0\0\0\0\x1b\x01\xff";
     assert_eq!(message[10..], [&b"\x91\xd9\x075.0 GiB"[..], appendix].concat());
     assert_eq!(decode::<Value>(&message, BUDGET).unwrap(), json!(["5.0 GiB"]));
     assert_eq!(decode_verified::<(String,)>(&message, BUDGET).unwrap().0, "5.0 GiB");

@@ -210,6 +210,7 @@ fn method<A: Message, B: Message>(
         start: Box::new(start),
         fits: Some(fits::<A>),
         settle: crate::codec::settle::<B>,
+        offers: proconsul_compact::offers_to::<B>,
     }
 }
 

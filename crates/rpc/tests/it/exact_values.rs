@@ -125,6 +125,27 @@ async fn a_layer_and_the_handler_read_one_value_if_its_representations_disagree(
     assert_eq!(client.call::<[String; 2]>("Files.Open", &argument).await.unwrap(), ["/readable"; 2]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_layer_and_the_handler_read_one_variant_of_an_untagged_enum() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Key {
+        Numbers(Vec<u8>),
+        Data(bytes::Bytes),
+    }
+    let note = |mut call: Incoming| {
+        let key = call.argument::<Key>().ok_or("no key")?;
+        call.context_mut().insert(key);
+        Ok::<_, &str>(call)
+    };
+    let open = Method::once("Keys.Open", async |context, key: Key| {
+        Ok([context.get::<Key>().unwrap(), &key].map(|key| matches!(key, Key::Data(_))))
+    });
+    let server = Server::builder().layer(FilterLayer::new(note)).service(open).in_memory().await.unwrap();
+    let client = server.client().await.unwrap();
+    assert_eq!(client.call::<[bool; 2]>("Keys.Open", &Key::Data("ab".into())).await.unwrap(), [true; 2]);
+}
+
 /// Sends a value to a handler that takes a `T`, and returns what that has got.
 async fn received<T: Message + std::fmt::Debug>(value: &impl Serialize) -> Result<String, proconsul_rpc::CallError> {
     let show = Method::once("Peer.Show", async |_, value: T| Ok(format!("{value:?}")));

@@ -1,4 +1,4 @@
-//! Peers of 0.1.4 and 0.1.5 keep their wire, and what they cannot be sent fails at the sender.
+//! Peers of 0.1.4 to 0.1.6 keep their wire, and what they cannot be sent fails at the sender.
 mod shop; // the recorded service
 
 use std::{
@@ -23,6 +23,7 @@ use tokio::{
 use crate::fixture::*;
 
 const OF_0_1_4: &str = include_str!("older_peers/shop-0.1.4.txt");
+/// Version 0.1.6 writes the same bytes for these calls. `proconsul-compact` has its messages with an appendix.
 const OF_0_1_5: &str = include_str!("older_peers/shop-0.1.5.txt");
 
 /// Returns the method, the request and the response of each recorded call.
@@ -56,7 +57,7 @@ async fn a_client_of_0_1_4_gets_the_responses_of_its_own_version() {
 }
 
 #[tokio::test]
-async fn a_client_of_0_1_5_gets_the_responses_of_its_own_version() {
+async fn a_client_of_0_1_5_or_0_1_6_gets_the_responses_of_its_own_version() {
     replay_requests(OF_0_1_5).await;
 }
 
@@ -83,7 +84,7 @@ async fn a_server_of_0_1_4_gets_the_requests_of_its_own_version() {
 }
 
 #[tokio::test]
-async fn a_server_of_0_1_5_gets_the_requests_of_its_own_version() {
+async fn a_server_of_0_1_5_or_0_1_6_gets_the_requests_of_its_own_version() {
     replay_responses(OF_0_1_5, true).await;
 }
 

@@ -65,7 +65,8 @@ impl NetRpcRequest {
     }
 
     pub(crate) fn argument<T: DeserializeOwned>(&self) -> Option<T> {
-        self.method.signature.codec.decode_within(&self.body, Limit::Request(self.message_bytes_max)).ok()
+        let limit = Limit::Request(self.message_bytes_max);
+        self.method.signature.codec.decode_like(&self.body, limit, self.method.offers).ok()
     }
 
     /// Sends the request through the layers to its handler.

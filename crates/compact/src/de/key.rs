@@ -1,0 +1,82 @@
+//! A key that is no string. JSON writes a number or a bool as a string there, and has no other keys.
+use serde::de::Error;
+
+use super::{Decoder, Result, passes::KeyForm};
+use crate::reader::Head;
+
+/// What a visitor gets that has not said which type of key it wants.
+pub(super) enum Key {
+    Text(String),
+    U32(u32),
+    Unfit,
+    /// The key is read as any other value is.
+    Unread,
+}
+
+impl Decoder<'_> {
+    #[inline]
+    pub(super) fn is_at_key(&self) -> bool {
+        self.key_at == self.reader.rest.len()
+    }
+
+    /// Returns true if the next value is a key that JSON would write as a string.
+    #[inline]
+    pub(super) fn is_at_scalar_key(&self) -> bool {
+        self.is_at_key() && is_scalar(self.reader.rest)
+    }
+
+    /// Reads the key for a type that wants a string.
+    #[cold]
+    pub(super) fn key_as_text(&mut self) -> Result<String> {
+        Ok(match self.reader.head()? {
+            Head::Bool(key) => key.to_string(),
+            Head::Uint(key) => key.to_string(),
+            Head::Int(key) => key.to_string(),
+            Head::WideUint(key) => u128::from_be_bytes(*key).to_string(),
+            Head::WideInt(key) => i128::from_be_bytes(*key).to_string(),
+            Head::F32(key) if has_no_exponent(key.into()) => format!("{key:?}"),
+            Head::F64(key) if has_no_exponent(key) => format!("{key:?}"),
+            other => return Err(other.unexpected("a string")),
+        })
+    }
+
+    /// Reads the key as the name of a variant.
+    #[cold]
+    pub(super) fn key_as_variant(&mut self, variants: &'static [&'static str]) -> Result<&'static str> {
+        let name = self.key_as_text()?;
+        variants.iter().copied().find(|variant| *variant == name).ok_or_else(|| Error::unknown_variant(&name, variants))
+    }
+
+    /// Offers the key as it is, unless that offer was withdrawn.
+    pub(super) fn untyped_key(&mut self) -> Result<Key> {
+        if !is_scalar(self.reader.rest) {
+            return Ok(Key::Unread);
+        }
+        let Some(offset) = self.offered(self.position(), self.hints.offers.keys.as_deref()) else {
+            return self.key_as_text().map(Key::Text);
+        };
+        self.seen.keys.push(offset);
+        let small = match Head::read(&mut { self.reader.rest })? {
+            Head::Uint(number) => u16::try_from(number).ok(),
+            _ => None,
+        };
+        match (self.hints.key_form, small) {
+            (KeyForm::Unfit, _) => return self.reader.skip(1).map(|()| Key::Unfit),
+            (KeyForm::U32, Some(small)) => return self.reader.skip(1).map(|()| Key::U32(small.into())),
+            (KeyForm::Twice, Some(_)) => self.repeat_from = Some(self.reader.rest),
+            (KeyForm::AsSent, Some(_)) => self.seen.has_small_key = true,
+            (_, None) => {}
+        }
+        Ok(Key::Unread)
+    }
+}
+
+fn is_scalar(mut value: &[u8]) -> bool {
+    use Head::{Bool, F32, F64, Int, Uint, WideInt, WideUint};
+    matches!(Head::read(&mut value), Ok(Bool(_) | Uint(_) | Int(_) | WideUint(_) | WideInt(_) | F32(_) | F64(_)))
+}
+
+/// Rust and `serde_json` spell a float alike if neither uses an exponent.
+fn has_no_exponent(number: f64) -> bool {
+    number == 0.0 || (1e-4..1e12).contains(&number.abs())
+}

@@ -1,0 +1,248 @@
+//! No field pays for another, and a change of one field does not damage the others.
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, HashMap, HashSet},
+    fmt::{self, Debug},
+    net::IpAddr,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use bytesize::ByteSize;
+use proconsul_compact::{Budget, decode, decode_verified, settle};
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{DeserializeOwned, Visitor},
+    ser::Error,
+};
+use serde_json::{Value, json};
+
+use crate::{BUDGET, converted, encoded, lossy::*, verified};
+
+const SIZE: ByteSize = ByteSize(5_400_000_000);
+
+trait Message: Debug + PartialEq + Serialize + DeserializeOwned {}
+
+impl<T: Debug + PartialEq + Serialize + DeserializeOwned> Message for T {}
+
+#[track_caller]
+fn assert_arrives<T: Message>(sent: &impl Message, expected: &T) {
+    assert_eq!(&decode_verified::<T>(&verified(sent), BUDGET).unwrap(), expected, "between typed peers");
+    assert_eq!(&converted::<T>(sent).unwrap(), expected, "as the argument of a call by name");
+    assert_eq!(&decode::<T>(&verified(sent), BUDGET).unwrap(), expected, "as the reply of a call by name");
+}
+
+#[track_caller]
+fn assert_as_in_json<T: Message>(sent: &T) {
+    assert_arrives::<T>(sent, &by_json(sent).unwrap());
+}
+
+/// A later version of [`Plain`].
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Signed<T> {
+    value: T,
+    #[serde(default)]
+    signature: Bytes,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Either<A, B> {
+    First(A),
+    Second(B),
+}
+
+#[test]
+fn a_size_does_not_become_a_count() {
+    assert_as_in_json(&(ByteSize::mb(100), Keep::Size(ByteSize::gb(5))));
+}
+
+#[test]
+fn a_time_is_not_multiplied_by_a_thousand() {
+    assert_as_in_json(&(Millis(2500), tagged(Millis(1500))));
+}
+
+#[test]
+fn a_flattened_option_does_not_vanish() {
+    let at = |millis| Stamp(Duration::from_millis(millis));
+    assert_as_in_json(&(at(10_250), flat(at(70_250))));
+}
+
+#[test]
+fn a_new_field_does_not_turn_bytes_into_text() {
+    let value = Body::Binary(Bytes::from_static(&[8, 1, 16, 2]));
+    assert_arrives(&Plain { value: value.clone() }, &Signed { value, signature: Bytes::new() });
+}
+
+#[test]
+fn bytes_and_a_text_do_not_swap_their_kinds() {
+    assert_as_in_json(&(Body::Binary("ab".into()), Either::<Bytes, String>::Second("ab".into())));
+}
+
+#[test]
+fn numbers_as_keys_arrive_under_a_tag() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Open {
+        #[serde(flatten)]
+        ports: BTreeMap<u16, u8>,
+    }
+    let ports = || BTreeMap::from([(0, 1), (80, 2)]);
+    assert_as_in_json(&tagged(ParsedKeys(ports())));
+    assert_as_in_json(&flat(ParsedKeys(ports())));
+    let beside_strings = Either::<BTreeMap<String, u8>, _>::Second(ports());
+    assert_arrives(&beside_strings, &beside_strings);
+    let plain = tagged((BTreeMap::from([(1, ports())]), Open { ports: ports() }));
+    assert_arrives(&plain, &plain);
+    let beside_a_struct = Either::<Signed<String>, _>::Second(ports());
+    assert_arrives(&beside_a_struct, &beside_a_struct);
+
+    let error = converted::<Tagged<(BTreeMap<u16, u8>, ParsedKeys)>>(&tagged((ports(), ports()))).unwrap_err();
+    assert!(error.to_string().contains("read a map's keys as the type that they were sent as"), "{error}");
+}
+
+#[test]
+fn a_number_as_a_key_selects_no_field_and_no_variant() {
+    let sent = tagged(BTreeMap::from([(0_u8, 7_u8)]));
+    assert_arrives(&sent, &tagged(Limits::default()));
+    converted::<Tagged<Result<u8, u8>>>(&sent).unwrap_err();
+    decode::<Tagged<Result<u8, u8>>>(&encoded(&sent), BUDGET).unwrap_err();
+    decode::<Tagged<Plain<u8>>>(&encoded(&sent), BUDGET).unwrap_err();
+}
+
+#[test]
+fn a_number_as_a_key_selects_no_variant_that_drops_a_field() {
+    let sent = Signed { value: ParsedKeys([(80, 1)].into()), signature: "signed".into() };
+    let arrived = converted::<Either<Plain<BTreeMap<u16, u8>>, Signed<ParsedKeys>>>(&sent).unwrap();
+    assert_eq!(arrived, Either::Second(sent));
+}
+
+#[test]
+fn values_stay_exact_when_a_field_is_added_or_dropped() {
+    let sizes: HashSet<_> = (0..20).map(|more| ByteSize(SIZE.0 + more)).collect();
+    let value = (Millis(1500), flat((sizes, HashMap::from([(1_u8, SIZE), (2, SIZE)]))));
+    let (older, newer) = (Plain { value: value.clone() }, Signed { value, signature: Bytes::new() });
+    assert_arrives(&older, &newer);
+    assert_arrives(&newer, &older);
+    let with_another_size = BTreeMap::from([("value".to_owned(), SIZE), ("more".into(), ByteSize(1025))]);
+    assert_arrives(&tagged(with_another_size), &tagged(Plain { value: SIZE }));
+}
+
+#[test]
+fn a_set_may_change_its_order_where_another_variant_has_a_tuple() {
+    let set = |first| Either::Second(HashSet::from([first, first + 1]));
+    let sent = (SIZE, Vec::from_iter([Either::First((true, false))].into_iter().chain((0..30_u8).map(set))));
+    assert_arrives(&sent, &sent);
+}
+
+#[test]
+fn a_time_that_the_receiver_has_moved_into_serdes_buffer_is_not_multiplied() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Secret {
+        Has {
+            #[serde(skip_serializing)]
+            value: Millis,
+        },
+    }
+    let message = verified(&(Millis(2500), Plain { value: Millis(1500) }));
+    let results = [decode_verified::<(Millis, Secret)>(&message, BUDGET), decode(&message, BUDGET)];
+    for (first, Secret::Has { value }) in results.map(Result::unwrap) {
+        assert_eq!([first, value], [Millis(2500), Millis(1000)]);
+    }
+}
+
+#[test]
+fn a_json_value_gets_the_text_of_a_size_under_a_tag() {
+    assert_arrives::<Value>(&tagged(SIZE), &json!(tagged(SIZE)));
+}
+
+#[test]
+fn large_bytes_stay_cheap_beside_bytes_that_need_a_list() {
+    let (large, small) = (Bytes::from(vec![0xff; 100_000]), Budget::of_request(10_000));
+    let sent = tagged(Signed { value: Body::Binary("ab".into()), signature: large.clone() });
+    assert_eq!(decode::<Tagged<Signed<Body>>>(&encoded(&sent), small).unwrap(), sent);
+    assert_eq!(decode_verified::<Tagged<Plain<Body>>>(&encoded(&sent), small).unwrap(), by_json(&sent).unwrap());
+    assert!(decode_verified::<Flat<Vec<u8>>>(&encoded(&flat(large)), small).unwrap_err().is_too_large());
+}
+
+#[test]
+fn a_value_without_a_readable_form_fails_where_its_binary_form_is_misread() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct OnlyBinary(Millis);
+
+    impl Serialize for OnlyBinary {
+        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            if to.is_human_readable() { Err(Error::custom("it has no text")) } else { self.0.serialize(to) }
+        }
+    }
+    assert_arrives(&OnlyBinary(Millis(1500)), &OnlyBinary(Millis(1500)));
+    let message = verified(&tagged(OnlyBinary(Millis(1500))));
+    for result in [decode_verified::<Tagged<OnlyBinary>>(&message, BUDGET), decode(&message, BUDGET)] {
+        assert!(result.unwrap_err().to_string().contains("give the type a readable representation"));
+    }
+    settle::<Tagged<OnlyBinary>>(&message, BUDGET).unwrap_err();
+}
+
+#[test]
+fn types_that_rely_on_how_json_presents_numbers_arrive() {
+    #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+    enum Port {
+        #[serde(rename = "80")]
+        Web,
+    }
+    #[derive(Debug, PartialEq, Serialize)]
+    struct Code(u64);
+
+    impl Visitor<'_> for Code {
+        type Value = Self;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a code")
+        }
+
+        fn visit_u64<E>(self, code: u64) -> Result<Self, E> {
+            Ok(Self(code))
+        }
+    }
+
+    impl<'de> Deserialize<'de> for Code {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            from.deserialize_i32(Self(0))
+        }
+    }
+    let sent = (404, BTreeMap::from([(80, u128::MAX)]), BTreeMap::from([(true, 1)]));
+    assert_arrives::<(Code, BTreeMap<Port, f32>, BTreeMap<Bytes, u8>)>(&sent, &by_json(&sent).unwrap());
+}
+
+thread_local! {
+    /// How often a [`Counter`] was serialized and deserialized.
+    static PASSES: Cell<[u8; 2]> = const { Cell::new([0; 2]) };
+}
+
+struct Counter;
+
+impl Serialize for Counter {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        PASSES.set([PASSES.get()[0] + 1, PASSES.get()[1]]);
+        to.serialize_unit()
+    }
+}
+
+impl<'de> Deserialize<'de> for Counter {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        PASSES.set([PASSES.get()[0], PASSES.get()[1] + 1]);
+        <()>::deserialize(from).map(|()| Self)
+    }
+}
+
+#[test]
+fn the_passes_over_a_message_are_those_of_the_manual() {
+    fn passes<T: Message>(value: T) -> [[u8; 2]; 2] {
+        let (message, of_sender) = (verified(&(Counter, value)), PASSES.take());
+        decode_verified::<(Counter, T)>(&message, BUDGET).unwrap();
+        [of_sender, PASSES.take()]
+    }
+    let counted =
+        [passes(1), passes(IpAddr::from([10, 0, 0, 1])), passes(SIZE), passes(tagged(BTreeMap::from([(1, 1)])))];
+    assert_eq!(counted, [[[1, 0], [0, 1]], [[2, 1], [0, 1]], [[3, 2], [1, 1]], [[1, 0], [1, 1]]]);
+}
