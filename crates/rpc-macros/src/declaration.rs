@@ -2,8 +2,9 @@
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, quote_spanned};
 use syn::{
-    Attribute, Error, FnArg, GenericArgument, Ident, ItemTrait, LitStr, Pat, PathArguments, Result, ReturnType,
-    Signature, TraitItem, TraitItemFn, Type, ext::IdentExt, parse::Parser, parse_quote_spanned, spanned::Spanned,
+    Attribute, Error, FnArg, GenericArgument, Ident, ItemTrait, LitBool, LitStr, Pat, PathArguments, Result,
+    ReturnType, Signature, Token, TraitItem, TraitItemFn, Type, ext::IdentExt, parse::Parser, parse_quote_spanned,
+    spanned::Spanned,
 };
 
 /// Several arguments travel as a tuple, and serde has none that is longer.
@@ -35,8 +36,23 @@ pub(crate) struct Method {
     pub(crate) outcome: TokenStream,
     /// The type that the client receives.
     pub(crate) reply: Type,
-    /// The type of the error, with the option `typed_error`.
-    pub(crate) error: Option<Type>,
+    pub(crate) error: ErrorForm,
+}
+
+/// How a handler's error reaches the client.
+pub(crate) enum ErrorForm {
+    Text,
+    /// As a value of this type.
+    Typed(Box<Type>),
+    /// As a value, if the return type is an alias of `Result`. This is the path `<Output as TypedOutcome<…>>`.
+    TypedIfResult(TokenStream),
+}
+
+/// The options of a service that apply to its methods.
+#[derive(Clone, Copy, Default)]
+struct Defaults {
+    inline: bool,
+    typed_error: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,7 +68,7 @@ struct Options {
     name: Option<String>,
     repeatable: bool,
     watch: bool,
-    typed_error: bool,
+    typed_error: Option<bool>,
     inline: bool,
 }
 
@@ -73,10 +89,14 @@ impl Service {
         })?;
         let mut name = item.ident.unraw().to_string();
         let mut standard_msgpack = None;
-        let mut is_inline = false;
+        let mut defaults = Defaults::default();
         let read_option = syn::meta::parser(|option| {
             if option.path.is_ident("inline") {
-                is_inline = true;
+                defaults.inline = true;
+                return Ok(());
+            }
+            if option.path.is_ident("typed_error") {
+                defaults.typed_error = true;
                 return Ok(());
             }
             if option.path.is_ident("standard_msgpack") {
@@ -84,7 +104,7 @@ impl Service {
                 return Ok(());
             }
             if !option.path.is_ident("name") {
-                let text = "beside `inline` and `standard_msgpack`, the only option of a service is `name = \"…\"`";
+                let text = "beside `inline`, `typed_error` and `standard_msgpack`, the only option of a service is `name = \"…\"`";
                 return Err(option.error(text));
             }
             name = wire_name(&option.value()?.parse()?)?;
@@ -98,7 +118,7 @@ impl Service {
             let TraitItem::Fn(function) = member else {
                 return Err(Error::new_spanned(member, "a service has only methods: move this item out of the trait"));
             };
-            let method = Method::read(&name, is_inline, function)?;
+            let method = Method::read(&name, defaults, function)?;
             let is_new = methods.iter().all(|other| other.wire_name != method.wire_name);
             let text = format!("two methods are named `{}`: rename one with `#[rpc(name = \"…\")]`", method.wire_name);
             require(is_new, &method.item.sig.ident, &text)?;
@@ -114,7 +134,7 @@ impl Service {
 }
 
 impl Method {
-    fn read(service: &str, is_inline: bool, mut item: TraitItemFn) -> Result<Self> {
+    fn read(service: &str, defaults: Defaults, mut item: TraitItemFn) -> Result<Self> {
         let options = take_options(&mut item.attrs)?;
         let signature = &item.sig;
         require(signature.asyncness.is_some(), signature.fn_token, "a method of a service is `async fn`")?;
@@ -131,17 +151,24 @@ impl Method {
             ReturnType::Type(_, output) => Type::clone(output),
             ReturnType::Default => parse_quote_spanned!(signature.ident.span()=> ()),
         };
-        let (returns, reply) = returned(output, &options)?;
-        let error = options.typed_error.then(
-            || parse_quote_spanned!(output.span()=> <#output as ::proconsul_rpc::__private::Outcome<true>>::Error),
-        );
-        require(error.is_none() || !is_plain(output), output, "a `typed_error` method returns `Result<Reply, Error>`")?;
+        let is_typed = options.typed_error.unwrap_or(defaults.typed_error && !is_plain(output));
+        let (returns, reply) = returned(output, &options, is_typed)?;
+        require(!is_typed || !is_plain(output), output, "a `typed_error` method returns `Result<Reply, Error>`")?;
+        let private = quote_spanned!(output.span()=> ::proconsul_rpc::__private);
+        let error = if !is_typed {
+            ErrorForm::Text
+        } else if options.typed_error.is_some() || returns != Returns::Reply {
+            ErrorForm::Typed(parse_quote_spanned!(output.span()=> <#output as #private::Outcome<true>>::Error))
+        } else {
+            let is_result = is_result(output);
+            ErrorForm::TypedIfResult(quote_spanned!(output.span()=> <#output as #private::TypedOutcome<#is_result>>))
+        };
         let is_repeatable = options.repeatable || options.watch;
         Ok(Self {
             wire_name: format!("{service}.{}", options.name.unwrap_or_else(|| upper_camel_case(&signature.ident))),
             is_repeatable,
             takes_arc: takes_arc(signature)?,
-            is_inline: is_inline || options.inline,
+            is_inline: defaults.inline || options.inline,
             returns,
             parameters: parameters(signature, is_repeatable)?,
             output: output.clone(),
@@ -161,24 +188,30 @@ fn is_plain(output: &Type) -> bool {
         || NAMES.split(' ').any(|name| is_named(output, name))
 }
 
-/// Returns the trait that turns a return type into a `Result`. Only the compiler can tell an alias of `Result` from a plain value.
+/// Returns the trait that turns a return type into a `Result`.
 fn outcome(output: &Type) -> TokenStream {
+    let is_result = is_result(output);
+    quote_spanned!(output.span()=> ::proconsul_rpc::__private::Outcome<#is_result>)
+}
+
+/// Returns a constant that is true for a `Result`. Only the compiler can tell an alias of `Result` from a plain value.
+fn is_result(output: &Type) -> TokenStream {
     let private = quote_spanned!(output.span()=> ::proconsul_rpc::__private);
     if is_plain(output) {
-        quote_spanned!(output.span()=> #private::Outcome<false>)
+        quote_spanned!(output.span()=> false)
     } else if first_type_in(output, "Result").is_some() {
-        quote_spanned!(output.span()=> #private::Outcome<true>)
+        quote_spanned!(output.span()=> true)
     } else {
-        quote_spanned!(output.span()=> #private::Outcome<{
+        quote_spanned!(output.span()=> {
             #[allow(unused_imports)]
             use #private::NotResult as _;
             #private::Is::<#output>::RESULT
-        }>)
+        })
     }
 }
 
 /// Returns what a method returns, and the type of each reply.
-fn returned(output: &Type, options: &Options) -> Result<(Returns, Type)> {
+fn returned(output: &Type, options: &Options, is_typed: bool) -> Result<(Returns, Type)> {
     let first = generic_types(output).next().filter(|_| !is_plain(output)).unwrap_or(output);
     match (options.watch, first_type_in(first, "Watched"), first_type_in(first, "Streaming")) {
         (true, Some(value), _) => Ok((Returns::Watched, value.clone())),
@@ -187,7 +220,7 @@ fn returned(output: &Type, options: &Options) -> Result<(Returns, Type)> {
         (false, None, Some(item)) => {
             let text =
                 "with `typed_error`, the stream has the method's error too: `Result<Streaming<Item, Error>, Error>`";
-            require(!options.typed_error || generic_types(first).count() == 2, first, text)?;
+            require(!is_typed || generic_types(first).count() == 2, first, text)?;
             Ok((Returns::Replies, item.clone()))
         }
         (false, None, None) => {
@@ -212,7 +245,10 @@ fn take_options(attributes: &mut Vec<Attribute>) -> Result<Options> {
                 Some("name") => options.name = Some(wire_name(&option.value()?.parse()?)?),
                 Some("repeatable") => options.repeatable = true,
                 Some("watch") => options.watch = true,
-                Some("typed_error") => options.typed_error = true,
+                Some("typed_error") => {
+                    let is_on = !option.input.peek(Token![=]) || option.value()?.parse::<LitBool>()?.value;
+                    options.typed_error = Some(is_on);
+                }
                 Some("inline") => options.inline = true,
                 _ => {
                     let text =

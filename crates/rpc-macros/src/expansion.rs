@@ -3,7 +3,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, format_ident, quote, quote_spanned};
 use syn::{Attribute, Ident, Type, ext::IdentExt, parse_quote, spanned::Spanned};
 
-use crate::declaration::{Method, Parameter, Returns, Service, is_named};
+use crate::declaration::{ErrorForm, Method, Parameter, Returns, Service, is_named};
 
 pub(crate) fn expand(service: &Service) -> TokenStream {
     let mut item = service.item.clone();
@@ -152,7 +152,11 @@ fn signature(service: &Service, method: &Method) -> TokenStream {
     };
     let requests = optional(requests(method).map(|(_, item)| item));
     let reply = traced(&method.reply);
-    let error = optional(method.error.as_ref());
+    let error = match &method.error {
+        ErrorForm::Text => optional(None),
+        ErrorForm::Typed(ty) => optional(Some(ty)),
+        ErrorForm::TypedIfResult(outcome) => quote!(#outcome::TRACED),
+    };
     let lints = allowed_lints(&method.item.attrs);
     let conditions = attributes(method, &["cfg"]);
     let constant = signature_name(method);
@@ -196,10 +200,11 @@ fn handler(service: &Ident, implementation: &Ident, client: &Ident, method: &Met
     let argument = argument_type(method);
     let pattern = if arguments(method).0.is_empty() { quote!(_) } else { argument_value(method) };
     let convert = match &method.error {
-        Some(ty) => {
+        ErrorForm::Typed(ty) => {
             quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::typed_error::<#ty>(#error))
         }
-        None => quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::boxed_error(#error)),
+        ErrorForm::TypedIfResult(outcome) => quote_spanned!(at_output=> #outcome::boxed),
+        ErrorForm::Text => quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::boxed_error(#error)),
     };
     let (constructor, convert_items) = match method.returns {
         Returns::Reply => ("replying", None),
@@ -248,8 +253,9 @@ fn client_method(method: &Method) -> TokenStream {
     let value = argument_value(method);
     let constant = signature_name(method);
     let error = match &method.error {
-        Some(ty) => quote_spanned!(at_output=> ::proconsul_rpc::TypedError<#ty>),
-        None => quote!(::proconsul_rpc::CallError),
+        ErrorForm::Typed(ty) => quote_spanned!(at_output=> ::proconsul_rpc::TypedError<#ty>),
+        ErrorForm::TypedIfResult(outcome) => quote_spanned!(at_output=> #outcome::ClientError),
+        ErrorForm::Text => quote!(::proconsul_rpc::CallError),
     };
     let call = |function: &str, more| {
         let function = Ident::new(function, at_output);

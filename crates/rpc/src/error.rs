@@ -11,7 +11,7 @@ pub(crate) use self::{
     typed::{Failure, FromFailure},
 };
 pub use self::{
-    outcome::{Outcome, boxed_error},
+    outcome::{Outcome, TypedOutcome, boxed_error},
     typed::TypedError,
 };
 use crate::OwnProtocol;

@@ -103,7 +103,7 @@ pub use proconsul_router::{PickedAttempt, PickedRequest, ServerPicker, SplitHead
 /// |---|---|---|
 /// | `repeatable` | a method | Declares the method idempotent, so the client may balance, hedge and resend its calls. |
 /// | `watch` | a method | The method returns a [`Watched`] value, and the client gets a stream of its [`Changes`]. |
-/// | `typed_error` | a method | The client gets the error's value in a [`TypedError`]. The error must be a serde type with `Display`. |
+/// | `typed_error` | either | The client gets the error's value in a [`TypedError`]. The error must be a serde type with `Display`. On a service, it applies to each method that returns a `Result`, unless the method has `typed_error = false`. |
 /// | `inline` | either | Runs calls in their connection's task instead of spawning a task. Use it only for short handlers that never block. |
 /// | `standard_msgpack` | a service | Uses standard MessagePack instead of Consul's dialect with peers in other languages. Requires the feature `standard-msgpack`. |
 /// | `name = "…"` | either | Sets the name on the wire. The default is the Rust name in upper camel case, so `put` above is `KV.Put`. |
@@ -139,7 +139,7 @@ pub mod __private {
     pub use crate::{
         client::{Upload, call, open, upload, watch},
         codec::Codec,
-        error::{Outcome, boxed_error},
+        error::{Outcome, TypedOutcome, boxed_error},
         method::{
             Is, NamedContext, NoArgument, NotContext, NotOption, NotResult, Parameter, Returns, Signature,
             check_context, replying, streaming, typed_error, watching,

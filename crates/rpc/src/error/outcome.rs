@@ -1,7 +1,8 @@
 //! What a handler returns: a plain value, or a `Result` whose error its client gets.
 use std::{convert::Infallible, fmt::Display};
 
-use crate::BoxError;
+use super::typed::FromFailure;
+use crate::{BoxError, CallError, Message, TypedError, method::typed_error, schema::Traced};
 
 /// The parts of a return type, which the macro cannot see behind an alias.
 #[diagnostic::on_unimplemented(message = "a `typed_error` method returns `Result<Reply, Error>`, and `{Self}` is none")]
@@ -30,6 +31,41 @@ impl<T> Outcome<false> for T {
 
     fn into_result(self) -> Result<T, Infallible> {
         Ok(self)
+    }
+}
+
+/// A return type in a service with `typed_error`, which has a typed error if it is an alias of `Result`.
+#[diagnostic::on_unimplemented(
+    message = "the error of `{Self}` needs serde's traits and `Display`, because the service has `typed_error`",
+    label = "to send only the error's text, give the method `#[rpc(typed_error = false)]`"
+)]
+pub trait TypedOutcome<const IS_RESULT: bool>: Outcome<IS_RESULT> {
+    /// The error of the client's method.
+    type ClientError: FromFailure;
+    /// The error in the schema.
+    const TRACED: Option<Traced>;
+
+    /// Converts the handler's error.
+    fn boxed(error: Self::Error) -> BoxError;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T, E: Message + ErrorText> TypedOutcome<true> for Result<T, E> {
+    type ClientError = TypedError<E>;
+    const TRACED: Option<Traced> = Some(Traced::of::<E>());
+
+    fn boxed(error: E) -> BoxError {
+        typed_error(error)
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<T> TypedOutcome<false> for T {
+    type ClientError = CallError;
+    const TRACED: Option<Traced> = None;
+
+    fn boxed(error: Infallible) -> BoxError {
+        match error {}
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
 /// Each case is a program whose faulty line ends with `//`, and the text of its first error.
 const CASES: &[(&str, &str)] = &[
     ("#[service]\nstruct A; //", "belongs on a trait"),
+    ("#[service(typed_error)]\ntrait A {\nasync fn b(&self) -> Result<u8>; //\n}", "`#[rpc(typed_error = false)]`"),
     ("#[service(rename = \"B\")] //\ntrait A {}", "the only option of a service"),
     ("#[service(name = \"a.b\")] //\ntrait A {}", "letters, digits"),
     ("#[service]\ntrait A<T> {} //", "a service cannot be generic"),
