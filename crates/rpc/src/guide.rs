@@ -26,6 +26,10 @@ pub mod versions {}
 #[doc = include_str!("../guide/reference.md")]
 pub mod reference {}
 
+#[doc = include_str!("../guide/links.md")]
+#[doc = include_str!("../guide/from-tarpc.md")]
+pub mod from_tarpc {}
+
 // Its code is a part of the example `from_tonic`, whose test compares the two.
 #[cfg(not(doctest))]
 #[doc = include_str!("../guide/links.md")]
