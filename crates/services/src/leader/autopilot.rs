@@ -4,7 +4,7 @@
 //! lists the changes that a leader may make.
 //!
 //! Source: raft-autopilot 0.1.6, and Consul 1.21.4's `leader.go`. Unlike there, a failed server keeps its place for
-//! [`FAILED_SERVER_GRACE`], and a server that sends no stats is unhealthy.
+//! [`FAILED_SERVER_GRACE`] while fewer than three other voters respond, and a server that sends no stats is unhealthy.
 mod health; // state of the servers, for operators
 mod observation; // facts that autopilot decides by
 mod steps; // changes of the configuration
@@ -24,6 +24,8 @@ pub use steps::{Removal, Step};
 
 /// Time for which one leader must hear nothing of a failed server before it removes it, unless another has taken its place.
 /// It covers a restart at a new address, which gossip accepts about 40 s after the failure.
+///
+/// It applies only while fewer than three other voters respond.
 pub const FAILED_SERVER_GRACE: Duration = Duration::from_secs(60);
 
 /// Time for which a living server that an operator removed is not added again: the interval of Consul's reconciliation.

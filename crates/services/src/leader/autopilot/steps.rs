@@ -1,6 +1,10 @@
 //! Changes of Raft's configuration.
 use super::{Autopilot, FAILED_SERVER_GRACE, Member, Observation, Peer, Presence};
 
+/// Number of responding voters from which a failed server gets no grace. Three voters tolerate a further failure on
+/// their own, while failed voters that pile up beside them cost the quorum.
+const VOTERS_WITHOUT_GRACE: usize = 3;
+
 /// Action of a leader about one server.
 #[derive(Clone, Copy, Debug)]
 pub enum Step<'a> {
@@ -25,7 +29,7 @@ pub enum Removal {
     AddressTaken,
     /// It has failed, and another server has got a vote since.
     Replaced,
-    /// It has failed, and was silent for [`FAILED_SERVER_GRACE`].
+    /// It has failed, and either three other voters respond or it was silent for [`FAILED_SERVER_GRACE`].
     Failed,
 }
 
@@ -62,7 +66,8 @@ impl Autopilot {
         } else if self.histories.values().any(|other| other.replaces(history)) {
             Some(Removal::Replaced)
         } else {
-            (silence >= FAILED_SERVER_GRACE).then_some(Removal::Failed)
+            let has_grace = silence < FAILED_SERVER_GRACE && other_responding_voters(peer, seen) < VOTERS_WITHOUT_GRACE;
+            (!has_grace).then_some(Removal::Failed)
         }
     }
 
@@ -84,9 +89,13 @@ fn other_voters<'a>(peer: &'a Peer, seen: &'a Observation) -> impl Iterator<Item
     seen.peers.iter().filter(|other| other.voter && other.id != peer.id)
 }
 
+fn other_responding_voters(peer: &Peer, seen: &Observation) -> usize {
+    other_voters(peer, seen).filter(|voter| voter.answers).count()
+}
+
 /// True if a majority of the other voters answers, so that the server's removal can be committed.
 fn leaves_a_quorum(peer: &Peer, seen: &Observation) -> bool {
-    other_voters(peer, seen).filter(|voter| voter.answers).count() > other_voters(peer, seen).count() / 2
+    other_responding_voters(peer, seen) > other_voters(peer, seen).count() / 2
 }
 
 fn addition<'a>(new: &'a Member, seen: &'a Observation) -> Step<'a> {

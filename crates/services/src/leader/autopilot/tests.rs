@@ -144,15 +144,50 @@ fn steps_come_at_once_or_after_their_time() {
         ("no clean-up", &[|c| c.fail(1), |c| c.seen.config.cleanup_dead_servers = false], ["", ""]),
         ("min_quorum kept", &[|c| c.fail(1), |c| c.seen.config.min_quorum = 2], ["", "Failed 1"]),
         ("min_quorum reached", &[|c| c.fail(1), |c| c.seen.config.min_quorum = 3], ["", ""]),
-        ("failed non-voter", &[|c| c.add(false), |c| c.fail(3), |c| c.seen.config.min_quorum = 5], ["", "Failed 3"]),
+        ("failed non-voter", &[|c| c.add(false), |c| c.fail(3), |c| c.seen.config.min_quorum = 5], ["Failed 3"; 2]),
         ("never in gossip", &[|c| c.add(true), |c| c.seen.members.truncate(3)], ["", ""]),
-        ("never heard of", &[|c| c.add(true), |c| c.fail(3), |c| c.seen.members.truncate(3)], ["", "Failed 3"]),
+        ("never heard of", &[|c| c.add(true), |c| c.fail(3), |c| c.seen.members.truncate(3)], ["Failed 3"; 2]),
     ];
     for (name, edits, expected) in table {
         let mut cluster = Cluster::of(3);
         edits.iter().for_each(|edit| edit(&mut cluster));
         assert_eq!([cluster.steps_after(1), cluster.steps_after(GRACE)], *expected, "{name}");
     }
+}
+
+#[test]
+fn three_responding_voters_end_only_the_grace_of_a_failed_server() {
+    // The number of voters, of which server 1 has failed, and the steps at once.
+    let table: &[(&str, usize, Edit, &str)] = &[
+        ("two respond", 3, |_| {}, ""),
+        ("three respond", 4, |_| {}, "Failed 1"),
+        ("the third has no vote", 3, |c| c.add(false), ""),
+        ("the third is silent", 4, |c| c.seen.peers[2].answers = false, ""),
+        ("three are no majority", 7, |c| (2..5).for_each(|server| c.fail(server)), ""),
+        ("alive in gossip", 5, |c| c.seen.members[1].presence = Presence::Alive, ""),
+        ("responds in Raft", 5, |c| c.seen.peers[1].answers = true, ""),
+        ("no clean-up", 5, |c| c.seen.config.cleanup_dead_servers = false, ""),
+        ("min_quorum", 5, |c| c.seen.config.min_quorum = 5, ""),
+    ];
+    for (name, voters, edit, expected) in table {
+        let mut cluster = Cluster::of(*voters);
+        cluster.fail(1);
+        edit(&mut cluster);
+        assert_eq!(cluster.steps_after(1), *expected, "{name}");
+    }
+}
+
+#[test]
+fn each_retired_server_is_removed_before_the_next_one_stops() {
+    let mut cluster = Cluster::of(6);
+    for (old, term) in [(5, 3), (4, 4), (3, 5)] {
+        cluster.fail(old);
+        cluster.seen.leading = Some(term);
+        assert_eq!(cluster.steps_after(1), format!("Failed {old}"));
+        cluster.seen.peers.pop();
+    }
+    cluster.fail(2);
+    assert_eq!([1, GRACE].map(|seconds| cluster.steps_after(seconds)), ["", "Failed 2"]);
 }
 
 #[test]
@@ -189,11 +224,11 @@ fn a_new_voter_replaces_one_that_failed_before() {
     cluster.fail(1);
     cluster.fail(2);
     cluster.add(false);
-    assert_eq!([1, 10].map(|seconds| cluster.steps_after(seconds)), ["", "promote 5"]);
+    assert_eq!(cluster.steps_after(1), "Failed 1, Failed 2");
     cluster.seen.peers[5].voter = true;
     assert_eq!(cluster.steps_after(1), "Replaced 1, Replaced 2");
     cluster.seen.peers.remove(1);
-    assert_eq!(cluster.steps_after(1), "");
+    assert_eq!(cluster.steps_after(1), "Failed 2");
 }
 
 #[test]
