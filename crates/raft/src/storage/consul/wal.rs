@@ -96,12 +96,7 @@ impl Wal {
         for segment in &self.segments {
             let path = self.directory.join(segment.name());
             let bytes = disk::read(disk, &path).at(&path)?;
-            segment.read(
-                &bytes.ok_or_else(|| StorageError::consul_damaged(&path, "it is missing"))?.into(),
-                &path,
-                snapshot_index,
-                visit,
-            )?;
+            segment.read(&bytes.ok_or_else(|| segment.missing(&path))?.into(), &path, snapshot_index, visit)?;
         }
         Ok(())
     }
@@ -114,6 +109,20 @@ impl Segment {
 
     fn is_sealed(&self) -> bool {
         self.seal_time != NEVER
+    }
+
+    /// Returns the error for a segment without a file.
+    ///
+    /// Consul lists a new segment before it creates the file, and creates a missing one at its next start. A file that
+    /// was deleted with its entries looks the same, so only the operator can decide.
+    fn missing(&self, path: &Path) -> StorageError {
+        // A segment that was sealed or truncated has had entries.
+        if self.is_sealed() || self.min_index > self.base_index {
+            return StorageError::consul_damaged(path, "it is missing");
+        }
+        let remedy = "If Consul was killed before it created this file, start and stop Consul once, which repairs the \
+            log, and try again. If the file was deleted, do not start Consul: see docs/run/data-directory.md";
+        StorageError::cannot_switch(path, "the newest segment of Consul's log is missing", remedy)
     }
 
     fn read(&self, file: &Bytes, path: &Path, snapshot_index: u64, visit: Visit<'_>) -> Result<(), StorageError> {

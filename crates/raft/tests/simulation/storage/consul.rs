@@ -247,7 +247,7 @@ fn damage_is_refused_by_the_name_of_its_file_and_changes_nothing() {
             assert_refused_unchanged(&files, &file);
         }
     }
-    for missing in [SEALED_SEGMENT, OPEN_SEGMENT, "wal/wal-meta.db"].map(Path::new) {
+    for missing in [SEALED_SEGMENT, "wal/wal-meta.db"].map(Path::new) {
         let mut files = files_in(&fixture_path("consul-wal"));
         files.remove(missing);
         assert_refused_unchanged(&files, missing);
@@ -255,6 +255,15 @@ fn damage_is_refused_by_the_name_of_its_file_and_changes_nothing() {
     let mut files = files_in(&fixture_path("consul-boltdb"));
     files.retain(|path, _| !path.starts_with("snapshots"));
     assert_refused_unchanged(&files, "raft.db".as_ref());
+}
+
+#[test]
+fn a_missing_newest_segment_is_refused_with_the_advice_to_start_consul_once() {
+    let mut files = files_in(&fixture_path("consul-wal"));
+    files.remove(Path::new(OPEN_SEGMENT));
+    for text in refusals_without_a_change(&files).map(|error| error.to_string()) {
+        assert!(text.contains(OPEN_SEGMENT) && text.contains("start and stop Consul once"), "{text}");
+    }
 }
 
 #[test]
@@ -294,13 +303,19 @@ fn damage_before_the_snapshot_costs_no_entry_after_it() {
 
 #[track_caller]
 fn assert_refused_unchanged(files: &Files, file: &Path) {
+    for error in refusals_without_a_change(files) {
+        assert!(matches!(&error, StorageError::ConsulDamaged { path, .. } if path.ends_with(file)), "{error}");
+    }
+}
+
+/// Returns the errors of an inspection and of an import.
+fn refusals_without_a_change(files: &Files) -> [StorageError; 2] {
     let disk = drive_with(files, 0).mount(&Life::default());
     let before = disk.list(RAFT.as_ref()).unwrap();
     let imported = import(&*disk, RAFT.as_ref(), 8000, &mut || panic!("no switch"));
-    for error in [inspect(&*disk, RAFT.as_ref(), None).unwrap_err(), imported.unwrap_err()] {
-        assert!(matches!(&error, StorageError::ConsulDamaged { path, .. } if path.ends_with(file)), "{error}");
-    }
+    let errors = [inspect(&*disk, RAFT.as_ref(), None).unwrap_err(), imported.unwrap_err()];
     assert_eq!(disk.list(RAFT.as_ref()).unwrap(), before);
+    errors
 }
 
 #[test]
