@@ -35,7 +35,7 @@ pub struct Settings {
     pub allow_write_from: Vec<Network>,
     /// `http_config.response_headers`: names and values.
     pub response_headers: Vec<(String, String)>,
-    /// `http_config.use_cache`: false ignores `?cached`.
+    /// `http_config.use_cache`: false ignores `?cached`, and does not cache the CA roots.
     pub use_cache: bool,
     /// `http_config.max_header_bytes`. Zero means 1 MiB.
     pub max_header_bytes: usize,

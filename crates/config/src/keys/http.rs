@@ -21,9 +21,10 @@ pub(super) static HTTP_CONFIG: Keys = Keys(&[
     ),
     key("response_headers", TextMap)
         .applies(http::response_headers, "headers that are added to the responses of the API and the UI"),
-    key("use_cache", Bool)
-        .default("true")
-        .applies(|to, value| switch(to, value, |all| &mut all.http.use_cache), "false: the HTTP API ignores `?cached`"),
+    key("use_cache", Bool).default("true").applies(
+        |to, value| switch(to, value, |all| &mut all.http.use_cache),
+        "false: the HTTP API ignores `?cached`, and does not cache the CA roots",
+    ),
     key("max_header_bytes", Int).applies(
         |to, value| count(to, value, |all| &mut all.http.max_header_bytes),
         "largest size of the head of an HTTP request. Default: 1 MiB",

@@ -49,10 +49,12 @@ async fn authorize(request: &Request) -> Result<Response> {
 async fn roots(request: &Request) -> Result<Response> {
     let mut args = DcSpecificRequest::default();
     request.parse_query(&mut args)?;
-    // Consul serves this route from its cache whatever the query says.
-    args.query_options.use_cache = true;
-    args.query_options.require_consistent = false;
-    request.use_cache(&mut args.query_options);
+    // Unless the cache is turned off, Consul serves this route from it whatever the query says.
+    if request.settings().use_cache {
+        args.query_options.use_cache = true;
+        args.query_options.require_consistent = false;
+        request.use_cache(&mut args.query_options);
+    }
     let roots = request.call::<connect_ca::Roots>(args).await?;
     request.set_meta(&roots.query_meta);
     Ok(Response::typed(&roots))

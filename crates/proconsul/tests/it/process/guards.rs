@@ -34,6 +34,40 @@ fn block_endpoints_covers_profiles_and_the_ui() {
 }
 
 #[test]
+fn block_endpoints_covers_the_resource_api() {
+    let folder = Folder::new(r#"http_config { block_endpoints = ["/api/demo/v2/artist"] }"#);
+    let server = folder.start(&["-dev"]);
+    eventually("another type is served", || get(&server, "/api/demo/v2/album").status == 200);
+    for (path, status) in [
+        ("/api/demo/v2/artist", 403),
+        ("/api/demo/v2/artist/a", 403),
+        ("/%61pi/demo/v2/%61rtist/a", 403),
+        ("/api/demo%2Fv2%2Fartist/a", 403),
+        // No other spelling reaches the type.
+        ("/api/demo/v2/Artist/a", 404),
+        ("/api/Demo/V2/artist/a", 404),
+        ("/api//demo/v2/artist/a", 307),
+        ("/api/demo/v2/album/../artist/a", 307),
+    ] {
+        for verb in ["GET", "PUT", "DELETE"] {
+            assert_eq!(request(http(&server), verb, path, &[], b"").unwrap().status, status, "{verb} {path}");
+        }
+    }
+}
+
+#[test]
+fn ca_roots_are_cached_only_with_use_cache() {
+    for (use_cache, expected) in [(true, Some("HIT")), (false, None)] {
+        let folder = Folder::new(&format!("http_config {{ use_cache = {use_cache} }}"));
+        let server = folder.start(&["-dev"]);
+        for path in ["/v1/agent/connect/ca/roots", "/v1/agent/connect/ca/roots?cached"] {
+            eventually("there is a root", || get(&server, path).text().contains("BEGIN CERTIFICATE"));
+            assert_eq!(get(&server, path).header("x-cache"), expected, "{path}");
+        }
+    }
+}
+
+#[test]
 fn a_token_in_a_mistyped_url_reaches_neither_the_log_nor_an_error() {
     let folder = Folder::new("");
     let server = folder.start(&["-dev"]);
