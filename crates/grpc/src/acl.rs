@@ -17,7 +17,7 @@ use prost::Message;
 use tonic::{Request, Response, Status};
 
 use crate::{
-    Cluster, OtherDatacenters, UnknownDatacenter,
+    CallKind, Cluster, Forwarded, OtherDatacenters, UnknownDatacenter,
     implement::implement,
     other_datacenters::{unary_reply, unary_request},
 };
@@ -111,20 +111,21 @@ impl Acl {
     {
         let context = &self.services.context;
         let request = || unary_request(&format!("/{SERVICE_NAME}/{method}"), message.clone());
-        let answer = match (
+        let Ok(answer) = match (
             context.forward_target(AnsweredBy::Leader, datacenter.as_bytes(), Consistency::Default),
             &self.cluster,
         ) {
             (Some(ForwardTarget::Datacenter), _) => {
-                self.others.as_ref().ok_or_else(unknown_datacenter)?.call(datacenter, request()?)
+                self.others.as_ref().ok_or_else(unknown_datacenter)?.call(datacenter, request()?).await
             }
-            (Some(_), Some(cluster)) => match cluster.leader(context, GrpcListener::Internal).await? {
-                Some(leader) => leader.call(request()?),
-                None => return Ok(None),
-            },
+            (Some(_), Some(cluster)) => {
+                match cluster.leader.forward(GrpcListener::Internal, CallKind::Write, request()?).await {
+                    Forwarded::Response(response) => Ok(response),
+                    Forwarded::HandleHere(_) => return Ok(None),
+                }
+            }
             _ => return Ok(None),
         };
-        let Ok(answer) = answer.await;
         if answer.extensions().get::<UnknownDatacenter>().is_some() {
             return Err(unknown_datacenter());
         }

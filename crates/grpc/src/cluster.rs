@@ -1,54 +1,56 @@
-//! The other servers of this datacenter, and waiting for their leader.
+//! The other servers of this datacenter, and calls for their leader.
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
 use proconsul_services::{Consensus, Context};
-use proconsul_types::{GrpcListener, WireText, backoff::last_retry_after};
+use proconsul_types::{GrpcListener, WireText};
 use tokio::time::{Instant, sleep};
-use tonic::{Status, codegen::BoxFuture};
+use tonic::{Status, body::Body};
 
-use crate::Handler;
-
-/// Pause between two looks of a call that waits for a leader or for data.
+/// Pause between two looks of a call that waits for data.
 const HOLD_PAUSE: Duration = Duration::from_millis(50);
 
-/// Connections to the leader's server port.
-pub trait LeaderChannel: Send + Sync + 'static {
-    /// Connects to a surface of the leader, unless it is connected. The handler answers as the leader does.
-    ///
-    /// # Errors
-    /// No other server is known to lead, or it cannot be reached.
-    fn connect(&self, surface: GrpcListener) -> BoxFuture<Box<dyn Handler>, Status>;
+/// Forwards unary calls to the leader's server port.
+pub trait LeaderForwarding: Send + Sync + 'static {
+    /// Sends a call to a surface of the leader. It waits for a leader, and retries and hedges as `kind` allows.
+    fn forward(&self, surface: GrpcListener, kind: CallKind, request: Request<Body>) -> BoxFuture<'_, Forwarded>;
+}
+
+/// What a forwarded call does, which decides whether it may run twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CallKind {
+    /// It may change something, so it is not sent again once a leader may have applied it.
+    Write,
+    /// It changes nothing.
+    Read,
+    /// It changes nothing, and waits for a change.
+    BlockingQuery,
+}
+
+/// Result of [`LeaderForwarding::forward`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Forwarded {
+    /// The leader's response, or the status of a call that has got none.
+    Response(Response<Body>),
+    /// This server has become the leader, and must handle the request itself.
+    HandleHere(Request<Body>),
 }
 
 /// Dependencies of the services on the other servers of the datacenter.
 #[derive(Clone)]
 pub struct Cluster {
     pub(crate) consensus: Arc<dyn Consensus>,
-    channel: Arc<dyn LeaderChannel>,
+    pub(crate) leader: Arc<dyn LeaderForwarding>,
     hold: Duration,
 }
 
 impl Cluster {
-    /// Creates the dependencies. A call waits for this server's data for `hold` (`rpc_hold_timeout`), and for a leader 1.5 to 3 times
-    /// as long.
-    pub fn new(consensus: Arc<dyn Consensus>, channel: Arc<dyn LeaderChannel>, hold: Duration) -> Self {
-        Self { consensus, channel, hold }
-    }
-
-    /// Waits for a leader, and connects to it. `None`: this server leads.
-    pub(crate) async fn leader(
-        &self,
-        context: &Context,
-        surface: GrpcListener,
-    ) -> Result<Option<Box<dyn Handler>>, Status> {
-        let (began, last_retry) = (Instant::now(), last_retry_after(self.hold, fastrand::u64(..)));
-        while !context.leadership.leads() {
-            match self.channel.connect(surface).await {
-                Err(_) if began.elapsed() < last_retry => sleep(HOLD_PAUSE).await,
-                connected => return connected.map(Some),
-            }
-        }
-        Ok(None)
+    /// Creates the dependencies. A call waits for this server's data for `hold` (`rpc_hold_timeout`).
+    pub fn with_forwarding(consensus: Arc<dyn Consensus>, leader: Arc<dyn LeaderForwarding>, hold: Duration) -> Self {
+        Self { consensus, leader, hold }
     }
 
     /// Waits until this server has its data, up to the `index` that a caller has seen elsewhere. An index that does not

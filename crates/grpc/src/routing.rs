@@ -1,8 +1,6 @@
 //! Choice of the server that handles a call, by the method's row: this server, or the leader.
 //!
 //! Source: Consul 1.21.4, the callers of `ForwardGRPC`.
-mod hedging; // a forwarded read also goes to the leader's successor
-
 use std::{convert::Infallible, pin::pin};
 
 use http::{HeaderMap, Request, Response};
@@ -11,9 +9,8 @@ use proconsul_services::call::Consistency;
 use proconsul_types::{AnsweredBy, GrpcListener, GrpcRow, MethodRow, Operation};
 use tonic::{Status, body::Body, codegen::BoxFuture, server::NamedService};
 
-use self::hedging::hedge;
 use crate::{
-    Cluster, Handler, Surface, XDS_METHODS,
+    CallKind, Cluster, Forwarded, Handler, Surface, XDS_METHODS,
     attribution::{self, Attribution},
     field_limit::FieldLimit,
     options,
@@ -40,14 +37,14 @@ fn is_routed(method: &GrpcRow) -> bool {
     !is_never_forwarded && !NEEDS_NO_DATA.iter().chain(NAMES_A_DATACENTER).any(|end| method.path.ends_with(end))
 }
 
-/// True if a forwarded call may also go to its leader's successor.
-fn is_hedged(method: &GrpcRow) -> bool {
-    let is_unary = !method.client_streaming && !method.server_streaming;
-    is_unary && method.row.forwarded_as == Some(Operation::Read) && method.row.changes_nothing()
+/// Returns the kind of a call that is forwarded.
+fn call_kind(row: &MethodRow, headers: &HeaderMap) -> CallKind {
+    match min_query_index(headers) {
+        _ if row.forwarded_as != Some(Operation::Read) || !row.changes_nothing() => CallKind::Write,
+        0 => CallKind::Read,
+        _ => CallKind::BlockingQuery,
+    }
 }
-
-/// The leader that a call is forwarded to, or `None` if this server handles it.
-type Destination = Result<Option<Box<dyn Handler>>, Status>;
 
 /// Maker of [`Routed`] services.
 #[derive(Clone)]
@@ -118,69 +115,50 @@ impl Routing {
     ) -> Result<Response<Body>, Infallible> {
         let (head, body) = request.into_parts();
         let record = self.attribution.arrive(method, &head).await;
-        let destination = self.destination(method, &head.headers).await;
-        let request = Request::from_parts(head, body);
-        let deliver = |destination, request| self.deliver(method, &service, record.as_ref(), destination, request);
-        let response = if is_hedged(method) && matches!(destination, Ok(Some(_))) {
-            let to_successor = |request: Request<Body>| async {
-                let (head, body) = request.into_parts();
-                deliver(self.destination(method, &head.headers).await, Request::from_parts(head, body)).await
-            };
-            let to_leader = |request| deliver(destination, request);
-            Box::pin(hedge(&self.attribution.context, request, to_leader, to_successor)).await
-        } else {
-            deliver(destination, request).await
-        };
+        let delivered = self.deliver(method, &service, record.as_ref(), Request::from_parts(head, body)).await;
+        let response = delivered.unwrap_or_else(Status::into_http);
         if let Some(record) = record {
             record.complete(attribution::status_name(&response)).await;
         }
         Ok(response)
     }
 
-    /// Waits until a server can answer the call.
-    async fn destination(&self, method: &GrpcRow, headers: &HeaderMap) -> Destination {
-        let Some(cluster) = self.cluster.as_ref().filter(|_| is_routed(method)) else { return Ok(None) };
-        let (context, row) = (&*self.attribution.context, &method.row);
-        if row.answered_by != AnsweredBy::Leader {
-            return cluster.caught_up(context, 0).await.map(|()| None);
-        }
-        let consistency = consistency(row, headers);
-        if context.forward_target(row.answered_by, b"", consistency).is_some()
-            && let Some(leader) = cluster.leader(context, GrpcListener::Internal).await?
-        {
-            return Ok(Some(leader));
-        }
-        if consistency == Consistency::Consistent
-            && let Some(confirmation) = context.leadership.confirm()
-        {
-            confirmation.await.map_err(|fault| options::unknown(&fault))?;
-        }
-        Ok(None)
-    }
-
+    /// Forwards the call, or waits until this server can handle it and does so.
     async fn deliver(
         &self,
         method: &GrpcRow,
         service: &impl Handler,
         record: Option<&CallRecord>,
-        destination: Destination,
-        request: Request<Body>,
-    ) -> Response<Body> {
-        match destination {
-            Ok(None) => {
-                let handled = pin!(self.attribution.handle(method, service, request));
-                match record {
-                    Some(record) => record.around(handled).await,
-                    None => handled.await,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, Status> {
+        let (context, row) = (&*self.attribution.context, &method.row);
+        match self.cluster.as_ref().filter(|_| is_routed(method)) {
+            None => {}
+            Some(cluster) if row.answered_by != AnsweredBy::Leader => cluster.caught_up(context, 0).await?,
+            Some(cluster) => {
+                let consistency = consistency(row, request.headers());
+                if context.forward_target(row.answered_by, b"", consistency).is_some() {
+                    let kind = call_kind(row, request.headers());
+                    request = match cluster.leader.forward(GrpcListener::Internal, kind, request).await {
+                        Forwarded::HandleHere(request) => request,
+                        Forwarded::Response(response) => {
+                            attribution::note_forwarded(context, method, &response);
+                            return Ok(response);
+                        }
+                    };
+                }
+                if consistency == Consistency::Consistent
+                    && let Some(confirmation) = context.leadership.confirm()
+                {
+                    confirmation.await.map_err(|fault| options::unknown(&fault))?;
                 }
             }
-            Ok(Some(leader)) => {
-                let Ok(response) = leader.call(request).await;
-                attribution::note_forwarded(&self.attribution.context, method, &response);
-                response
-            }
-            Err(status) => status.into_http(),
         }
+        let handled = pin!(self.attribution.handle(method, service, request));
+        Ok(match record {
+            Some(record) => record.around(handled).await,
+            None => handled.await,
+        })
     }
 }
 
@@ -188,8 +166,12 @@ impl Routing {
 fn consistency(row: &MethodRow, headers: &HeaderMap) -> Consistency {
     let option = |key: &str| Some(headers.get(key).filter(|_| row.forwarded_as == Some(Operation::Read))?.as_bytes());
     let is_set = |key: &str| option(key).is_some_and(|value| proconsul_bexpr::go_bool(value).unwrap_or(false));
-    let seen = option(options::MIN_QUERY_INDEX_KEY).and_then(|value| proconsul_bexpr::go_uint(value).ok());
-    Consistency::new(is_set("allow-stale"), is_set("require-consistent"), seen.unwrap_or(0))
+    Consistency::new(is_set("allow-stale"), is_set("require-consistent"), min_query_index(headers))
+}
+
+fn min_query_index(headers: &HeaderMap) -> u64 {
+    let index = headers.get(options::MIN_QUERY_INDEX_KEY);
+    index.and_then(|index| proconsul_bexpr::go_uint(index.as_bytes()).ok()).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -9,9 +9,9 @@ use proconsul_services::{
 };
 use proconsul_state::{Entry, Store};
 use proconsul_types::{GrpcListener, WireText};
-use tonic::{Status, codegen::BoxFuture};
+use tonic::{Status, body::Body, codegen::BoxFuture};
 
-use crate::{Cluster, Handler, LeaderChannel};
+use crate::{CallKind, Cluster, Forwarded, Handler, LeaderForwarding};
 
 /// Log of one server, without replication.
 struct LocalLog {
@@ -91,11 +91,23 @@ pub(crate) fn peers(context: &Context, features: proconsul_services::Features) -
 /// Channel to one surface of a leader; `None`: there is no leader.
 struct Channel<H>(GrpcListener, Option<H>);
 
-impl<H: Handler + Clone + 'static> LeaderChannel for Channel<H> {
-    fn connect(&self, surface: GrpcListener) -> BoxFuture<Box<dyn Handler>, Status> {
+impl<H: Handler + Clone + 'static> LeaderForwarding for Channel<H> {
+    fn forward(
+        &self,
+        surface: GrpcListener,
+        kind: CallKind,
+        request: http::Request<Body>,
+    ) -> futures_util::future::BoxFuture<'_, Forwarded> {
         assert_eq!(surface, self.0);
-        let leader = self.1.clone().map(|leader| Box::new(leader) as Box<dyn Handler>);
-        Box::pin(ready(leader.ok_or_else(|| Status::unknown(WireText::NO_LEADER.to_string()))))
+        if let Some((_, method)) = request.uri().path().split_once(".ForwardingService/") {
+            assert_eq!(kind == CallKind::Write, matches!(method, "Write" | "Delete"), "{method}");
+        }
+        Box::pin(async move {
+            Forwarded::Response(match &self.1 {
+                Some(leader) => leader.call(request).await.unwrap(),
+                None => Status::unknown(WireText::NO_LEADER.to_string()).into_http(),
+            })
+        })
     }
 }
 
@@ -105,7 +117,7 @@ pub(crate) fn cluster(
     surface: GrpcListener,
     leader: Option<impl Handler + Clone + 'static>,
 ) -> Cluster {
-    Cluster::new(
+    Cluster::with_forwarding(
         Arc::new(SoleServer::new(context, "id", "")),
         Arc::new(Channel(surface, leader)),
         Duration::from_secs(1),

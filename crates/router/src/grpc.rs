@@ -3,15 +3,16 @@ pub(crate) mod agent_retries; // the unary calls of an agent's HTTP API
 mod channel; // the channel
 mod direct; // calls without a router
 mod final_status; // follows a response to its trailers
+mod replayable; // a request for the attempts of another crate's picker
 mod routed; // calls through a router
 mod span; // the span of a call
 
-#[doc(hidden)]
-pub use self::direct::{ForwardedToLeader, call_direct};
 pub use self::{
     channel::{CALLS_MAX, GrpcChannel, GrpcOptions, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, REDIAL},
     routed::BalanceKey,
 };
+#[doc(hidden)]
+pub use self::{direct::call_direct, replayable::ReplayableRequest};
 #[doc(hidden)]
 pub use crate::http2::{
     answer::{may_have_run, with_outcome},

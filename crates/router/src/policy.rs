@@ -3,8 +3,6 @@ pub(crate) mod consul; // Consul's servers, agents and client library
 mod service; // a user's own services
 #[cfg(feature = "grpc")]
 pub(crate) mod service_config; // Consul's gRPC clients without a router
-#[cfg(feature = "grpc")]
-mod to_leader; // a follower that forwards a gRPC call
 
 use std::time::Duration;
 
@@ -39,8 +37,6 @@ enum Caller {
     Consul(Consul),
     #[cfg(feature = "grpc")]
     ServiceConfig(service_config::ServiceConfig),
-    #[cfg(feature = "grpc")]
-    ToLeader(to_leader::ToLeader),
 }
 
 /// What a caller makes of a failed attempt. The defaults apply to a user's service.
@@ -223,12 +219,6 @@ impl Policy {
     #[doc(hidden)]
     pub const CONSUL_LEADER: Self = Self::of(Caller::Consul(Consul::Follower));
 
-    /// Returns the policy of a server that forwards a gRPC call to its leader.
-    #[cfg(feature = "grpc")]
-    pub(crate) fn grpc_to_leader(is_read: bool) -> Self {
-        Self::of(Caller::ToLeader(to_leader::ToLeader { is_read }))
-    }
-
     const fn of(caller: Caller) -> Self {
         Self { caller, redial: Backoff { first: Duration::from_millis(50), most: Duration::from_secs(1) } }
     }
@@ -242,8 +232,6 @@ impl Policy {
         match &self.caller {
             Caller::Service(rules) => rules,
             Caller::Consul(rules) => rules,
-            #[cfg(feature = "grpc")]
-            Caller::ToLeader(rules) => rules,
             #[cfg(feature = "grpc")]
             Caller::ServiceConfig(rules) => rules,
         }

@@ -5,7 +5,6 @@ mod chunks; // large entries in pieces
 mod config; // configuration
 pub(crate) mod data_dir; // files that keep Consul and long-absent servers from starting
 mod isolation; // finds out that this server is cut off
-mod leader_channel; // gRPC calls for the leader
 mod leadership; // start and end of the leader tasks
 mod log; // Raft as the log of the services
 mod log_age; // age of the oldest entry in the log
@@ -39,14 +38,11 @@ use proconsul_state::Store;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::mpsc, time::sleep};
 
+use self::membership::{Membership, Parts};
 pub(crate) use self::own_node::OwnReports;
 pub use self::{
     config::{Bootstrap, ClusterConfig, MixedRole},
     replicated::RESERVED_DESCRIPTORS,
-};
-use self::{
-    leader_channel::LeaderChannels,
-    membership::{Membership, Parts},
 };
 pub(crate) use self::{
     lost_leader::{LeaderLoss, LeaderPresence},
@@ -54,7 +50,11 @@ pub(crate) use self::{
     node_id::{NodeIdentity, canonical_id},
     replicated::Replicated,
 };
-use crate::{gossip::Pools, leader_tasks::LeaderTasks};
+use crate::{
+    forwarding::{Forwarder, GrpcToLeader},
+    gossip::Pools,
+    leader_tasks::LeaderTasks,
+};
 
 /// Gossip tag of proconsul's servers and client agents; its value is their version.
 pub(crate) const VERSION_TAG: &str = "proconsul";
@@ -126,16 +126,10 @@ impl Cluster {
         &self.config.data_dir
     }
 
-    /// The cluster as gRPC services need it. `hold`: time for which a call waits for a leader.
-    pub(crate) fn for_grpc(&self, hold: Duration) -> proconsul_grpc::Cluster {
-        let channels = LeaderChannels::new(
-            self.raft().clone(),
-            Arc::clone(&self.leader_presence),
-            self.pools.router.clone(),
-            self.here.datacenter.clone(),
-            hold,
-        );
-        proconsul_grpc::Cluster::new(Arc::clone(&self.membership) as _, Arc::new(channels), hold)
+    /// The cluster as gRPC services need it. `hold`: time for which a call waits for this server's data.
+    pub(crate) fn for_grpc(&self, forwarder: Arc<Forwarder>, hold: Duration) -> proconsul_grpc::Cluster {
+        let leader = Arc::new(GrpcToLeader::new(forwarder, self.pools.router.clone()));
+        proconsul_grpc::Cluster::with_forwarding(Arc::clone(&self.membership) as _, leader, hold)
     }
 
     /// Returns a gRPC channel to the live servers of this datacenter, this one included.

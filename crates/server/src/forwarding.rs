@@ -49,6 +49,7 @@ pub(crate) use self::{
     audited::audit_status,
     datacenters::KnownDatacenters,
     grpc::GrpcDatacenters,
+    leader::GrpcToLeader,
     servers::{OtherServers, to_other_servers},
 };
 use crate::cluster::LeaderPresence;

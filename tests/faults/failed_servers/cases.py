@@ -298,6 +298,21 @@ def peerings_at_a_paused_leader(bed: Bed) -> Finding:
     return not any(read.error for read in reads), f"the reads get {', '.join(map(str, reads))}"
 
 
+def grpc_writes_at_a_paused_leader(bed: Bed) -> Finding:
+    """Both followers miss a paused leader's heartbeats. Their writes of peerings and resources go to its successor."""
+    leader, *followers = leader_first(bed.servers())
+    writes: list[tuple[Node, str, str, Json]] = []
+    for number, follower in enumerate(followers):
+        writes.append((follower, "DELETE", "peering/east", None))
+        writes.append((follower, "PUT", f"/api/demo/v2/album/a{number}", {"data": {}}))
+    for follower, method, path, body in writes:
+        follower.insist(method, path, body)
+    with ThreadPoolExecutor(len(writes)) as pool, leader.paused():
+        time.sleep(1.8)
+        outcomes = list(pool.map(lambda write: _outcome(*write), writes))
+    return not any(each.error for each in outcomes), f"the writes get {', '.join(map(str, outcomes))}"
+
+
 CASES: dict[str, Callable[[Bed], Finding]] = {
     case.__name__.replace("_", "-"): case
     for case in (
@@ -320,6 +335,7 @@ CASES: dict[str, Callable[[Bed], Finding]] = {
         peerings_at_a_limited_follower,
         peerings_at_a_limited_leader,
         peerings_at_a_paused_leader,
+        grpc_writes_at_a_paused_leader,
     )
 }
 

@@ -122,11 +122,11 @@ class Agent:
             raise Failure(f"{self.name} exited by itself: {self.log.read_text(errors='replace')[-600:]}")
 
     def http(self, method: str, path: str, body: Json = None, token: str = ROOT, timeout: float = 15) -> Response:
-        """Makes a request below `/v1/`. Raises one of `CALL_ERRORS` unless its status is 200."""
+        """Makes a request. A relative path is below `/v1/`. Raises one of `CALL_ERRORS` unless its status is 200."""
         text = body if body is None or isinstance(body, str) else json.dumps(body)
         with contextlib.closing(HTTPConnection(self.host.ip, PORTS["http"], timeout=timeout)) as conn:
             try:
-                conn.request(method, f"/v1/{path}", text, {"X-Consul-Token": token})
+                conn.request(method, path if path.startswith("/") else f"/v1/{path}", text, {"X-Consul-Token": token})
                 response = conn.getresponse()
                 content = response.read()
             except HTTPException as error:

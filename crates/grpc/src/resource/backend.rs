@@ -8,12 +8,11 @@ use proconsul_proto_public::pbresource::{Id, Resource, Type};
 use proconsul_services::Context;
 use proconsul_state::{Entry, Outcome, ResourceMissing, ResourceQuery, Snapshot, WatchSet};
 use proconsul_structs::peering::StorageLog;
-use proconsul_types::{GoQuoted, GrpcListener, WireText};
+use proconsul_types::{GoQuoted, WireText};
 use prost::Message;
 use tonic::metadata::MetadataMap;
 
-use super::leader::{Leader, from_status};
-use crate::{Cluster, append::append, options};
+use crate::{CallKind, Cluster, append::append, options};
 
 /// Metadata key of a read's consistency mode.
 const CONSISTENCY_KEY: &str = "x-consul-consistency-mode";
@@ -100,9 +99,8 @@ impl Backend {
 
     /// Reads one resource.
     pub(super) async fn read(&self, consistency: Consistency, id: &Id) -> Result<Arc<Resource>, StorageError> {
-        if let Some(leader) = self.reader(consistency).await? {
-            let found: pbstorage::ReadResponse =
-                leader.call("Read", pbstorage::ReadRequest { id: Some(id.clone()) }).await?;
+        let request = pbstorage::ReadRequest { id: Some(id.clone()) };
+        if let Some(found) = self.read_at_leader::<pbstorage::ReadResponse>("Read", consistency, &request).await? {
             return found.resource.map(Arc::new).ok_or(StorageError::NotFound);
         }
         self.snapshot().resource(id).map_err(|missing| match missing {
@@ -119,8 +117,7 @@ impl Backend {
         consistency: Consistency,
         query: pbstorage::ListRequest,
     ) -> Result<Vec<Arc<Resource>>, StorageError> {
-        if let Some(leader) = self.reader(consistency).await? {
-            let found: pbstorage::ListResponse = leader.call("List", query).await?;
+        if let Some(found) = self.read_at_leader::<pbstorage::ListResponse>("List", consistency, &query).await? {
             return Ok(found.resources.into_iter().map(Arc::new).collect());
         }
         let query = ResourceQuery::new(
@@ -140,8 +137,7 @@ impl Backend {
     pub(super) async fn write_cas(&self, resource: Resource) -> Result<Arc<Resource>, StorageError> {
         resource.id.iter().for_each(|id| note_target("write-resource", id));
         let request = pbstorage::WriteRequest { resource: Some(resource) };
-        if let Some(leader) = self.leader().await? {
-            let written: pbstorage::WriteResponse = leader.call("Write", request).await?;
+        if let Some(written) = self.forward::<pbstorage::WriteResponse>("Write", CallKind::Write, &request).await? {
             return written.resource.map(Arc::new).ok_or_else(unexpected);
         }
         match self.append(Request::Write(request)).await? {
@@ -154,8 +150,8 @@ impl Backend {
     pub(super) async fn delete_cas(&self, id: Id, version: String) -> Result<(), StorageError> {
         note_target("delete-resource", &id);
         let request = pbstorage::DeleteRequest { id: Some(id), version };
-        if let Some(leader) = self.leader().await? {
-            return leader.call("Delete", request).await;
+        if self.forward::<()>("Delete", CallKind::Write, &request).await?.is_some() {
+            return Ok(());
         }
         match self.append(Request::Delete(request)).await? {
             Outcome::Nothing => Ok(()),
@@ -163,25 +159,24 @@ impl Backend {
         }
     }
 
-    /// Connects to the leader. `None`: this server answers.
-    async fn leader(&self) -> Result<Option<Leader>, StorageError> {
-        let Some(cluster) = &self.cluster else { return Ok(None) };
-        Ok(cluster.leader(&self.context, GrpcListener::RaftForwarding).await.map_err(from_status)?.map(Leader))
-    }
-
-    /// Finds the server that answers a read. `None`: this one's store may be read now.
-    async fn reader(&self, consistency: Consistency) -> Result<Option<Leader>, StorageError> {
+    /// Forwards a consistent read. `None`: this server's state store may be read now.
+    async fn read_at_leader<R: Message + Default + 'static>(
+        &self,
+        method: &str,
+        consistency: Consistency,
+        request: &(impl Message + Clone + Default + 'static),
+    ) -> Result<Option<R>, StorageError> {
         if consistency == Consistency::Eventual {
             return Ok(None);
         }
-        let leader = self.leader().await?;
-        if leader.is_none()
+        let reply = self.forward(method, CallKind::Read, request).await?;
+        if reply.is_none()
             && let Some(confirmation) = self.context.leadership.confirm()
         {
             let inconsistent = |fault| StorageError::Other(format!("cannot satisfy consistency requirements: {fault}"));
             confirmation.await.map_err(inconsistent)?;
         }
-        Ok(leader)
+        Ok(reply)
     }
 
     async fn append(&self, mut request: Request) -> Result<Outcome, StorageError> {

@@ -1,11 +1,11 @@
 //! A follower's calls of the leader's `ForwardingService`.
 use std::sync::Arc;
 
-use http::header::{CONTENT_TYPE, TE};
 use proconsul_proto::{
     pbstatus,
     pbstorage::{GroupVersionMismatchErrorDetails, forwarding_service_server::SERVICE_NAME},
 };
+use proconsul_types::GrpcListener;
 use prost::Message;
 use tonic::{
     Code, Status,
@@ -13,25 +13,21 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-use super::backend::StorageError;
-use crate::{EXTERNAL_MESSAGE_BYTES_MAX, Handler, other_datacenters::one_message};
+use super::backend::{Backend, StorageError};
+use crate::{CallKind, EXTERNAL_MESSAGE_BYTES_MAX, Forwarded, other_datacenters::unary_request};
 
-/// Connection to the leader, on byte 9 of its server port.
-pub(super) struct Leader(pub(super) Box<dyn Handler>);
-
-impl Leader {
-    /// Calls a method once: a write whose answer is lost may have been applied.
-    pub(super) async fn call<R: Message + Default + 'static>(
+impl Backend {
+    /// Calls a method of the leader, on byte 9 of its server port. `None`: this server handles the request.
+    pub(super) async fn forward<R: Message + Default + 'static>(
         &self,
         method: &str,
-        request: impl Message + Default + 'static,
-    ) -> Result<R, StorageError> {
-        let request = http::Request::post(format!("/{SERVICE_NAME}/{method}"))
-            .header(CONTENT_TYPE, "application/grpc")
-            .header(TE, "trailers")
-            .body(one_message(request))
-            .map_err(|error| StorageError::Other(error.to_string()))?;
-        let Ok(response) = self.0.call(request).await;
+        kind: CallKind,
+        request: &(impl Message + Clone + Default + 'static),
+    ) -> Result<Option<R>, StorageError> {
+        let Some(cluster) = self.cluster.as_ref().filter(|_| !self.context.leadership.leads()) else { return Ok(None) };
+        let request = unary_request(&format!("/{SERVICE_NAME}/{method}"), request.clone()).map_err(from_status)?;
+        let forwarded = cluster.leader.forward(GrpcListener::RaftForwarding, kind, request).await;
+        let Forwarded::Response(response) = forwarded else { return Ok(None) };
         let (head, body) = response.into_parts();
         if let Some(status) = Status::from_header_map(&head.headers) {
             return Err(from_status(status));
@@ -41,12 +37,12 @@ impl Leader {
         let reply = replies.message().await.map_err(from_status)?;
         // A stream that is dropped before its end is reset.
         replies.trailers().await.map_err(from_status)?;
-        reply.ok_or_else(|| StorageError::Other("the leader sent no reply".to_owned()))
+        reply.map(Some).ok_or_else(|| StorageError::Other("the leader sent no reply".to_owned()))
     }
 }
 
 /// Restores the error that the leader encoded.
-pub(super) fn from_status(status: Status) -> StorageError {
+fn from_status(status: Status) -> StorageError {
     match status.code() {
         Code::NotFound => StorageError::NotFound,
         Code::Aborted => StorageError::CasFailure,

@@ -104,7 +104,13 @@ fn every_row_names_one_method_and_the_leader_offers_those_that_are_passed_on() {
         let rows: Vec<_> = proconsul_proto::methods::all().filter(|row| row.path.ends_with(method)).collect();
         assert_eq!(rows.len(), 1, "{method}");
         assert!(*needs == Needs::Data || rows[0].is_on(GrpcListener::Internal), "{method}");
-        assert!(*needs == Needs::Data || is_hedged(rows[0]) == (*needs == Needs::LeaderUnlessStale), "{method}");
+        let with_index = HeaderMap::from_iter([(options::MIN_QUERY_INDEX_KEY.parse().unwrap(), 7.into())]);
+        let kinds = [HeaderMap::new(), with_index].map(|headers| call_kind(&rows[0].row, &headers));
+        match needs {
+            Needs::Leader => assert_eq!(kinds, [CallKind::Write; 2], "{method}"),
+            Needs::LeaderUnlessStale => assert_eq!(kinds, [CallKind::Read, CallKind::BlockingQuery], "{method}"),
+            Needs::Data => {}
+        }
     }
     for end in NEEDS_NO_DATA.iter().chain(NAMES_A_DATACENTER) {
         let rows = proconsul_proto::methods::all().chain(XDS_METHODS.iter());

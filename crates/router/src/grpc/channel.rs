@@ -198,7 +198,7 @@ impl GrpcChannel {
     /// # Errors
     /// `UNAVAILABLE`, with the step that failed.
     pub async fn connect(&self) -> Result<(), Status> {
-        let connected = match (&self.0.servers, self.direct_attempt()) {
+        let connected = match (&self.0.servers, self.direct_attempt(false)) {
             (Servers::Routed(routed), _) => return Box::pin(routed.connect(&self.0.server)).await,
             (_, Some(attempt)) => attempt.record(attempt.connections.get(&attempt).await).map(drop),
             (_, None) => Err(Cause::Closed),
@@ -215,9 +215,9 @@ impl GrpcChannel {
     }
 
     /// Returns an attempt at the channel's server, unless the channel has a router.
-    pub(super) fn direct_attempt(&self) -> Option<DirectAttempt<'_>> {
+    pub(super) fn direct_attempt(&self, is_ordered: bool) -> Option<DirectAttempt<'_>> {
         let Servers::Direct { connections, dial_pause, .. } = &self.0.servers else { return None };
-        Some(DirectAttempt { connections, dial_pause, options: &self.0.options, was_sent: false.into() })
+        Some(DirectAttempt { connections, dial_pause, options: &self.0.options, was_sent: false.into(), is_ordered })
     }
 
     /// Makes a call. With a router, `timeout` limits the wait for the head of the response.

@@ -23,23 +23,9 @@ use crate::{
     budget::RetryBudget,
     http2::{answer::AnswerBody, connections::Connections, overload::Overload, transport::GrpcRequest},
     liveness::{Liveness, now},
-    policy::{Policy, service_config::ServiceConfig},
+    policy::service_config::ServiceConfig,
     pool::Progress,
 };
-
-/// Extension of a request that a follower forwards to its leader. Such a call is retried only after the leader's rate limits.
-#[derive(Clone, Copy, Debug)]
-pub struct ForwardedToLeader {
-    hold: Duration,
-    is_read: bool,
-}
-
-impl ForwardedToLeader {
-    /// Creates the extension for a follower with this `rpc_hold_timeout`.
-    pub fn new(hold: Duration, is_read: bool) -> Self {
-        Self { hold, is_read }
-    }
-}
 
 struct DirectCall<'a, N> {
     next_server: N,
@@ -54,6 +40,8 @@ pub(super) struct DirectAttempt<'a> {
     pub(super) dial_pause: &'a Mutex<Option<DialPause>>,
     pub(super) options: &'a GrpcOptions,
     pub(super) was_sent: AtomicBool,
+    /// The call may be a write, which must not overtake an earlier write on a silent connection.
+    pub(super) is_ordered: bool,
 }
 
 /// Makes a call: until its deadline, and as often as `options` allow. `next_server` returns the channel for each attempt, with the signal
@@ -70,12 +58,10 @@ pub async fn call_direct<F: Future<Output = Option<(GrpcChannel, Overload)>> + S
     let (mut parts, body) = request.into_parts();
     let span = span::begin(&mut parts, true);
     let request = GrpcRequest::new(parts, body);
-    let ((policy, is_repeatable), hold) = match request.parts.extensions.get() {
-        Some(&ForwardedToLeader { hold, is_read }) => ((Policy::grpc_to_leader(is_read), false), hold),
-        None => (ServiceConfig::policy(request.parts.uri.path(), request.is_repeatable, options.retries), HOLD),
-    };
+    let (policy, is_repeatable) =
+        ServiceConfig::policy(request.parts.uri.path(), request.is_repeatable, options.retries);
     let timeout = request.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-    let (persistence, backoff) = (Persistence::Hold, CALL_BACKOFF);
+    let (persistence, hold, backoff) = (Persistence::Hold, HOLD, CALL_BACKOFF);
     let driver =
         Driver::new(CallRules { policy: &policy, is_repeatable, waits: false, persistence, hold, backoff, timeout });
     budget.lock().deposit();
@@ -106,7 +92,7 @@ impl<N: Fn() -> F + Sync, F: Future<Output = Option<(GrpcChannel, Overload)>> + 
             Ok((channel.permit().await, channel, overload))
         };
         let (permit, channel, overload) = self.in_time(chosen).await.map_err(unsent)?;
-        let attempt = channel.direct_attempt().ok_or(Cause::Closed).map_err(unsent)?;
+        let attempt = channel.direct_attempt(!driver.rules.is_repeatable).ok_or(Cause::Closed).map_err(unsent)?;
         let result = self.in_time(Box::pin(self.request.attempt(attempt.connections, &attempt))).await;
         let failed =
             |cause: Cause| FailedAttempt { was_sent: attempt.was_sent.load(Relaxed), ..FailedAttempt::from(cause) };
@@ -156,6 +142,10 @@ impl DirectAttempt<'_> {
 }
 
 impl Progress for DirectAttempt<'_> {
+    fn is_ordered(&self) -> bool {
+        self.is_ordered
+    }
+
     fn may_dial(&self) -> Result<(), Cause> {
         let pause = self.dial_pause.lock();
         pause.as_ref().filter(|pause| now() < pause.until).map_or(Ok(()), |pause| Err(pause.cause.clone()))

@@ -36,7 +36,9 @@ const REPEATABLE: [&str; 13] = [
 /// Returns true if a method of Consul changes nothing.
 pub(crate) fn only_reads(path: &str) -> bool {
     let resource_method = path.strip_prefix("/hashicorp.consul.resource.ResourceService/");
-    REPEATABLE.contains(&path) || matches!(resource_method, Some("Read" | "List" | "ListByOwner" | "WatchList"))
+    REPEATABLE.contains(&path)
+        || path == "/hashicorp.consul.internal.configentry.ConfigEntryService/GetResolvedExportedServices"
+        || matches!(resource_method, Some("Read" | "List" | "ListByOwner" | "WatchList"))
 }
 
 /// Returns true if the response of one of Consul's reads is a stream of changes.
@@ -156,6 +158,20 @@ mod tests {
 
     const LISTED: ServiceConfig =
         ServiceConfig { retries: true, is_listed: true, is_declared: false, skips_lasting_errors: false };
+
+    #[test]
+    fn writes_are_not_repeatable_and_so_keep_their_order() {
+        for (method, is_read) in [
+            ("acl.ACLService/Login", false),
+            ("acl.ACLService/Logout", false),
+            ("resource.ResourceService/Write", false),
+            ("resource.ResourceService/List", true),
+            ("internal.peering.PeeringService/PeeringDelete", false),
+            ("internal.configentry.ConfigEntryService/GetResolvedExportedServices", true),
+        ] {
+            assert_eq!(only_reads(&format!("/hashicorp.consul.{method}")), is_read, "{method}");
+        }
+    }
 
     #[test]
     fn repeatable_methods_exist_here_or_in_consul_enterprise() {

@@ -1,20 +1,26 @@
 //! Calls for the leader. Their picker has one server at a time: the leader that this server knows, which may become this server itself.
+//!
+//! The waits, retries and hedged requests are the same for net/rpc and gRPC. A [`LeaderTransport`] makes one attempt.
+mod channels; // gRPC connections to the leader
+mod grpc; // attempts of a gRPC call
+mod netrpc; // attempts of a net/rpc call
+
 use std::{future::pending, net::SocketAddr, time::Duration};
 
 use parking_lot::Mutex;
-use proconsul_client::{Cause, Options, persistence_of};
-use proconsul_netrpc::{Answer, Call};
+use proconsul_client::{Cause, Options};
 use proconsul_raft::Raft;
 use proconsul_router::{
-    Destination, NoRoute, Policy,
+    NoRoute, Persistence, Policy,
     engine::{CallRules, Driver, FailedAttempt, Picker, QUERY_ACCEPTED_AFTER, RetryBudget, SILENCE_WAIT},
 };
-use proconsul_services::{Failure, ForwardTarget, call::Methods};
+use proconsul_services::Failure;
 use proconsul_trace::Span;
 use proconsul_types::WireText;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{ForwardError, ForwardedCall, Forwarder, reply};
+pub(crate) use self::grpc::GrpcToLeader;
+use super::Forwarder;
 use crate::cluster::LeaderLoss;
 
 /// Interval at which a held call checks for a new leader, on a server without Raft.
@@ -26,49 +32,89 @@ const FORMER_LEADER_GRACE: Duration = Duration::from_secs(1);
 /// Interval at which a write that is kept from a silent leader checks for heartbeats.
 const HEARTBEAT_POLL: Duration = Duration::from_millis(100);
 
-struct LeaderCall<'a> {
+/// Cause of an attempt that no leader has received. The call then waits for a leader.
+const UNSENT: Cause = Cause::NoRoute(NoRoute::NoServer);
+
+/// One call on one RPC system.
+trait LeaderTransport: Sync {
+    /// What the caller gets: a reply or an error.
+    type Outcome: Send;
+
+    /// Returns the outcome of a call that has found no leader.
+    fn without_leader(failure: Failure) -> Self::Outcome;
+
+    /// Gives the call to this server, which leads. `None`: it has lost its leadership, and has not applied the call.
+    fn handle_here(&self) -> impl Future<Output = Option<Self::Outcome>> + Send;
+
+    /// Sends the call once. An outcome with a cause is a failure, which the driver may retry.
+    fn send(&self, leader: SocketAddr) -> impl Future<Output = (Self::Outcome, Option<Cause>)> + Send;
+
+    /// See [`Picker::can_send_again`].
+    fn can_send_again(&self) -> bool {
+        true
+    }
+
+    /// See [`Picker::can_hedge`].
+    fn can_hedge(&self) -> bool {
+        true
+    }
+}
+
+/// The properties of a call that its attempts depend on.
+#[derive(Clone, Copy)]
+struct CallProperties {
+    is_repeatable: bool,
+    /// The call is kept from a silent leader. A session's renewal is both a write and repeatable.
+    is_write: bool,
+    /// The call is a blocking query.
+    waits: bool,
+    persistence: Persistence,
+    /// Time limit of one attempt.
+    timeout: Option<Duration>,
+}
+
+struct LeaderCall<'a, T: LeaderTransport> {
     forwarder: &'a Forwarder,
-    methods: &'a Methods,
-    call: &'a ForwardedCall,
+    transport: &'a T,
+    call: CallProperties,
     random: fn() -> u64,
-    failed: Mutex<Option<Box<LatestFailure>>>,
+    failed: Mutex<Option<Box<LatestFailure<T::Outcome>>>>,
 }
 
 /// The leader of the latest attempt that has failed, and the error for the caller.
-type LatestFailure = (Result<SocketAddr, Failure>, Failure);
+type LatestFailure<Outcome> = (Result<SocketAddr, Failure>, Outcome);
 
 impl Forwarder {
     /// Calls the leader, and waits for one if there is none. This server may become the leader meanwhile, and then handles the call.
-    pub(super) async fn send_to_leader(&self, methods: &Methods, call: &ForwardedCall) -> Result<Answer, Failure> {
-        // A blocking query may have moved here from the lost leader, where it would have gone on waiting with Consul.
-        if !call.waits && self.leader_loss() == Some(LeaderLoss::FailsNewCalls) {
-            return Err(WireText::LEADER_NOT_TRACKED.into());
-        }
-        if self.is_leader_silent() && call.is_sent_as_write() {
-            Box::pin(self.wait_out_silent_leader(call)).await?;
+    async fn call_leader<T: LeaderTransport>(&self, transport: &T, call: CallProperties) -> T::Outcome {
+        if call.is_write
+            && self.is_leader_silent()
+            && let Err(failure) = Box::pin(self.wait_out_silent_leader(call)).await
+        {
+            return T::without_leader(failure);
         }
         let Options { hold, backoff, random, .. } = *self.options.read();
         let driver = Driver::new(CallRules {
             policy: &Policy::CONSUL_LEADER,
-            is_repeatable: call.is_read(),
+            is_repeatable: call.is_repeatable,
             waits: call.waits,
-            persistence: persistence_of(call.info.method),
+            persistence: call.persistence,
             hold,
             backoff,
             // Each attempt has its own time limit. Here the limit says for how long a blocking query is held.
             timeout: call.timeout.filter(|_| call.waits),
         });
         self.retry_budget.lock().deposit();
-        let picker = LeaderCall { forwarder: self, methods, call, random, failed: Mutex::default() };
-        let result = driver.run(&picker).await;
-        result.unwrap_or_else(|_| Err(picker.failed.lock().take().map_or(Failure::NOT_LEADER, |failed| failed.1)))
+        let picker = LeaderCall { forwarder: self, transport, call, random, failed: Mutex::default() };
+        let outcome = driver.run(&picker).await.ok().or_else(|| picker.failed.lock().take().map(|failed| failed.1));
+        outcome.unwrap_or_else(|| T::without_leader(Failure::NOT_LEADER))
     }
 
     /// Keeps a write from a leader whose heartbeats are overdue, until that leader responds or has a successor.
     ///
     /// A write that was sent cannot move to the successor. So a probe waits at the silent leader in its place, for as long as the write
     /// would have waited there. If only the heartbeats are late, the write loses one round trip.
-    async fn wait_out_silent_leader(&self, call: &ForwardedCall) -> Result<(), Failure> {
+    async fn wait_out_silent_leader(&self, call: CallProperties) -> Result<(), Failure> {
         let Ok(address) = self.leader() else { return Ok(()) };
         let _span = Span::child("wait for a leader");
         let datacenter = self.datacenter.to_str_lossy();
@@ -123,12 +169,12 @@ impl Forwarder {
     }
 }
 
-impl LeaderCall<'_> {
+impl<T: LeaderTransport> LeaderCall<'_, T> {
     /// Runs beside an attempt. A lost machine closes no connection, so a read at a deposed leader is suspected once there is a successor.
     ///
     /// A write is never given up: a leader that has only paused would forward it later, after its caller's next write.
-    async fn follow_leadership<T>(&self, address: SocketAddr, driver: &Driver<'_>) -> T {
-        if !self.call.is_read() {
+    async fn follow_leadership<Never>(&self, address: SocketAddr, driver: &Driver<'_>) -> Never {
+        if !self.call.is_repeatable {
             return pending().await;
         }
         let is_moved_query = self.call.waits && !driver.is_first();
@@ -146,44 +192,31 @@ impl LeaderCall<'_> {
     }
 }
 
-impl Picker for LeaderCall<'_> {
-    /// The result of a call that this server has handled itself may be an error.
-    type Reply = Result<Answer, Failure>;
+impl<T: LeaderTransport> Picker for LeaderCall<'_, T> {
+    type Reply = T::Outcome;
 
     async fn attempt(&self, driver: &Driver<'_>) -> Result<Self::Reply, FailedAttempt> {
-        let Self { forwarder, methods, call, .. } = *self;
-        let leader = forwarder.leader();
-        let unsent = Cause::NoRoute(NoRoute::NoServer);
-        let (cause, failure) = match &leader {
-            _ if forwarder.leadership.leads() => {
-                match methods.attempt(Call { info: call.info, body: &call.body }).outcome().await {
-                    Err(Failure::Forward(ForwardTarget::Leader)) => (unsent, Failure::NOT_LEADER),
-                    handled => return Ok(handled),
-                }
-            }
-            Ok(address) => {
-                let datacenter = forwarder.datacenter.to_str_lossy();
-                let sent = tokio::select! {
-                    biased;
-                    sent = forwarder.servers.send(Destination::Server { datacenter: &datacenter, address: *address }, call) => sent,
-                    never = self.follow_leadership(*address, driver) => never,
-                };
-                match sent {
-                    Ok(body) => return Ok(Ok(reply(body))),
-                    Err(ForwardError::NotSent(fault)) => (unsent, Failure::Refused(fault)),
-                    Err(ForwardError::Failed(fault)) => {
-                        (Cause::Answered(WireText::other(fault.text.to_string())), Failure::Refused(fault))
-                    }
-                    Err(unknown @ ForwardError::UnknownDatacenter) => (Cause::Closed, unknown.into()),
-                }
-            }
-            Err(unknown) => (unsent, unknown.clone()),
+        let leader = self.forwarder.leader();
+        let unsent = |failure| (T::without_leader(failure), Some(UNSENT));
+        let (outcome, cause) = match &leader {
+            _ if self.forwarder.leadership.leads() => self
+                .transport
+                .handle_here()
+                .await
+                .map_or_else(|| unsent(Failure::NOT_LEADER), |handled| (handled, None)),
+            Ok(address) => tokio::select! {
+                biased;
+                sent = self.transport.send(*address) => sent,
+                never = self.follow_leadership(*address, driver) => never,
+            },
+            Err(unknown) => unsent(unknown.clone()),
         };
-        *self.failed.lock() = Some(Box::new((leader, failure)));
+        let Some(cause) = cause else { return Ok(outcome) };
+        *self.failed.lock() = Some(Box::new((leader, outcome)));
         Err(cause.into())
     }
 
-    fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T {
+    fn with_budget<R>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> R) -> R {
         use_budget(&mut self.forwarder.retry_budget.lock())
     }
 
@@ -192,7 +225,11 @@ impl Picker for LeaderCall<'_> {
     }
 
     fn can_hedge(&self) -> bool {
-        true
+        self.transport.can_hedge()
+    }
+
+    fn can_send_again(&self) -> bool {
+        self.transport.can_send_again()
     }
 
     async fn pause(&self, time: Duration) -> bool {

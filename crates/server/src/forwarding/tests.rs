@@ -1,4 +1,5 @@
 mod backend; // the typed entry
+mod grpc; // gRPC calls for the leader
 mod recipe; // a new method, added as the manual says
 
 use std::{

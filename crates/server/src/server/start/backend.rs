@@ -96,7 +96,8 @@ impl Backend {
         };
         let others =
             membership.router().map(|router| Arc::new(GrpcDatacenters::new(router)) as Arc<dyn OtherDatacenters>);
-        let cluster = membership.cluster.as_ref().map(|cluster| cluster.for_grpc(config.rpc_hold_timeout));
+        let cluster = membership.cluster.as_ref().zip(self.forwarder.clone());
+        let cluster = cluster.map(|(cluster, forwarder)| cluster.for_grpc(forwarder, config.rpc_hold_timeout));
         Surfaces::of_services(&deps, &self.services, others, cluster)
             .map_err(|source| StartError::Reflection { source })
     }
