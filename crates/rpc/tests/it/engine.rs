@@ -1,7 +1,9 @@
 //! The engine of a client: real clients and servers of both RPC systems, joined by simulated links on a virtual clock.
+mod attempt_limit; // requests that harm their servers, and calls that fail at once
 mod balance; // policies, lists and health
 mod balancing_simulation; // seeded traffic, judged by round robin
 mod consul; // the policies of Consul's callers
+mod dropped_calls; // callers that give up, and long polls
 mod errors; // errors that count against a server
 mod faults; // server faults, and answers that are none
 mod http2; // the gRPC transport

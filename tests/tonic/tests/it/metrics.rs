@@ -300,3 +300,44 @@ async fn a_client_records_a_timeout_and_a_call_without_a_server() {
     ];
     assert_eq!(recorded.series("grpc_client_call_duration_count"), calls);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_outlives_its_client_has_an_end() {
+    let recorded = Recorded::start();
+    let (_server, channel) = in_memory(builder()).await;
+    let replies = EchoClient::new(channel).split(text("hello")).await.unwrap().into_inner();
+    sleep(SECOND).await;
+    replies.count().await;
+    recorded.assert_called(&["echo.Echo/Split OK 1"], &["echo.Echo/Split OK 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_beyond_the_clients_limit_has_the_status_that_the_caller_sees() {
+    let recorded = Recorded::start();
+    let (_server, channel) = in_memory(builder()).await;
+    for channel in [channel.clone(), channel.repeatable()] {
+        let mut echo = EchoClient::new(channel).max_decoding_message_size(50_000);
+        assert_eq!(echo.say(text(&"x".repeat(100_000))).await.unwrap_err().code(), Code::OutOfRange);
+    }
+    recorded.assert_called(&["echo.Echo/Say OUT_OF_RANGE 2"], &["echo.Echo/Say OUT_OF_RANGE 2"]);
+}
+
+/// A server drops a handler at its deadline, and with it the calls that have inherited that deadline.
+#[tokio::test(start_paused = true)]
+async fn a_call_that_is_dropped_at_its_deadline_is_no_cancellation() {
+    let recorded = Recorded::start();
+    let server = builder().service(ShopServer::new(())).in_memory().await.unwrap();
+    let client = server.client().await.unwrap().with_options(CallOptions::new().timeout(SECOND));
+    let (shop, mut echo) = (ShopClient::new(&client), EchoClient::new(client.channel()));
+    for patience in [SECOND / 2, SECOND - Duration::from_millis(2)] {
+        let calls = Box::pin(async {
+            let _open = (shop.list("hang".into()).await.unwrap(), echo.split(text("silence")).await.unwrap());
+            futures_util::future::join(shop.run("hang".into()), echo.say(text("hang"))).await
+        });
+        timeout(patience, calls).await.unwrap_err();
+    }
+    let methods = ["Shop.List", "Shop.Run", "echo.Echo/Say", "echo.Echo/Split"];
+    let expected = methods.map(|it| [format!("{it} CANCELLED 1"), format!("{it} DEADLINE_EXCEEDED 1")]).concat();
+    let expected = Vec::from_iter(expected.iter().map(String::as_str));
+    recorded.assert_called(&expected, &expected);
+}

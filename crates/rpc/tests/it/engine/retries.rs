@@ -190,3 +190,62 @@ async fn unavailable_and_the_statuses_to_retry_do_not_end_a_hedged_call() {
         assert_eq!(waiting(system, ABORTS, MethodConfig::new().retry(retrying().max_attempts(2))).await, 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_three_servers_shed_gets_its_backoff() {
+    for system in SYSTEMS {
+        let stores = Stores::new(&[Defect::Refuses; 3]).await;
+        let policy = RetryPolicy::on([Code::ResourceExhausted]).backoff(MS * 500, MS * 500, 1.0);
+        let client = client_with(&stores, Balance::default(), MethodConfig::new().retry(policy)).await;
+        let recover = async || (0..3).for_each(|number| stores.set(number, Defect::None));
+        assert_eq!(meanwhile(Ask::Hit.send(&client, system, 0), MS * 350, recover).await, Ending::Found);
+        assert_eq!(stores.take_counts().iter().sum::<usize>(), 2, "{system:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pushback_delays_no_call_whose_policy_does_not_list_the_status() {
+    let stores = Stores::new(&[Defect::Rejects(tonic::Code::ResourceExhausted, Some(60_000)); 3]).await;
+    for config in [MethodConfig::new(), MethodConfig::new().retry(retrying())] {
+        let client = client_with(&stores, Balance::default(), config).await;
+        let (ending, time) = timed(Ask::Hit.send(&client, System::Grpc, 0)).await;
+        assert!(ending == Ending::Failed && time < MS * 10, "{ending:?} after {time:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_layers_answer_goes_to_no_other_server() {
+    for system in SYSTEMS {
+        for code in [tonic::Code::InvalidArgument, tonic::Code::NotFound, tonic::Code::FailedPrecondition] {
+            let stores = Stores::new(&[Defect::Rejects(code, None); 3]).await;
+            for hold in [Duration::ZERO, SECOND] {
+                ask_many(&stores.builder().hold(hold).build().await.unwrap(), system, 4, 1, |_| Ask::Hit).await;
+                let mut counts = stores.take_counts();
+                counts.sort_unstable();
+                assert_eq!(counts, [0, 0, 4], "{system:?}, {code:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_that_all_succeed_are_not_throttled() {
+    for (system, callers) in SYSTEMS.into_iter().flat_map(|system| [(system, 1), (system, 100)]) {
+        let stores = Stores::new(&[Defect::RejectsOnce(tonic::Code::Aborted)]).await;
+        let config = MethodConfig::new().retry(retrying().backoff(MS, MS, 1.0));
+        let client = client_with(&stores, Balance::default(), config).await;
+        let endings = ask_many(&client, system, 100, callers, |_| Ask::Hit).await;
+        assert_eq!(endings.iter().filter(|it| **it != Ending::Found).count(), 0, "{system:?}, {callers} callers");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_moves_all_calls_of_a_busy_server_that_dies() {
+    for system in SYSTEMS {
+        let world = World::new(2).await;
+        let config = MethodConfig::new().retry(RetryPolicy::on([Code::Unavailable]));
+        let client = world.builder().balance(Balance::FirstListed).method_config("", config).build().await.unwrap();
+        let calls = futures_util::future::try_join_all((0..80).map(|_| Job::read(500).send(&client, system)));
+        meanwhile(calls, MS * 100, async || world.machines[0].kill()).await.unwrap();
+    }
+}

@@ -2,10 +2,10 @@
 use std::{env, sync::Arc, time::Duration};
 
 use fastrand::Rng;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, future::join_all, stream};
 use parking_lot::Mutex;
 use proconsul_router::Router;
-use proconsul_rpc::{Balance, CallError, Client};
+use proconsul_rpc::{Balance, CallError, Client, Code, MethodConfig, RetryPolicy};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{consul, world::*};
@@ -18,6 +18,10 @@ const SEEDS: u64 = 400;
 const FAULTS_MILLIS: u32 = 3000;
 /// Time that a caller waits, unless it is an impatient one.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Limit of attempts of a call without a retry policy.
+const DEFAULT_ATTEMPTS: u32 = 3;
+const BALANCES: [Balance; 4] =
+    [Balance::StickyWrites, Balance::LatencyAndLoad, Balance::RoundRobin, Balance::FirstListed];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Invariant {
@@ -32,6 +36,8 @@ enum Invariant {
     CutStreamNeverLooksComplete,
     ReadsDoNotGoBack,
     FailingServerGetsFewCalls,
+    AttemptsStayWithinLimit,
+    StickyCallsLeaveOnlyHungServer,
 }
 
 /// Deliberate bugs of a client, put around the engine. Each has to break one invariant.
@@ -48,6 +54,7 @@ enum Bug {
     TakesErrorForEnd,
     BalancesStaleReads,
     IgnoresErrors,
+    IgnoresMaxAttempts,
 }
 
 /// The faults of a run, which decide what can be expected of its calls.
@@ -65,12 +72,18 @@ enum Weather {
     Lagging,
     /// One server fails every call at once.
     OneFailsFast,
+    /// Requests crash or block the servers that run them.
+    HarmfulRequests,
+    /// The handlers of one server hang, and callers drop their calls.
+    OneHangs,
 }
 
 #[derive(Debug)]
 struct Call {
     id: usize,
     is_repeatable: bool,
+    /// The call follows Consul's rules, which have no limit of attempts.
+    is_consuls: bool,
     began: Instant,
     /// The caller waits for the result.
     is_patient: bool,
@@ -101,6 +114,8 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<(), Violation> {
             0 => (Weather::AllFail, random.u8(1..=2)),
             number if number % 10 == 3 => (Weather::Lagging, random.u8(2..=3)),
             number if number % 20 == 7 => (Weather::OneFailsFast, random.u8(2..=3)),
+            number if number % 10 == 4 => (Weather::HarmfulRequests, random.u8(2..=8)),
+            number if number % 20 == 11 => (Weather::OneHangs, random.u8(2..=3)),
             number if number % 4 == 1 => (Weather::Slow, 1),
             number if number % 4 == 2 => (Weather::OneHealthy, random.u8(2..=3)),
             _ => (Weather::Chaos, random.u8(1..=3)),
@@ -113,6 +128,8 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<(), Violation> {
         let result = match weather {
             Weather::Lagging => simulation.read_from_lagging_servers().await,
             Weather::OneFailsFast => simulation.call_beside_a_failing_server().await,
+            Weather::HarmfulRequests => simulation.send_harmful_requests().await,
+            Weather::OneHangs => simulation.drop_calls().await,
             _ => simulation.run().await,
         };
         result.map_err(|(invariant, seen)| (invariant, format!("{seen}\n{weather:?}\n{}", simulation.log.join("\n"))))
@@ -167,6 +184,10 @@ impl Simulation {
         // Two pauses between dials a second, their shorter beginnings, and a probe a second.
         let dials = self.world.machines.iter().map(|machine| machine.state.lock().dials).max().unwrap_or_default();
         require(dials <= 20 + 5 * duration.as_secs() as usize, Invariant::RetriesStayWithinBudget, &("dials", dials))?;
+        for call in calls.iter().filter(|call| !call.is_consuls) {
+            let runs = self.world.runs().iter().filter(|run| run.job == call.id).count();
+            require(runs <= DEFAULT_ATTEMPTS as usize, Invariant::AttemptsStayWithinLimit, &(call, runs))?;
+        }
         match watched {
             Some(items) => self.check_watch(&items).await,
             None => Ok(()),
@@ -224,9 +245,70 @@ impl Simulation {
         )
     }
 
+    /// Calls with any retry policy harm their servers, of which some are down, refuse calls or fail them.
+    async fn send_harmful_requests(&mut self) -> Result<(), Violation> {
+        for number in 0..self.world.machines.len() {
+            self.change_link(number);
+            let machine = &self.world.machines[number];
+            match self.random.u8(..10) {
+                0 => machine.kill(),
+                1 => machine.state.lock().refuses = true,
+                2 => machine.state.lock().fails = true,
+                _ => {}
+            }
+        }
+        let Self { world, random, bug, .. } = self;
+        let limit = random.bool().then(|| random.u32(1..=5));
+        let codes = [Code::Unavailable, Code::ResourceExhausted, Code::Unknown].into_iter().filter(|_| random.bool());
+        let policy = RetryPolicy::on(codes);
+        let config = match limit.filter(|_| *bug != Some(Bug::IgnoresMaxAttempts)) {
+            Some(limit) => MethodConfig::new().retry(policy.max_attempts(limit)),
+            None => MethodConfig::new(),
+        };
+        let balance = random.choice(BALANCES).unwrap();
+        let client = world.builder().balance(balance).method_config("", config).build().await.unwrap();
+        let system = random.choice(SYSTEMS).unwrap();
+        let harm = random.choice([Harm::Crashes, Harm::Restarts, Harm::Blocks]);
+        let job = Job { harm, is_repeatable: random.u8(..4) > 0, ..Job::write(1) };
+        let patience = if random.bool() { PATIENCE } else { MS * random.u32(..9000) };
+        let result = timeout(patience, job.clone().send(&client, system)).await;
+        // Requests that are still on a slow link arrive now.
+        sleep(SECOND * 5).await;
+
+        let seen = (world.attempts(), system, balance, config, job, &result);
+        let is_within_limit = world.attempts() <= limit.unwrap_or(DEFAULT_ATTEMPTS) as usize;
+        require(is_within_limit, Invariant::AttemptsStayWithinLimit, &seen)?;
+        let says_not_run = matches!(result, Ok(Err(CallError::NotRun(_))));
+        require(world.runs().is_empty() || !says_not_run, Invariant::NotRunMeansNoHandlerRan, &seen)
+    }
+
+    /// Callers drop batches of sticky calls. The client must move after three late drops in a row, and no sooner.
+    async fn drop_calls(&mut self) -> Result<(), Violation> {
+        let Self { world, random, bug, log, .. } = self;
+        let round_trip = MS * random.u32(1..=50);
+        world.set_links(|link| link.round_trip = round_trip);
+        let balance = if *bug == Some(Bug::IgnoresErrors) { Balance::FirstListed } else { Balance::StickyWrites };
+        let client = world.builder().balance(balance).build().await.unwrap();
+        let system = random.choice(SYSTEMS).unwrap();
+        let own = Job::write(1).send(&client, system).await.unwrap();
+        let mut late_drops = 0;
+        for _ in 0..8 {
+            let (hangs, is_late) = (random.u8(..5) > 0, random.u8(..4) > 0);
+            let patience = MS * random.u32(if is_late { 1000..3000 } else { 500..950 });
+            world.machines[own].state.lock().hangs = hangs;
+            let calls = (0..random.u8(1..=4)).map(|_| timeout(patience, Job::write(1).send(&client, system)));
+            let results = join_all(calls).await;
+            log.push(format!("hangs: {hangs}, within {patience:?}: {results:?}"));
+            let must_move = late_drops >= 3;
+            let holds = results.iter().all(|it| matches!(it, Ok(Ok(server)) if *server != own) == must_move);
+            require(holds, Invariant::StickyCallsLeaveOnlyHungServer, &(system, own))?;
+            late_drops = if hangs || must_move { late_drops + u32::from(is_late) } else { 0 };
+        }
+        require(eventually(|| world.running() == 0).await, Invariant::HandlersGoWithTheirCaller, &system)
+    }
+
     async fn client(&mut self) -> Client {
-        let policies = [Balance::StickyWrites, Balance::LatencyAndLoad, Balance::RoundRobin, Balance::FirstListed];
-        let balance = self.random.choice(policies).unwrap();
+        let balance = self.random.choice(BALANCES).unwrap();
         self.log.push(format!("{balance:?}"));
         let builder = match self.bug {
             Some(Bug::FixedTimeout) => self.world.builder().timeout(MS * 750),
@@ -256,8 +338,9 @@ impl Simulation {
                 .filter(|_| consul.is_none())
                 .map(|text| (*text).to_owned()),
             padding: "x".repeat(if random.u8(..12) == 0 { 30_000 } else { 0 }),
-            reply_bytes: 0,
+            ..Job::default()
         };
+        let is_consuls = consul.is_some() && system == System::NetRpc && !is_stream;
         self.log.push(format!(
             "call {id} at {delay:?}: {system:?}, stream: {is_stream}, {} ms, {} bytes",
             job.millis,
@@ -290,7 +373,7 @@ impl Simulation {
                 Some(Bug::DetachesCalls) => timeout(patience, tokio::spawn(send)).await.map(Result::unwrap),
                 _ => timeout(patience, send).await,
             };
-            Call { id, is_repeatable, began, is_patient, result: result.ok() }
+            Call { id, is_repeatable, is_consuls, began, is_patient, result: result.ok() }
         }
     }
 
@@ -389,6 +472,7 @@ impl Simulation {
         for machine in &self.world.machines {
             machine.value.set_at(self.index, self.index);
             machine.state.lock().refuses = false;
+            machine.state.lock().crashes = false;
             if machine.state.lock().server.is_none() {
                 machine.start().await;
             }
@@ -446,6 +530,8 @@ fn each_check_finds_its_deliberate_bug() {
         (Bug::TakesErrorForEnd, Invariant::CutStreamNeverLooksComplete),
         (Bug::BalancesStaleReads, Invariant::ReadsDoNotGoBack),
         (Bug::IgnoresErrors, Invariant::FailingServerGetsFewCalls),
+        (Bug::IgnoresErrors, Invariant::StickyCallsLeaveOnlyHungServer),
+        (Bug::IgnoresMaxAttempts, Invariant::AttemptsStayWithinLimit),
     ] {
         assert!((0..SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|(broken, _)| broken == invariant)), "{bug:?}");
     }

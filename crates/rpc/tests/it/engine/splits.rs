@@ -46,6 +46,24 @@ async fn a_retry_stays_in_its_split() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_retry_stays_in_its_priority_after_an_answer_and_leaves_it_after_a_fault() {
+    let policy = RetryPolicy::on([Code::NotFound, Code::FailedPrecondition, Code::ResourceExhausted]);
+    for system in SYSTEMS {
+        for (near, defect, attempts, expected) in [
+            (&[0][..], Defect::MissesAtOnce, 3, [12, 0, 0]),
+            (&[0, 1], Defect::MissesAtOnce, 2, [4, 4, 0]),
+            (&[0], Defect::Refuses, 3, [4, 0, 8]),
+        ] {
+            let stores = Stores::new(&[defect, defect, Defect::None]).await;
+            let builder = stores.connecting().discover_splits(stream::iter([vec![split(1, &[near, &[2]])]]));
+            let builder = builder.method_config("", MethodConfig::new().retry(policy.max_attempts(attempts)));
+            ask_many(&builder.build().await.unwrap(), system, 4, 1, |_| Ask::Miss).await;
+            assert_eq!(stores.take_counts(), expected, "{system:?}, {defect:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failover_target_that_cannot_be_reached_is_passed_over_until_it_returns() {
     for system in SYSTEMS {
         let stores = Stores::new(&[Defect::None; 4]).await;

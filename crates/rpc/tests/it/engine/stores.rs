@@ -72,6 +72,10 @@ pub(crate) enum Defect {
     MissesAtOnce,
     /// A layer refuses each call for overload.
     Refuses,
+    /// A layer rejects each call with this status and this pushback.
+    Rejects(Code, Option<i32>),
+    /// A layer rejects the first attempt of each call with this status.
+    RejectsOnce(Code),
 }
 
 impl Defect {
@@ -151,20 +155,22 @@ fn slowly<T: Copy + Send + 'static>(item: T) -> impl Stream<Item = T> + Send + '
     stream::repeat(item).take(3).then(|item| sleep(MESSAGE_PAUSE).map(move |()| item))
 }
 
+fn failure(code: Code, pushback: Option<i32>) -> Status {
+    let mut status = Status::new(code, "no database");
+    pushback.map(|millis| status.metadata_mut().insert("grpc-retry-pushback-ms", millis.into()));
+    status
+}
+
 impl Replica {
     async fn look_up(&self, ask: Ask) -> Result<(), Status> {
         let defect = *self.defect.lock();
         match defect {
-            Defect::None | Defect::Refuses => sleep(LOOKUP_TIME).await,
+            Defect::None | Defect::Refuses | Defect::Rejects(..) | Defect::RejectsOnce(_) => sleep(LOOKUP_TIME).await,
             Defect::Lags => sleep(LOOKUP_TIME * 10).await,
             Defect::Hangs => pending().await,
             Defect::MissesAtOnce => return Err(Status::not_found("no such key")),
             Defect::FailsInTrailers => return Err(Status::unavailable("no database")),
-            Defect::Fails(code, pushback) => {
-                let mut status = Status::new(code, "no database");
-                pushback.map(|millis| status.metadata_mut().insert("grpc-retry-pushback-ms", millis.into()));
-                return Err(status);
-            }
+            Defect::Fails(code, pushback) => return Err(failure(code, pushback)),
         }
         if ask == Ask::Miss { Err(Status::not_found("no such key")) } else { Ok(()) }
     }
@@ -187,10 +193,14 @@ impl Replica {
 
     fn admit(&self, call: Incoming) -> Result<Incoming, BoxError> {
         let Some(number) = call.context().metadata("call") else { return Ok(call) };
-        self.arrivals.lock().push(Arrival { call: number.parse().unwrap(), at: Instant::now() });
-        match call.context().token() {
-            Some("wrong") => Err(Denied::new("wrong password").into()),
-            _ if *self.defect.lock() == Defect::Refuses => Err(Status::resource_exhausted("overloaded").into()),
+        let number = number.parse().unwrap();
+        let is_first = || self.arrivals.lock().iter().filter(|arrival| arrival.call == number).count() == 1;
+        self.arrivals.lock().push(Arrival { call: number, at: Instant::now() });
+        match (call.context().token(), *self.defect.lock()) {
+            (Some("wrong"), _) => Err(Denied::new("wrong password").into()),
+            (_, Defect::Rejects(code, pushback)) => Err(failure(code, pushback).into()),
+            (_, Defect::RejectsOnce(code)) if is_first() => Err(failure(code, None).into()),
+            (_, Defect::Refuses) => Err(Status::resource_exhausted("overloaded").into()),
             _ => Ok(call),
         }
     }

@@ -60,6 +60,17 @@ pub(crate) struct Job {
     pub(crate) padding: String,
     /// Size of a gRPC reply.
     pub(crate) reply_bytes: usize,
+    pub(crate) harm: Option<Harm>,
+}
+
+/// What a request does to every server that runs it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Harm {
+    Crashes,
+    /// The server crashes, and is back at once.
+    Restarts,
+    /// The server no longer responds even to pings, as if its only worker were blocked.
+    Blocks,
 }
 
 impl Job {
@@ -137,6 +148,10 @@ pub(crate) struct State {
     pub(crate) drops_dials: bool,
     /// A layer refuses every call.
     pub(crate) refuses: bool,
+    /// Calls that this layer has refused.
+    pub(crate) refusals: usize,
+    /// No handler returns, but the server responds to pings.
+    pub(crate) hangs: bool,
     /// Every handler fails at once.
     pub(crate) fails: bool,
     /// Index of the state that stale reads see.
@@ -157,7 +172,11 @@ impl Machine {
     /// Starts the server, and kills the one before it.
     pub(crate) async fn start(self: &Arc<Self>) {
         let [runs, watches, reads, admits] = [(); 4].map(|()| Arc::clone(self));
-        let admit = move |call: Incoming| if admits.state.lock().refuses { Err("not now") } else { Ok(call) };
+        let admit = move |call: Incoming| {
+            let mut state = admits.state.lock();
+            state.refusals += usize::from(state.refuses);
+            if state.refuses { Err("not now") } else { Ok(call) }
+        };
         let server = Server::builder()
             .service(Method::once("Jobs.Run", move |_, job| {
                 let machine = Arc::clone(&runs);
@@ -165,6 +184,9 @@ impl Machine {
             }))
             .service(Method::watch("Jobs.Value", move |_, _: u8| {
                 watches.state.lock().queries += 1;
+                if watches.state.lock().crashes {
+                    watches.cut();
+                }
                 ready(Ok(watches.value.clone()))
             }))
             .service(Method::once("Jobs.Read", move |_, query: Query| {
@@ -226,6 +248,15 @@ impl Machine {
             if state.crashes {
                 self.cut();
             }
+        }
+        match job.harm {
+            Some(Harm::Crashes) => self.kill(),
+            Some(Harm::Restarts) => self.cut(),
+            Some(Harm::Blocks) => self.freeze(true),
+            None => {}
+        }
+        if self.state.lock().hangs {
+            return pending().await;
         }
         sleep(MS * job.millis).await;
         job.error.map_or(Ok(self.number), Err)
@@ -331,6 +362,11 @@ impl World {
 
     pub(crate) fn runs(&self) -> Vec<Run> {
         self.machines.iter().flat_map(|machine| machine.state.lock().runs.clone()).collect()
+    }
+
+    /// Returns the number of attempts that have reached a handler, or that a layer has refused.
+    pub(crate) fn attempts(&self) -> usize {
+        self.runs().len() + self.machines.iter().map(|machine| machine.state.lock().refusals).sum::<usize>()
     }
 
     pub(crate) fn running(&self) -> usize {
