@@ -10,6 +10,7 @@ use std::{
 };
 
 pub(crate) use self::dial_pause::DialPause;
+use self::retry_policy::DEFAULT_ATTEMPTS;
 pub use self::{
     driver::{Driver, Picker},
     error::{RouteError, SendError},
@@ -18,7 +19,7 @@ pub use self::{
 use crate::{
     Backoff, Cause, Code, Peer, Policy, ServerId,
     cause::{Fact, Pushback},
-    policy::{HeldCall, Pacing, Remedy},
+    policy::{HeldCall, Pacing, Protocol, Remedy},
 };
 
 /// Most times that a request which its connection has not read is sent again at once, as after a GOAWAY. Later ones count as failures.
@@ -84,6 +85,8 @@ pub struct FailedAttempt {
 pub(crate) struct Attempts {
     /// Servers that have failed the call in this round. They are asked last.
     pub(crate) tried: Vec<ServerId>,
+    /// Servers whose answers the user's policy has retried. They are asked last within their priority.
+    pub(crate) answered: Vec<ServerId>,
     /// Servers that get no attempt for now: they lag, or have failed a hedged request.
     pub(crate) excluded: Vec<ServerId>,
     /// Suspected servers at which an attempt is in flight, unless only its connection is lost.
@@ -100,10 +103,10 @@ pub(crate) struct Attempts {
     resends: u32,
     refusals: u32,
     pauses: u32,
-    /// Backoffs of the user's retry policy since the call's beginning, or since a server's pushback.
+    /// Backoffs of the user's retry policy or of a watch, since the call's beginning, or since a server's pushback.
     backoffs: u32,
-    /// The latest pushback against a hedged request.
-    hedge_pushback: Option<Pushback>,
+    /// A server's pushback has forbidden further attempts.
+    is_stopped: bool,
     /// Failures beside a suspected attempt, which set the pause before the next hedged request.
     failed_hedges: u32,
     /// Start of the call, or end of its latest pause.
@@ -136,6 +139,16 @@ pub enum Remaining {
 }
 
 impl CallRules<'_> {
+    /// Returns true if the call follows gRFC A6: it belongs to a user's service, and is no watch.
+    pub(crate) fn is_service_call(&self) -> bool {
+        self.policy.protocol() == Protocol::Service && !self.waits
+    }
+
+    /// Returns true if the call never waits for the backoff between dials, like a gRPC call without wait-for-ready.
+    pub(crate) fn fails_fast(&self) -> bool {
+        self.hold.is_zero() && self.policy.protocol() == Protocol::Service
+    }
+
     /// Returns true if the call may leave a suspected server, or start a hedged request beside it.
     pub(crate) fn may_move(&self) -> bool {
         !self.hold.is_zero() && self.persistence != Persistence::Once
@@ -169,10 +182,9 @@ impl From<Cause> for FailedAttempt {
 }
 
 impl FailedAttempt {
-    /// Returns true if the server has refused the caller rather than the call. Every server would do so, and each would count a failed login.
-    fn is_denial(&self) -> bool {
-        let is_about_caller = matches!(self.code, Code::PermissionDenied | Code::Unauthenticated);
-        self.is_answer && is_about_caller && self.cause.fact() == Fact::Refused
+    /// Returns true if a layer has rejected the call as every server would, and the user does not count that as a fault.
+    fn is_layers_answer(&self) -> bool {
+        self.is_answer && self.cause.is_layers_answer()
     }
 }
 
@@ -181,6 +193,7 @@ impl Attempts {
     fn new(began: Instant) -> Self {
         Self {
             tried: Vec::new(),
+            answered: Vec::new(),
             excluded: Vec::new(),
             busy: Vec::new(),
             refusing: Vec::new(),
@@ -192,7 +205,7 @@ impl Attempts {
             refusals: 0,
             pauses: 0,
             backoffs: 0,
-            hedge_pushback: None,
+            is_stopped: false,
             failed_hedges: 0,
             began,
             round_began: began,
@@ -224,6 +237,7 @@ impl Attempts {
     fn ended(&mut self, policy: &Policy, failure: &FailedAttempt) -> bool {
         let FailedAttempt { cause, server, was_sent, code, .. } = failure;
         self.in_flight -= 1;
+        self.is_stopped |= policy.protocol() == Protocol::Service && Pushback::of(cause) == Some(Pushback::DoNotRetry);
         let is_unread = *was_sent && cause.is_unsent();
         if matches!(cause, Cause::Avoided) || is_unread && self.resends < RESENDS_MAX {
             self.resends += u32::from(!matches!(cause, Cause::Avoided));
@@ -236,7 +250,7 @@ impl Attempts {
         self.refusals += u32::from(meaning.is_paced);
         let server = server.as_ref().map(|(id, _)| *id);
         // An unknown method counts against that method alone.
-        let is_refused = is_unread || meaning.is_refusal && *code != Code::Unimplemented && !failure.is_denial();
+        let is_refused = is_unread || meaning.is_refusal && *code != Code::Unimplemented && !failure.is_layers_answer();
         self.refusing.extend(server.filter(|id| is_refused && !self.refusing.contains(id)));
         if self.in_flight > 0 {
             // The server stays untried, so that it is asked at once if the other attempts fail. An error or a refusal is likely to recur.
@@ -280,17 +294,25 @@ impl Attempts {
             self.held_since = None;
             self.pauses = 0;
             self.refusals = 0;
+            self.backoffs = 0;
         }
+        let mut before_other = Duration::ZERO;
         // A blocking query that the engine itself moves has not failed.
         if fact != Fact::Unsent && !(waits && matches!(cause, Cause::CutOff | Cause::Unlisted)) {
             self.budget_owed_for = Some(fact);
+            // A watch has no limit of attempts. Beyond the usual limit it backs off, in case its query harms the servers.
+            if waits && policy.protocol() == Protocol::Service && self.received() >= DEFAULT_ATTEMPTS {
+                self.backoffs = self.backoffs.saturating_add(1);
+                before_other = rules.backoff.pause(self.backoffs, random);
+            }
         }
         let counts_attempt = !waits && policy.rules().counts_first_attempt(cause);
         self.held_since.get_or_insert(if counts_attempt { attempted_at } else { now });
 
         // The list of tried servers limits the attempts without a pause, so a healthy server gets its turn even after the hold time.
         let has_other = if meaning.is_paced {
-            left <= Remaining::Healthy && self.refusals < rules.pacing(cause).refusals_before_pause
+            left <= Remaining::Healthy
+                && (rules.is_service_call() || self.refusals < rules.pacing(cause).refusals_before_pause)
         } else {
             left <= Remaining::Untried && (fact != Fact::Answered || !self.hold_left(rules, cause, now).is_zero())
         };
@@ -298,7 +320,7 @@ impl Attempts {
             Remedy::PauseOf(pause) => Some(pause),
             _ if left == Remaining::WithLeader && cause.is_own_lack_of_leader() => Some(Duration::ZERO),
             Remedy::OtherServer | Remedy::DialOtherServer | Remedy::OtherServerOrReport if has_other => {
-                Some(Duration::ZERO)
+                Some(before_other)
             }
             _ => self.pause(rules, cause, left, now, random),
         }
@@ -309,10 +331,31 @@ impl Attempts {
         self.sent + self.refusals
     }
 
-    /// Returns the backoff before a retry that the user's policy asks for. `None`: the call has had all its attempts.
-    fn next_by_policy(&mut self, retry: &RetryPolicy, random: u64) -> Option<Duration> {
+    /// Returns true if the call may have another attempt, whether that is a retry or a hedged request.
+    fn allows_another(&self, rules: &CallRules<'_>, retry: Option<&RetryPolicy>) -> bool {
+        let limit = retry.map(|retry| retry.max_attempts).or(rules.is_service_call().then_some(DEFAULT_ATTEMPTS));
+        !self.is_stopped && limit.is_none_or(|limit| self.received() + self.in_flight < limit)
+    }
+
+    /// Returns the pause after a status that the user's policy lists: the server's pushback, or else the policy's backoff.
+    fn backoff(&mut self, retry: &RetryPolicy, cause: &Cause, random: u64) -> Duration {
+        if let Some(Pushback::RetryAfter(pause)) = Pushback::of(cause) {
+            self.backoffs = 0;
+            return pause;
+        }
         self.backoffs += 1;
-        retry.allows_another(self.received()).then(|| retry.backoff_after(self.backoffs - 1, random))
+        retry.backoff_after(self.backoffs - 1, random)
+    }
+
+    /// Prepares the retry that follows that pause. If it finds no server, it has the whole hold time.
+    fn retry_by_policy(&mut self, failure: FailedAttempt, keeps_server: bool, now: Instant) {
+        if let Some((server, _)) = failure.server.filter(|_| keeps_server || failure.is_answer) {
+            self.tried.retain(|tried| *tried != server);
+            self.answered.extend((!keeps_server).then_some(server));
+        }
+        (self.round_began, self.attempted_at) = (now, now);
+        (self.held_since, self.pauses) = (None, 0);
+        self.last_cause = Some(failure.cause);
     }
 
     /// Ends a round of attempts, and returns the pause before the next round. `None`: the call fails.

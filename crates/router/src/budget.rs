@@ -4,34 +4,52 @@ use std::time::{Duration, Instant};
 /// Time after which the retry of a blocking query counts as a success if it is still waiting. Its response may be minutes away.
 pub const QUERY_ACCEPTED_AFTER: Duration = Duration::from_millis(250);
 
-/// Retries that each call earns.
+/// Retries that each call earns by default.
 const RETRIES_PER_CALL: f64 = 0.2;
-/// Retries that a client has without any calls.
-const RETRIES_FLOOR: f64 = 10.0;
-/// Rate at which that floor is refilled.
-const FLOOR_RETRIES_PER_SECOND: f64 = 1.0;
-/// Most retries that can be saved up.
+/// Retries that a client has by default without any calls.
+const RESERVE: u32 = 10;
+/// Time in which an empty reserve is refilled.
+const REFILL_TIME: Duration = Duration::from_secs(10);
+/// Most retries that can be saved up, unless the reserve is larger.
 const RETRIES_MAX: f64 = 100.0;
 
-/// A token bucket for the calls to one list of servers.
+/// A token bucket for the calls to one list of servers. As in tower and Finagle, it has a ratio and a reserve.
 #[derive(Debug)]
 pub struct RetryBudget {
+    per_call: f64,
+    reserve: f64,
     retries: f64,
     refilled: Option<Instant>,
     /// Whether the latest retry has succeeded, and when it ended.
     latest: Option<(bool, Instant)>,
+    /// Retries in flight that are refunded if they succeed.
+    pub(crate) refundable: u32,
 }
 
 impl Default for RetryBudget {
     fn default() -> Self {
-        Self { retries: RETRIES_FLOOR, refilled: None, latest: None }
+        Self::new(RETRIES_PER_CALL, RESERVE)
     }
 }
 
 impl RetryBudget {
+    pub(crate) fn new(per_call: f64, reserve: u32) -> Self {
+        let reserve = f64::from(reserve);
+        Self { per_call: per_call.max(0.0), reserve, retries: reserve, refilled: None, latest: None, refundable: 0 }
+    }
+
     /// Counts a new call.
     pub fn deposit(&mut self) {
-        self.retries = (self.retries + RETRIES_PER_CALL).min(RETRIES_MAX);
+        self.add(self.per_call);
+    }
+
+    /// Returns the cost of a retry that has succeeded.
+    pub(crate) fn refund(&mut self) {
+        self.add(1.0);
+    }
+
+    fn add(&mut self, retries: f64) {
+        self.retries = (self.retries + retries).min(RETRIES_MAX.max(self.reserve));
     }
 
     /// Takes one retry for a call that began at `began`, and returns false if there is none.
@@ -40,14 +58,25 @@ impl RetryBudget {
     /// servers can take them, and the rest follow for as long as retries succeed. A refusal has cost its server next to nothing, so refused calls
     /// need not wait for that proof: they go on until a retry fails.
     pub(crate) fn withdraw(&mut self, was_refused: bool, began: Instant, now: Instant) -> bool {
-        let idle = now.saturating_duration_since(self.refilled.replace(now).unwrap_or(now));
-        let refilled = self.retries + idle.as_secs_f64() * FLOOR_RETRIES_PER_SECOND;
-        self.retries = self.retries.max(refilled.min(RETRIES_FLOOR));
-        if self.retries < 1.0 {
-            return self.latest.map_or(was_refused, |(has_succeeded, at)| has_succeeded && (was_refused || at > began));
+        let is_granted = self.allows(was_refused, began, now);
+        if self.retries >= 1.0 {
+            self.retries -= 1.0;
         }
-        self.retries -= 1.0;
-        true
+        is_granted
+    }
+
+    /// Returns true if there is no retry for such a call, and no refund is worth waiting for: no retry is in flight, or
+    /// the latest one has failed during the call.
+    pub(crate) fn is_exhausted(&mut self, began: Instant, now: Instant) -> bool {
+        !self.allows(false, began, now) && (self.refundable == 0 || self.latest.is_some_and(|(_, at)| at > began))
+    }
+
+    fn allows(&mut self, was_refused: bool, began: Instant, now: Instant) -> bool {
+        let idle = now.saturating_duration_since(self.refilled.replace(now).unwrap_or(now));
+        let refilled = self.retries + idle.as_secs_f64() * (self.reserve / REFILL_TIME.as_secs_f64());
+        self.retries = self.retries.max(refilled.min(self.reserve));
+        self.retries >= 1.0
+            || self.latest.map_or(was_refused, |(has_succeeded, at)| has_succeeded && (was_refused || at > began))
     }
 
     /// Learns the result of a retry.

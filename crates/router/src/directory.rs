@@ -197,6 +197,14 @@ impl Directory {
         Self { fault_test: Some(UserCode(Arc::new(is_fault))), ..self }
     }
 
+    /// Sets the retry budget of the directory's own datacenter, as `ClientBuilder::retry_budget` of `proconsul-rpc` does.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_retry_budget(mut self, ratio: f64, reserve: u32) -> Self {
+        self.list(Area::Lan, &Arc::clone(&self.datacenter)).budget = RetryBudget::new(ratio, reserve);
+        self
+    }
+
     /// Names the service in the error of a call that finds no server.
     #[doc(hidden)]
     #[must_use]

@@ -87,6 +87,8 @@ pub(crate) struct Inner {
     pub(crate) listed: Notify,
     /// See [`Router::until_unreachable`].
     pub(crate) unreachable: Notify,
+    /// Each attempt and each health report signals this, which resumes the maintenance of an idle router.
+    activity: Notify,
     /// See [`Router::stalls`].
     stalls: watch::Sender<bool>,
     /// See [`Router::bind_to_runtime`].
@@ -118,6 +120,7 @@ impl Inner {
     /// Notes a server's health report, for a name as [`Listed::not_serving`](crate::directory::Listed::not_serving) has it.
     pub(crate) fn set_serving(&self, server: &Peer, name: &str, is_serving: bool) {
         let has_changed = self.directory.lock().set_serving(server, name, is_serving, now());
+        self.activity.notify_one();
         let service = name.trim_start_matches('/');
         match (has_changed, is_serving) {
             (false, _) => {}
@@ -186,6 +189,7 @@ impl Router {
             policy,
             listed: Notify::new(),
             unreachable: Notify::new(),
+            activity: Notify::new(),
             stalls: watch::Sender::new(false),
             runtime: OnceLock::new(),
             observe: OnceLock::new(),

@@ -20,9 +20,8 @@ use super::{Attempts, CallRules, FailedAttempt, Remaining, RetryPolicy, SendErro
 use crate::{
     Backoff, Cause, Code,
     budget::RetryBudget,
-    cause::{Fact, Pushback},
+    cause::Fact,
     liveness::{SILENCE, now},
-    policy::Protocol,
 };
 
 /// Backoff between the hedged requests of a call that have failed beside a suspected attempt.
@@ -30,6 +29,12 @@ const HEDGING_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), mo
 
 /// Interval at which a suspected blocking query looks for a server to hedge with.
 const QUERY_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Longest time for which a retry by the user's policy waits for other retries to refill the budget.
+const REFUND_WAIT_MAX: Duration = Duration::from_secs(7);
+
+/// Interval at which it checks the budget meanwhile.
+const REFUND_RECHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Chooses the server of each attempt of one call, and hands the attempt to a transport.
 pub trait Picker: Sync {
@@ -89,6 +94,9 @@ pub struct Driver<'p> {
 /// Counts an attempt as suspected until it is dropped.
 struct Suspicion<'d>(&'d AtomicUsize);
 
+/// Counts a retry as [refundable](RetryBudget::refundable) until it is dropped.
+struct Refundable<'p, P: Picker>(&'p P);
+
 type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 
 impl<'p> Driver<'p> {
@@ -142,20 +150,26 @@ impl<'p> Driver<'p> {
         mut running: Running<'a, P::Reply>,
     ) -> Result<P::Reply, SendError> {
         let policy = self.rules.policy;
+        let mut hedge_backoff = None;
         loop {
-            match self.next_result(picker, &mut running).await {
+            match self.next_result(picker, &mut running, hedge_backoff.take()).await {
                 Some((_, Ok(reply))) => return Ok(reply),
                 Some((position, Err(failure))) => {
                     let has_failed = self.attempts().ended(policy, &failure);
-                    if self.ends_call(&failure, position == 0) || running.is_empty() && !picker.can_send_again() {
+                    let is_last = running.is_empty() && !(picker.can_send_again() && self.allows_another());
+                    if is_last || self.ends_call(&failure, position == 0) {
                         return Err(self.error(failure, false));
                     }
+                    let retry = self.retry.filter(|_| self.is_retryable(&failure.cause, failure.code));
+                    let backoff = retry.map(|retry| self.attempts().backoff(retry, &failure.cause, picker.random()));
                     if !running.is_empty() {
-                        self.limit_hedging(&failure);
+                        hedge_backoff = backoff;
                         continue;
                     }
-                    if has_failed {
-                        self.wait_for_retry(picker, failure).await?;
+                    match backoff {
+                        Some(backoff) => self.wait_by_policy(picker, failure, backoff).await?,
+                        None if has_failed => self.wait_for_retry(picker, failure).await?,
+                        None => {}
                     }
                 }
                 None => metrics::counter!(metric::ROUTER_HEDGED.name).increment(1),
@@ -171,11 +185,10 @@ impl<'p> Driver<'p> {
 
     /// Returns true if this failure is the call's result, whatever other attempts are in flight.
     fn ends_call(&self, failure: &FailedAttempt, is_oldest: bool) -> bool {
-        let CallRules { policy, waits, .. } = self.rules;
-        if !policy.is_result(&failure.cause) && !failure.is_denial() {
+        if !self.rules.policy.is_result(&failure.cause) && !failure.is_layers_answer() {
             return false;
         }
-        if policy.protocol() == Protocol::Service && !waits {
+        if self.rules.is_service_call() {
             // These are gRFC A6's non-fatal codes: another server may do better.
             return failure.code != Code::Unavailable && !self.is_retryable(&failure.cause, failure.code);
         }
@@ -184,18 +197,8 @@ impl<'p> Driver<'p> {
         is_oldest
     }
 
-    fn pushback(&self, failure: &FailedAttempt) -> Option<Pushback> {
-        Pushback::of(&failure.cause).filter(|_| self.rules.policy.protocol() == Protocol::Service)
-    }
-
-    /// Applies a server's pushback and the user's number of attempts to the further hedged requests of a call.
-    fn limit_hedging(&self, failure: &FailedAttempt) {
-        let mut attempts = self.attempts();
-        let is_exhausted = self.retry.is_some_and(|it| !it.allows_another(attempts.received() + attempts.in_flight));
-        let is_over = is_exhausted && self.is_retryable(&failure.cause, failure.code);
-        if attempts.hedge_pushback != Some(Pushback::DoNotRetry) {
-            attempts.hedge_pushback = if is_over { Some(Pushback::DoNotRetry) } else { self.pushback(failure) };
-        }
+    fn allows_another(&self) -> bool {
+        self.attempts().allows_another(&self.rules, self.retry)
     }
 
     fn begin_another<'a, P: Picker>(&'a self, picker: &'a P) -> BoxFuture<'a, Result<P::Reply, FailedAttempt>> {
@@ -203,34 +206,38 @@ impl<'p> Driver<'p> {
         attempts.made += 1;
         attempts.in_flight += 1;
         let is_retry = attempts.is_retry();
+        drop(attempts);
+        let refundable = (is_retry && self.rules.is_service_call()).then(|| Refundable::new(picker));
         Box::pin(async move {
             let result = picker.attempt(self).await;
             if is_retry && result.as_ref().err().is_none_or(|failure| failure.was_sent) {
                 // `NOT_FOUND` shows as well as a reply does that the server can take retries.
                 let is_served = |it: &FailedAttempt| it.is_answer && self.ends_call(it, true);
-                picker.with_budget(|budget| budget.retried(result.as_ref().err().is_none_or(is_served), now()));
+                let has_succeeded = result.as_ref().err().is_none_or(is_served);
+                picker.with_budget(|budget| budget.retried(has_succeeded, now()));
+                if has_succeeded && refundable.is_some() {
+                    picker.with_budget(RetryBudget::refund);
+                }
             }
             result
         })
     }
 
     /// Waits for the end of an attempt, and returns its position with its result. `None`: another attempt is to start beside them.
+    /// `backoff` is the pause that the user's policy demands before that.
     async fn next_result<P: Picker>(
         &self,
         picker: &P,
         running: &mut Running<'_, P::Reply>,
+        backoff: Option<Duration>,
     ) -> Option<(usize, Result<P::Reply, FailedAttempt>)> {
-        let (failed, pushback) = {
-            let attempts = self.attempts();
-            (attempts.failed_hedges, attempts.hedge_pushback)
+        let may_hedge = self.rules.is_repeatable && self.rules.may_move() && self.allows_another();
+        let pause = match (backoff, self.attempts().failed_hedges) {
+            (Some(backoff), _) => backoff,
+            (None, 0) => Duration::ZERO,
+            (None, failed) => HEDGING_BACKOFF.pause(failed, picker.random()),
         };
-        let may_hedge = self.rules.is_repeatable && self.rules.may_move() && pushback != Some(Pushback::DoNotRetry);
-        let pause = match pushback {
-            _ if failed == 0 => Duration::ZERO,
-            Some(Pushback::RetryAfter(pause)) => pause,
-            _ => HEDGING_BACKOFF.pause(failed, picker.random()),
-        };
-        let mut timer = (failed > 0).then(|| Box::pin(sleep(pause)));
+        let mut timer = (!pause.is_zero()).then(|| Box::pin(sleep(pause)));
         poll_fn(move |cx| {
             for at in 0..running.len() {
                 if let Poll::Ready(result) = running[at].poll_unpin(cx) {
@@ -255,23 +262,13 @@ impl<'p> Driver<'p> {
         .await
     }
 
-    /// Waits until the next attempt may start.
+    /// Waits until the next attempt may start, after a failure that no retry policy lists.
     ///
     /// # Errors
     /// There is no next attempt.
     async fn wait_for_retry(&self, picker: &impl Picker, mut failure: FailedAttempt) -> Result<(), SendError> {
         let remaining = picker.remaining(&mut failure);
-        let pushback = self.pushback(&failure);
-        if pushback == Some(Pushback::DoNotRetry) {
-            return Err(self.error(failure, false));
-        }
         let mut next = self.attempts().next(&self.rules, &failure.cause, remaining, now(), picker.random());
-        if next.is_none() || failure.is_denial() {
-            return self.wait_by_policy(picker, failure, pushback).await;
-        }
-        if let Some(Pushback::RetryAfter(pause)) = pushback {
-            next = Some(pause);
-        }
         let pacing = self.rules.pacing(&failure.cause);
         loop {
             let fits = |pause: &Duration| !pacing.reports_last_error || *pause < self.time_left();
@@ -297,39 +294,40 @@ impl<'p> Driver<'p> {
         }
     }
 
-    /// Waits out the backoff of the user's retry policy, after a failure that the engine itself would report.
+    /// Waits out the backoff after a status that the user's retry policy lists, and pays for the retry.
+    ///
+    /// As in gRPC, a throttled call gets its status at once. But the calls of a busy server fail together, and may be
+    /// more than the budget. So while the first of their retries are in flight, the others wait to see if those succeed.
     ///
     /// # Errors
-    /// The policy does not list the status, or the call's attempts, its time or the retry budget are used up.
+    /// The call's time or the retry budget is used up.
     async fn wait_by_policy(
         &self,
         picker: &impl Picker,
         failure: FailedAttempt,
-        pushback: Option<Pushback>,
+        backoff: Duration,
     ) -> Result<(), SendError> {
-        let retry = self.retry.filter(|_| self.is_retryable(&failure.cause, failure.code));
-        let backoff = retry.and_then(|retry| self.attempts().next_by_policy(retry, picker.random()));
-        // gRPC does not hold a call whose retries are throttled.
-        let Some(mut backoff) = backoff.filter(|_| self.withdraw(picker, Fact::Answered)) else {
-            return Err(self.error(failure, false));
-        };
-        if let Some(Pushback::RetryAfter(pause)) = pushback {
-            backoff = pause;
-            self.attempts().backoffs = 0;
+        let (failed_at, mut pause) = (now(), backoff);
+        loop {
+            let is_overdue = now().saturating_duration_since(failed_at) > backoff + REFUND_WAIT_MAX;
+            if is_overdue || picker.with_budget(|budget| budget.is_exhausted(self.began, now())) {
+                metrics::counter!(metric::ROUTER_OVER_BUDGET.name).increment(1);
+                return Err(self.error(failure, false));
+            }
+            Span::child("pause before retry").instrument(sleep(pause.min(self.time_left()))).await;
+            if self.time_left().is_zero() {
+                return Err(self.error(failure, true));
+            }
+            if picker.with_budget(|budget| budget.withdraw(false, self.began, now())) {
+                break;
+            }
+            pause = REFUND_RECHECK_INTERVAL;
         }
-        Span::child("pause before retry").instrument(sleep(backoff.min(self.time_left()))).await;
-        if self.time_left().is_zero() {
-            return Err(self.error(failure, true));
-        }
-        let has_fixed_server = picker.has_fixed_server();
+        let fails_over = self.rules.is_repeatable && failure.cause.fact() == Fact::Lost;
+        let keeps_server = picker.has_fixed_server() && !fails_over;
         let mut attempts = self.attempts();
-        if let Some((server, _)) = failure.server.as_ref().filter(|_| has_fixed_server) {
-            attempts.tried.retain(|tried| tried != server);
-        }
         tracing::debug!(code = failure.code.name(), attempts = attempts.made, "retrying a call by its retry policy");
-        attempts.round_began = now();
-        attempts.budget_owed_for = None;
-        attempts.last_cause = Some(failure.cause);
+        attempts.retry_by_policy(failure, keeps_server, now());
         Ok(())
     }
 
@@ -365,5 +363,18 @@ impl<'p> Driver<'p> {
 impl Drop for Suspicion<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+impl<'p, P: Picker> Refundable<'p, P> {
+    fn new(picker: &'p P) -> Self {
+        picker.with_budget(|budget| budget.refundable += 1);
+        Self(picker)
+    }
+}
+
+impl<P: Picker> Drop for Refundable<'_, P> {
+    fn drop(&mut self) {
+        self.0.with_budget(|budget| budget.refundable = budget.refundable.saturating_sub(1));
     }
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use crate::status::Code;
 
+/// Attempts of a call of a user's service, unless its [`RetryPolicy`] sets another number.
+pub(super) const DEFAULT_ATTEMPTS: u32 = 3;
 /// Most attempts that a [`RetryPolicy`] allows, as in gRPC's own libraries.
 const ATTEMPTS_MAX: u32 = 5;
 /// Each backoff is multiplied by a random factor that differs from 1 by up to this much.
@@ -31,7 +33,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(24 * 3600);
 pub struct RetryPolicy {
     /// A bit for each code.
     codes: u32,
-    max_attempts: u32,
+    pub(super) max_attempts: u32,
     initial_backoff: Duration,
     max_backoff: Duration,
     multiplier: f64,
@@ -42,16 +44,19 @@ impl RetryPolicy {
     pub fn on(codes: impl IntoIterator<Item: Into<Code>>) -> Self {
         Self {
             codes: codes.into_iter().fold(0, |bits, code| bits | 1 << code.into() as u32),
-            max_attempts: 3,
+            max_attempts: DEFAULT_ATTEMPTS,
             initial_backoff: Duration::from_millis(100),
             max_backoff: Duration::from_secs(1),
             multiplier: 2.0,
         }
     }
 
-    /// Sets the number of attempts, with the first one. As in gRPC, more than 5 count as 5. Attempts that reach no server do not count.
+    /// Sets the number of attempts, including the first one. As in gRPC, more than 5 count as 5.
+    ///
+    /// The limit also covers hedged requests, and attempts that are lost or rejected, whether or not their status is
+    /// listed. Attempts that no server has read do not count.
     pub fn max_attempts(self, attempts: u32) -> Self {
-        Self { max_attempts: attempts.min(ATTEMPTS_MAX), ..self }
+        Self { max_attempts: attempts.clamp(1, ATTEMPTS_MAX), ..self }
     }
 
     /// Sets the backoff. Retry number `n` waits for `min(initial * multiplier^(n-1), max)`, times a random factor from 0.8 to 1.2.
@@ -63,11 +68,6 @@ impl RetryPolicy {
 
     pub(crate) fn covers(&self, code: Code) -> bool {
         code != Code::Ok && self.codes & 1 << code as u32 != 0
-    }
-
-    /// Returns true if another attempt may follow so many that servers have received.
-    pub(crate) fn allows_another(&self, received: u32) -> bool {
-        received < self.max_attempts
     }
 
     /// Returns the backoff that follows so many earlier ones. `random` is any number.
@@ -97,7 +97,7 @@ mod tests {
         for (initial, multiplier) in [(Duration::MAX, f64::NAN), (Duration::ZERO, f64::MAX), (MS, -1.0)] {
             let policy = RetryPolicy::on([Code::Ok]).max_attempts(99).backoff(initial, Duration::MAX, multiplier);
             assert!(policy.backoff_after(4, u64::MAX) < BACKOFF_MAX * 2);
-            assert!(policy.allows_another(4) && !policy.allows_another(5) && !policy.covers(Code::Ok));
+            assert!(policy.max_attempts == 5 && !policy.covers(Code::Ok));
         }
     }
 }

@@ -1,18 +1,27 @@
 //! The status code of a failed attempt. net/rpc has only texts, so this gives them gRPC's codes.
 use proconsul_netrpc::Fault;
 
-use super::Cause;
-use crate::status::Code;
+use super::{Cause, Fact};
+use crate::status::{Code, FinalStatus, is_server_fault};
 
 /// Beginning of every error of the RPC system itself, in Go's net/rpc too. `proconsul-rpc` lets no handler's error begin so.
 const SYSTEM_PREFIX: &str = "rpc: ";
 
-/// Beginnings of the reasons for a refusal that are not overload, with their codes. The last two are how tonic prints a layer's `Status`.
-const REFUSALS: [(&str, Code); 4] = [
+/// Beginning of a layer's `Status`, as tonic prints it.
+const STATUS_PREFIX: &str = "code: '";
+
+/// Beginnings of the reasons for a refusal that are not overload, with their codes.
+const REFUSALS: [(&str, Code); 10] = [
     ("permission denied", Code::PermissionDenied),
     ("the argument of ", Code::InvalidArgument),
     ("code: 'The caller does not have permission", Code::PermissionDenied),
     ("code: 'The request does not have valid authentication", Code::Unauthenticated),
+    ("code: 'Client specified an invalid", Code::InvalidArgument),
+    ("code: 'Some requested entity was not", Code::NotFound),
+    ("code: 'Some entity that we attempted", Code::AlreadyExists),
+    ("code: 'The system is not in a state", Code::FailedPrecondition),
+    ("code: 'The operation was aborted", Code::Aborted),
+    ("code: 'Operation was attempted past", Code::OutOfRange),
 ];
 
 /// The error with which a tonic server ends a call at its deadline. Its code is `CANCELLED`.
@@ -39,6 +48,16 @@ impl Cause {
             Self::Grpc(_, status) => Self::code_of_status(status),
             _ => Code::Unavailable,
         }
+    }
+
+    /// Returns true if a layer has rejected the caller or the request itself, as every server would.
+    pub(crate) fn is_layers_answer(&self) -> bool {
+        let status = FinalStatus { is_refusal: true, ..FinalStatus::new("", self.code(false)) };
+        // During a rolling upgrade, a newer server may decode an argument that this one cannot.
+        let is_undecodable = status.code == Code::InvalidArgument
+            && matches!(self, Self::Refused(_))
+            && !self.message().trim_start_matches(Fault::REFUSED).starts_with(STATUS_PREFIX);
+        self.fact() == Fact::Refused && !is_server_fault(&status) && !is_undecodable
     }
 
     fn code_of_refusal(text: &str) -> Code {
@@ -107,6 +126,7 @@ mod tests {
             (Cause::ClosedByPeer, Code::Unavailable),
         ] {
             assert_eq!(cause.code(false), code, "{cause:?}");
+            assert_eq!(cause.is_layers_answer(), code == Code::PermissionDenied, "{cause:?}");
         }
     }
 
@@ -114,9 +134,10 @@ mod tests {
     #[test]
     fn tonics_own_texts_are_understood() {
         use tonic::Status;
-        for status in [Status::unauthenticated("who?"), Status::permission_denied("no")] {
+        for status in [3, 5, 6, 7, 9, 10, 11, 16].map(|code| Status::new(code.into(), "no")) {
             let cause = Cause::Refused(WireText::other(format!("{}{status}", Fault::REFUSED)));
             assert_eq!(cause.code(false), status.code().into());
+            assert!(cause.is_layers_answer());
         }
         let expired = Status::cancelled(tonic::TimeoutExpired(()).to_string());
         assert_eq!(Cause::code_of_status(&expired), Code::DeadlineExceeded);

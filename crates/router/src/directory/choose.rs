@@ -41,6 +41,8 @@ pub(crate) struct Choice<'a> {
     pub(crate) point: Option<u16>,
     /// Servers that the call has tried.
     pub(crate) avoid: &'a [ServerId],
+    /// Servers whose answers the call retries. They count as tried within their priority, but that priority is healthy.
+    pub(crate) answered: &'a [ServerId],
     /// Servers that must not get this attempt.
     pub(crate) exclude: &'a [ServerId],
     /// The directory's settings, which it fills in.
@@ -192,9 +194,9 @@ fn balance_for(of_list: Option<Balance>, choice: Choice<'_>) -> Balance {
 }
 
 impl ServerList {
-    /// Counts the servers for stage 2. A server that the call has tried is of no use to it, so a retry reaches the failover.
+    /// Counts the servers for stage 2. A server that has failed the call is of no use to it, so a retry reaches the failover.
     fn capacity(&self, choice: Choice<'_>, now: Instant) -> Capacity {
-        let rated = self.rated(choice, now);
+        let rated = self.rated(Choice { answered: &[], ..choice }, now);
         let unusable = rated.filter(|(_, fitness)| !fitness.is_usable() || !fitness.is_untried()).count();
         // Of a very long list, the servers that this client uses stand for all.
         let used = self.candidates(choice).len();
@@ -218,7 +220,7 @@ impl ServerList {
                 reachability: listed.reachability(choice, now),
                 is_serving: listed.is_serving(choice.method),
                 is_last_resort: is_outlier || listed.is_behind || listed.turn.weight == 0,
-                is_tried: choice.avoid.contains(&listed.id),
+                is_tried: choice.avoid.contains(&listed.id) || choice.answered.contains(&listed.id),
             };
             condition.fitness()
         };

@@ -5,14 +5,14 @@
 //! | record | is set by | steers |
 //! |---|---|---|
 //! | outlier | a rate of faults far above the best sibling's | calls that a balancer spreads |
-//! | unavailable | `UNAVAILABLE` twice, three timeouts, or a refusal that a sibling did not give | sticky calls |
+//! | unavailable | `UNAVAILABLE` twice, three timeouts or late drops, or a refusal that a sibling did not give | sticky calls |
 //! | missing method | `UNIMPLEMENTED` | the calls of that method |
 //!
 //! Sticky calls need their own record, because the siblings get none of them, and so have no rate to compare with. No record moves a key or
 //! `FirstListed`. A marked server keeps about one in 16 of its turns, so that its recovery is noticed without a timer.
 use std::time::{Duration, Instant};
 
-use super::{Listed, ServerId, ServerList};
+use super::{Directory, Listed, Pick, ServerId, ServerList};
 use crate::status::{Code, FinalStatus};
 
 /// Calls for each server of a list after which a marked server gets a trial call.
@@ -25,6 +25,9 @@ const RATE_GAP_MAX: f64 = 0.5;
 const UNAVAILABLE_MAX: u8 = 2;
 /// Timeouts with no success between them after which sticky calls leave a server.
 const TIMEOUTS_MAX: u8 = 3;
+/// Wait after which a dropped call counts as a timeout. It is a little under a second, because the timer of a caller's
+/// `timeout` of one second starts before the attempt does.
+const LATE_DROP_AFTER: Duration = Duration::from_millis(980);
 /// Most methods that are remembered as missing on one server. A further one replaces the oldest.
 const MISSING_METHODS_MAX: usize = 16;
 
@@ -75,6 +78,8 @@ pub(crate) struct Faults {
     pub(super) outlier_since: Option<Instant>,
     unavailable_in_a_row: u8,
     timeouts: u8,
+    /// Time of the latest drop that has counted as a timeout.
+    dropped_at: Option<Instant>,
     pub(super) unavailable_since: Option<Instant>,
     pub(super) missing_methods: Vec<MissingMethod>,
     /// Number of the list's attempts from which a marked server gets a trial call. Each of its attempts postpones that.
@@ -129,6 +134,23 @@ impl Faults {
     }
 }
 
+impl Directory {
+    /// Learns that the caller has dropped a unary call that had no response. After a long wait, that is probably the
+    /// caller's own timeout. It is only a guess, so it counts for sticky calls alone.
+    pub(crate) fn gave_up(&mut self, pick: &Pick, timeout: &FinalStatus<'_>, now: Instant) -> Option<FaultChange> {
+        let is_fault = self.is_server_fault(timeout);
+        let faults = &mut self.listed(pick)?.faults;
+        // Calls that are dropped together, as when their common caller is cancelled, count once.
+        let waiting_since = faults.dropped_at.map_or(pick.began, |at| at.max(pick.began));
+        if !is_fault || now < waiting_since + LATE_DROP_AFTER {
+            return None;
+        }
+        faults.dropped_at = Some(now);
+        faults.count_for_sticky_calls(timeout.code, is_fault, false, now);
+        (faults.unavailable_since == Some(now) && pick.has_peers).then_some(FaultChange::Unavailable)
+    }
+}
+
 impl ServerList {
     fn calls_between_trials(&mut self) -> u64 {
         TRIAL_AFTER_ROUNDS * self.active().len() as u64
@@ -169,9 +191,14 @@ impl ServerList {
         now: Instant,
     ) -> Option<FaultChange> {
         let calls_to_trial = self.calls_between_trials();
+        // Consul's callers declare their blocking queries. Any call of a user's service may be a long poll.
+        let may_be_long_poll = self.balance.is_some();
         let listed = self.by_id(id)?;
         match status.code {
-            Code::Ok if !is_fault => listed.load.succeeded(latency, now),
+            Code::Ok if !is_fault => {
+                let sample = latency.filter(|latency| !may_be_long_poll || listed.load.admit_sample(*latency));
+                listed.load.succeeded(sample, now);
+            }
             _ => listed.load.failed(),
         }
         // A denial comes before any handler, so it does not even show that the handlers work.

@@ -71,6 +71,14 @@ impl Directory {
         servers.any(|listed| listed.health.is_suspected && !listed.has_failed)
     }
 
+    /// Returns true if no attempt is in flight, and no server needs a trial or a health check to return to use.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.datacenters.values().flatten().flat_map(|list| &list.servers).all(|listed| {
+            let is_in_use = listed.load.in_flight > 0 || listed.usage.waiting > 0;
+            !is_in_use && !listed.health.is_left_out() && listed.not_serving.is_empty()
+        })
+    }
+
     pub(crate) fn budget(&mut self, datacenter: &str) -> Option<&mut RetryBudget> {
         Some(&mut self.datacenters.get_mut(datacenter)?.first_mut()?.budget)
     }

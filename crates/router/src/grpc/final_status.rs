@@ -18,6 +18,7 @@ struct Follower {
     /// The wait for the head of the response, if the request was no upload.
     latency: Option<Duration>,
     messages: MessageCount,
+    is_grpc: bool,
     /// The code of a response that ends without a status. A channel may also carry plain HTTP.
     code_without_status: Code,
 }
@@ -30,6 +31,7 @@ pub(super) fn follow(call: OpenCall, latency_starts: Option<Instant>, response: 
         call,
         latency: latency_starts.map(|start| now().saturating_duration_since(start)),
         messages: MessageCount::default(),
+        is_grpc,
         code_without_status: if is_grpc { Code::Internal } else { Code::of_http(response.status().as_u16()) },
     };
     if fields::find(response.headers(), "grpc-status").is_some() {
@@ -59,5 +61,15 @@ impl BodyObserver for Follower {
         };
         let code = Cause::code_of_status(&status);
         self.call.report(code, status.message(), None, matches!(code, Code::Unavailable | Code::ResourceExhausted));
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        // The size limit belongs to tonic's decoder, which does not tell the channel of its error. But it gets the prefix
+        // of a large first message alone, and reads on at once unless the length exceeds that limit.
+        if self.messages.is_only_prefix() && self.is_grpc {
+            self.call.finish(Code::OutOfRange);
+        }
     }
 }

@@ -128,13 +128,17 @@ impl Exchange for GrpcCall<'_> {
         self.request.body.is_complete() && !self.is_subscription
     }
 
+    fn is_unary(&self) -> bool {
+        self.request.body.is_unary()
+    }
+
     fn error_in(response: &Self::Output) -> Option<Cause> {
         error_in(response)
     }
 
     fn follow(&self, response: &mut Self::Output, attempt: &Attempt<'_>) -> bool {
         let method = MethodName::Grpc(self.request.parts.uri.path_and_query().cloned());
-        let call = OpenCall::new(&self.routed.router.0, attempt, method);
+        let call = OpenCall::new(&self.routed.router.0, attempt, method).with_deadline(self.request.deadline);
         final_status::follow(call, self.request.body.latency_starts(attempt.pick.began), response);
         true
     }

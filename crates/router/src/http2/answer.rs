@@ -68,6 +68,11 @@ impl MessageCount {
         self.all_bytes = self.all_bytes.saturating_add(data.len() as u64);
     }
 
+    /// Returns true if the data so far is exactly the prefix of a first message that is not empty.
+    pub(crate) fn is_only_prefix(self) -> bool {
+        self.all_bytes == PREFIX_BYTES as u64 && !self.is_one()
+    }
+
     pub(crate) fn is_one(self) -> bool {
         self.first_bytes == Some(self.all_bytes)
     }

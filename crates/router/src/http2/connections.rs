@@ -191,6 +191,10 @@ impl Connections {
         }
     }
 
+    pub(crate) fn is_connected(&self) -> bool {
+        !self.state.lock().open.is_empty()
+    }
+
     /// Returns true if streams wait on a connection that is suspected.
     pub(crate) fn has_stalled_streams(&self) -> bool {
         let is_stalled = |connection: &Arc<Connection>| {

@@ -91,6 +91,12 @@ impl Replay {
         source.ended && !source.settled
     }
 
+    /// Returns true if the request has ended after exactly one message.
+    pub(crate) fn is_unary(&self) -> bool {
+        let source = self.0.lock();
+        source.ended && source.messages.is_one()
+    }
+
     /// Returns the time from which the wait for a response is the server's latency, for an attempt that `began`. `None`: the request is an
     /// upload, because it has several messages or a large one, or has not ended.
     pub(crate) fn latency_starts(&self, began: Instant) -> Option<Instant> {

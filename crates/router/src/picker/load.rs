@@ -13,6 +13,8 @@ const STALL_MAX: Duration = Duration::from_secs(1);
 const ALIKE_FACTOR: f64 = 2.0;
 /// Difference of two latencies that never counts, in seconds.
 const ALIKE_SECONDS: f64 = 0.001;
+/// Latency with which a server's first sample is compared. That sample includes the handshake.
+const INITIAL_LATENCY: Duration = Duration::from_millis(250);
 /// A server is busier than another one if it has more than this many times its calls in flight, and [`BUSIER_CALLS`] more.
 const BUSIER_FACTOR: f64 = 2.0;
 /// Calls in flight that never make a server busier.
@@ -26,6 +28,8 @@ pub(crate) struct Load {
     /// Moving average of the latency of successful unary calls, in seconds.
     latency: f64,
     measured: Option<Instant>,
+    /// The latest sample, even if it was not [admitted](Self::admit_sample).
+    previous: Option<Duration>,
     /// Calls without a response yet, except blocking queries and uploads.
     pub(crate) in_flight: u32,
     /// Time of the latest response, or the time at which `in_flight` last rose from zero if that is later.
@@ -48,6 +52,13 @@ impl Load {
     /// Notes a response of any kind to one of the calls in flight.
     pub(crate) fn responded(&mut self, now: Instant) {
         (self.waiting_since, self.begun_since) = (Some(now), 0);
+    }
+
+    /// Returns false for a call that was much slower than both the call before it and the average. One such call may be
+    /// a long poll, whereas a server that has become slow shows that again with its next call.
+    pub(crate) fn admit_sample(&mut self, latency: Duration) -> bool {
+        let previous = self.previous.replace(latency).unwrap_or(INITIAL_LATENCY);
+        is_within(latency.as_secs_f64(), previous.as_secs_f64().max(self.latency))
     }
 
     /// Counts a success. `latency` is `None` for an upload or a stream, whose duration is up to the caller.
@@ -109,7 +120,6 @@ impl Load {
         let load_here = (f64::from(self.in_flight) + 1.0) / (1.0 - self.error_rate);
         let load_there = f64::from(other.in_flight) + 1.0;
         let (here, there) = (self.expected_seconds(now), other.expected_seconds(now));
-        let is_within = |one: f64, another: f64| one <= another * ALIKE_FACTOR + ALIKE_SECONDS;
         if is_within(here, there) && is_within(there, here) {
             // A server that has stopped responding keeps its latency until it is suspected, and must not collect every caller meanwhile.
             load_there - 1.0 > (load_here - 1.0) * BUSIER_FACTOR + BUSIER_CALLS
@@ -117,6 +127,11 @@ impl Load {
             (here + ALIKE_SECONDS) * load_here < (there + ALIKE_SECONDS) * load_there
         }
     }
+}
+
+/// Returns true unless one latency, in seconds, is clearly higher than another.
+fn is_within(one: f64, another: f64) -> bool {
+    one <= another * ALIKE_FACTOR + ALIKE_SECONDS
 }
 
 /// Share of a sample's weight that is left after this time.

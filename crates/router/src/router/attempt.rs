@@ -14,9 +14,9 @@ use futures_util::{FutureExt, future::OptionFuture};
 use parking_lot::Mutex;
 use proconsul_budget::SharedAlarm;
 
-use super::{RoutedCall, exchange::Exchange};
+use super::{RoutedCall, exchange::Exchange, finished::code_of_drop};
 use crate::{
-    Cause, Code, Destination, FinalStatus, Outcome, Peer, Pick, Pool,
+    Cause, Destination, FinalStatus, Outcome, Peer, Persistence, Pick, Pool,
     attempts::{DialPause, Driver, FailedAttempt},
     budget::QUERY_ACCEPTED_AFTER,
     liveness::{Liveness, PING_TIMEOUT, SILENCE, Standing, now, sleep_until},
@@ -119,6 +119,7 @@ impl<'c> Attempt<'c> {
     }
 
     pub(crate) async fn run<E: Exchange>(&self, exchange: &E) -> Result<E::Output, FailedAttempt> {
+        let _guard = DropGuard { attempt: self, exchange };
         let result = {
             // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
             let mut transport = pin!(async {
@@ -184,7 +185,8 @@ impl<'c> Attempt<'c> {
         // A dial that has timed out was its own pause.
         if self.call.waits_out_silence() && pause.cause.is_refused_or_closed() {
             pause.until = pause.until.max(pause.since + SILENCE_DIAL_PAUSE);
-        } else if self.call.is_probe {
+        } else if self.call.is_probe || self.call.driver.rules.fails_fast() && !pause.cause.is_unsent() {
+            // The loss of another call is no error that this one could report in place of a dial.
             return None;
         }
         Some(pause)
@@ -193,6 +195,9 @@ impl<'c> Attempt<'c> {
     /// Waits out the pause after the server's failed dial. A dial that has failed during this round of the call stands for its own dial.
     async fn wait_for_dial(&self) -> Result<(), Cause> {
         if let Some(pause) = self.dial_pause() {
+            if self.call.driver.rules.fails_fast() {
+                return self.prefer_untried().and(Err(pause.cause));
+            }
             let is_of_this_round = self.call.driver.attempts().round_began < pause.since;
             if matches!(pause.cause, Cause::Dial(_)) && (is_of_this_round || now() + DIAL_PAUSE_WAIT_MAX < pause.until)
             {
@@ -298,7 +303,13 @@ impl<'c> Attempt<'c> {
     fn prefer_untried(&self) -> Result<(), Cause> {
         // A call that has come back to this server has nowhere better to go, whatever another split has.
         let has_come_back = self.call.driver.attempts().tried.contains(&self.pick.id);
-        if has_come_back || self.call.is_ordered || self.call.alternative_to(&[self.pick.id]) > Fitness::Fresh {
+        let rules = &self.call.driver.rules;
+        let may_leave = rules.may_move() || rules.fails_fast() && rules.persistence != Persistence::Once;
+        if has_come_back
+            || self.call.is_ordered
+            || !may_leave
+            || self.call.best_other_than(&[self.pick.id]) > Fitness::Fresh
+        {
             return Ok(());
         }
         *self.stage.lock() = Stage::Starting;
@@ -384,6 +395,21 @@ impl Progress for Attempt<'_> {
     }
 }
 
+/// Notices the drop of a running attempt while its exchange is at hand. Only then is it known whether a gRPC request
+/// has had one message.
+struct DropGuard<'a, E: Exchange> {
+    attempt: &'a Attempt<'a>,
+    exchange: &'a E,
+}
+
+impl<E: Exchange> Drop for DropGuard<'_, E> {
+    fn drop(&mut self) {
+        if !self.attempt.has_ended.load(Relaxed) && self.exchange.is_unary() {
+            self.attempt.record_drop();
+        }
+    }
+}
+
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if let Some(attempts) = self.call.driver.attempts.get() {
@@ -397,7 +423,8 @@ impl Drop for Attempt<'_> {
             } else {
                 router.directory.lock().attempt_ended(&self.pick, Outcome::Abandoned, now);
             }
-            self.report(&FinalStatus::new(self.call.method, Code::Cancelled), now);
+            let code = code_of_drop(self.call.driver.began, self.deadline, now);
+            self.report(&FinalStatus::new(self.call.method, code), now);
         }
     }
 }

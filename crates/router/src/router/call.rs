@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::{
     Attempt, Exchange, Inner,
     consul::stale_reads::{Query, datacenter_of},
-    finished::CallReporter,
+    finished::{CallReporter, code_of_drop},
 };
 use crate::{
     Cause, Code, Destination, FinalStatus, NoRoute, Outgoing, Persistence, Pick, Policy, RequestExtras, RouterOptions,
@@ -162,12 +162,14 @@ impl<'c> RoutedCall<'c> {
             split: self.split(),
             is_new: attempts.is_none(),
             avoid: attempts.as_ref().map_or(&[], |attempts| &attempts.tried),
+            answered: attempts.as_ref().map_or(&[], |attempts| &attempts.answered),
             exclude,
             ..Choice::default()
         })
     }
 
     fn pick(&self, now: Instant) -> Result<Pick, Cause> {
+        self.router.activity.notify_one();
         let mut span = Span::child("choose server");
         let made = self.driver.attempts.get().map_or(1, |attempts| attempts.lock().made);
         span.set("consul.attempt", i64::from(made));
@@ -208,9 +210,11 @@ impl<'c> RoutedCall<'c> {
 
     /// Returns the fitness of the best server that the call could move to from these.
     pub(crate) fn alternative_to(&self, servers: &[ServerId]) -> Fitness {
-        if !self.driver.rules.may_move() {
-            return Fitness::Down;
-        }
+        if self.driver.rules.may_move() { self.best_other_than(servers) } else { Fitness::Down }
+    }
+
+    /// Returns the fitness of the best other server, even if the call has no hold time.
+    pub(crate) fn best_other_than(&self, servers: &[ServerId]) -> Fitness {
         self.with_choice(servers, |choice| self.router.directory.lock().alternative(self.datacenter(), choice, now()))
     }
 
@@ -243,7 +247,9 @@ impl<'c> RoutedCall<'c> {
 impl Drop for RoutedCall<'_> {
     fn drop(&mut self) {
         if !*self.is_finished.get_mut() {
-            self.finish(Some(FinalStatus::new(self.method, Code::Cancelled)), now());
+            let now = now();
+            let code = code_of_drop(self.driver.began, self.driver.deadline(now), now);
+            self.finish(Some(FinalStatus::new(self.method, code)), now);
         }
     }
 }

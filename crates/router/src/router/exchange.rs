@@ -30,6 +30,11 @@ pub(crate) trait Exchange: Sync {
         true
     }
 
+    /// Returns true if the request is one whole message, and the call is not known to be a stream.
+    fn is_unary(&self) -> bool {
+        false
+    }
+
     /// Returns the handler's error, if the transport delivers it as a response.
     fn error_in(_output: &Self::Output) -> Option<Cause> {
         None
@@ -65,6 +70,10 @@ impl Exchange for NetRpcCall<'_> {
 
     fn span(&self, to: &Peer) -> Span {
         spans::attempt(to, self.call.method)
+    }
+
+    fn is_unary(&self) -> bool {
+        true
     }
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Bytes, Cause> {

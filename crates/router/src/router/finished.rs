@@ -1,10 +1,16 @@
 //! The one place that learns of each attempt and each call of a router, on both RPC systems, with its method and its final status.
 //!
 //! Probes and bare connections are no calls, and are not reported here.
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use super::{Inner, Router};
 use crate::status::{Code, FinalStatus};
+
+/// Longest time before its deadline at which a dropped call counts as expired.
+const DEADLINE_SLACK_MAX: Duration = Duration::from_millis(20);
 
 /// Returns the observer of a call of this method: `Service.Method`, or a gRPC path. It runs once for each call.
 #[doc(hidden)]
@@ -19,7 +25,8 @@ pub trait CallObserver: Send + Sync {
     /// The first message of a response has arrived, and its status is still to come.
     fn response_began(&self);
 
-    /// An attempt has finished. For a stream, this is the stream's end. An attempt that was dropped is `CANCELLED`.
+    /// An attempt has finished. For a stream, this is the stream's end. An attempt that was dropped before its
+    /// deadline is `CANCELLED`.
     fn attempt_finished(&self, code: Code, duration: Duration);
 
     /// The call has finished, after any number of attempts.
@@ -32,6 +39,15 @@ impl Router {
     pub fn observe_calls(&self, observe: Observe) {
         self.0.observe.get_or_init(|| observe);
     }
+}
+
+/// Returns the status of a call that is dropped `now`.
+///
+/// A call that has inherited its deadline is usually dropped with its handler, just before its own timer fires. The
+/// handler's caller has the same deadline, and its cancellation may travel faster than its request did.
+pub(super) fn code_of_drop(began: Instant, deadline: Option<Instant>, now: Instant) -> Code {
+    let slack = DEADLINE_SLACK_MAX.min(now.saturating_duration_since(began) / 10);
+    if deadline.is_some_and(|deadline| deadline <= now + slack) { Code::DeadlineExceeded } else { Code::Cancelled }
 }
 
 /// Reports the events of one call to the log and to its observer. Consul's routers have no observers.

@@ -1,8 +1,8 @@
 //! Work beside the calls: pings of servers that are left out, leader checks, rebalances, idle sessions.
-use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{Inner, NetRpcCall, consul::cut_off, now};
 use crate::{
@@ -17,6 +17,12 @@ const PING_REPLY_BYTES_MAX: usize = 8 * 1024;
 /// Number of successive ticks at which a server must be suspected before its streams count as stalled.
 const STALL_TICKS: u32 = 2;
 
+/// Number of successive ticks without work after which the ticks pause. By then all pauses between dials are forgotten.
+const IDLE_TICKS: u32 = 30;
+
+/// Interval at which an idle router still forgets the connections that their servers have closed.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
+
 /// Does what is due until dropped.
 pub(super) async fn run(inner: &Inner) {
     // The directory bounds them: each server has one trial and one leader check at a time, and each list is rebalanced once in two minutes.
@@ -24,11 +30,16 @@ pub(super) async fn run(inner: &Inner) {
     let mut ticks = interval(REAP_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stalled_ticks = 0_u32;
+    let mut idle_ticks = 0_u32;
     loop {
+        if idle_ticks >= IDLE_TICKS && timeout(IDLE_INTERVAL, inner.activity.notified()).await.is_ok() {
+            idle_ticks = 0;
+        }
         tokio::select! {
             biased;
             Some(()) = jobs.next() => {}
             _ = ticks.tick() => {
+                idle_ticks = if jobs.is_empty() && is_idle(inner) { idle_ticks.saturating_add(1) } else { 0 };
                 inner.pool.reap();
                 inner.cut_offs.prune();
                 inner.dial_pauses.lock().retain(|_, pause| !pause.is_forgotten(now()));
@@ -61,6 +72,18 @@ pub(super) async fn run(inner: &Inner) {
         let checks = inner.directory.lock().leader_checks(now());
         jobs.extend(checks.into_iter().map(|pick| cut_off::check(inner, pick).boxed()));
     }
+}
+
+/// Returns true if nothing has happened since the last tick, and nothing will become due before the next call.
+fn is_idle(inner: &Inner) -> bool {
+    if inner.policy.protocol() != Protocol::Service || inner.activity.notified().now_or_never().is_some() {
+        return false;
+    }
+    let is_connected = !inner.pool.sessions().is_empty();
+    #[cfg(feature = "grpc")]
+    let is_connected = is_connected || inner.grpc.is_connected();
+    let awaits_idle_timeout = is_connected && inner.options.pool.idle_max != Duration::MAX;
+    !awaits_idle_timeout && inner.directory.lock().is_idle()
 }
 
 /// Pings a server, and returns whether it answers. A server need not ask itself.

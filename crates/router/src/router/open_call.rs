@@ -5,7 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Attempt, Inner, finished::CallReporter};
+use super::{
+    Attempt, Inner,
+    finished::{CallReporter, code_of_drop},
+};
 use crate::{
     cause::Cause,
     directory::{Finished, Pick},
@@ -21,7 +24,7 @@ pub(crate) enum MethodName {
     Grpc(Option<http::uri::PathAndQuery>),
 }
 
-/// Reports the final status of a call and of its last attempt. Dropping it reports `CANCELLED`.
+/// Reports the final status of a call and of its last attempt. Dropping it before its deadline reports `CANCELLED`.
 #[doc(hidden)]
 pub struct OpenCall {
     /// `None`: the status has been reported. A stream does not keep its router's other connections open.
@@ -30,6 +33,7 @@ pub struct OpenCall {
     reporter: Option<CallReporter>,
     pick: Pick,
     call_began: Instant,
+    deadline: Option<Instant>,
     /// The final status counts for or against the server. Otherwise the head of the response has counted.
     judges_server: bool,
     has_messages: bool,
@@ -43,9 +47,17 @@ impl OpenCall {
             reporter: attempt.call.reporter().cloned(),
             pick: attempt.pick.copy(),
             call_began: attempt.call.driver.began,
+            deadline: None,
             judges_server: attempt.call.driver.rules.policy.protocol() == Protocol::Service,
             has_messages: false,
         }
+    }
+
+    /// Sets the deadline of the whole response.
+    #[must_use]
+    pub fn with_deadline(mut self, deadline: Option<tokio::time::Instant>) -> Self {
+        self.deadline = deadline.map(Into::into);
+        self
     }
 
     /// Notes that the server has sent a message. If the caller then drops the stream, the server has still answered.
@@ -68,10 +80,12 @@ impl OpenCall {
 
     /// Reports the final status, with the fields of [`Finished`].
     pub(crate) fn report(&mut self, code: Code, message: &str, latency: Option<Duration>, says_unavailable: bool) {
-        let Some(router) = self.router.take().and_then(|router| router.upgrade()) else { return };
+        let Some(router) = self.router.take() else { return };
         let now = now();
         let status = FinalStatus { message, ..FinalStatus::new(self.method.as_str(), code) };
-        if self.judges_server {
+        if self.judges_server
+            && let Some(router) = router.upgrade()
+        {
             router.judge(&self.pick, Finished { status, latency, says_unavailable }, now);
         }
         if let Some(reporter) = &self.reporter {
@@ -93,9 +107,13 @@ impl MethodName {
 
 impl Drop for OpenCall {
     fn drop(&mut self) {
+        if self.router.is_none() {
+            return;
+        }
+        let code = code_of_drop(self.call_began, self.deadline, now());
         // A server that sends headers and then hangs must not pass for one that answers.
-        self.judges_server &= self.has_messages;
-        self.finish(Code::Cancelled);
+        self.judges_server &= self.has_messages || code == Code::DeadlineExceeded;
+        self.finish(code);
     }
 }
 

@@ -95,10 +95,9 @@ impl Attempt<'_> {
         }
         let mut is_answer = false;
         if self.is_judged(cause, outcome) {
-            let is_denial = matches!(status.code, Code::PermissionDenied | Code::Unauthenticated);
             let says_unavailable = match status.is_refusal {
                 // A refusal moves sticky calls once another server has accepted the call, unless no other server may be asked.
-                true => !rules.retries() && !is_denial,
+                true => !rules.retries() && !cause.is_layers_answer(),
                 false => has_response && matches!(status.code, Code::Unavailable | Code::ResourceExhausted),
             };
             let is_fault = router.judge(&self.pick, Finished { status, latency: None, says_unavailable }, now);
@@ -137,6 +136,18 @@ impl Attempt<'_> {
             self.call.router.directory.lock().write_given_up(&self.pick, connection, now);
             let (server, method) = (self.server(), self.call.method);
             tracing::debug!(%server, method, "a sent write was given up, so the next writes stay with its server");
+        }
+    }
+
+    /// Records that a unary attempt is dropped without a response. The loser of a hedged call is dropped too, but a
+    /// silent server is left to suspicion, which moves no caller for good.
+    pub(super) fn record_drop(&self) {
+        let is_responsive =
+            matches!(&*self.stage.lock(), Stage::Sent(Some(liveness)) if liveness.standing() == Standing::Responsive);
+        if is_responsive && self.call.driver.rules.is_service_call() && !self.call.is_probe && !self.has_rival() {
+            let timeout = FinalStatus::new(self.call.method, Code::DeadlineExceeded);
+            let change = self.call.router.directory.lock().gave_up(&self.pick, &timeout, now());
+            change.into_iter().for_each(|change| change.log(&self.pick.server, &timeout));
         }
     }
 

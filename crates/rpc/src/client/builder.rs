@@ -74,6 +74,7 @@ pub struct ClientBuilder {
     balance: Option<Balance>,
     balancer: Option<Arc<dyn Balancer>>,
     fault_test: Option<FaultTest>,
+    retry_budget: Option<(f64, u32)>,
     methods: MethodConfigs,
     #[cfg(feature = "grpc")]
     grpc: super::GrpcClientSettings,
@@ -109,6 +110,7 @@ impl Default for ClientBuilder {
             balance: None,
             balancer: None,
             fault_test: None,
+            retry_budget: None,
             methods: MethodConfigs::default(),
             #[cfg(feature = "grpc")]
             grpc: Default::default(),
@@ -376,7 +378,10 @@ impl ClientBuilder {
     }
 
     /// Sets how long a call waits for a usable server after its first failure, like gRPC's wait-for-ready. The default is 7 s. Raise it if
-    /// all servers can be down for longer during a restart. With zero, only a [`RetryPolicy`](crate::RetryPolicy) retries a failed call.
+    /// all servers can be down for longer during a restart.
+    ///
+    /// With zero, a call to a server that refuses connections fails at once, and only a
+    /// [`RetryPolicy`](crate::RetryPolicy) retries a call that was sent.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().hold(std::time::Duration::from_secs(30));
@@ -456,6 +461,9 @@ impl ClientBuilder {
         }
         if let Some(is_fault) = self.fault_test {
             directory = directory.with_server_faults(is_fault);
+        }
+        if let Some((ratio, reserve)) = self.retry_budget {
+            directory = directory.with_retry_budget(ratio, reserve);
         }
         self.options.pool.connections_max = CONNECTIONS_MAX;
         #[cfg(feature = "grpc")]

@@ -63,7 +63,7 @@ impl Opened {
 
     /// Lets the stream report its final status to the router.
     pub(super) fn reporting_to(mut self: Box<Self>, call: Option<OpenCall>) -> Box<Self> {
-        self.call = call;
+        self.call = call.map(|call| call.with_deadline(self.deadline));
         self
     }
 }

@@ -78,6 +78,19 @@ impl ClientBuilder {
         Self { fault_test: Some(Box::new(is_fault)), ..self }
     }
 
+    /// Sets the [retry budget](crate::guide::calls#waiting-for-a-server-and-the-retry-budget), which all retries and
+    /// hedged requests of this client share. A retry that succeeds is refunded, so the budget limits only those that fail.
+    ///
+    /// Each call earns `ratio` retries; the default is 0.2, and a negative ratio counts as 0. The client also has a
+    /// `reserve` of retries, which refills within 10 s; the default is 10. A reserve of `u32::MAX` turns throttling off.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().retry_budget(0.5, 100);
+    /// ```
+    pub fn retry_budget(self, ratio: f64, reserve: u32) -> Self {
+        Self { retry_budget: Some((ratio, reserve)), ..self }
+    }
+
     /// Sets the idempotency, the timeout and the retry policy of a method or a service, like gRPC's service config.
     ///
     /// | `name` | gRPC | net/rpc |

@@ -249,3 +249,17 @@ async fn a_policy_moves_all_calls_of_a_busy_server_that_dies() {
         meanwhile(calls, MS * 100, async || world.machines[0].kill()).await.unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_budget_is_a_setting() {
+    for system in SYSTEMS {
+        let stores = Stores::new(&[ABORTS]).await;
+        for (ratio, reserve, retries) in [(f64::NAN, 0, 0), (0.5, 0, 10), (0.0, 3, 3), (0.0, u32::MAX, 40)] {
+            let config = MethodConfig::new().retry(retrying().backoff(MS, MS, 1.0));
+            let client = stores.builder().retry_budget(ratio, reserve).method_config("", config).build().await.unwrap();
+            let (_, time) = timed(ask_many(&client, system, 20, 1, |_| Ask::Hit)).await;
+            assert_eq!(stores.take_counts(), [20 + retries], "{system:?}, {ratio}, {reserve}");
+            assert!(time < MS * 200, "throttled calls have waited for {time:?}");
+        }
+    }
+}

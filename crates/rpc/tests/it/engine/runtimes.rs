@@ -103,7 +103,7 @@ async fn an_idle_connection_stays_unless_it_has_a_timeout() {
 async fn an_idle_client_rarely_wakes_its_runtime_and_resumes_its_probes_with_the_next_call() {
     let world = World::new(2).await;
     let client = world.builder().balance(proconsul_rpc::Balance::FirstListed).build().await.unwrap();
-    tokio::time::sleep(SECOND * 3700).await;
+    sleep(SECOND * 3700).await;
     let parks = tokio::runtime::Handle::current().metrics().worker_park_count(0);
     assert!(parks < 360, "{parks}");
 
@@ -113,6 +113,6 @@ async fn an_idle_client_rarely_wakes_its_runtime_and_resumes_its_probes_with_the
     }
     assert!(client.servers().iter().any(|view| view.remark.is_some()));
     world.machines[0].start().await;
-    tokio::time::sleep(SECOND * 15).await;
+    sleep(SECOND * 15).await;
     assert!(client.servers().iter().all(|view| view.remark.is_none()));
 }
