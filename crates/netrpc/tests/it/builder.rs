@@ -162,3 +162,10 @@ async fn a_connection_ends_with_its_last_client_or_without_a_type_byte() {
         assert!(server.serve(there, peer()).await.unwrap_err().to_string().contains(expected));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_several_accept_backlogs_runs_at_once() {
+    let client = connect(&methods().build()).await;
+    let results = timeout(SECOND * 3 / 2, join_all((0..2000).map(|_| client.call_typed::<Sleep>(&1)))).await;
+    assert_eq!(results.unwrap().iter().flatten().count(), 2000);
+}

@@ -3,6 +3,7 @@
 mod driving; // operations of the driver: input, timeouts, end
 mod exchanges; // requests that are withdrawn, cancelled, or known to be unread
 mod streams; // operations of a stream's handle: read, write, close
+mod wakers; // tasks that wait for the same event
 
 use super::OUTPUT_WRITERS_MAX;
 use super::batch::Parts;
@@ -41,7 +42,7 @@ impl Shared {
             driver: None,
             is_driver_woken: false,
             paced_waiters: Vec::new(),
-            openers: Vec::new(),
+            openers: wakers::WakerSet::default(),
             output_waiters: Vec::new(),
             pongs: Vec::new(),
             end_waiters: Vec::new(),
@@ -154,7 +155,7 @@ pub(super) struct Inner {
     /// Paced streams whose writers wait for a pong.
     paced_waiters: Vec<CellId>,
     /// Tasks that wait to open a stream.
-    openers: Vec<Waker>,
+    openers: wakers::WakerSet,
     /// Streams whose writers wait for output to be written, oldest first, with the bytes that each would write.
     output_waiters: Vec<(CellId, usize)>,
     pongs: Vec<(PingId, oneshot::Sender<Duration>)>,
@@ -198,7 +199,7 @@ impl Inner {
             return Poll::Ready(Err(OpenError::Over));
         }
         if self.output_waiting() >= OUTPUT_WRITERS_MAX {
-            self.wait_to_open(cx);
+            self.openers.register(cx.waker());
             return Poll::Pending;
         }
         match self.session.open(now, None) {
@@ -207,16 +208,10 @@ impl Inner {
                 Poll::Ready(Ok(self.add_cell(key)))
             }
             Err(OpenError::Unacknowledged(_)) => {
-                self.wait_to_open(cx);
+                self.openers.register(cx.waker());
                 Poll::Pending
             }
             Err(error) => Poll::Ready(Err(error)),
-        }
-    }
-
-    fn wait_to_open(&mut self, cx: &Context<'_>) {
-        if !self.openers.iter().any(|waker| waker.will_wake(cx.waker())) {
-            self.openers.push(cx.waker().clone());
         }
     }
 

@@ -169,7 +169,7 @@ impl Inner {
     }
 
     pub(super) fn wake_openers(&mut self) {
-        self.openers.drain(..).for_each(Waker::wake);
+        self.openers.wake_all();
     }
 
     /// Wakes all small writers, and as many large writers as the output has room for.
