@@ -2,6 +2,7 @@
 mod call_stream; // stream of a session that carries one call after another
 mod idle_streams; // streams that wait for their next call
 mod multiplexed; // concurrent calls on one connection
+mod upload; // large requests, which a server may stop reading
 
 use std::{
     future::poll_fn,
@@ -37,6 +38,9 @@ use crate::{
 
 /// Largest reply that a client accepts.
 pub const REPLY_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Largest header of a response, which includes the text of an error.
+const RESPONSE_HEADER_BYTES_MAX: usize = HEADER_BYTES_MAX * 4;
 
 /// Size of the first read of a response, and the least by which the buffer grows for later reads.
 const READ_BYTES: usize = 16 * 1024;
@@ -273,7 +277,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         let seq = RequestSeq(self.seq);
         self.broken = true;
         let token_use = self.support.plan(&mut self.kept_token, extras.and_then(|extras| extras.token.as_ref()));
-        {
+        let is_sent = {
             let copied = body.whole().filter(|body| body.len() <= COPY_BYTES_MAX || !self.io.is_write_vectored());
             let token = extras.and_then(|extras| extras.token.as_ref()).or(self.token.as_ref());
             let token = token.filter(|_| token_use != TokenUse::Same).map(|token| token.reveal().as_bytes());
@@ -293,21 +297,25 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
                     proconsul_trace::Context::current().as_ref(),
                 ),
             );
-            if let Some(body) = copied {
-                request.extend_from_slice(body);
+            request.extend_from_slice(copied.unwrap_or_default());
+            if copied.is_some_and(|body| body.len() <= COPY_BYTES_MAX) {
                 self.io.write_all(&request).await?;
+                true
             } else {
+                let rest = if copied.is_some() { RequestBody::Plain(&[]) } else { body };
                 // Boxed, because this future is the memory of a forwarded blocking query.
-                Box::pin(body.write_behind(&request, continuation, &mut self.io)).await?;
+                Box::pin(self.upload(&request, rest, continuation)).await?
             }
+        };
+        if is_sent {
+            self.io.flush().await?;
         }
-        self.io.flush().await?;
         if self.input.is_empty() && self.read_more().await? == 0 {
             return Err(CallError::Lost(seq));
         }
         let (header, ResponseFlags { is_refusal, is_token_kept }) = match take_usual_header(&mut self.input) {
             Some(usual) => usual,
-            None => decode_response_header(&self.value(seq, HEADER_BYTES_MAX * 4).await?)?,
+            None => decode_response_header(&self.value(seq, RESPONSE_HEADER_BYTES_MAX).await?)?,
         };
         if header.seq != seq.0 {
             return Err(CallError::OutOfStep { got: header.seq, expected: seq.0 });
@@ -317,7 +325,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
             self.kept_token = extras.filter(|_| is_token_kept).and_then(|extras| extras.token.clone());
         }
         let reply = self.value(seq, REPLY_BYTES_MAX).await?;
-        self.broken = false;
+        self.broken = !is_sent;
         Ok(Responded { error: header.error, body: reply, is_refusal })
     }
 
@@ -334,6 +342,14 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     /// Returns the byte stream, and the bytes that were read ahead, for a protocol that goes on after a response.
     pub fn into_parts(self) -> (IO, BytesMut) {
         (self.io, self.input)
+    }
+
+    /// Writes a large request. Returns false if the server has responded and closed the stream before the request's end.
+    async fn upload(&mut self, start: &[u8], rest: RequestBody<'_>, continuation: &[Payload]) -> io::Result<bool> {
+        match rest.write_behind(start, continuation, &mut upload::Upload::new(self)).await {
+            Err(error) if self.input.is_empty() => Err(error),
+            written => Ok(written.is_ok()),
+        }
     }
 
     /// Reads one msgpack value.

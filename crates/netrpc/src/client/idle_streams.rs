@@ -49,7 +49,8 @@ impl StreamLease<'_> {
     /// Ends a call that has its response. Its stream is kept if fewer than `idle_max` are, and is otherwise finished.
     #[inline]
     pub fn release(mut self, idle_max: usize) {
-        let Some(mut stream) = self.stream.take() else { return };
+        // A stream with half a request stays in the lease, whose drop cancels it.
+        let Some(mut stream) = self.stream.take_if(|stream| !stream.broken) else { return };
         stream.get_mut().ended();
         let mut idle = self.idle.0.lock();
         if idle.len() < idle_max {

@@ -5,6 +5,7 @@ mod builder; // handlers by name, layers, and the multiplexed client
 mod cancelled; // requests whose cancellation has arrived
 mod common; // test methods and connections
 mod describe; // descriptions of methods
+mod early_response; // servers that stop reading a request
 mod pressure; // back pressure
 mod readiness; // low-level services that reserve capacity
 mod session; // calls on a yamux session
