@@ -58,7 +58,7 @@ enum Io {
 
 /// A failed dial: server, step and cause.
 #[derive(Debug, thiserror::Error)]
-#[error("{step} {server} failed{}", advice(*step, cause))]
+#[error("{} {server} failed{}", activity(*step, cause), advice(*step, cause))]
 pub struct DialError {
     /// The server as it was asked for.
     pub server: String,
@@ -133,6 +133,11 @@ impl fmt::Display for Step {
             Self::InnerByte => "writing the byte inside TLS to",
         })
     }
+}
+
+/// Returns what has failed. A dial that cannot reach its route fails before the first step.
+fn activity(step: Step, cause: &Cause) -> String {
+    if matches!((step, cause), (Step::Resolve, Cause::NoWay(_))) { "dialling".into() } else { step.to_string() }
 }
 
 /// Returns a hint for the operator, where the cause alone is not clear.

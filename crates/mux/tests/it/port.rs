@@ -197,3 +197,20 @@ async fn a_dropped_route_or_port_closes_its_connections() {
     assert_eq!(server.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionAborted);
     assert_eq!(rest_of(client).await, b"");
 }
+
+#[tokio::test]
+async fn a_client_that_offers_only_http_1_0_gets_the_route_of_http1() {
+    let (mut port, client) = in_memory();
+    let mut web = port.route("web", [Http1]);
+    start(port.tls(server_config()));
+    let _client = handshake(client, &["http/1.0"]).await;
+    assert!(web.accept().await.unwrap().is_tls());
+}
+
+#[tokio::test]
+async fn a_dialler_that_lacks_tls_does_not_blame_the_address() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let error = Dialler::new(Alpn("feed")).connect(address).await.unwrap_err();
+    assert_eq!(error.to_string(), format!("dialling {address} failed"));
+}

@@ -6,6 +6,8 @@ use crate::{
 };
 
 const HTTP1: &str = "http/1.1";
+#[cfg(feature = "tls")]
+const HTTP1_0: &str = "http/1.0";
 
 /// The first letters of HTTP's standard methods.
 const HTTP1_FIRST_BYTES: &[u8] = b"CDGHOPT";
@@ -18,7 +20,7 @@ pub enum Match {
     Byte(u8),
     /// A protocol name that the TLS handshake agrees on. The server may speak first.
     Alpn(&'static str),
-    /// An HTTP/1 request line, or the ALPN name `http/1.1`.
+    /// An HTTP/1 request line, or the ALPN name `http/1.1` or `http/1.0`.
     Http1,
     /// The HTTP/2 preface, or the ALPN name `h2`. This includes gRPC.
     Http2,
@@ -133,7 +135,8 @@ impl RouteTable {
 
     #[cfg(feature = "tls")]
     pub(in crate::driver) fn by_alpn(&self, agreed: &[u8]) -> Option<usize> {
-        self.matches().find(|(_, way)| way.alpn().map(str::as_bytes) == Some(agreed)).map(|(at, _)| at)
+        let named = self.matches().find(|(_, way)| way.alpn().map(str::as_bytes) == Some(agreed)).map(|(at, _)| at);
+        named.or_else(|| self.find(Match::Http1).filter(|_| agreed == HTTP1_0.as_bytes()))
     }
 
     /// Returns the names to offer, the preferred one first.
@@ -144,6 +147,7 @@ impl RouteTable {
     pub(super) fn alpn_names(&self) -> impl Iterator<Item = &'static str> {
         let last = if self.by_alpn(HTTP1.as_bytes()) == self.by_alpn(H2.as_bytes()) { HTTP1 } else { H2 };
         let names = || self.matches().filter_map(|(_, way)| way.alpn());
-        names().filter(move |name| *name != last).chain(names().filter(move |name| *name == last))
+        let oldest = self.find(Match::Http1).map(|_| HTTP1_0);
+        names().filter(move |name| *name != last).chain(names().filter(move |name| *name == last)).chain(oldest)
     }
 }
