@@ -1,4 +1,6 @@
 //! The attempts of one call. [`Attempts`] alone decides whether a failed attempt is followed by another, and the [`Driver`] does it.
+#[cfg(feature = "grpc")]
+pub(crate) mod agent_retries; // the unary gRPC calls of an agent's HTTP API
 mod dial_pause; // the pause between dials, which all calls to a server share
 mod driver; // starts and polls the attempts of a call
 mod error; // errors of calls

@@ -1,6 +1,6 @@
 //! What the other crates of this project need to drive calls with a [`Picker`] of their own.
 #[cfg(feature = "grpc")]
-pub use crate::grpc::agent_retries::with_agent_retries;
+pub use crate::attempts::agent_retries::with_agent_retries;
 pub use crate::{
     attempts::{CallRules, Driver, FailedAttempt, Picker, Remaining},
     budget::{QUERY_ACCEPTED_AFTER, RetryBudget},

@@ -1,5 +1,4 @@
 //! Channels for tonic's generated clients. The feature `grpc`.
-pub(crate) mod agent_retries; // the unary calls of an agent's HTTP API
 mod channel; // the channel
 mod direct; // calls without a router
 mod final_status; // follows a response to its trailers

@@ -253,7 +253,7 @@ pub(super) static PERFORMANCE: Keys = Keys(&[
         .sets(cluster::raft_multiplier, "multiplier of Raft's timeouts, 1 to 10; 1 detects a failed leader fastest"),
     key("rpc_hold_timeout", Duration).default("7s").sets(
         set::rpc_hold_timeout,
-        "an RPC waits for a leader, and is retried if that is safe, for 1.5 to 3 times this long",
+        "an RPC waits for a leader, and is retried if that is safe, for 1.5 times this long",
     ),
     key("grpc_keepalive_interval", Duration).default("30s").harmful("idle gRPC connections are pinged every 30s"),
     key("grpc_keepalive_timeout", Duration).default("20s").harmful("a gRPC client has 20s to answer a ping"),

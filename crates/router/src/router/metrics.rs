@@ -28,7 +28,8 @@ pub(crate) struct Metrics {
 impl Metrics {
     pub(super) fn new(own_datacenter: &Arc<str>) -> Self {
         // The driver counts these, and they are reported from the start.
-        let _registered = [metric::ROUTER_HEDGED, metric::ROUTER_OVER_BUDGET].map(|row| metrics::counter!(row.name));
+        let _registered = [metric::ROUTER_GIVEN_UP_WRITES, metric::ROUTER_HEDGED, metric::ROUTER_OVER_BUDGET]
+            .map(|row| metrics::counter!(row.name));
         Self {
             own_datacenter: Arc::clone(own_datacenter),
             by_server: Mutex::default(),

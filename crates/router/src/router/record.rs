@@ -4,6 +4,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proconsul_types::metric;
 use proconsul_yamux::OpenError;
 
 use super::{Attempt, attempt::Stage};
@@ -134,6 +135,7 @@ impl Attempt<'_> {
         if self.call.is_ordered {
             let connection = self.liveness().map(|liveness| liveness.lifetime());
             self.call.router.directory.lock().write_given_up(&self.pick, connection, now);
+            metrics::counter!(metric::ROUTER_GIVEN_UP_WRITES.name).increment(1);
             let (server, method) = (self.server(), self.call.method);
             tracing::debug!(%server, method, "a sent write was given up, so the next writes stay with its server");
         }

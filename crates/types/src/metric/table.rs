@@ -372,6 +372,8 @@ metrics! {
         "duration of an RPC to another server, one sample per attempt; 256 servers get their own label, the rest are `other`";
     ROUTER_FAILED = "router.failed", Counter, Count, ["datacenter", "server"],
         "RPC attempts to another server that got no response, or that it rejected for overload or could not forward";
+    ROUTER_GIVEN_UP_WRITES = "router.given_up_writes", Counter, Count, [],
+        "writes that were given up after they had been sent; each keeps the next writes at its server for 40 s";
     ROUTER_HEDGED = "router.hedged", Counter, Count, [],
         "further attempts of repeatable calls, started while the server of the first attempt was suspected";
     ROUTER_MOVED = "router.moved", Counter, Count, [],

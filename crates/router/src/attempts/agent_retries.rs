@@ -1,14 +1,15 @@
 //! Retries of the unary calls that an agent makes for its own HTTP API, whose attempts need not cross a connection.
+use std::time::Duration;
+
 use parking_lot::Mutex;
 use tonic::Status;
 
-use super::routed::status_of;
 use crate::{
-    CALL_BACKOFF, Cause, HOLD, Persistence,
+    Cause, Persistence,
     attempts::{CallRules, Driver, FailedAttempt, Picker},
     budget::RetryBudget,
     cause::Fact,
-    policy::service_config::ServiceConfig,
+    policy::service_config::{ATTEMPT_PAUSES, ServiceConfig},
 };
 
 /// Calls the method with this path under the service config of Consul's agents. `attempt` is told whether it is a retry.
@@ -25,11 +26,15 @@ where
         is_repeatable,
         waits: false,
         persistence: Persistence::Hold,
-        hold: HOLD,
-        backoff: CALL_BACKOFF,
+        // The number of attempts ends the call, and no time does.
+        hold: Duration::MAX,
+        backoff: ATTEMPT_PAUSES,
         timeout: None,
     });
-    driver.run(&AgentCall(Mutex::new(attempt))).await.map_err(|error| status_of(error, policy))
+    driver.run(&AgentCall(Mutex::new(attempt))).await.map_err(|error| match error.cause {
+        Cause::Grpc(_, status) => status,
+        other => Status::unavailable(other.to_string()),
+    })
 }
 
 struct AgentCall<A>(Mutex<A>);
