@@ -51,6 +51,7 @@ mod accept; // accept loop
 mod admission; // the bound on all connections of an application
 mod application; // the port of a program other than Consul
 mod auto_flush; // flushes a buffering stream by itself
+mod brief_yield; // a yield that a blocked worker cannot prolong
 mod detect; // reads the first bytes and decides on them
 pub mod dial; // client side: dials a route on a server's port
 mod dispatch; // detects a connection's route and calls its handler

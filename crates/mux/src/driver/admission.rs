@@ -15,12 +15,12 @@ use parking_lot::Mutex;
 use tokio::{
     io::AsyncReadExt,
     sync::Semaphore,
-    task::yield_now,
     time::{Instant, sleep_until, timeout},
 };
 
 use super::{
-    Entry, LINGERING_CLOSE_MAX, Transport, detect::begins_http1, lingering_close, own::OWN_ROW, reserve::descriptor,
+    Entry, LINGERING_CLOSE_MAX, Transport, brief_yield::yield_briefly, detect::begins_http1, lingering_close,
+    own::OWN_ROW, reserve::descriptor,
 };
 use crate::{HTTP2_PREFACE, Route, row_of_byte};
 
@@ -108,7 +108,7 @@ impl Admission {
                 entry.note("it had sent no request when the server reached `connections_max`");
                 entry.displace();
                 // Its task closes the socket.
-                yield_now().await;
+                yield_briefly().await;
                 return true;
             }
             if oldest.strong_count() == 0 {

@@ -5,7 +5,9 @@
 //! The rest wait here, in order of arrival. A place is never held while the client is awaited.
 use std::time::Duration;
 
-use tokio::{runtime::Handle, sync::Semaphore, task::yield_now, time::Instant};
+use tokio::{runtime::Handle, sync::Semaphore, time::Instant};
+
+use super::brief_yield::yield_briefly;
 
 /// Handshakes that one worker thread begins before the other ready tasks have their turn: about 10 ms of work.
 const HANDSHAKES_PER_ROUND: usize = 32;
@@ -34,7 +36,7 @@ impl HandshakeQueue {
         // thread takes only one task for every two local tasks. The places share the yields that let those tasks through.
         let overflow = Handle::current().metrics().global_queue_depth();
         for _ in 0..=2 * overflow / self.places_total {
-            yield_now().await;
+            yield_briefly().await;
         }
         (result, waited)
     }
@@ -54,8 +56,11 @@ mod tests {
     #[test]
     fn a_call_behind_a_flood_of_handshakes_waits_for_one_round_of_them() {
         const FLOOD: usize = 1000;
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().event_interval(u32::MAX).build().expect("a runtime");
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .event_interval(u32::MAX)
+            .build()
+            .expect("a runtime");
         let (queue, begun) = (Arc::new(HandshakeQueue::new(runtime.handle())), Arc::new(AtomicUsize::new(0)));
         runtime.block_on(async {
             let mut handshakes = JoinSet::new();
@@ -75,7 +80,7 @@ mod tests {
         const FLOOD: usize = 3000;
         // The binary uses the same intervals. Tasks that are spawned from outside enter the shared queue.
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = runtime.event_interval(7).global_queue_interval(3).build().expect("a runtime");
+        let runtime = runtime.enable_time().event_interval(7).global_queue_interval(3).build().expect("a runtime");
         let (queue, begun) = (Arc::new(HandshakeQueue::new(runtime.handle())), Arc::new(AtomicUsize::new(0)));
         for _ in 0..FLOOD {
             let (queue, begun) = (Arc::clone(&queue), Arc::clone(&begun));

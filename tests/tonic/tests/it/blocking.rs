@@ -1,6 +1,8 @@
 //! A handler that blocks after any operation of `proconsul-rpc` leaves no connection waiting, while a worker is free.
 //!
 //! Each handler makes one operation, and then blocks its thread until another call has crossed the connection of that operation.
+mod handshake; // a TLS handshake beside a handler that blocks
+
 use std::{
     pin::pin,
     sync::{Arc, Mutex, mpsc},
