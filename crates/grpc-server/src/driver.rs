@@ -22,7 +22,7 @@ use std::{
 
 use proconsul_budget::{Account, connection_turn_is_over, standby::offer_turn};
 use proconsul_http2::socket::{Input, Reader, Writer, with_read_buffer};
-use proconsul_layers::{MemoryCharge, RequestMemory};
+use proconsul_layers::{MemoryCharge, MemoryRefusal, RequestMemory};
 use proconsul_types::Stop;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -318,6 +318,11 @@ impl Driver {
         self.session.share_input(buffer.cloned());
         let taken = self.session.receive(bytes, now, &mut |event| self.calls.handle(event, buffer));
         self.session.share_input(None);
+        if self.memory.is_some() {
+            let refusals = self.session.take_refusals();
+            MemoryRefusal::Full.count(refusals.full);
+            MemoryRefusal::Headers.count(refusals.headers);
+        }
         self.unprocessed = bytes[taken?..].to_vec();
         Poll::Ready(Ok(bytes.len()))
     }

@@ -64,7 +64,7 @@ pub use measure::{Measure, MeasureFuture, MeasureLayer, RpcType};
 pub use request_limits::{LimitMode, REQUEST_BURST_SECONDS, RequestLimits, RequestRates};
 #[doc(hidden)]
 pub use request_memory::{
-    ConnectionMemory, MemoryCharge, MessageProgress, Pace, PartialMessages, RequestMemory, Reservation,
+    ConnectionMemory, MemoryCharge, MemoryRefusal, MessageProgress, Pace, PartialMessages, RequestMemory, Reservation,
 };
 pub use slow_calls::{SLOW_CALLS_CLEANUP_INTERVAL, SLOW_CALLS_MAX, SLOW_CALLS_WINDOW, SlowCall, SlowCalls};
 pub use stack::{Stack, StackLayer, stack};

@@ -103,6 +103,36 @@ impl fmt::Debug for RequestMemory {
     }
 }
 
+/// Why a call is refused for memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MemoryRefusal {
+    /// The server is at its limit, and the call's connection [holds much](ConnectionMemory::refuses_calls).
+    Full,
+    /// The sender has stalled within a message while memory was tight.
+    Stalled,
+    /// The open calls of a gRPC connection have too many large headers.
+    Headers,
+}
+
+impl MemoryRefusal {
+    /// Adds refused calls to the counter `rpc.request_memory.refused`.
+    #[inline]
+    pub fn count(self, calls: u32) {
+        if calls > 0 {
+            metrics::counter!(metric::RPC_REQUEST_MEMORY_REFUSED.name, "cause" => self.label()).increment(calls.into());
+        }
+    }
+
+    fn label(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::Stalled => "stalled",
+            Self::Headers => "headers",
+        }
+    }
+}
+
 /// The part of a [`RequestMemory`] that one connection and its calls hold.
 #[derive(Clone, Debug)]
 pub struct ConnectionMemory(Arc<Account>);

@@ -213,7 +213,7 @@ fn what_a_server_emits_stands_in_the_table() {
     let clients_and_proxies =
         ["cache.", "client.rpc.failed", "client.rpc.shared", "envoy_extension.", "proxycfg.", "xds."];
     // Only programs on `proconsul-rpc` emit these, and the tests of that crate check them.
-    let own_services = ["grpc.client.", "grpc.server.call.", "rpc.standby."];
+    let own_services = ["grpc.client.", "grpc.server.call.", "rpc.request_memory.", "rpc.standby."];
     let is_missing = |name: &&str| {
         !seen.contains(name)
             && !routers.contains(name)

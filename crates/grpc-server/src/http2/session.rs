@@ -74,6 +74,7 @@ pub struct Session {
     /// Bytes that the client has sent beyond closed windows after it has acknowledged them.
     overrun_bytes: usize,
     pressure: Pressure,
+    refusals: flow::MemoryRefusals,
     /// Memory of the headers of the requests that have not been taken.
     new_header_bytes: usize,
     /// Sum of [`Stream::large_header_bytes`].
@@ -199,6 +200,7 @@ impl Session {
             withheld: 0,
             narrow_until: now,
             pressure: Pressure::None,
+            refusals: flow::MemoryRefusals::default(),
             new_header_bytes: 0,
             large_header_bytes: 0,
             decoded_bytes: 0,

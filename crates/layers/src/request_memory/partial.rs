@@ -13,7 +13,10 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 
-use super::{RequestMemory, Reservation};
+use super::{
+    MemoryRefusal, RequestMemory, Reservation,
+    reserve::{LaneKey, size_class},
+};
 
 /// Time between two checks of a connection's messages. Stalls are counted in checks, so a pause of the server itself counts only once.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -29,7 +32,8 @@ pub struct MessageProgress {
     pub number: u32,
     /// Bytes that have arrived.
     pub arrived: usize,
-    /// Bytes that are still to come, at most.
+    /// Bytes that are still to come. A net/rpc request may lack more, because MessagePack announces only the length of
+    /// its current part.
     pub missing: usize,
     /// The sender has window to spare.
     pub has_window: bool,
@@ -71,6 +75,9 @@ struct Message {
     /// Checks since then at which memory was tight and the sender had window.
     idle_checks: u32,
     reservation: Option<Reservation>,
+    /// The granted reservation of a request that has outgrown its size class. It is kept until the next reservation is
+    /// granted, or else any number of requests could grow through the smaller classes.
+    outgrown: Option<Reservation>,
     /// The reservation is known to be granted, so the server's lock is not needed again.
     is_reserved: bool,
 }
@@ -98,6 +105,12 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
         if arrived >= message.moved_at_bytes + RequestMemory::PROGRESS_BYTES {
             (message.moved_at_bytes, message.idle_checks, self.idle_checks) = (arrived, 0, 0);
         }
+        let class = size_class(arrived.saturating_add(missing));
+        if let Some(reservation) = message.reservation.take_if(|reservation| reservation.class() < class)
+            && take(&mut message.is_reserved)
+        {
+            message.outgrown = Some(reservation);
+        }
         let is_tight = self.memory.is_tight();
         if is_tight && !has_window && message.reservation.is_none() {
             let grants =
@@ -110,15 +123,20 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
                 drop(grants);
                 task.into_iter().for_each(Waker::wake);
             });
-            message.reservation = Some(Reservation::request(&self.memory, method, missing, on_grant));
+            let bytes = if method.is_some() { class } else { missing };
+            message.reservation = Some(Reservation::request(&self.memory, LaneKey { method, class }, bytes, on_grant));
         }
         message.is_reserved = message.is_reserved || message.reservation.as_ref().is_some_and(Reservation::is_granted);
+        if message.is_reserved {
+            message.outgrown = None;
+        }
         if !has_window || !is_tight {
             message.idle_checks = 0;
         }
         let checks_max = if self.idle_checks > STALL_CHECKS { STALL_CHECKS } else { STALL_CHECKS_ON_BUSY_CONNECTION };
         if message.idle_checks > checks_max {
             tracing::debug!(arrived, "{}", RequestMemory::STALLED);
+            MemoryRefusal::Stalled.count(1);
             self.messages.remove(&stream);
             Pace::Stalled
         } else if message.is_reserved {
@@ -136,7 +154,8 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
         if self.messages.is_empty() {
             return None;
         }
-        let mut reservation = self.messages.remove(&stream)?.reservation.filter(Reservation::is_granted)?;
+        let Message { reservation, outgrown, .. } = self.messages.remove(&stream)?;
+        let mut reservation = reservation.filter(Reservation::is_granted).or(outgrown)?;
         reservation.shrink_to(bytes);
         Some(reservation)
     }

@@ -3,22 +3,47 @@
 //! Messages wait in lanes. The oldest message of a lane gets its reservation if the reserve has room for it, or if no other message of
 //! that lane has one. So one message of each lane can always complete, whatever its size and whatever the other lanes hold.
 //!
-//! Messages that a handler has asked for share one lane, and return their reservations when they are whole. A net/rpc request has to be
-//! whole before it enters the layers, and keeps its reservation while it waits there. Each method therefore has its own lane: requests
-//! that queue behind a concurrency limit never block the uploads, or the calls to other methods, on which the running handlers wait.
+//! Messages that a handler has asked for share their lanes, and return their reservations when they are whole. A
+//! net/rpc request has to be whole before it enters the layers, and keeps its reservation while it waits there. Each
+//! method therefore has its own lanes: requests that queue behind a concurrency limit never block the uploads, or the
+//! calls to other methods, on which the running handlers wait.
+//!
+//! A slow sender keeps its reservation for a long time. So lanes are also divided by [size class](size_class), and a
+//! message never queues behind a message of a larger class. Each class may hold a small share even if the reserve is
+//! full, because otherwise the whole server would complete only one small message in each round trip.
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use super::RequestMemory;
+
+/// The smallest size class, which is about twice a narrow window.
+const CLASS_BYTES_MIN: usize = 128 * 1024;
+/// Each size class may always hold the reserve divided by this. Up to 4 GiB there are 16 classes, so their shares add
+/// at most half of the reserve.
+const CLASS_SHARE_DIVISOR: usize = 32;
+
+/// Returns the size class of a message: its whole size, rounded up to a power of two.
+pub(super) fn size_class(bytes: usize) -> usize {
+    bytes.max(CLASS_BYTES_MIN).checked_next_power_of_two().unwrap_or(usize::MAX)
+}
+
+/// Names a lane. The method table and the size classes bound the number of lanes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LaneKey {
+    /// See [`MessageProgress::method`](super::MessageProgress::method).
+    pub(super) method: Option<u16>,
+    /// See [`size_class`].
+    pub(super) class: usize,
+}
 
 /// Is called, outside the reserve's lock, when a waiting message has got its reservation.
 type OnGrant = Box<dyn FnOnce() + Send>;
 
 pub(super) struct Reserve {
     bytes_max: usize,
-    reserved: usize,
+    /// The granted bytes of each size class.
+    reserved: BTreeMap<usize, usize>,
     next_ticket: u64,
-    /// By [`MessageProgress::method`](super::MessageProgress::method), so the method table bounds their number.
-    lanes: BTreeMap<Option<u16>, Lane>,
+    lanes: BTreeMap<LaneKey, Lane>,
 }
 
 #[derive(Default)]
@@ -31,20 +56,22 @@ struct Lane {
 
 impl Reserve {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, reserved: 0, next_ticket: 0, lanes: BTreeMap::new() }
+        Self { bytes_max, reserved: BTreeMap::new(), next_ticket: 0, lanes: BTreeMap::new() }
     }
 
     /// Grants the oldest reservation that can be granted.
     fn grant_next(&mut self) -> Option<OnGrant> {
-        let free = self.bytes_max.saturating_sub(self.reserved);
-        let heads = self.lanes.values_mut().filter_map(|lane| {
+        let free = self.bytes_max.saturating_sub(self.reserved.values().sum());
+        let share = self.bytes_max / CLASS_SHARE_DIVISOR;
+        let heads = self.lanes.iter_mut().filter_map(|(key, lane)| {
             let (&ticket, &(bytes, _)) = lane.waiting.first_key_value()?;
-            (bytes <= free || lane.granted == 0).then_some((ticket, lane))
+            let fits_share = self.reserved.get(&key.class).unwrap_or(&0) + bytes <= share;
+            (bytes <= free || fits_share || lane.granted == 0).then_some((ticket, key.class, lane))
         });
-        let (_, lane) = heads.min_by_key(|(ticket, _)| *ticket)?;
+        let (_, class, lane) = heads.min_by_key(|(ticket, ..)| *ticket)?;
         let (_, (bytes, on_grant)) = lane.waiting.pop_first()?;
         lane.granted += 1;
-        self.reserved += bytes;
+        *self.reserved.entry(class).or_default() += bytes;
         Some(on_grant)
     }
 }
@@ -52,14 +79,14 @@ impl Reserve {
 /// A message's place in the queue for the reserve, and then its share of the reserve. Dropping it gives up either.
 pub struct Reservation {
     memory: Arc<RequestMemory>,
-    lane: Option<u16>,
+    lane: LaneKey,
     ticket: u64,
     bytes: usize,
 }
 
 impl Reservation {
     /// Joins the queue of a lane.
-    pub(super) fn request(memory: &Arc<RequestMemory>, lane: Option<u16>, bytes: usize, on_grant: OnGrant) -> Self {
+    pub(super) fn request(memory: &Arc<RequestMemory>, lane: LaneKey, bytes: usize, on_grant: OnGrant) -> Self {
         // A larger message takes the whole reserve too, and the sum cannot overflow.
         let bytes = bytes.min(memory.bytes_max / 4);
         let ticket = update(memory, |reserve| {
@@ -68,6 +95,10 @@ impl Reservation {
             reserve.next_ticket
         });
         Self { memory: Arc::clone(memory), lane, ticket, bytes }
+    }
+
+    pub(super) fn class(&self) -> usize {
+        self.lane.class
     }
 
     pub(super) fn is_granted(&self) -> bool {
@@ -79,7 +110,7 @@ impl Reservation {
     pub(super) fn shrink_to(&mut self, bytes: usize) {
         let unused = self.bytes.saturating_sub(bytes);
         self.bytes -= unused;
-        update(&self.memory, |reserve| reserve.reserved -= unused);
+        update(&self.memory, |reserve| *reserve.reserved.entry(self.lane.class).or_default() -= unused);
     }
 }
 
@@ -90,7 +121,7 @@ impl Drop for Reservation {
             let never_granted = lane.waiting.remove(&self.ticket);
             if never_granted.is_none() {
                 lane.granted -= 1;
-                reserve.reserved -= self.bytes;
+                *reserve.reserved.entry(self.lane.class).or_default() -= self.bytes;
             }
             never_granted
         });

@@ -29,15 +29,38 @@ async fn next_check(messages: &mut PartialMessages<u8>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reservations_are_granted_oldest_first_and_a_huge_message_gets_its_turn() {
+async fn reservations_of_one_size_class_are_granted_oldest_first_and_a_huge_message_gets_its_turn() {
     let (mut messages, charge) = tight();
-    let paces = [(1, MIB), (2, usize::MAX), (3, MIB)].map(|(stream, bytes)| messages.pace(stream, blocked(bytes)));
+    let nearly_whole = MessageProgress { arrived: 2 * MIB, ..blocked(MIB) };
+    let paces = [(1, blocked(3 * MIB)), (2, blocked(4 * MIB)), (3, nearly_whole)]
+        .map(|(stream, progress)| messages.pace(stream, progress));
     assert_eq!((paces, due(&mut messages)), ([Reserved, Held, Held], vec![1]));
     messages.end(1, 0);
     assert_eq!(due(&mut messages), [2]);
-    assert_eq!([messages.pace(2, blocked(usize::MAX)), messages.pace(3, blocked(MIB))], [Reserved, Held]);
+    assert_eq!([messages.pace(2, blocked(4 * MIB)), messages.pace(3, nearly_whole)], [Reserved, Held]);
+    assert_eq!([4, 5].map(|stream| messages.pace(stream, blocked(usize::MAX))), [Reserved, Held]);
     drop(charge);
-    assert_eq!(messages.pace(3, blocked(MIB)), Free);
+    assert_eq!(messages.pace(3, nearly_whole), Free);
+}
+
+#[tokio::test(start_paused = true)]
+async fn smaller_messages_pass_a_full_reserve_within_the_share_of_their_class() {
+    let (mut messages, _charge) = tight();
+    assert_eq!([1, 2].map(|stream| messages.pace(stream, blocked(4 * MIB))), [Reserved, Held]);
+    assert_eq!([3, 4].map(|stream| messages.pace(stream, blocked(MIB))), [Reserved, Held]);
+    assert_eq!([5, 6, 7].map(|stream| messages.pace(stream, blocked(MIB / 16))), [Reserved, Reserved, Held]);
+    messages.end(5, 0);
+    assert_eq!(messages.pace(7, blocked(MIB / 16)), Reserved);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_outgrows_its_class_keeps_its_reservation_until_it_has_a_larger_one() {
+    let (mut messages, _charge) = tight();
+    let request = |missing| MessageProgress { method: Some(7), ..blocked(missing) };
+    assert_eq!([messages.pace(1, request(4 * MIB)), messages.pace(2, request(MIB))], [Reserved, Reserved]);
+    assert_eq!([messages.pace(2, request(3 * MIB)), messages.pace(3, request(MIB))], [Held, Held]);
+    messages.end(1, 0);
+    assert_eq!([messages.pace(2, request(3 * MIB)), messages.pace(3, request(MIB))], [Reserved, Reserved]);
 }
 
 #[tokio::test(start_paused = true)]

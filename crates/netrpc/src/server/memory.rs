@@ -43,8 +43,9 @@ pub struct Unfinished {
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum MessageKind {
-    /// A request for the method with this place in the table, once its header has arrived. Its length is not known.
-    Request { method: Option<u16> },
+    /// A request for the method with this place in the table, once its header has arrived. It lacks at least so many
+    /// bytes, by its own account.
+    Request { method: Option<u16>, missing: usize },
     /// An item that lacks so many bytes. The number tells the items of a stream apart.
     Item { number: u32, missing: usize },
 }
@@ -68,7 +69,8 @@ pub trait MemoryAccount: Send + Sync {
     fn is_excess(&self, bytes: usize) -> bool;
     /// Returns true if the server has so much memory to spare that it can promise `bytes` to a sender.
     fn can_promise(&self, bytes: usize) -> bool;
-    /// Returns the error for a new call, if the server is at its limit and this connection holds much.
+    /// Returns the error for a new call, if the server is at its limit and this connection holds much. That counts as
+    /// a refusal.
     fn refusal(&self) -> Option<GoStr>;
     /// Returns the error for a request that is given up.
     fn stalled_text(&self) -> GoStr;

@@ -84,7 +84,8 @@ impl Stream {
     pub(super) fn unfinished(&self, has_window: bool) -> Option<Unfinished> {
         let method = self.intake.method_in_body();
         // A header needs no window update. So a request asks for memory only when its method is known, which is after its first frame.
-        let (kind, has_window) = (MessageKind::Request { method }, has_window || method.is_none());
+        let (kind, has_window) =
+            (MessageKind::Request { method, missing: self.missing() }, has_window || method.is_none());
         self.since.map(|_| Unfinished { kind, arrived: self.held(), has_window })
     }
 

@@ -410,6 +410,8 @@ metrics! {
         "connections closed for a fault of the peer: a malformed request, a yamux violation, too slow, or silently gone";
     RPC_REQUEST_MEMORY = "rpc.request_memory", Gauge, Count, [],
         "bytes of requests that a server of `proconsul-rpc` holds, in steps of 1 MiB; `request_memory_max` bounds them";
+    RPC_REQUEST_MEMORY_REFUSED = "rpc.request_memory.refused", Counter, Count, ["cause"],
+        "calls that a server of `proconsul-rpc` refused for memory: it was `full`, a sender had `stalled`, or a gRPC connection held too many large `headers`";
     RPC_ROUTE_UNSERVED = "rpc.route.unserved", Counter, Count, ["route"],
         "connections on routes that this server does not serve";
     RPC_SERVER_CALL = "rpc.server.call", Histogram, Milliseconds, ["method", "errored", "request_type", "rpc_type", "leader"],

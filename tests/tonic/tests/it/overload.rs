@@ -19,6 +19,7 @@ use crate::{
     fixture::{HOUR, SECOND},
     programs::{
         handlers::{Error, Messages},
+        meter::MemoryMeter,
         plan::Kind,
         stacks::{Handlers, Stack, Stub, one},
     },
@@ -194,6 +195,8 @@ async fn a_full_connection_is_refused_calls_until_its_cancellations_have_freed_m
 #[tokio::test(start_paused = true)]
 async fn a_sender_that_freezes_within_a_message_fails_alone() {
     for stack in OUR_SERVERS {
+        let meter = MemoryMeter::new(2 * MIB);
+        let _recording = metrics::set_default_local_recorder(&meter);
         let (keep, mut kept) = mpsc::channel(1);
         let handlers = Handlers::new(move |mut requests| {
             let keep = keep.clone();
@@ -214,5 +217,76 @@ async fn a_sender_that_freezes_within_a_message_fails_alone() {
         assert_eq!(honest.await.unwrap_or_else(|_| panic!("{stack:?} is stuck")).as_deref(), Ok("1"));
         let error = timeout(SECOND, requests.next()).await.unwrap().unwrap().unwrap_err();
         assert!(matches!(&error, Error::Broken(text) if text.contains("has stalled")), "{stack:?}: {error:?}");
+        assert_eq!(meter.stalls(), 1, "{stack:?}");
     }
+}
+
+/// Fills a server with 30 uploads on one connection, and makes `count` further calls of so many bytes on it. The
+/// storage resumes after `pause`. Asserts that all uploads succeed, and returns the number of calls that have failed as
+/// not run.
+async fn refusals_beside_uploads(stack: Stack, count: usize, bytes: usize, pause: Duration) -> usize {
+    let (paused, storage, is_due) = (watch::Sender::new(0), watch::Sender::new(false), watch::Sender::new(false));
+    let rig = Rig::start(stack, MIB, storing(&paused, &storage)).await;
+    let stub = rig.connect(Link::Fast).await;
+    let uploads: Vec<_> = (0..30).map(|_| tokio::spawn(upload_batch(stub.clone(), 4, is_due.subscribe()))).collect();
+    sleep(SECOND).await;
+    is_due.send_replace(true);
+    sleep(SECOND).await;
+    let call = |_| tokio::spawn(reply(stub.clone().call(Kind::Unary, vec![text(bytes)])));
+    let calls: Vec<_> = (0..count).map(call).collect();
+    sleep(pause).await;
+    storage.send_replace(true);
+    for counted in timeout(HOUR, join_all(uploads)).await.unwrap() {
+        assert_eq!(counted.unwrap().as_deref(), Ok("5"), "{stack:?}");
+    }
+    let results = timeout(HOUR, join_all(calls)).await.unwrap();
+    let errors: Vec<_> = results.into_iter().filter_map(|result| result.unwrap().err()).collect();
+    assert_eq!(errors.iter().find(|error| **error != Error::NotRun), None, "{stack:?}");
+    errors.len()
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_calls_do_not_cost_the_admitted_uploads() {
+    for stack in OUR_SERVERS {
+        let failed = refusals_beside_uploads(stack, 1800, 10, 3 * SECOND).await;
+        // Only proconsul's gRPC client sends a refused call again until the storage has resumed.
+        assert_eq!(failed, if stack == Stack::OurGrpc { 0 } else { 1800 }, "{stack:?}");
+    }
+}
+
+/// On net/rpc, the small request is refused when it is whole, and the large one within its first window.
+#[tokio::test(start_paused = true)]
+async fn a_counter_shows_each_refusal_for_memory() {
+    for stack in [Stack::OurServer, Stack::ServiceTrait] {
+        for bytes in [10, 400 * KIB] {
+            let meter = MemoryMeter::new(MIB);
+            let _recording = metrics::set_default_local_recorder(&meter);
+            let failed = refusals_beside_uploads(stack, 5, bytes, 20 * SECOND).await;
+            assert_eq!((failed, meter.refusals()), (5, 5), "{stack:?}, {bytes} bytes");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_senders_do_not_hold_up_a_fast_client() {
+    let mut held_up = Vec::new();
+    for (stack, kind) in OUR_SERVERS.into_iter().flat_map(|stack| [(stack, Kind::Unary), (stack, Kind::Upload)]) {
+        let rig = Rig::start(stack, 8 * MIB, storing(&watch::Sender::new(0), &watch::Sender::new(true))).await;
+        let mut slow = Vec::new();
+        for _ in 0..6 {
+            slow.push(tokio::spawn(reply(rig.connect(Link::Slow).await.call(kind, vec![text(3 * MIB)]))));
+        }
+        let fast = rig.connect(Link::Fast).await;
+        for bytes in [100 * KIB, 300 * KIB, MIB].repeat(3) {
+            sleep(2 * SECOND).await;
+            match timeout(SECOND / 10, reply(fast.clone().call(kind, vec![text(bytes)]))).await {
+                Ok(counted) => assert_eq!(counted.as_deref(), Ok("1"), "{stack:?}"),
+                Err(_) => held_up.push((stack, kind, bytes)),
+            }
+        }
+        for counted in timeout(HOUR, join_all(slow)).await.unwrap() {
+            assert_eq!(counted.unwrap().as_deref(), Ok("1"), "{stack:?}");
+        }
+    }
+    assert_eq!(held_up, []);
 }

@@ -5,15 +5,17 @@
 //! what another call does. `from-tonic.md` lists the deliberate differences that a program can see: the status of a panic, and when a chat
 //! of a service trait opens.
 //!
-//! Every stack runs once. tonic has a race of its own: it may cut the upload of a caller that has dropped its replies. So what a handler
-//! must receive follows from the program, and not from the run on tonic.
+//! No run is repeated. tonic has a race of its own: it may cut the upload of a caller that has dropped its replies. So
+//! what a handler must receive follows from the program, and not from the run on tonic.
 //!
 //! Every fourth program overloads a server with a small limit on memory. Its handlers pause, stop polling, or call their own server. Every
-//! call that is admitted must still end as on tonic.
+//! call that is admitted must still end as on tonic, and the server may refuse a call only while it is at its limit. A
+//! program whose calls may be refused also runs on a server with one worker, whose metrics show that for each refusal.
 //!
 //! `PROGRAM_SEEDS=FIRST..END` selects other seeds than the quick set.
 mod callers; // what a caller does, and what it observes
 pub(crate) mod handlers; // what a handler does, and what it observes
+pub(crate) mod meter; // a server's refusals, and the memory that it holds
 pub(crate) mod plan; // a program, from its seed
 pub(crate) mod stacks; // the pairings of clients and servers
 
@@ -25,6 +27,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use self::{
     callers::Outcome,
     handlers::World,
+    meter::MemoryMeter,
     plan::{Call, Caller, Ending, Kind, Program, Reading, Work},
     stacks::{Handlers, Stack},
 };
@@ -91,7 +94,7 @@ async fn judge(seed: u64, handlers: &Handle) -> Option<String> {
 
 /// Runs a program on every stack, and describes the calls whose outcome is not the expected one. The `faulty` stacks cut their uploads.
 async fn compare(program: &Arc<Program>, faulty: &[Stack], handlers: &Handle) -> Vec<String> {
-    let run = async |stack: Stack| {
+    let run = async |stack: Stack, handlers: Handle| {
         let world = Arc::new(World { cuts_uploads: faulty.contains(&stack), ..World::new(Arc::clone(program)) });
         let handling = Arc::clone(&world);
         let handle = Handlers::new(move |requests| Arc::clone(&handling).handle(requests));
@@ -108,18 +111,39 @@ async fn compare(program: &Arc<Program>, faulty: &[Stack], handlers: &Handle) ->
         world.server.get_or_init(|| (stack, address));
         callers::run(&world, &stubs).await
     };
-    let on_tonic = run(Stack::Tonic).await;
+    let on_tonic = run(Stack::Tonic, handlers.clone()).await;
     if on_tonic.iter().any(Outcome::is_stuck) {
         return vec![format!("tonic cannot judge this program: {on_tonic:?}")];
     }
     let expected: Vec<_> = on_tonic.into_iter().zip(&program.calls).map(|(seen, call)| seen.expected(call)).collect();
     let mut lines = Vec::new();
     for stack in [Stack::OurServer, Stack::OurClient, Stack::OurGrpc, Stack::ServiceTrait] {
-        let may_refuse = program.overload.is_some() && shares_connection(program, stack);
-        for (call, (outcome, expected)) in run(stack).await.iter().zip(&expected).enumerate() {
-            if outcome != expected && !(may_refuse && outcome.is_refused()) {
-                lines.push(format!("{stack:?}, call {call}: {outcome:?}, but expected {expected:?}"));
+        let Some(overload) = program.overload.filter(|_| shares_connection(program, stack)) else {
+            lines.extend(differences(stack, &run(stack, handlers.clone()).await, &expected, 0));
+            continue;
+        };
+        for workers in [1, 2] {
+            let meter = MemoryMeter::new(overload.memory_max);
+            let metered = meter.runtime(workers);
+            let outcomes = run(stack, metered.handle().clone()).await;
+            metered.shutdown_background();
+            lines.extend(differences(stack, &outcomes, &expected, meter.refusals()));
+            if let count @ 1.. = meter.refusals_below_limit(workers) {
+                lines.push(format!("{stack:?}, {workers} workers: {count} calls were refused below the limit"));
             }
+        }
+    }
+    lines
+}
+
+/// Describes the unexpected outcomes. The server has counted so many `refusals`, and no more calls may end as refused.
+fn differences(stack: Stack, outcomes: &[Outcome], expected: &[Outcome], mut refusals: u64) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (call, (outcome, expected)) in outcomes.iter().zip(expected).enumerate() {
+        if outcome.is_refused() && refusals > 0 {
+            refusals -= 1;
+        } else if outcome != expected {
+            lines.push(format!("{stack:?}, call {call}: {outcome:?}, but expected {expected:?}"));
         }
     }
     lines

@@ -35,7 +35,21 @@ pub(crate) enum Pressure {
     Full,
 }
 
+/// Numbers of calls that were refused for memory.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryRefusals {
+    /// Under [`Pressure::Full`].
+    pub(crate) full: u32,
+    /// At the connection's limit on large headers.
+    pub(crate) headers: u32,
+}
+
 impl Session {
+    /// Returns the refusals since the last call.
+    pub(crate) fn take_refusals(&mut self) -> MemoryRefusals {
+        std::mem::take(&mut self.refusals)
+    }
+
     /// Notes that bytes of a request's body have been read, so that the client may send more.
     pub fn release(&mut self, id: u32, bytes: usize) {
         let Some(stream) = self.streams.get_mut(&id) else { return };

@@ -121,8 +121,9 @@ impl Session {
         events: &mut Events<'_>,
     ) -> Result<(), Violation> {
         let (fragment, ends_block) = frame.continuing(block.start)?;
-        let is_full = self.pressure == Pressure::Full;
-        let bytes_max = if is_full { RequestMemory::CONNECTION_ALLOWANCE_BYTES } else { HEADER_BLOCK_BYTES_MAX };
+        // Only closing the connection can refuse an unfinished block, and that must not fail an admitted call.
+        let may_refuse = self.pressure == Pressure::Full && self.streams.is_empty();
+        let bytes_max = if may_refuse { RequestMemory::CONNECTION_ALLOWANCE_BYTES } else { HEADER_BLOCK_BYTES_MAX };
         if block.bytes.len() + fragment.len() > bytes_max {
             return Err(Violation::BLOCK_TOO_LARGE);
         }
@@ -172,12 +173,18 @@ impl Session {
         let expected_bytes = list.content_length();
         let header_bytes = list.memory_bytes();
         let large_header_bytes = header_bytes.saturating_sub(SMALL_HEADERS_BYTES);
-        if self.streams.len() >= self.settings.streams_max() as usize
-            || self.pressure == Pressure::Full
-            || self.large_header_bytes + large_header_bytes > LARGE_HEADERS_BYTES_MAX
-            || matches!(self.shutdown, Shutdown::Final { .. })
+        if self.streams.len() >= self.settings.streams_max() as usize || matches!(self.shutdown, Shutdown::Final { .. })
         {
             return self.stream_error(id, ErrorCode::RefusedStream, events);
+        }
+        let is_full = self.pressure == Pressure::Full;
+        if is_full || self.large_header_bytes + large_header_bytes > LARGE_HEADERS_BYTES_MAX {
+            // This is no flood: the client cannot know the server's memory, and may send a refused call again (RFC
+            // 9113, 8.7). A client that does not read its refusals is stopped by the limit on unwritten output.
+            let count = if is_full { &mut self.refusals.full } else { &mut self.refusals.headers };
+            *count = count.saturating_add(1);
+            self.put_reset(id, ErrorCode::RefusedStream);
+            return Ok(());
         }
         let lacks_body = ends_stream && expected_bytes.is_some_and(|bytes| bytes > 0);
         let fits = list.bytes() <= self.settings.header_bytes_max as usize;

@@ -3,7 +3,9 @@
 //! A connection charges a request while it arrives. Its call charges it until the handler has taken it.
 use std::{sync::Arc, task};
 
-use proconsul_layers::{ConnectionMemory, MemoryCharge, MessageProgress, Pace, PartialMessages, RequestMemory};
+use proconsul_layers::{
+    ConnectionMemory, MemoryCharge, MemoryRefusal, MessageProgress, Pace, PartialMessages, RequestMemory,
+};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{
     Call, Fault, metadata_memory_bytes,
@@ -24,6 +26,12 @@ pub(super) fn account(memory: ConnectionMemory, message_bytes_max: usize) -> Ope
             message_bytes_max,
         })
     })
+}
+
+/// Counts a call that is refused at the limit, and returns its error.
+fn refuse() -> Fault {
+    MemoryRefusal::Full.count(1);
+    error_texts::refused(RequestMemory::FULL)
 }
 
 struct Account {
@@ -48,7 +56,7 @@ impl MemoryAccount for Account {
     }
 
     fn refusal(&self) -> Option<GoStr> {
-        self.charge.connection().refuses_calls().then(|| error_texts::refused(RequestMemory::FULL).text)
+        self.charge.connection().refuses_calls().then(|| refuse().text)
     }
 
     fn stalled_text(&self) -> GoStr {
@@ -57,7 +65,7 @@ impl MemoryAccount for Account {
 
     fn pace(&mut self, stream: AccountStream, Unfinished { kind, arrived, has_window }: Unfinished) -> Flow {
         let (number, missing, method) = match kind {
-            MessageKind::Request { method } => (0, self.message_bytes_max, method),
+            MessageKind::Request { method, missing } => (0, missing.min(self.message_bytes_max), method),
             MessageKind::Item { number, missing } => (number, missing, None),
         };
         match self.messages.pace(stream, MessageProgress { number, arrived, missing, has_window, method }) {
@@ -89,7 +97,7 @@ impl CallCharge {
     pub(super) fn new(memory: &ConnectionMemory, call: &Call<'_>, context: &Context) -> Result<Self, Fault> {
         let admission = call.take_admission();
         if admission.is_none() && memory.refuses_calls() {
-            return Err(error_texts::refused(RequestMemory::FULL));
+            return Err(refuse());
         }
         let header_bytes =
             CALL_BYTES + context.token().map_or(0, str::len) + metadata_memory_bytes(context.head.netrpc_metadata());

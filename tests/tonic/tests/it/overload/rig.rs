@@ -34,6 +34,8 @@ pub(super) enum Link {
     Fast,
     /// 2 MB a second, behind a buffer that takes a whole window at once, as a socket's does.
     Narrow,
+    /// 200 kB a second.
+    Slow,
     /// Carries nothing after about so many bytes.
     FreezesAfter(usize),
 }
@@ -95,6 +97,7 @@ impl Rig {
                 carried += count;
                 match link {
                     Link::Narrow => sleep(Duration::from_micros(count as u64 / 2)).await,
+                    Link::Slow => sleep(Duration::from_micros(count as u64 * 5)).await,
                     Link::FreezesAfter(bytes) if carried >= bytes => pending().await,
                     Link::Fast | Link::FreezesAfter(_) => {}
                 }

@@ -43,8 +43,10 @@ async fn a_sender_that_stalls_is_refused_only_while_memory_is_tight() {
     let began = Instant::now();
     let channel = piped.channel().await;
     say(channel.clone(), "small").await.unwrap();
+    say(channel.clone(), &sized(MIB).text).await.unwrap();
     assert!(began.elapsed().is_zero());
-    timeout(10 * SECOND, say(channel, &sized(MIB).text)).await.unwrap().unwrap();
+    // A message of the same size class waits for the stalled sender's reservation.
+    timeout(10 * SECOND, say(channel, &sized(3 * MIB).text)).await.unwrap().unwrap();
     let (refused, _other) = timeout(SECOND, select(first, second)).await.unwrap().factor_first();
     let status = tonic::Status::from_header_map(refused.unwrap().headers()).unwrap();
     assert!(

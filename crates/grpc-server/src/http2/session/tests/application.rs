@@ -113,3 +113,17 @@ fn beyond_the_connections_budget_of_unread_bytes_queued_calls_get_no_window() {
     assert_eq!(peer.frames(), split(&settings(&[(INITIAL_WINDOW_SIZE, 0)])));
     assert!(peer.events.iter().all(|event| !event.starts_with("reset")));
 }
+
+#[test]
+fn neither_many_refusals_for_memory_nor_a_refused_large_head_close_the_connection() {
+    let mut peer = peer_of_full_server();
+    let large = [block("/a/b"), field("note", &"x".repeat(300_000))].concat();
+    peer.send(&headers(9, &large, true));
+    let count = crate::http2::limits::WASTED_FRAMES_MAX;
+    for stream in (11..).step_by(2).take(count) {
+        peer.send(&headers(stream, &block("/a/b"), true));
+    }
+    assert!(peer.frames().iter().all(|reset| reset.number(0) == ErrorCode::RefusedStream as u32));
+    assert_eq!(peer.session.take_refusals().full as usize, count + 1);
+    assert!(peer.session.is_open(1));
+}

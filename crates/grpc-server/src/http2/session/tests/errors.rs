@@ -167,6 +167,7 @@ fn headers_that_expand_are_limited_for_a_request_a_connection_and_a_turn() {
     peer.session.large_header_bytes += LARGE_HEADERS_BYTES_MAX - (2 << 20);
     peer.send(&[&both[first.len()..], &headers(7, &block("/a/b"), true)].concat());
     assert_eq!(peer.frames(), split(&frame(RST_STREAM, 0, 5, &(RefusedStream as u32).to_be_bytes())));
+    assert_eq!(peer.session.take_refusals().headers, 1);
     peer.send(&[cancel(3), headers(9, &expanding(250), true)].concat());
     assert_eq!(peer.frames(), []);
 }
