@@ -27,7 +27,7 @@ pub use self::netrpc::Requests;
 pub use self::{builder::ServerBuilder, incoming::Incoming, listener::Listener, own_connection::OwnConnection};
 pub(crate) use self::{
     caller::Caller,
-    given::{NEVER, without_timers},
+    given::{NEVER, set_nodelay, without_timers},
     listener::unix_path,
     port::Port,
 };
@@ -48,6 +48,7 @@ pub struct Server {
     external_address: Option<SocketAddr>,
     registry: Arc<Registry>,
     listeners: Vec<listener::SharedArrivals>,
+    without_standby: bool,
 }
 
 impl Server {
@@ -80,11 +81,12 @@ impl Server {
     }
 
     /// Returns a client with the default settings that is [connected to this server in memory](crate::ClientBuilder::in_memory), for tests.
+    /// It follows the server's [`standby_thread`](ServerBuilder::standby_thread).
     ///
     /// # Errors
     /// This method does not currently fail.
     pub fn client(&self) -> impl Future<Output = Result<Client, BuildError>> + use<> {
-        Client::builder().in_memory(self).build()
+        Client::builder().in_memory(self).standby_thread(!self.without_standby).build()
     }
 
     /// Shuts the server down gracefully. It stops accepting connections, tells clients to use other servers, and waits up to `grace` for

@@ -296,8 +296,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         if !self.is_broken() && self.poll_sleep(cx, deadline).is_pending() {
             // Reading comes first, because a peer may not read while its own write is blocked.
             let closed_by_peer = self.poll_discard(cx);
-            ready!(self.poll_shut_down(cx));
-            ready!(closed_by_peer);
+            let is_closed = self.poll_shut_down(cx).is_ready() && closed_by_peer.is_ready();
+            if !is_closed && !self.has_peer_left() {
+                return Poll::Pending;
+            }
         }
         self.shared.lock().finish_end();
         let error = self.ending.take().and_then(|ending| ending.error);
@@ -333,6 +335,13 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         }
         cx.waker().wake_by_ref();
         Poll::Pending
+    }
+
+    /// Returns true if the peer has sent its last frame, and so may never read the rest of the output.
+    fn has_peer_left(&self) -> bool {
+        let error = self.ending.as_ref().and_then(|ending| ending.error.as_ref());
+        matches!(error, Some(ConnectionError::Session(SessionError::GoAway(_))))
+            || self.shared.lock().session.is_remote_drained()
     }
 
     /// Returns true if writing to the connection has failed or stalled, so that it is dropped without a final write.

@@ -3,6 +3,7 @@
 //! One task serves the whole connection. In each poll, called a turn, it writes the responses that have become ready,
 //! reads and serves new requests, serves the queued streams, and arms one timer for the earliest deadline. The module
 //! `pressure` explains when a stream is queued, rejected or reset.
+mod abort; // tells the peer of an abrupt end
 mod describe; // description of a session
 mod duplex; // streams that calls have taken over
 mod gather; // one write for the replies of several tasks

@@ -60,6 +60,8 @@ pub struct ClientBuilder {
     open: Option<Open>,
     given: Option<Arc<proconsul_router::RpcSession>>,
     session: proconsul_router::RpcSessionOptions,
+    has_explicit_keepalive: bool,
+    without_standby: bool,
     dialler: Dialler,
     layers: Layers<Outgoing>,
     token: Option<Arc<Secret>>,
@@ -93,6 +95,8 @@ impl Default for ClientBuilder {
             open: None,
             given: None,
             session: Default::default(),
+            has_explicit_keepalive: false,
+            without_standby: false,
             dialler: Dialler::default(),
             layers: Layers::default(),
             token: None,
@@ -198,6 +202,18 @@ impl ClientBuilder {
     pub fn in_memory(mut self, server: &Server) -> Self {
         self.in_memory.push(Arc::downgrade(&server.port));
         self
+    }
+
+    /// Sets whether this client starts the [standby thread](crate::guide::reference#handlers-that-compute-or-block),
+    /// which keeps connections running while your code blocks a worker thread. The default is true.
+    ///
+    /// All servers and clients of a process share that thread. To run without it, turn it off for each of them.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Client::builder().standby_thread(false);
+    /// ```
+    pub fn standby_thread(self, enabled: bool) -> Self {
+        Self { without_standby: !enabled, ..self }
     }
 
     /// Connects to all servers with TLS.
@@ -441,7 +457,9 @@ impl ClientBuilder {
         if self.token.as_ref().is_some_and(|token| !is_sendable(token.reveal())) {
             return Err(BuildError::Token);
         }
-        proconsul_layers::Standby::start_thread();
+        if !self.without_standby {
+            proconsul_layers::Standby::start_thread();
+        }
         self.load_certificates()?;
         let looks_up = self.dialler.tunnel.is_none();
         self.choose_transport()?;

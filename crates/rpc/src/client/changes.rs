@@ -10,7 +10,7 @@ use futures_util::{Stream, StreamExt, stream::BoxStream};
 use proconsul_netrpc::Form;
 use proconsul_router::CALL_BACKOFF;
 use proconsul_trace::Span;
-use tokio::time::sleep;
+use tokio::{task::yield_now, time::sleep};
 
 use super::{
     Client,
@@ -34,6 +34,9 @@ const UNCHANGED_REPLY_PAUSE: Duration = Duration::from_millis(250);
 /// If its server is lost, the watch continues on another server. An error does not end the stream: the next poll retries after a backoff,
 /// and yields the current value even if that is unchanged. Dropping the stream cancels the watch.
 ///
+/// A client of [`build_on`](crate::ClientBuilder::build_on) cannot reconnect. When its connection closes, the stream
+/// yields one error and ends.
+///
 /// A watch is a series of long polls. Each of them passes through the client's layers, but waits for a change outside them.
 #[must_use = "nothing is asked until the stream is polled"]
 pub struct Changes<V, E = CallError>(BoxStream<'static, Result<V, E>>);
@@ -56,13 +59,16 @@ impl<V: Message, E: From<CallError>> Changes<V, E> {
         let follower = Follower { client, head, form, query, failures: 0 };
         // Each change is fetched by a task. A reader that stops polling, as in `select!`, would otherwise leave its query inside the
         // client's layers, with their permits.
-        let changes = futures_util::stream::unfold(follower, |mut follower| {
+        let changes = futures_util::stream::unfold(Some(follower), |follower| async move {
+            let mut follower = follower?;
             let runtime = follower.client.0.servers.runtime.clone();
             OwnedTask(runtime.spawn(Span::current().instrument(async move {
                 let change = follower.next_change().await;
                 follower.failures = if change.is_ok() { 0 } else { follower.failures.saturating_add(1) };
-                (change, follower)
+                let is_last = change.is_err() && follower.client.0.servers.check_given().is_err();
+                (change, (!is_last).then_some(follower))
             })))
+            .await
         });
         Self(changes.fuse().boxed())
     }
@@ -73,12 +79,16 @@ impl<V: Message, E: From<CallError>> Changes<V, E> {
     ///
     /// # Errors
     /// Fails if no server is reachable, if the handler or a layer returns an error, or if the server's [index](crate::Watched::set_at)
-    /// stays lower than the index of the last value. You can call the method again after an error.
+    /// stays lower than the index of the last value. You can call the method again after an error. Once the stream has
+    /// ended, every call fails.
     pub async fn changed(&mut self) -> Result<V, E> {
-        self.0
-            .next()
-            .await
-            .unwrap_or_else(|| Err(CallError::NotRun("the client's runtime has shut down".into()).into()))
+        if let Some(change) = self.0.next().await {
+            return change;
+        }
+        // A caller that retries in a loop must not keep other tasks from running.
+        yield_now().await;
+        Err(CallError::NotRun("the watch has ended with the client's only connection, or with its runtime".into())
+            .into())
     }
 }
 

@@ -41,6 +41,7 @@ pub struct ServerBuilder {
     netrpc: super::netrpc::Settings,
     connections_per_client: usize,
     connections_max: Option<usize>,
+    without_standby: bool,
     protocols: Vec<(OwnProtocol, OwnHandler)>,
     external_address: Option<String>,
     #[cfg(feature = "grpc")]
@@ -174,11 +175,25 @@ impl ServerBuilder {
         self
     }
 
+    /// Sets whether this server starts the [standby thread](crate::guide::reference#handlers-that-compute-or-block),
+    /// which keeps connections running while your code blocks a worker thread. The default is true.
+    ///
+    /// All servers and clients of a process share that thread. To run without it, turn it off for each of them.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().standby_thread(false);
+    /// ```
+    pub fn standby_thread(self, enabled: bool) -> Self {
+        Self { without_standby: !enabled, ..self }
+    }
+
     /// Limits the memory of requests that handlers have not read yet, in bytes, across the whole server. The default is 512 MiB, and the
     /// minimum is 1 MiB.
     ///
     /// - From half of the limit, flow control slows senders down. A call fails if its sender stalls for 5 s in the middle of a message.
     /// - At the limit, new calls fail with `NotRun` on each connection that holds more than 256 KiB. Calls in flight wait.
+    ///
+    /// The counter `rpc.request_memory.refused` shows both kinds of failure.
     ///
     /// This is not a hard limit, because open calls can still fill their flow-control windows.
     /// [The reference](crate::guide::reference#memory-under-overload) has the worst case.
@@ -327,7 +342,9 @@ impl ServerBuilder {
         #[cfg(not(feature = "grpc"))]
         let grpc_services = [];
         self.netrpc.inline.check(&Vec::from_iter(self.methods.iter().map(Method::name)), &grpc_services)?;
-        proconsul_layers::Standby::start_thread();
+        if !self.without_standby {
+            proconsul_layers::Standby::start_thread();
+        }
         let layers = self.layers.around(Incoming::dispatch);
         let stop = watch::Sender::new(Stop::No);
         #[cfg(feature = "grpc")]
@@ -355,6 +372,7 @@ impl ServerBuilder {
             external_address: None,
             registry: Registry::new(),
             listeners: Vec::new(),
+            without_standby: self.without_standby,
         })
     }
 

@@ -7,13 +7,14 @@ use std::{
 };
 
 use proconsul_mux::{Route, driver::Transport, preamble};
-use proconsul_netrpc::server::{Connection, End};
+use proconsul_netrpc::server::{Connection, End, LINGERING_CLOSE_MAX};
 use proconsul_types::Stop;
-use proconsul_yamux::Config;
+use proconsul_yamux::{Config, Session, Side};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
     sync::oneshot,
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -31,20 +32,38 @@ pub(crate) fn without_timers(config: &Config) -> Arc<Config> {
     Arc::new(Config { keepalive_interval: None, write_timeout: NEVER, stream_open_timeout: None, ..config.clone() })
 }
 
+/// Turns off Nagle's algorithm if the connection is a `TcpStream`. It would delay the second of two small writes.
+pub(crate) fn set_nodelay(connection: &dyn Any) {
+    if let Some(Err(error)) = connection.downcast_ref::<TcpStream>().map(|tcp| tcp.set_nodelay(true)) {
+        tracing::debug!(%error, "failed to set TCP_NODELAY on a given connection");
+    }
+}
+
+/// Returns a server's limits for a given connection. Only a keepalive that the user has set can close it.
+fn given_limits(limits: &Limits) -> Limits {
+    let interval = limits.yamux.keepalive_interval;
+    let is_explicit = interval.is_some() && interval != Config::default().keepalive_interval;
+    let yamux = if is_explicit { Arc::clone(&limits.yamux) } else { without_timers(&limits.yamux) };
+    Limits { request_read_timeout: NEVER, write_timeout: NEVER, yamux }
+}
+
 impl Server {
     /// Serves net/rpc on a connection that you already have, such as a plugin's standard input and output, or an outgoing socket. Pass the
     /// other end to [`ClientBuilder::build_on`](crate::ClientBuilder::build_on). A server can have many such connections, and needs
     /// [no listener](crate::ServerBuilder::in_memory) for them.
     ///
-    /// Serving begins at once, in a task on the current runtime. The returned future only waits for the connection to close, so you may
-    /// drop it. The connection has no keepalive and no idle timeout. It stays open until the peer closes it, or the server stops.
+    /// Serving begins at once, in a task on the current runtime. The returned future only waits for the connection to
+    /// close, so you may drop it. The connection stays open until the peer closes it, or the server stops. It has no
+    /// idle timeout, and no keepalive unless the server's [`limits`](crate::ServerBuilder::limits) change
+    /// `keepalive_interval` from its default.
+    ///
+    /// A `TcpStream` gets `TCP_NODELAY`; set that option yourself on a socket that you wrap.
     ///
     /// ```no_run
     /// # use proconsul_rpc::{Method, Result, Server};
     /// # #[tokio::main] async fn main() -> Result<()> {
     /// let worker = Server::builder().service(Method::once("Shop.Price", async |_, _item: String| Ok(3))).in_memory().await?;
     /// let dialled = tokio::net::TcpStream::connect("coordinator.internal:7000").await?;
-    /// dialled.set_nodelay(true)?;
     /// worker.serve_connection(dialled).await?;
     /// # Ok(()) }
     /// ```
@@ -58,6 +77,7 @@ impl Server {
     where
         IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
+        set_nodelay(&connection);
         let tcp = <dyn Any>::downcast_ref::<TcpStream>(&connection);
         let address = tcp.and_then(|tcp| tcp.peer_addr().ok()).unwrap_or(NO_ADDRESS);
         let origin = Origin { address: Some(address), unix_peer: UnixPeer::of(&connection) };
@@ -81,8 +101,12 @@ impl Port {
         }
         let first = tokio::select! {
             biased;
-            () = self.asked_to_stop(Stop::Drain) => return Ok(()),
-            first = io.read_u8() => first,
+            () = self.asked_to_stop(Stop::Drain) => None,
+            first = io.read_u8() => Some(first),
+        };
+        let Some(first) = first else {
+            announce_stop(io).await;
+            return Ok(());
         };
         match first {
             Ok(byte) if preamble(Route::RpcMulti).as_slice() == [byte] => {}
@@ -98,12 +122,14 @@ impl Port {
         let caller = Caller::new(None, self.stop.subscribe(), self.guard_for(None), Some(origin));
         let id = u64::MAX - self.joined.fetch_add(1, Relaxed);
         let connection = self.open.register(id, Connection::new(caller.address()));
-        let server = self.netrpc.server_for(caller).with_limits(|limits| Limits {
-            request_read_timeout: NEVER,
-            write_timeout: NEVER,
-            yamux: without_timers(&limits.yamux),
-        });
-        match server.session(io, Arc::clone(&connection)).await {
+        let server = self.netrpc.server_for(caller).with_limits(given_limits);
+        let mut session = server.session(io, Arc::clone(&connection));
+        let ended = (&mut session).await;
+        if ended.is_err() {
+            // Dropping a standard output does not close it, so only a frame can tell the peer.
+            let _peer_may_be_gone = timeout(LINGERING_CLOSE_MAX, session.abort()).await;
+        }
+        match ended {
             Ok(()) | Err(End::Stopped) => Ok(()),
             // A peer that has closed a pipe does not read the server's last frame.
             Err(End::Io(error))
@@ -114,4 +140,15 @@ impl Port {
             Err(end) => Err(io::Error::other(end)),
         }
     }
+}
+
+/// Tells a peer whose session has not begun that the server has stopped, and has run none of its requests.
+async fn announce_stop(mut io: Transport) {
+    let mut session = Session::<()>::new(Side::Server, Arc::default(), Instant::now().into_std());
+    session.announce_drained();
+    let writing = async {
+        io.write_all(session.output_mut()).await?;
+        io.flush().await
+    };
+    let _peer_may_be_gone = timeout(LINGERING_CLOSE_MAX, writing).await;
 }

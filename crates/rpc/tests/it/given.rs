@@ -1,10 +1,13 @@
 //! Connections that the program already has, the client's keepalive, and Unix peers.
 use std::{future::pending, io::ErrorKind, time::Duration};
 
-use futures_util::FutureExt;
-use proconsul_rpc::{BuildError, CallError, Client, ClientBuilder, Context, Route, Server, Streaming};
+use futures_util::{FutureExt, StreamExt};
+use proconsul_rpc::{
+    BuildError, CallError, Client, ClientBuilder, Context, Limits, Route, Server, Streaming, YamuxConfig,
+};
 use tokio::{
-    io::{AsyncWriteExt, DuplexStream, copy_bidirectional, duplex},
+    io::{AsyncWriteExt, DuplexStream, copy, copy_bidirectional, duplex, join},
+    net::{TcpListener, TcpStream},
     sync::watch,
     time::{Instant, sleep, timeout},
 };
@@ -209,5 +212,116 @@ async fn a_connection_that_buffers_its_output_is_flushed() {
     let client = Client::builder().build_on(tokio::io::BufWriter::new(near)).await.unwrap();
     for length in [1, 100_000] {
         assert_eq!(WorkerClient::new(&client).measure("x".repeat(length)).await.unwrap(), length);
+    }
+}
+
+/// An error closes its stream with a small write, behind which Nagle's algorithm would hold the next write for 40 ms.
+#[tokio::test]
+async fn both_sides_turn_off_nagles_algorithm_on_a_given_socket() {
+    let listener = TcpListener::bind(ANY_PORT).await.unwrap();
+    let dialled = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let sockets = [dialled, listener.accept().await.unwrap().0].map(|socket| socket.into_std().unwrap());
+    let [near, far] = sockets.each_ref().map(|socket| TcpStream::from_std(socket.try_clone().unwrap()).unwrap());
+    let server = server().await;
+    drop(server.serve_connection(far));
+    let client = Client::builder().build_on(near).await.unwrap();
+    assert_eq!(WorkerClient::new(&client).measure("tea".into()).await.unwrap(), 3);
+    assert_eq!(sockets.map(|socket| socket.nodelay().unwrap()), [true, true]);
+}
+
+/// Returns a client whose pipes stay open when the server drops its ends, as a child's standard input and output do.
+async fn parent_of(plugin: &Server) -> Client {
+    let [(to_child, input), (output, from_child)] = [(); 2].map(|()| {
+        let ((writer, mut source), (mut sink, reader)) = (duplex(4096), duplex(4096));
+        tokio::spawn(async move {
+            drop(copy(&mut source, &mut sink).await);
+            pending::<()>().await;
+        });
+        (writer, reader)
+    });
+    drop(plugin.serve_connection(join(input, output)));
+    Client::builder().timeout(None).build_on(join(from_child, to_child)).await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_parent_learns_that_its_plugin_has_stopped() {
+    for (has_called, is_graceful) in [(true, true), (true, false), (false, true), (false, false)] {
+        let server = server().await;
+        let client = parent_of(&server).await;
+        let worker = WorkerClient::new(&client);
+        if has_called {
+            worker.measure(String::new()).await.unwrap();
+        }
+        if is_graceful {
+            server.stop(MINUTE).await;
+        } else {
+            drop(server);
+        }
+        assert!(timeout(MINUTE, client.closed()).await.is_ok(), "called: {has_called}, graceful: {is_graceful}");
+        assert_not_run(worker.measure(String::new()).await, "the connection has ended");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plugin_that_stops_answers_within_its_grace_and_fails_the_other_calls() {
+    for grace in [MINUTE, LONG * 2] {
+        let node = Node::new("plugin");
+        let server = node.builder().in_memory().await.unwrap();
+        let client = parent_of(&server).await;
+        let lab = LaboratoryClient::new(&client);
+        let stopping = node.until_sleeping(1).then(|()| server.stop(grace));
+        let all = async { tokio::join!(lab.sleep(LONG), stopping, client.closed()).0 };
+        match timeout(LONG * 3, Box::pin(all)).await.expect("the connection closes") {
+            Ok(_) => assert!(grace > LONG),
+            Err(error) => assert!(grace < LONG && matches!(error, CallError::MayHaveRun(_)), "{error:?}"),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_parent_closes_although_its_stopped_plugin_leaves_a_request_unread() {
+    let server = server().await;
+    let client = parent_of(&server).await;
+    let worker = WorkerClient::new(&client);
+    worker.measure(String::new()).await.unwrap();
+    drop(server);
+    timeout(MINUTE, worker.measure("x".repeat(1 << 20))).await.unwrap().unwrap_err();
+    timeout(MINUTE, client.closed()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_explicit_keepalive_of_either_side_applies_to_a_given_connection() {
+    let (interval, write_timeout) = (Duration::from_secs(2), Duration::from_secs(3));
+    let yamux = YamuxConfig { keepalive_interval: Some(interval), write_timeout, ..YamuxConfig::default() };
+    let limits = Limits { yamux: yamux.into(), ..Limits::default() };
+    let server = Server::builder().limits(limits).in_memory().await.unwrap();
+    let (near, far) = duplex(4096);
+    let (near, frozen) = freezable(near);
+    let served = server.serve_connection(far);
+    let client = Client::builder().netrpc_keepalive(interval, write_timeout).build_on(near).await.unwrap();
+    timeout(LONG, client.closed()).await.expect_err("both sides respond to pings");
+    frozen.send_replace(true);
+    let limit = 2 * (interval + write_timeout);
+    let (closed, served) = tokio::join!(timeout(limit, client.closed()), timeout(limit, served));
+    assert!(closed.is_ok() && matches!(served, Ok(Err(_))), "{closed:?}, {served:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_ends_with_its_given_connection_after_one_error() {
+    for is_graceful in [false, true] {
+        let server = Node::new("plugin").builder().in_memory().await.unwrap();
+        let (near, far) = duplex(4096);
+        drop(server.serve_connection(far));
+        let mut values = LaboratoryClient::new(&Client::builder().build_on(near).await.unwrap()).value("a".into());
+        values.changed().await.unwrap();
+        timeout(MINUTE, values.next()).await.expect_err("nothing changes");
+        if is_graceful {
+            server.stop(MINUTE).await;
+        } else {
+            drop(server);
+        }
+        let rest: Vec<_> = timeout(MINUTE, values.by_ref().take(3).collect()).await.unwrap();
+        assert!(matches!(rest[..], [Err(_)]), "{rest:?}");
+        assert_not_run(values.changed().await, "the watch has ended");
     }
 }

@@ -26,6 +26,8 @@ mod schema_changes; // pairs of versions of one field
 mod schema_limits; // what a comparison cannot prove
 mod shared_bytes; // large fields that are not copied
 mod standard; // standard MessagePack, and Python
+#[cfg(target_os = "linux")]
+mod standby; // the setting of the standby thread
 mod stream_ends; // when a stream is complete, and how long its halves live
 mod streams; // streams and typed errors
 mod tap; // a connection that records its writes

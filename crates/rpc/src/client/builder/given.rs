@@ -1,4 +1,4 @@
-//! A client of one connection that the program already has, and the keepalive of all other net/rpc connections.
+//! A client of one connection that the program already has, and the keepalive of net/rpc connections.
 use std::{future::pending, io, sync::Arc, time::Duration};
 
 use proconsul_mux::{Route, driver::Transport, preamble};
@@ -12,7 +12,7 @@ use tokio::{
 use super::{Client, ClientBuilder, Servers};
 use crate::{
     BuildError, CallError,
-    server::{NEVER, without_timers},
+    server::{NEVER, set_nodelay, without_timers},
 };
 
 /// Shortest interval and timeout of a keepalive.
@@ -23,7 +23,7 @@ impl ClientBuilder {
     ///
     /// The client pings a server that has been silent for `interval`. If the server then stays silent for `timeout`, or reads nothing for
     /// that long, the client closes the connection. The defaults are 30 s and 10 s, and the minimum of both is 100 ms. An interval of
-    /// `None` disables these pings.
+    /// `None` disables these pings. A connection of [`build_on`](Self::build_on) has a keepalive only if you set one.
     ///
     /// Raise the timeout for a server whose only thread may compute for a long time.
     ///
@@ -40,15 +40,19 @@ impl ClientBuilder {
         let stream_open_timeout =
             keepalive_interval.and_then(|interval| defaults.stream_open_timeout.max(Some(interval + write_timeout)));
         self.session.yamux = Arc::new(Config { keepalive_interval, write_timeout, stream_open_timeout, ..defaults });
+        self.has_explicit_keepalive = true;
         self
     }
 
     /// Builds a net/rpc client on a connection that you already have, such as the pipes of a child process or an accepted socket. The other
     /// end must be passed to [`Server::serve_connection`](crate::Server::serve_connection), or be accepted by a server's listener.
     ///
-    /// The client has no keepalive and no idle timeout on this connection, but each call still has its [`timeout`](Self::timeout). It
-    /// cannot reconnect: when the connection closes, all calls fail at once and [`Client::closed`] completes. Dropping the last clone of
-    /// the client closes the connection.
+    /// The connection has no idle timeout, and no keepalive unless you set
+    /// [`netrpc_keepalive`](Self::netrpc_keepalive). Each call still has its [`timeout`](Self::timeout). A `TcpStream`
+    /// gets `TCP_NODELAY`; set that option yourself on a socket that you wrap.
+    ///
+    /// The client cannot reconnect. When the connection closes or the server has stopped, all calls fail at once,
+    /// watches end, and [`Client::closed`] completes. Dropping the last clone of the client closes the connection.
     ///
     /// gRPC calls fail, because they would need a second connection.
     ///
@@ -75,13 +79,16 @@ impl ClientBuilder {
         if has_servers || self.open.is_some() || self.dialler.tunnel.is_some() || self.dialler.has_tls() {
             return Err(BuildError::TwoTransports);
         }
+        set_nodelay(&connection);
         // The sender is dropped with the connection.
         let (open, closed) = watch::channel(());
         let mut connection = Transport::other(connection, open);
         // If this write fails, so does the session.
         let _: io::Result<()> = connection.write_all(preamble(Route::RpcMulti).as_slice()).await;
         // The session starts now, so that it answers the pings of a listener, and notices the end without a call.
-        self.session.yamux = without_timers(&Config::default());
+        if !self.has_explicit_keepalive {
+            self.session.yamux = without_timers(&Config::default());
+        }
         self.session.ping_timeout = None;
         self.given = Some(Arc::new(RpcSession::start(connection, &self.session)));
         self.options.pool.connect_timeout = NEVER;

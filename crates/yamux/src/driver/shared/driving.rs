@@ -21,7 +21,8 @@ impl Inner {
         Status {
             waiting: self.output_waiting(),
             has_writers: !self.output_waiters.is_empty(),
-            is_closing: self.is_closing(),
+            // An end of input need not follow the peer's last frame: a standard output, for example, stays open.
+            is_closing: self.is_closing() || self.session.is_remote_drained(),
             begins_exchange: self.exchanges.has_begun(),
             timeout: earliest(self.session.poll_timeout(), self.exchanges.timeout()),
         }
