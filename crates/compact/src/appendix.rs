@@ -47,6 +47,8 @@ pub(crate) struct Substitution {
     pub(crate) original_end: usize,
     /// A type has asked here whether the format is human-readable.
     pub(crate) is_asked: Cell<bool>,
+    /// A visitor has read it without naming a type, as serde's buffer does.
+    pub(crate) is_untyped: Cell<bool>,
 }
 
 /// What the sender knows about the alternatives.
@@ -115,7 +117,8 @@ impl<'m> Opened<'m> {
         for Alternative { place, binary, .. } in chosen {
             value.extend_from_slice(&self.value[copied..place.start]);
             let substituted = value.len()..value.len() + binary.len();
-            places.push(Substitution { place: substituted, original_end: place.end, is_asked: Cell::new(false) });
+            let (is_asked, is_untyped) = Default::default();
+            places.push(Substitution { place: substituted, original_end: place.end, is_asked, is_untyped });
             value.extend_from_slice(binary);
             copied = place.end;
         }

@@ -31,7 +31,7 @@ pub use self::{
 use crate::{
     DecodeError,
     appendix::Substitution,
-    error::{Cause, UNFIT_KEY},
+    error::{Cause, UNFIT},
     marker as m,
     reader::{Head, PRECISE_NUMBER, RAW_JSON, Reader},
 };
@@ -45,6 +45,8 @@ struct Decoder<'de> {
     depth: u16,
     /// The length of `reader.rest` at the last key of a map.
     key_at: usize,
+    /// The same at the first entry of that key's map.
+    map_at: usize,
     /// The rest of the value from the last key on, if its entry is to be read twice.
     repeat_from: Option<&'de [u8]>,
     hints: Hints,
@@ -63,7 +65,18 @@ impl<'de> Decoder<'de> {
         let mut budget = input.budget;
         let reader = Reader::new(input.value, input.table, &mut budget)?;
         let (seen, has_asked) = Default::default();
-        Ok(Self { input, reader, budget, depth: 0, key_at: usize::MAX, repeat_from: None, hints, seen, has_asked })
+        Ok(Self {
+            input,
+            reader,
+            budget,
+            depth: 0,
+            key_at: usize::MAX,
+            map_at: 0,
+            repeat_from: None,
+            hints,
+            seen,
+            has_asked,
+        })
     }
 
     #[inline]
@@ -296,12 +309,13 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let (position, is_binary) = (self.position(), self.binary_part().is_some());
+        let position = self.position();
+        let is_binary = self.binary_part().inspect(|part| part.is_untyped.set(true)).is_some();
         if self.is_at_key() && !is_binary {
             match self.untyped_key()? {
                 Key::Text(text) => return visitor.visit_string(text),
                 Key::U32(number) => return visitor.visit_u32(number),
-                Key::Unfit => return visitor.visit_char(UNFIT_KEY),
+                Key::Unfit => return visitor.visit_char(UNFIT),
                 Key::Unread => {}
             }
         }
@@ -322,7 +336,13 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
                     return self.byte_list(bytes, visitor);
                 };
                 self.seen.note_bytes(offset, bytes);
-                visitor.visit_borrowed_bytes(bytes)
+                if self.hints.unfit.binary_search(&offset).is_ok() {
+                    visitor.visit_char(UNFIT)
+                } else if self.hints.spoils_utf8 && str::from_utf8(bytes).is_ok() {
+                    visitor.visit_byte_buf(vec![0xff; bytes.len().max(1)])
+                } else {
+                    visitor.visit_borrowed_bytes(bytes)
+                }
             }
             Head::List(count) => self.list::<V, true>(count, visitor),
             head if self.reader.is_record_of(head, PRECISE_NUMBER) => self.precise_number(visitor),

@@ -4,11 +4,13 @@ use std::{cell::Cell, fmt::Display};
 use proconsul_msgpack::{DEPTH_MAX, EncodeError};
 use serde::de::{Expected, Unexpected};
 
+use crate::compare::hash;
+
 /// What serde says when its buffer is given, or asked for, a 128-bit number.
 const WIDE_IN_BUFFER: [&str; 2] = ["128 is not supported", "128, expected any value"];
 
-/// What `String`, `&str` and the keys of `serde_json` say that they expect.
-const STRINGS: [&str; 3] = ["a string", "a borrowed string", "a string key"];
+/// What `String`, `&str`, the keys of `serde_json` and `Vec` say that they expect. JSON has these for keys and bytes.
+const JSON_FORMS: [&str; 4] = ["a string", "a borrowed string", "a string key", "a sequence"];
 
 /// An [`EncodeError`] within the encoder. It is one pointer, so that the result of each field stays in a register.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +69,14 @@ pub(crate) enum Cause {
         "a value has no human-readable representation, and the message does not round-trip with its binary one: give the type a readable representation, or send the value in a message of its own"
     )]
     NoReadableForm,
+    #[error("a byte string would be read as a text: give the untagged enum a tag, and read the field as bytes")]
+    BytesAsText,
+    #[error("the type would misread a binary representation: read the field outside `tag`, `untagged` and `flatten`")]
+    BinaryInBuffer,
+    #[error(
+        "it fits the size limit only as MessagePack, which changes one of its values: send it in parts, or raise netrpc_message_bytes_max on both sides"
+    )]
+    ChangedByMessagePack,
     #[error("{0}")]
     Text(String),
 }
@@ -90,24 +100,31 @@ impl DecodeError {
     }
 }
 
-/// A key that neither a number nor a string takes from serde's buffer.
-pub(crate) const UNFIT_KEY: char = char::MAX;
+/// A value that no number, string, list or byte string takes from serde's buffer.
+pub(crate) const UNFIT: char = char::MAX;
 
 /// What types have refused during a pass. `untagged` and a flattened `Option` discard their errors, so these are noted
 /// where serde creates them.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Refusals {
-    pub(crate) bytes: bool,
-    /// A number or a bool.
+    /// The number of all errors.
+    pub(crate) count: usize,
+    /// The hash of their texts. Two passes with the same trace have rejected the same variants.
+    pub(crate) trace: u64,
+    /// The number of byte strings that were refused for their type.
+    pub(crate) bytes: usize,
+    /// The number of byte strings that a string has refused, because they are not UTF-8.
+    pub(crate) not_utf8: usize,
+    /// A number or a bool, by a type that wants a string or a list.
     pub(crate) scalar: bool,
     /// A number of a signed type that is not negative.
     pub(crate) signed: bool,
     /// A second value for a field, or a second variant.
     pub(crate) repeated_key: bool,
-    /// [`UNFIT_KEY`], by a type that wants a string.
-    pub(crate) key_for_string: bool,
+    /// [`UNFIT`], by a type that wants a string or a list.
+    pub(crate) unfit_for_json: bool,
     /// The same, by any other type.
-    pub(crate) key_for_other: bool,
+    pub(crate) unfit_for_other: bool,
 }
 
 thread_local! {
@@ -120,6 +137,10 @@ impl Refusals {
         let outer = REFUSALS.take();
         (decode(), REFUSALS.replace(outer))
     }
+}
+
+fn is_json_form(expected: &dyn Expected) -> bool {
+    JSON_FORMS.contains(&&*expected.to_string())
 }
 
 impl From<Cause> for DecodeError {
@@ -135,13 +156,13 @@ impl serde::de::Error for DecodeError {
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
         let mut noted = REFUSALS.get();
         match found {
-            Unexpected::Bytes(_) => noted.bytes = true,
+            Unexpected::Bytes(_) => noted.bytes += 1,
             Unexpected::Signed(0..) => noted.signed = true,
             Unexpected::Signed(_) | Unexpected::Unsigned(_) | Unexpected::Float(_) | Unexpected::Bool(_) => {
-                noted.scalar = true
+                noted.scalar |= is_json_form(expected)
             }
-            Unexpected::Char(UNFIT_KEY) if STRINGS.contains(&&*expected.to_string()) => noted.key_for_string = true,
-            Unexpected::Char(UNFIT_KEY) => noted.key_for_other = true,
+            Unexpected::Char(UNFIT) if is_json_form(expected) => noted.unfit_for_json = true,
+            Unexpected::Char(UNFIT) => noted.unfit_for_other = true,
             _ => {}
         }
         REFUSALS.set(noted);
@@ -150,9 +171,10 @@ impl serde::de::Error for DecodeError {
 
     #[cold]
     fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        if found == Unexpected::Map {
-            REFUSALS.set(Refusals { repeated_key: true, ..REFUSALS.get() });
-        }
+        let mut noted = REFUSALS.get();
+        noted.repeated_key |= found == Unexpected::Map;
+        noted.not_utf8 += usize::from(matches!(found, Unexpected::Bytes(_)) && is_json_form(expected));
+        REFUSALS.set(noted);
         Self::custom(format_args!("invalid value: {found}, expected {expected}"))
     }
 
@@ -165,6 +187,8 @@ impl serde::de::Error for DecodeError {
     #[cold]
     fn custom<T: Display>(message: T) -> Self {
         let mut text = message.to_string();
+        let noted = REFUSALS.get();
+        REFUSALS.set(Refusals { count: noted.count.wrapping_add(1), trace: hash((noted.trace, &text)), ..noted });
         if WIDE_IN_BUFFER.iter().any(|part| text.contains(part)) {
             text += " (serde has no 128-bit numbers under `tag`, `untagged` and `flatten`: add `content`, or send the number as text)";
         }

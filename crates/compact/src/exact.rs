@@ -9,6 +9,7 @@
 //! does. A receiver checks the sender's choice, because its type may differ, and a sender of 0.1.6 may choose wrongly.
 use std::{
     any::type_name,
+    cell::LazyCell,
     collections::HashSet,
     panic::{AssertUnwindSafe, catch_unwind},
 };
@@ -22,8 +23,16 @@ use crate::{
     compare::{Arrival, compare, content_hashes, hash},
     de::{Check, Decoded, read},
     error::Cause,
+    marker as m,
+    reader::Head,
     ser::{Reencode, Tuples},
 };
+
+/// A value that a `serde_json::Value` takes, and hardly any other type: `[[true]]`.
+const UNFIT_PART: &[u8] = &[m::FIXLIST | 1, m::FIXLIST | 1, m::TRUE];
+
+/// How many times longer than MessagePack the compact form is assumed to be at most. Shorter requests need no check.
+const GROWTH_MAX: usize = 16;
 
 /// Appends the message of `value`, with only the binary representations that a `T` needs to arrive unchanged. `T` is the type of the
 /// value, or its owned form. After an error `out` is as long as before.
@@ -122,19 +131,59 @@ pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, 
 /// Decodes a [settled](settle) message as another of its readers does, whose [`offers_to`] is `offers`.
 ///
 /// # Errors
-/// As [`decode_verified`].
+/// As [`decode_verified`], or `T` would misread from serde's buffer what the other reader takes directly.
 pub fn decode_like<T: DeserializeOwned>(
     message: &[u8],
     budget: Budget,
     offers: fn(&[u8], Budget) -> Offers,
 ) -> Result<T, DecodeError> {
     let opened = Opened::of(message)?;
-    read(&opened, &opened.alternatives, budget, &Check::Like(&|| offers(message, budget))).result
+    let offers = LazyCell::new(|| offers(message, budget));
+    let read = |parts: &[_]| read::<T>(&opened, parts, budget, &Check::Like(&|| Offers::clone(&offers)));
+    let Decoded { result, buffered_at, trace, .. } = read(&opened.alternatives);
+    let is_doubtful = |index: usize| buffered_at[index] && offers.direct.get(index) == Some(&true);
+    if result.is_err() || !(0..buffered_at.len()).any(is_doubtful) {
+        return result;
+    }
+    // The buffer claims to be readable. That is harmless if the type ignores the part, or if it can tell the binary
+    // representation from the text and accepts both. In either case it must behave alike with these replacements.
+    let is_text = |mut value: &[u8]| matches!(Head::read(&mut value), Ok(Head::Str(_)));
+    let mut replaced = opened.alternatives.clone();
+    for (_, part) in replaced.iter_mut().enumerate().filter(|(index, _)| is_doubtful(*index)) {
+        let readable = &opened.value[part.place.clone()];
+        part.binary = if is_text(readable) && !is_text(part.binary) { readable } else { UNFIT_PART };
+    }
+    let probe = read(&replaced);
+    if probe.result.is_ok() && probe.trace == trace { result } else { Err(Cause::BinaryInBuffer.into()) }
+}
+
+/// Checks an argument that was decoded from `bytes` bytes of MessagePack, where the limit is `bytes_max`.
+///
+/// A call by name falls back to MessagePack if the compact form exceeds the limit, and cannot read its argument back.
+/// A value that has arrived exactly also survives a second trip, so this check refuses no such value.
+///
+/// # Errors
+/// The compact form of the value exceeds the limit, and MessagePack changes the value.
+pub fn check_fallback<T: Serialize + DeserializeOwned>(
+    value: &T,
+    bytes: usize,
+    bytes_max: usize,
+) -> Result<(), DecodeError> {
+    let mut encoded = Vec::new();
+    let is_changed = bytes > bytes_max / GROWTH_MAX
+        && crate::has_two_forms(value)
+        && value.reencode(Tuples::Plain).is_some_and(|compact| compact.len() > bytes_max)
+        && proconsul_msgpack::encode_into(&mut encoded, value).is_ok()
+        && proconsul_msgpack::from_slice::<T>(&encoded).is_ok_and(|again| !have_same_contents(value, &again));
+    if is_changed { Err(Cause::ChangedByMessagePack.into()) } else { Ok(()) }
 }
 
 /// Returns how [`decode_verified`] presents the byte strings and keys of a [settled](settle) message to a `T`.
 pub fn offers_to<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Offers {
-    Opened::of(message).map(|it| read::<T>(&it, &it.alternatives, budget, &by_result()).offers).unwrap_or_default()
+    let Ok(message) = Opened::of(message) else { return Offers::default() };
+    let Decoded { mut offers, asked_at, .. } = read::<T>(&message, &message.alternatives, budget, &by_result());
+    offers.direct = asked_at;
+    offers
 }
 
 /// Returns the message with the alternatives that a `T` takes from it, and marks them so that every type takes the same. Returns `None`

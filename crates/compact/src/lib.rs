@@ -28,7 +28,8 @@ mod table; // reads the table of shapes, and remembers recent ones
 pub use de::{Budget, ELEMENT_BYTES, Offers};
 pub use error::DecodeError;
 pub use exact::{
-    decode, decode_like, decode_verified, encode_verified, encode_with_gaps, have_same_contents, offers_to, settle,
+    check_fallback, decode, decode_like, decode_verified, encode_verified, encode_with_gaps, have_same_contents,
+    offers_to, settle,
 };
 pub use message::{ENVELOPE_BYTES, Parts, counted_bytes, is_compact, number_field, whole_length};
 pub use ser::{Outcome, encode_into};

@@ -249,7 +249,15 @@ impl Codec {
     /// Decodes an argument, a reply or an item.
     #[inline]
     pub(crate) fn decode_message<T: Serialize + DeserializeOwned>(self, bytes: &[u8], limit: Limit) -> Result<T> {
-        self.decode_by(bytes, limit, |bytes, budget| proconsul_compact::decode_verified(bytes, budget))
+        let value: T =
+            self.decode_by(bytes, limit, |bytes, budget| proconsul_compact::decode_verified(bytes, budget))?;
+        if let Limit::Request(bytes_max) = limit
+            && !is_compact(bytes)
+            && self.declared() == Self::Consul
+        {
+            proconsul_compact::check_fallback(&value, bytes.len(), bytes_max)?;
+        }
+        Ok(value)
     }
 
     #[inline]

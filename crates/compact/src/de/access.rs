@@ -102,6 +102,8 @@ impl<'de> SeqAccess<'de> for ByteList<'_> {
 /// The entries of a map, or the fields of a record by name.
 pub(super) struct Entries<'a, 'de> {
     decoder: &'a mut Decoder<'de>,
+    /// The number of unread bytes at the first entry, which identifies the map.
+    start: usize,
     /// The remaining names of a record.
     names: Option<&'de [u8]>,
     /// The number of values that are not read yet.
@@ -119,7 +121,7 @@ impl<'a, 'de> Entries<'a, 'de> {
             Head::Map(count) => (count, None),
             other => return Err(other.unexpected(if is_open { "a map" } else { "a structure" })),
         };
-        Ok(Self { decoder, names, left, is_open, is_repeating: false })
+        Ok(Self { start: decoder.reader.rest.len(), decoder, names, left, is_open, is_repeating: false })
     }
 
     pub(super) fn into_variant(self) -> Result<Self> {
@@ -140,8 +142,9 @@ impl<'a, 'de> Entries<'a, 'de> {
 
     /// Reads the next key if it is a string.
     fn name(&mut self) -> Result<Option<Name<'_, 'de>>> {
-        let binary = self.decoder.binary_part().filter(|_| self.names.is_none());
-        let Decoder { reader, budget, key_at, has_asked, .. } = &mut *self.decoder;
+        let binary =
+            self.decoder.binary_part().filter(|_| self.names.is_none()).inspect(|part| part.is_untyped.set(true));
+        let Decoder { reader, budget, key_at, map_at, has_asked, .. } = &mut *self.decoder;
         let name = match (&mut self.names, reader.rest.first()) {
             (Some(names), _) => {
                 let name = reader::name(names)?;
@@ -150,7 +153,7 @@ impl<'a, 'de> Entries<'a, 'de> {
             }
             (None, Some(m::FIXSTR..=m::FIXSTR_LAST | m::STR8..=m::STR32)) => reader::name(&mut reader.rest)?,
             (None, _) => {
-                *key_at = reader.rest.len();
+                (*key_at, *map_at) = (reader.rest.len(), self.start);
                 return Ok(None);
             }
         };

@@ -56,12 +56,15 @@ impl Decoder<'_> {
             return self.key_as_text().map(Key::Text);
         };
         self.seen.keys.push(offset);
+        self.seen.maps.push(self.map_at);
+        if self.hints.unfit.binary_search(&offset).is_ok() {
+            return self.reader.skip(1).map(|()| Key::Unfit);
+        }
         let small = match Head::read(&mut { self.reader.rest })? {
             Head::Uint(number) => u16::try_from(number).ok(),
             _ => None,
         };
         match (self.hints.key_form, small) {
-            (KeyForm::Unfit, _) => return self.reader.skip(1).map(|()| Key::Unfit),
             (KeyForm::U32, Some(small)) => return self.reader.skip(1).map(|()| Key::U32(small.into())),
             (KeyForm::Twice, Some(_)) => self.repeat_from = Some(self.reader.rest),
             (KeyForm::AsSent, Some(_)) => self.seen.has_small_key = true,

@@ -7,19 +7,24 @@
 //! A type can mistake an offer. A `String` takes bytes that are UTF-8, a struct takes a number for the position of a
 //! field, and a flattened `Option` turns an error into `None`. So an offer stands only if the result has the same value
 //! at the same path. Every other offer is withdrawn, and the next pass gives the type what JSON has there.
+use std::collections::BTreeMap;
+
 use serde::de::DeserializeOwned;
 
 use super::{Budget, Decoder, Result};
 use crate::{
     appendix::{Alternative, Opened, Substitution},
     compare::compare,
-    error::Refusals,
+    error::{Cause, Refusals},
     reader::PRECISE_NUMBER,
     ser::{Reencode, Tuples},
 };
 
 /// Length up to which a byte string that is no text may be taken for an ID or a hash.
 const ID_BYTES_MAX: usize = 1024;
+
+/// Most maps, and most byte strings, that get a pass of their own to show what their types want.
+const PROBES_MAX: usize = 32;
 
 /// How the offers to a `T` are checked.
 pub(crate) enum Check<'a, T> {
@@ -38,6 +43,8 @@ pub struct Offers {
     /// Ascending offsets in the message's value. `None` stands for all.
     pub(super) bytes: Option<Vec<usize>>,
     pub(super) keys: Option<Vec<usize>>,
+    /// For each alternative, whether the type reads it without the buffer.
+    pub(crate) direct: Vec<bool>,
 }
 
 /// Identifies the visitor of a struct, by the address of its fields and by its type.
@@ -48,6 +55,10 @@ pub(super) type StructVisitor = (usize, &'static str);
 pub(super) struct Hints {
     pub(super) offers: Offers,
     pub(super) key_form: KeyForm,
+    /// The offers at these ascending offsets are [`UNFIT`](crate::error::UNFIT), so that each type's error says what it wants.
+    pub(super) unfit: Vec<usize>,
+    /// No offered byte string is UTF-8, so that a string refuses it.
+    pub(super) spoils_utf8: bool,
     /// A number of arbitrary precision becomes an `f64`.
     pub(super) rounds_numbers: bool,
     /// A number that is not negative goes to `visit_u64`, whichever type was asked for, as in JSON.
@@ -65,8 +76,6 @@ pub(super) enum KeyForm {
     Twice,
     /// A small key is a `u32`, which serde's buffer takes neither for a position nor for a key of a flattened map.
     U32,
-    /// Every key is [`UNFIT_KEY`](crate::error::UNFIT_KEY), so that each type's error says what it wants.
-    Unfit,
 }
 
 /// What visitors have got in one pass.
@@ -78,6 +87,8 @@ pub(super) struct Seen {
     blobs: Vec<usize>,
     /// The offsets of the offered keys.
     pub(super) keys: Vec<usize>,
+    /// For each of these keys, the map that contains it.
+    pub(super) maps: Vec<usize>,
     pub(super) has_small_key: bool,
     /// A number of arbitrary precision has gone to a visitor that may have taken it for an object.
     pub(super) has_unknown_number: bool,
@@ -97,7 +108,7 @@ impl Seen {
 
     /// Returns the byte strings that need no check: no type mistakes them, and none has refused them.
     fn certain_bytes(&self) -> &[usize] {
-        if self.refusals.bytes { &[] } else { &self.blobs }
+        if self.refusals.bytes > 0 { &[] } else { &self.blobs }
     }
 
     #[inline]
@@ -122,6 +133,10 @@ pub(crate) struct Decoded<T> {
     pub(crate) has_asked: bool,
     /// For each chosen alternative, whether the type has asked there. serde's buffer does not ask.
     pub(crate) asked_at: Vec<bool>,
+    /// For each chosen alternative, whether serde's buffer may have got it.
+    pub(crate) buffered_at: Vec<bool>,
+    /// See [`Refusals::trace`].
+    pub(crate) trace: u64,
     pub(crate) offers: Offers,
 }
 
@@ -144,7 +159,9 @@ pub(crate) fn read<T: DeserializeOwned>(
         result: pass.result,
         has_asked: pass.seen.has_asked,
         asked_at: binary.iter().map(|part| part.is_asked.get()).collect(),
-        offers: Offers { bytes: Some(pass.seen.bytes), keys: pass.hints.offers.keys },
+        buffered_at: binary.iter().map(|part| part.is_untyped.get() && !part.is_asked.get()).collect(),
+        trace: pass.seen.refusals.trace,
+        offers: Offers { bytes: Some(pass.seen.bytes), ..pass.hints.offers },
     }
 }
 
@@ -173,7 +190,7 @@ impl<T: DeserializeOwned> Pass<T> {
 }
 
 /// Runs the further passes. Each one adds a hint, and a program has only so many visitors. Each kind of offer is
-/// withdrawn at most twice. So a peer cannot choose the number of passes.
+/// withdrawn at most twice, or probed [`PROBES_MAX`] times. So the number of passes has a limit.
 struct Passes<'a, T> {
     message: &'a Opened<'a>,
     input: Input<'a>,
@@ -270,28 +287,64 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         pass
     }
 
-    /// Without a check, a byte string that could be mistaken becomes a list, provided that the type reads one.
+    /// Without a result to compare, the errors that types create and discard show which offers they mistake.
     fn unchecked(&self, pass: Pass<T>) -> Pass<T> {
-        let pass = self.without_positions(self.with_wanted_keys(pass));
-        if pass.seen.blobs.len() == pass.seen.bytes.len() {
+        let mut pass = self.with_wanted_blobs(self.without_positions(self.with_wanted_keys(pass)));
+        if pass.result.is_err() || pass.seen.blobs.len() == pass.seen.bytes.len() {
             return pass;
         }
+        // A byte string that could be mistaken becomes a list, provided that the type reads one.
         let offers = Offers { bytes: Some(pass.seen.certain_bytes().to_vec()), ..pass.hints.offers.clone() };
         let listed = self.run(Hints { offers, ..pass.hints.clone() });
-        if listed.result.is_ok() { self.without_positions(listed) } else { pass }
+        if listed.result.is_ok() {
+            return self.without_positions(listed);
+        }
+        // A string in a variant that is rejected anyway only replaces one error by another.
+        let spoiled = self.run(Hints { spoils_utf8: true, ..pass.hints.clone() }).seen.refusals;
+        if spoiled.not_utf8 > pass.seen.refusals.not_utf8 && spoiled.count > pass.seen.refusals.count {
+            pass.result = Err(Cause::BytesAsText.into());
+        }
+        pass
     }
 
-    /// Withdraws the keys if only types that want strings have got them, and those have discarded their errors.
+    /// Returns the refusals of a pass without these offers, or `None` if some type may want one of them as it was sent.
+    fn probe(&self, hints: &Hints, offers: &[usize]) -> Option<Refusals> {
+        let Pass { result, seen, .. } = self.run(Hints { unfit: offers.to_vec(), ..hints.clone() });
+        (result.is_ok() && !seen.refusals.unfit_for_other).then_some(seen.refusals)
+    }
+
+    /// Withdraws the keys of each map that only types which want strings have got.
     fn with_wanted_keys(&self, mut pass: Pass<T>) -> Pass<T> {
-        let wants_strings = !pass.seen.keys.is_empty() && pass.seen.refusals.scalar && {
-            let Pass { result, seen, .. } = self.run(Hints { key_form: KeyForm::Unfit, ..pass.hints.clone() });
-            result.is_ok() && seen.refusals.key_for_string && !seen.refusals.key_for_other
-        };
-        if !wants_strings {
+        if pass.seen.keys.is_empty() || !pass.seen.refusals.scalar {
             return pass;
         }
-        pass.hints.offers.keys = Some(Vec::new());
-        self.until_decoded(self.run(pass.hints))
+        let mut maps = BTreeMap::<_, Vec<_>>::new();
+        for (map, key) in pass.seen.maps.iter().zip(&pass.seen.keys) {
+            maps.entry(*map).or_default().push(*key);
+        }
+        // In the order of the message, because a type does not look beyond the first map that it refuses.
+        for keys in within_probe_limit(maps.into_values().rev().collect()) {
+            if pass.result.is_ok() && self.probe(&pass.hints, &keys).is_some_and(|it| it.unfit_for_json) {
+                pass.hints.offers.keys = Some(without(&pass.seen.keys, &keys));
+                pass = self.until_decoded(self.run(pass.hints));
+            }
+        }
+        pass
+    }
+
+    /// Withdraws each long byte string that a type has refused, and that no other type wants.
+    fn with_wanted_blobs(&self, mut pass: Pass<T>) -> Pass<T> {
+        for blobs in within_probe_limit(pass.seen.blobs.iter().map(|blob| vec![*blob]).collect()) {
+            let refused = pass.seen.refusals.bytes;
+            if pass.result.is_ok()
+                && refused > 0
+                && self.probe(&pass.hints, &blobs).is_some_and(|it| it.bytes < refused)
+            {
+                pass.hints.offers.bytes = Some(without(&pass.seen.bytes, &blobs));
+                pass = self.without_positions(self.run(pass.hints));
+            }
+        }
+        pass
     }
 
     /// Makes sure, without a look at the result, that no key has selected a field or a variant by its position.
@@ -305,6 +358,20 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         }
         self.until_decoded(self.run(Hints { key_form: KeyForm::U32, ..pass.hints }))
     }
+}
+
+/// Merges the groups of offers into one if there are more than [`PROBES_MAX`].
+fn within_probe_limit(groups: Vec<Vec<usize>>) -> Vec<Vec<usize>> {
+    if groups.len() <= PROBES_MAX {
+        return groups;
+    }
+    let mut all = groups.concat();
+    all.sort_unstable();
+    vec![all]
+}
+
+fn without(offered: &[usize], withdrawn: &[usize]) -> Vec<usize> {
+    offered.iter().copied().filter(|offset| withdrawn.binary_search(offset).is_err()).collect()
 }
 
 /// Returns false if all that was `offered` is `confirmed`. Otherwise limits `offers` to the confirmed ones, or to none

@@ -104,10 +104,7 @@ fn leaf(field: &impl Debug) -> Option<String> {
 }
 
 /// Sends every message from a generated client and by name. `receive` returns `None` for a failure.
-fn judge<F: Debug + PartialEq + DeserializeOwned>(
-    is_judged: fn(&Field, &[&Field]) -> bool,
-    receive: fn([Vec<u8>; 2]) -> Vec<Option<Message<F>>>,
-) {
+fn judge<F: Debug + PartialEq + DeserializeOwned>(receive: fn([Vec<u8>; 2]) -> Vec<Option<Message<F>>>) {
     let (mut only_exact, mut only_as_json, mut faults) = (0, 0, BTreeMap::new());
     for seed in 0..SEEDS {
         let sent = message(seed);
@@ -117,9 +114,7 @@ fn judge<F: Debug + PartialEq + DeserializeOwned>(
                 continue;
             };
             assert_eq!((arrived.fields().len(), &arrived.set), (sent.fields().len(), &sent.set), "seed {seed}");
-            for (sent, arrived) in
-                sent.fields().into_iter().zip(arrived.fields()).filter(|(it, _)| is_judged(it, &sent.fields()))
-            {
+            for (sent, arrived) in sent.fields().into_iter().zip(arrived.fields()) {
                 match (leaf(arrived) == leaf(sent), by_json::<F>(sent).is_ok_and(|json| json == *arrived)) {
                     (true, true) => {}
                     (true, false) => only_exact += 1,
@@ -137,31 +132,33 @@ fn by_handler<T: Serialize + DeserializeOwned>(messages: [Vec<u8>; 2]) -> Vec<Op
     messages.iter().map(|message| decode_verified(message, BUDGET).ok()).collect()
 }
 
+fn by_name<T: DeserializeOwned>([reply, _]: [Vec<u8>; 2]) -> Vec<Option<T>> {
+    vec![decode(&reply, BUDGET).ok()]
+}
+
 #[test]
 fn for_the_senders_type() {
-    judge::<Field>(|_, _| true, by_handler);
+    judge::<Field>(by_handler);
 }
 
 #[test]
 fn for_a_type_with_other_attributes() {
-    judge::<Moved>(|_, _| true, by_handler);
+    judge::<Moved>(by_handler);
 }
 
 #[test]
 fn for_a_type_with_other_fields() {
-    judge::<Retyped>(|_, _| true, by_handler);
+    judge::<Retyped>(by_handler);
 }
 
 #[test]
 fn for_the_reply_of_a_call_by_name() {
-    // The manual's exception: a type discards its error about a key, in a reply that also needs numeric keys.
-    fn is_buffered(field: &Field, kind: &str) -> bool {
-        !matches!(field, Field::A(_)) && leaf(field).unwrap().starts_with(kind)
-    }
-    judge::<Field>(
-        |field, all| !(is_buffered(field, "Parsed") && all.iter().any(|other| is_buffered(other, "Ports"))),
-        |[reply, _]| vec![decode(&reply, BUDGET).ok()],
-    );
+    judge::<Field>(by_name);
+}
+
+#[test]
+fn for_a_reply_by_name_with_other_attributes() {
+    judge::<Moved>(by_name);
 }
 
 #[test]

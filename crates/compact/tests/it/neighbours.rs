@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use bytesize::ByteSize;
-use proconsul_compact::{Budget, decode, decode_verified, settle};
+use proconsul_compact::{Budget, check_fallback, decode, decode_like, decode_verified, offers_to, settle};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{DeserializeOwned, Visitor},
@@ -212,6 +212,63 @@ fn types_that_rely_on_how_json_presents_numbers_arrive() {
     }
     let sent = (404, BTreeMap::from([(80, u128::MAX)]), BTreeMap::from([(true, 1)]));
     assert_arrives::<(Code, BTreeMap<Port, f32>, BTreeMap<Bytes, u8>)>(&sent, &by_json(&sent).unwrap());
+}
+
+#[test]
+fn numeric_and_parsed_keys_arrive_in_one_reply() {
+    let ports = || BTreeMap::from([(80_u16, 2)]);
+    let sent = (tagged(ports()), flat(ParsedKeys(ports())));
+    assert_arrives(&sent, &sent);
+    assert_as_in_json(&vec![flat(ParsedKeys(ports())); 100]);
+}
+
+#[test]
+fn bytes_that_are_too_long_for_a_list_do_not_become_text_in_a_reply_by_name() {
+    let (text, small) = (Bytes::from(vec![b'x'; 100_000]), Budget::of_request(10_000));
+    let error = decode::<Body>(&encoded(&text), small).unwrap_err();
+    assert!(error.to_string().contains("give the untagged enum a tag"), "{error}");
+
+    let sent = Either::Second((text, 1));
+    assert_eq!(decode::<Either<(String, bool), (Bytes, u8)>>(&encoded(&sent), small).unwrap(), sent);
+}
+
+#[test]
+fn long_bytes_do_not_vanish_where_the_receiver_has_a_list() {
+    let blob = Bytes::from(vec![0xff; 2000]);
+    let sent = (tagged(blob.clone()), flat(blob.clone()), flat(blob.clone()));
+    assert_arrives::<(Tagged<Bytes>, Flat<Vec<u8>>, Flat<Value>)>(&sent, &by_json(&sent).unwrap());
+    let beside_a_list = Either::<Vec<u8>, _>::Second(blob);
+    assert_arrives(&beside_a_list, &beside_a_list);
+}
+
+#[test]
+fn a_layer_that_flattens_a_field_gets_the_handlers_value_or_none() {
+    fn by_layer<T: Message, Layer: DeserializeOwned>(value: T) -> Option<Layer> {
+        let settled = settle::<Plain<T>>(&encoded(&Plain { value }), BUDGET).unwrap().unwrap();
+        decode_like(&settled, BUDGET, offers_to::<Plain<T>>).ok()
+    }
+    assert_eq!(by_layer::<_, Flat<Millis>>(Millis(1500)), None);
+    assert_eq!(by_layer::<_, Flat<Stamp>>(Stamp(Duration::from_millis(1500))), None);
+    assert_eq!(by_layer::<_, Flat<Keep>>(SIZE), None);
+    assert_eq!(by_layer(SIZE), Some(flat(SIZE)));
+    // These types ignore the time, or do not interpret it.
+    assert_eq!(by_layer(Plain { value: Millis(1500) }), Some(flat(Limits::default())));
+    assert_eq!(by_layer(Millis(1500)), Some(json!(tagged(1500))));
+}
+
+#[test]
+fn an_argument_that_fits_only_as_messagepack_is_not_multiplied() {
+    fn received<T: Message>(sent: &T, bytes_max: usize) -> Result<(), String> {
+        let mut bytes = Vec::new();
+        proconsul_msgpack::encode_into(&mut bytes, sent).unwrap();
+        let value: T = proconsul_msgpack::from_slice(&bytes).unwrap();
+        check_fallback(&value, bytes.len(), bytes_max).map_err(|error| error.to_string())
+    }
+    let value = vec![Millis(1500); 100];
+    assert!(received(&tagged(value.clone()), 500).unwrap_err().contains("raise netrpc_message_bytes_max"));
+    // This is no fallback. A peer in another language may have meant seconds.
+    received(&tagged(value.clone()), 4000).unwrap();
+    received(&Plain { value }, 500).unwrap();
 }
 
 thread_local! {
