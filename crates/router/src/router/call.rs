@@ -233,7 +233,7 @@ impl<'c> RoutedCall<'c> {
     fn may_be_for_other_datacenter(&self, error: &str) -> bool {
         let directory = self.router.directory.lock();
         // A change of the keyring goes to all datacenters, and some of them may have applied it.
-        self.driver.rules.persistence == Persistence::HoldAsRead
+        self.driver.rules.persistence == Persistence::HoldAsRead && !self.request.repeatable
             || datacenter_of(self.request.body).is_some_and(|named| named.to_str_lossy() != self.datacenter())
                 && !directory.has_server_named_in(self.datacenter(), error)
     }
