@@ -227,6 +227,7 @@ impl Directory {
 
     /// Removes a server, and returns it. Its datacenter goes with its last server.
     pub fn remove(&mut self, area: Area, datacenter: &str, name: &str) -> Option<Arc<Peer>> {
+        let name = &*self.listed_name(area, datacenter, name);
         self.misfits.remove(&(area, name.into()));
         let lists = self.datacenters.get_mut(datacenter)?;
         // A server may be in several priorities.
@@ -241,9 +242,21 @@ impl Directory {
 
     /// Moves a server that gossip lost to the end of its list, where it stays until it leaves.
     pub fn failed(&mut self, area: Area, datacenter: &str, name: &str, now: Instant) {
+        let name = self.listed_name(area, datacenter, name);
         if let Some(list) = self.list_if_known(area, datacenter) {
-            list.failed(name, now);
+            list.failed(&name, now);
         }
+    }
+
+    /// Returns the name under which a server is listed. [`ServerMeta::at`] lists the node `a` as `a.dc1`, and its caller may
+    /// use either name. A server that has exactly this name comes first.
+    pub(crate) fn listed_name(&self, area: Area, datacenter: &str, name: &str) -> String {
+        let lists = self.datacenters.get(datacenter).into_iter().flatten().filter(|list| list.area == area);
+        // Gossip gives each server a status, and always uses the listed name. Its event for `a.dc1` must not affect `a.dc1.dc1`.
+        let is_named =
+            |it: &&ServerMeta| it.name == name || it.short_name == name && it.status == proconsul_members::Status::None;
+        let servers = lists.flat_map(|list| &list.servers).map(|listed| &listed.server).filter(is_named);
+        servers.min_by_key(|server| server.name != name).map_or(name, |server| &server.name).to_owned()
     }
 
     /// Chooses a server for a call. `any_server`: the call need not go to the first of the list. `avoid`: servers that failed this call.

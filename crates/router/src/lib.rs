@@ -1,7 +1,4 @@
-//! Finds a healthy Consul server for each call, in this datacenter or another one.
-//!
-//! Start at [`Directory`] for the choice of a server without I/O, at `Router` for calls. Not here: what calls mean, and who may make
-//! them.
+#![cfg_attr(not(feature = "tokio"), doc = "Finds a healthy server for each call. [`Directory`] does so without I/O.")]
 #![cfg_attr(feature = "tokio", doc = include_str!("../README.md"))]
 #[cfg(feature = "driver")]
 mod attempts; // the state machine of a call, and its driver: retries, hedging and the wait for a server
@@ -10,6 +7,8 @@ mod backoff; // pauses that grow from failure to failure
 mod budget; // the retry budget
 #[cfg(feature = "driver")]
 mod cause; // causes of failed attempts
+#[cfg(feature = "driver")]
+mod client; // typed calls to one list of servers
 #[cfg(feature = "driver")]
 mod dialler; // connections to servers
 #[cfg_attr(not(feature = "driver"), allow(dead_code, unreachable_pub, reason = "only the router steers calls"))]
@@ -46,6 +45,8 @@ pub use attempts::{Persistence, RetryPolicy, RouteError, SendError};
 pub use backoff::Backoff;
 #[cfg(feature = "driver")]
 pub use cause::{Cause, ConnectError};
+#[cfg(feature = "driver")]
+pub use client::{BuildError, CallError, Client, ClientBuilder, Reply, Request};
 #[cfg(feature = "tls")]
 pub use dialler::Transport;
 #[cfg(feature = "driver")]
@@ -63,8 +64,8 @@ pub use picker::{Balance, Balancer, Candidate, Order, Priority, Split, key_of};
 pub use policy::Policy;
 #[cfg(feature = "driver")]
 pub use pool::{
-    Call, Connect, Opened, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session, SessionView, TcpConnect,
-    TimeLimits, call_alone, waits_for_news,
+    Call, Connect, ConnectByName, Opened, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session, SessionView,
+    TcpConnect, TimeLimits, call_alone, waits_for_news,
 };
 #[cfg(feature = "tls")]
 pub use pool::{Gateways, dial_through, dial_through_from};
@@ -72,6 +73,18 @@ pub use pool::{Gateways, dial_through, dial_through_from};
 #[doc(hidden)]
 pub use pool::{INSECURE_METHODS, RequestExtras, RpcStream};
 pub use proconsul_members::{BuildVersion, ServerMeta};
+#[cfg(feature = "driver")]
+pub use proconsul_msgpack::Value;
+#[cfg(feature = "tls")]
+pub use proconsul_mux::rustls;
+#[cfg(feature = "driver")]
+pub use proconsul_mux::{
+    Route,
+    driver::dial::{Cause as DialCause, DialError, Step as DialStep},
+};
+#[cfg(feature = "tls")]
+pub use proconsul_tls as tls;
+pub use proconsul_types::{Advice, Operation, RpcMethod, Secret, WireText};
 #[cfg(feature = "driver")]
 pub use router::{
     CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, Outgoing, Router, RouterOptions, SendOptions,

@@ -212,8 +212,8 @@ impl Policy {
     /// For a client agent.
     #[doc(hidden)]
     pub const CONSUL_AGENT: Self = Self::of(Caller::Consul(Consul::Agent));
-    /// For a client that was given its servers by name. It stays with one of them.
-    #[doc(hidden)]
+    /// For a program that calls Consul's or Nomad's servers, and the default of a `Client`. It retries through an election
+    /// and a rate limit, and does not shuffle its list of servers.
     pub const CONSUL_NAMED: Self = Self::of(Caller::Consul(Consul::Named));
     /// For a server that forwards to its leader.
     #[doc(hidden)]

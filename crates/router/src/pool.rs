@@ -1,6 +1,7 @@
 //! Pool of sessions with servers: one a server, made at its first call and closed when nobody needs it.
 mod calls; // calls in progress on one session, and its idle streams
 mod connect; // traits: connections and sessions
+mod connect_by_name; // connections by a dialler
 #[cfg(feature = "tls")]
 mod gateways; // connections through mesh gateways
 mod opened; // connections outside of sessions
@@ -17,6 +18,7 @@ use std::{fmt, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 pub use connect::{Call, Connect, Session};
+pub use connect_by_name::ConnectByName;
 use futures_util::{FutureExt, future::join_all};
 #[cfg(feature = "tls")]
 pub use gateways::{Gateways, dial_through, dial_through_from};

@@ -367,6 +367,7 @@ impl Router {
     /// Takes a server out of the directory and the pools, and returns the IDs of its records. Its calls in flight go on.
     fn unlist(&self, area: Area, datacenter: &str, name: &str) -> Vec<ServerId> {
         let mut directory = self.0.directory.lock();
+        let name = &*directory.listed_name(area, datacenter, name);
         let records = directory.servers(area, datacenter).filter(|(listed, _)| *listed == name);
         let ids: Vec<_> = records.map(|(_, id)| id).collect();
         let removed = directory.remove(area, datacenter, name);

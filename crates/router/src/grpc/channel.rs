@@ -11,6 +11,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use http::{Request, Response};
 use parking_lot::Mutex;
 use proconsul_mux::Route;
+use proconsul_types::Secret;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout_at,
@@ -83,7 +84,7 @@ impl Default for GrpcOptions {
 /// `Transport` leads to gRPC on the server port (byte 8, or `consul/rpc-grpc`), [`Router::grpc`] to the servers of a router,
 /// and `GrpcPort` of `proconsul-client` to a gRPC port. Errors are a [`Status`]; a server that cannot be reached is `UNAVAILABLE`.
 #[derive(Clone)]
-pub struct GrpcChannel(Arc<Inner>);
+pub struct GrpcChannel(Arc<Inner>, Option<Arc<dyn Fn() -> Secret + Send + Sync>>);
 
 struct Inner {
     /// The server, or the router's datacenter.
@@ -115,7 +116,6 @@ impl Router {
     }
 
     /// As [`grpc`](Self::grpc), with the settings for Consul's servers.
-    #[doc(hidden)]
     pub fn consul_grpc(&self, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
         let settings = Http2Settings {
             // A further connection opens only at the server's own limit of streams.
@@ -185,7 +185,35 @@ impl GrpcChannel {
 
     fn of(server: Arc<str>, servers: Servers, options: GrpcOptions) -> Self {
         let permits = Arc::new(Semaphore::new(options.calls_max.clamp(1, Semaphore::MAX_PERMITS)));
-        Self(Arc::new(Inner { server, servers, options, permits }))
+        Self(Arc::new(Inner { server, servers, options, permits }), None)
+    }
+
+    /// Sends Consul's ACL token, as `x-consul-token`, with each call that has none. `token` is asked at each call, so its result
+    /// may change. An empty token is not sent.
+    ///
+    /// ```
+    /// # fn example(channel: proconsul_router::grpc::GrpcChannel) {
+    /// let channel = channel.with_token(|| proconsul_router::Secret::new("my-secret-id"));
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_token(self, token: impl Fn() -> Secret + Send + Sync + 'static) -> Self {
+        Self(self.0, Some(Arc::new(token)))
+    }
+
+    /// Returns the current result of [`with_token`](Self::with_token), for a method that takes its token in its message.
+    pub fn token(&self) -> Option<Secret> {
+        self.1.as_ref().map(|token| token()).filter(|token| !token.is_empty())
+    }
+
+    fn add_token(&self, request: &mut Request<Body>) -> Result<(), Status> {
+        if let Some(token) = self.token() {
+            let mut value = http::HeaderValue::from_str(token.reveal())
+                .map_err(|_| Status::invalid_argument("the token has a control character, such as a newline"))?;
+            value.set_sensitive(true);
+            request.headers_mut().entry("x-consul-token").or_insert(value);
+        }
+        Ok(())
     }
 
     /// The server.
@@ -227,9 +255,10 @@ impl GrpcChannel {
     #[doc(hidden)]
     pub async fn send(
         &self,
-        request: Request<Body>,
+        mut request: Request<Body>,
         timeout: Option<Duration>,
     ) -> Result<Response<AnswerBody>, Status> {
+        self.add_token(&mut request)?;
         let routed = match &self.0.servers {
             Servers::Routed(routed) => routed,
             Servers::Direct { budget, .. } => {

@@ -3,6 +3,8 @@
 
 #[cfg(feature = "tokio")]
 mod calls; // calls over TCP, and their metrics
+#[cfg(feature = "tokio")]
+mod client; // the typed client, and its example
 mod directory; // the choice of a server
 #[cfg(feature = "tokio")]
 mod leaving; // servers that leave

@@ -198,3 +198,20 @@ async fn other_datacenters_are_reached_through_gateways_alone() {
     let insecure = pool.call(&to, Call { method: INSECURE_METHODS[0], ..CALL }).await;
     assert!(matches!(insecure, Err(Cause::Dial(_))), "{insecure:?}");
 }
+
+#[tokio::test]
+async fn the_typed_client_connects_with_a_rustls_configuration_or_with_consuls_settings() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [tls, _] = certificates(folder.path());
+    let address = start_port(Some(tls.clone()));
+    let dial = tls.outgoing(proconsul_tls::Outgoing::TypeByte { dc: "dc1" }).unwrap().unwrap();
+    let builder = || proconsul_router::Client::builder().servers([address]).retry_for(Duration::ZERO);
+    for (builder, is_served) in [
+        (builder().tls(Arc::clone(&dial.config), dial.name.clone()), true),
+        (builder().dialler(proconsul_router::Transport::type_byte(tls.clone(), "dc1")), true),
+        (builder().tls(Arc::clone(&dial.config), dial.name.clone()).tls_after_byte(4), false),
+        (builder(), false),
+    ] {
+        assert_eq!(builder.build().unwrap().write::<bool>("Test.Call", &()).await.is_ok(), is_served);
+    }
+}

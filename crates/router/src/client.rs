@@ -1,0 +1,189 @@
+//! Typed calls to one list of servers. The router below makes every decision.
+mod builder; // settings
+mod dial; // the type byte and TLS
+mod error; // errors of calls and of settings
+mod message; // requests and replies
+
+use std::{
+    fmt,
+    net::{Ipv6Addr, SocketAddr},
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use futures_util::future::BoxFuture;
+use proconsul_types::{MethodRow, RpcMethod};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::task::AbortHandle;
+use tower_service::Service;
+
+pub use self::{
+    builder::ClientBuilder,
+    error::{BuildError, CallError},
+    message::{Reply, Request},
+};
+use crate::{Destination, Outgoing, Router, SendOptions, ServerMeta, ServerView, TimeLimits, key_of, waits_for_news};
+
+/// A net/rpc client of several servers, with a pool of connections, load balancing and failover.
+///
+/// Clones share the connections, which close with the last clone. Dropping a call's future cancels the call. The client is also
+/// a tower service from [`Request`] to [`Reply`], and is always ready.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let client = proconsul_router::Client::builder().servers(["10.0.0.1:8300", "consul-2.internal:8300"]).build()?;
+/// let peers: Vec<String> = client.read("Status.Peers", &()).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Client(Arc<Inner>);
+
+struct Inner {
+    router: Router,
+    datacenter: String,
+    limits: TimeLimits,
+    /// The user's dialler may take any name, such as a path.
+    has_own_dialler: bool,
+    /// The task of [`Router::run`].
+    maintenance: AbortHandle,
+}
+
+impl Client {
+    /// Returns a builder whose defaults suit Consul's servers without TLS.
+    pub fn builder() -> ClientBuilder {
+        ClientBuilder::default()
+    }
+
+    /// Calls an idempotent method. If its server fails or is silent, the call also goes to another server.
+    ///
+    /// # Errors
+    /// The server has returned an error, no attempt has succeeded in time, or the reply is no `R`.
+    pub async fn read<R: DeserializeOwned>(
+        &self,
+        method: &'static str,
+        argument: &(impl Serialize + ?Sized),
+    ) -> Result<R, CallError> {
+        self.send(Request::read(method, argument)?).await?.decode()
+    }
+
+    /// Calls a method that must not run twice. The call is retried only while no server can have applied it.
+    ///
+    /// # Errors
+    /// As for [`read`](Self::read). [`CallError::may_have_run`] says whether the write may have been applied.
+    pub async fn write<R: DeserializeOwned>(
+        &self,
+        method: &'static str,
+        argument: &(impl Serialize + ?Sized),
+    ) -> Result<R, CallError> {
+        self.send(Request::write(method, argument)?).await?.decode()
+    }
+
+    /// Calls a method by its marker, which has the name and the types, and says whether it is a read.
+    ///
+    /// ```
+    /// use proconsul_structs::{kvs::KeyRequest, methods::kvs};
+    ///
+    /// # async fn example(client: proconsul_router::Client) -> Result<(), proconsul_router::CallError> {
+    /// let reply = client.call::<kvs::Get>(&KeyRequest { key: "config".into(), ..KeyRequest::default() }).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`write`](Self::write).
+    pub async fn call<M: RpcMethod>(&self, argument: &M::Request) -> Result<M::Reply, CallError>
+    where
+        M::Request: Serialize,
+        M::Reply: DeserializeOwned,
+    {
+        self.send(Request::new(M::NAME, argument, M::IS_READ_ONLY)?).await?.decode()
+    }
+
+    /// Sends a request, which may have its own timeout or key.
+    ///
+    /// # Errors
+    /// The server has returned an error, or no attempt has succeeded in time.
+    pub async fn send(&self, request: Request) -> Result<Reply, CallError> {
+        let Request { method, ref body, is_read, timeout, key } = request;
+        // The codec also reads a list as a struct, so a tuple that begins with a number would pass for `MinQueryIndex`.
+        let is_map = matches!(body.first(), Some(0x80..=0x8f | 0xde | 0xdf));
+        let row = MethodRow { blocking: is_read && is_map, ..MethodRow::bare(method) };
+        let timeout = timeout.or_else(|| self.0.limits.of(&row, body)).filter(|limit| !limit.is_zero());
+        let call =
+            Outgoing { method, body, repeatable: is_read, waits: waits_for_news(&row, body), timeout, caller: None };
+        let to = Destination::Datacenter(&self.0.datacenter);
+        match Box::pin(self.0.router.send(to, call, SendOptions { key, ..SendOptions::default() })).await {
+            Ok(body) => Ok(Reply { method, body }),
+            Err(error) => Err(CallError::of_router(method, error)),
+        }
+    }
+
+    /// Replaces the list of servers. Servers that stay keep their health and their connections, and calls in flight finish.
+    ///
+    /// # Errors
+    /// [`BuildError::Address`]. The list is then unchanged.
+    pub fn set_servers(&self, servers: impl IntoIterator<Item = impl fmt::Display>) -> Result<(), BuildError> {
+        let servers = servers.into_iter().map(|server| self.0.server(server.to_string())).collect::<Result<_, _>>()?;
+        self.0.router.set_servers(&self.0.datacenter, servers);
+        Ok(())
+    }
+
+    /// Returns each server under the name that you gave it, with its latency and health. A DNS name has no `address`.
+    pub fn servers(&self) -> Vec<ServerView> {
+        let suffix = format!(".{}", self.0.datacenter);
+        let as_given = |view: ServerView| {
+            let name: Arc<str> = view.name.strip_suffix(&suffix).unwrap_or(&view.name).into();
+            ServerView { address: name.parse().ok(), name, ..view }
+        };
+        self.0.router.view().into_iter().map(as_given).collect()
+    }
+
+    /// Returns the router below, for its pool and its gRPC channels. It probes failed servers for as long as this client lives.
+    pub fn router(&self) -> &Router {
+        &self.0.router
+    }
+}
+
+impl Inner {
+    fn server(&self, name: String) -> Result<ServerMeta, BuildError> {
+        let address = name.parse::<SocketAddr>().ok();
+        let is_valid = name.rsplit_once(':').is_some_and(|(host, port)| {
+            let is_host = address.is_some() || !host.is_empty() && !host.contains([':', '/', ' ']);
+            is_host && port.parse::<u16>().is_ok_and(|port| port > 0)
+        });
+        if !is_valid && !self.has_own_dialler {
+            return Err(BuildError::Address(name));
+        }
+        // The router tells servers apart by their addresses. A name gets one in the discard prefix 100::/64, which is never dialled.
+        let placeholder = (Ipv6Addr::from((0x100 << 112) | u128::from(key_of(name.as_bytes()))), 1).into();
+        Ok(ServerMeta::at(&self.datacenter, &name, address.unwrap_or(placeholder)))
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.maintenance.abort();
+    }
+}
+
+impl Service<Request> for Client {
+    type Response = Reply;
+    type Error = CallError;
+    type Future = BoxFuture<'static, Result<Reply, CallError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), CallError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request) -> Self::Future {
+        let client = self.clone();
+        Box::pin(async move { client.send(request).await })
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("servers", &self.servers()).finish_non_exhaustive()
+    }
+}

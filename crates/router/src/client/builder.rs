@@ -1,0 +1,158 @@
+//! Settings of a client.
+use std::{fmt, sync::Arc, time::Duration};
+
+#[cfg(feature = "tls")]
+use proconsul_mux::rustls::{ClientConfig, pki_types::ServerName};
+use tokio::runtime::Handle;
+
+use super::{BuildError, Client, Inner, dial::PortDialler};
+use crate::{
+    Balance, ConnectByName, Dialler, Directory, Order, Policy, Router, RouterOptions, TimeLimits, policy::Protocol,
+};
+
+/// Settings of a [`Client`], from [`Client::builder`].
+#[must_use]
+pub struct ClientBuilder {
+    servers: Vec<String>,
+    datacenter: String,
+    port: PortDialler,
+    own_dialler: Option<ConnectByName>,
+    balance: Option<Balance>,
+    policy: Policy,
+    limits: TimeLimits,
+    options: RouterOptions,
+}
+
+impl Default for ClientBuilder {
+    fn default() -> Self {
+        Self {
+            servers: Vec::new(),
+            datacenter: "dc1".into(),
+            port: PortDialler::default(),
+            own_dialler: None,
+            balance: None,
+            policy: Policy::CONSUL_NAMED,
+            limits: TimeLimits::default(),
+            options: RouterOptions::default(),
+        }
+    }
+}
+
+impl ClientBuilder {
+    /// Adds servers: socket addresses, or `host:port` as text. A DNS name counts as one server. It is resolved for each new
+    /// connection, and its addresses are tried in turn.
+    pub fn servers(mut self, servers: impl IntoIterator<Item = impl fmt::Display>) -> Self {
+        self.servers.extend(servers.into_iter().map(|server| server.to_string()));
+        self
+    }
+
+    /// Sets the byte that selects net/rpc over yamux on the servers' port. The default is Consul's 4. Nomad's is 3.
+    pub fn type_byte(mut self, byte: u8) -> Self {
+        self.port.type_byte = Some(byte);
+        self
+    }
+
+    /// Connects over TLS, and requires `name` in each server's certificate, such as `server.dc1.consul`.
+    ///
+    /// ```
+    /// use proconsul_router::{Client, rustls::ClientConfig};
+    ///
+    /// fn nomad(config: ClientConfig) -> Result<Client, Box<dyn std::error::Error>> {
+    ///     let builder = Client::builder().servers(["10.0.0.1:4647"]).type_byte(3);
+    ///     Ok(builder.tls(config, "server.global.nomad".try_into()?).tls_after_byte(4).build()?)
+    /// }
+    /// ```
+    #[cfg(feature = "tls")]
+    pub fn tls(mut self, config: impl Into<Arc<ClientConfig>>, name: ServerName<'static>) -> Self {
+        self.port.tls = Some((config.into(), name));
+        self
+    }
+
+    /// Sets the plaintext byte before the TLS handshake. The default is Consul's 3. Nomad's is 4.
+    #[cfg(feature = "tls")]
+    pub fn tls_after_byte(mut self, byte: u8) -> Self {
+        self.port.tls_byte = Some(byte);
+        self
+    }
+
+    /// Lets a dialler make the connections, with their type byte and TLS: a `Transport` with Consul's TLS settings and
+    /// reloadable certificates, or your own for a tunnel or a Unix socket.
+    pub fn dialler(self, dialler: impl Dialler) -> Self {
+        Self { own_dialler: Some(ConnectByName::new(dialler)), ..self }
+    }
+
+    /// Limits the time of a call, with all its attempts. The default is 60 s, and zero means no limit. A read with a
+    /// `MinQueryIndex` is a blocking query, and gets its `MaxQueryTime` and a margin instead.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.limits.call_timeout = timeout;
+        self
+    }
+
+    /// Sets for how long after its first failure a call is retried. The default is 7 s, and zero turns retries off.
+    pub fn retry_for(mut self, time: Duration) -> Self {
+        self.options.hold = time;
+        self.limits.hold = self.limits.hold.max(time);
+        self
+    }
+
+    /// Chooses how calls are spread. By default, reads go by latency and load, and writes stay with one server until it fails.
+    pub fn balance(self, balance: Balance) -> Self {
+        Self { balance: Some(balance), ..self }
+    }
+
+    /// Replaces the retry rules. The default, [`Policy::CONSUL_NAMED`], also retries after errors such as `No cluster leader`.
+    /// With [`Policy::SERVICE`], no error text causes a retry.
+    pub fn policy(self, policy: Policy) -> Self {
+        Self { policy, ..self }
+    }
+
+    /// Names the list of servers in logs, in metrics and in [`Client::router`]. The default is `dc1`. The name is never sent.
+    /// Set it if your requests name their datacenter: only calls to the servers' own datacenter wait out a leader's crash.
+    pub fn datacenter(self, name: impl Into<String>) -> Self {
+        Self { datacenter: name.into(), ..self }
+    }
+
+    /// Builds the client, and starts its health probes on the current tokio runtime. It connects at its first call.
+    ///
+    /// # Errors
+    /// A server is not `host:port`, two settings contradict each other, or there is no runtime.
+    pub fn build(self) -> Result<Client, BuildError> {
+        let Self { servers, datacenter, port, own_dialler, balance, policy, limits, options } = self;
+        let has_own_dialler = own_dialler.is_some();
+        if has_own_dialler && (port.type_byte.is_some() || port.has_tls()) {
+            return Err(BuildError::DiallerConflict);
+        }
+        if port.tls_byte.is_some() && !port.has_tls() {
+            return Err(BuildError::NoTls);
+        }
+        if datacenter.is_empty() {
+            return Err(BuildError::EmptyDatacenter);
+        }
+        let runtime = Handle::try_current().map_err(|_| BuildError::NoRuntime)?;
+
+        let mut directory = Directory::new(&datacenter, "", Order::Balanced, options.seed);
+        if policy.protocol() == Protocol::Consul {
+            directory = directory.with_leader_checks();
+        }
+        if let Some(balance) = balance {
+            directory = directory.with_balance(balance);
+        }
+        let connect = own_dialler.unwrap_or_else(|| ConnectByName::new(port));
+        let router = Router::with_policy(directory, connect, options, policy);
+        let (maintained, binding) = (router.clone(), router.bind_to_runtime());
+        let task = runtime.spawn(async move {
+            let _binding = binding;
+            maintained.run().await;
+        });
+        let client =
+            Client(Arc::new(Inner { router, datacenter, limits, has_own_dialler, maintenance: task.abort_handle() }));
+        client.set_servers(servers)?;
+        Ok(client)
+    }
+}
+
+impl fmt::Debug for ClientBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientBuilder").field("servers", &self.servers).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,63 @@
+//! The dialler that a client's builder configures.
+#[cfg(feature = "tls")]
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+#[cfg(feature = "tls")]
+use proconsul_mux::rustls::{ClientConfig, pki_types::ServerName};
+use proconsul_mux::{
+    Match, Route,
+    driver::dial::{Cause, DialError, Step},
+    preamble,
+};
+
+use crate::{Dialler, Io};
+
+/// The byte that starts TLS on Consul's server port.
+#[cfg(feature = "tls")]
+const CONSUL_TLS_BYTE: u8 = 3;
+
+/// Dials a port whose routes have type bytes. A byte that is not set is Consul's.
+#[derive(Default)]
+pub(super) struct PortDialler {
+    pub(super) type_byte: Option<u8>,
+    pub(super) tls_byte: Option<u8>,
+    #[cfg(feature = "tls")]
+    pub(super) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
+}
+
+impl PortDialler {
+    #[cfg(feature = "tls")]
+    pub(super) fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    #[cfg(not(feature = "tls"))]
+    pub(super) fn has_tls(&self) -> bool {
+        false
+    }
+}
+
+impl Dialler for PortDialler {
+    fn dial<'a>(&'a self, server: &'a str, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
+        Box::pin(async move {
+            let byte = match route {
+                Route::RpcMulti => self.type_byte.or(preamble(route)),
+                // This byte starts a handshake of its own, which only `Transport` makes.
+                Route::RpcInsecure => None,
+                _ => preamble(route),
+            };
+            let no_way =
+                || DialError { server: server.to_owned(), step: Step::Preamble, cause: Cause::NoWay("type byte") };
+            let dialler = proconsul_mux::Dialler::new(Match::Byte(byte.ok_or_else(no_way)?));
+            #[cfg(feature = "tls")]
+            let dialler = match self.tls.clone() {
+                Some((config, name)) => {
+                    dialler.tls(config, name).tls_after_byte(self.tls_byte.unwrap_or(CONSUL_TLS_BYTE))
+                }
+                None => dialler,
+            };
+            Ok(Box::new(dialler.connect(server).await?) as Box<dyn Io>)
+        })
+    }
+}

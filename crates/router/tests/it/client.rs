@@ -1,0 +1,219 @@
+//! The typed client, and its example.
+use std::{
+    collections::BTreeMap,
+    future::{pending, ready},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use proconsul_netrpc::Server;
+use proconsul_router::{
+    Area, Balance, BuildError, Cause, Client, ClientBuilder, DialError, Dialler, Io, Policy, Request, Route, RpcMethod,
+    Transport,
+};
+use serde::de::IgnoredAny;
+use tokio::{
+    io::{AsyncReadExt, duplex},
+    net::TcpListener,
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
+use tower::ServiceExt;
+
+#[path = "../../examples/three_servers.rs"]
+#[expect(dead_code, reason = "the test has its own main")]
+mod three_servers;
+
+const SEC: Duration = Duration::from_secs(1);
+
+/// Serves a session. `calls` counts the runs of `Test.Slow` and `Test.Elect`.
+async fn serve(name: String, calls: Arc<AtomicUsize>, io: impl Io + 'static) {
+    let elections = Arc::clone(&calls);
+    let server = Server::builder()
+        .method("Status.Peers", move |_, _: IgnoredAny| ready(Ok(vec![name.clone()])))
+        .method("Status.Leader", async |_, _: IgnoredAny| Ok("leader"))
+        .method("Status.Ping", async |_, _: IgnoredAny| Ok(()))
+        .method("Test.Elect", move |_, (): ()| {
+            ready(if elections.fetch_add(1, SeqCst) < 3 { Err("No cluster leader".into()) } else { Ok(true) })
+        })
+        .method("Test.Slow", move |_, _: IgnoredAny| {
+            calls.fetch_add(1, SeqCst);
+            async {
+                sleep(20 * SEC).await;
+                Ok(true)
+            }
+        })
+        .build();
+    let _end = server.serve_session(io, std::net::SocketAddr::from(([127, 0, 0, 1], 1))).await;
+}
+
+/// Servers in memory, of any name. The server `crashes` loses each connection after a second.
+#[derive(Clone, Default)]
+struct InMemory(Arc<AtomicUsize>);
+
+impl Dialler for InMemory {
+    fn dial<'a>(&'a self, server: &'a str, _: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
+        let (here, there) = duplex(64 * 1024);
+        let lifetime = if server == "crashes" { SEC } else { 3600 * SEC };
+        tokio::spawn(timeout(lifetime, serve(server.to_owned(), Arc::clone(&self.0), there)));
+        Box::pin(ready(Ok(Box::new(here) as Box<dyn Io>)))
+    }
+}
+
+fn builder(servers: &[&str]) -> ClientBuilder {
+    Client::builder().servers(servers).dialler(InMemory::default()).balance(Balance::FirstListed)
+}
+
+async fn name(client: &Client) -> String {
+    client.read::<Vec<String>>("Status.Peers", &()).await.unwrap().concat()
+}
+
+/// Serves connections that begin with `byte`, until `killed` has its name. It then closes all connections, but keeps its port.
+async fn listen(host: &str, byte: u8, mut killed: watch::Receiver<String>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let name = format!("{host}:{}", listener.local_addr().unwrap().port());
+    let own = name.clone();
+    tokio::spawn(async move {
+        let serving = async {
+            let mut sessions = JoinSet::new();
+            while let Ok((mut io, _)) = listener.accept().await {
+                if io.read_u8().await.ok() == Some(byte) {
+                    sessions.spawn(serve(own.clone(), Arc::default(), io));
+                }
+            }
+            pending::<()>().await;
+        };
+        tokio::select! {
+            () = serving => {}
+            _ = killed.wait_for(|name| *name == own) => {}
+        }
+        while listener.accept().await.is_ok() {}
+    });
+    name
+}
+
+#[tokio::test]
+async fn the_example_loses_no_call_when_its_server_is_killed() {
+    for (kind, byte, host) in [("consul", 4, "127.0.0.1"), ("nomad", 3, "localhost")] {
+        let (kill, killed) = watch::channel(String::new());
+        let mut arguments = vec![kind.to_owned()];
+        for _ in 0..3 {
+            arguments.push(listen(host, byte, killed.clone()).await);
+        }
+        let (report, mut replies) = watch::channel(Vec::new());
+        let killing = async {
+            let first: String =
+                replies.wait_for(|all| !all.is_empty()).await.map(|all| String::clone(&all[0])).unwrap();
+            kill.send_replace(first.clone());
+            replies.wait_for(|all| all.iter().filter(|name| **name != first).count() >= 3).await.unwrap();
+        };
+        tokio::select! {
+            ended = three_servers::run(&arguments, |names| report.send_modify(|all| all.extend(names))) => panic!("{ended:?}"),
+            () = killing => {}
+        }
+    }
+}
+
+#[test]
+fn the_readme_leads_with_the_example() {
+    let program = include_str!("../../README.md").split("```").nth(1).unwrap().strip_prefix("rust,no_run").unwrap();
+    assert!(include_str!("../../examples/three_servers.rs").replace("pub(crate) ", "").ends_with(program));
+}
+
+struct Slow<const IS_READ: bool>;
+
+impl<const IS_READ: bool> RpcMethod for Slow<IS_READ> {
+    type Request = ();
+    type Reply = bool;
+    const NAME: &'static str = "Test.Slow";
+    const IS_READ_ONLY: bool = IS_READ;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_that_was_lost_is_sent_again_and_a_write_is_not() {
+    let servers = InMemory::default();
+    let client = || builder(&["crashes", "b"]).dialler(servers.clone()).build().unwrap();
+    for result in [client().write("Test.Slow", &()).await, client().call::<Slow<false>>(&()).await] {
+        let error = result.unwrap_err();
+        assert!(error.may_have_run() && error.server() == Some("crashes"), "{error}");
+    }
+    assert_eq!(servers.0.load(SeqCst), 2);
+    assert!(client().read::<bool>("Test.Slow", &()).await.unwrap());
+    assert!(client().call::<Slow<true>>(&()).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_waits_for_a_leader_unless_the_settings_say_otherwise() {
+    let write = async |builder: ClientBuilder| builder.build().unwrap().write::<bool>("Test.Elect", &()).await;
+    assert!(write(builder(&["a"])).await.unwrap());
+    let error = write(builder(&["a"]).retry_for(Duration::ZERO)).await.unwrap_err();
+    assert_eq!(error.to_string(), "Test.Elect to a failed: it answered: No cluster leader");
+    assert!(!error.may_have_run());
+    assert_eq!(write(builder(&["a"]).policy(Policy::SERVICE)).await.unwrap_err().answered(), Some("No cluster leader"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_timeout_applies_to_all_but_blocking_queries() {
+    let client = builder(&["a"]).timeout(2 * SEC).build().unwrap();
+    let began = Instant::now();
+    assert!(client.read::<bool>("Test.Slow", &(7, 0)).await.unwrap_err().is_timeout());
+    assert_eq!(began.elapsed().as_secs(), 2);
+    assert!(client.read::<bool>("Test.Slow", &BTreeMap::from([("MinQueryIndex", 7)])).await.unwrap());
+    client.send(Request::write("Test.Slow", &()).unwrap().timeout(30 * SEC)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_client_is_a_tower_service_and_a_key_keeps_its_server() {
+    let client = builder(&["a", "b", "c"]).balance(Balance::RoundRobin).build().unwrap();
+    assert_ne!(name(&client).await, name(&client).await);
+    let service = client.map_request(|request: Request| request.key("k"));
+    let call = async || service.clone().oneshot(Request::read("Status.Peers", &()).unwrap()).await.unwrap();
+    assert_eq!(call().await.into_bytes(), call().await.into_bytes());
+    assert!(call().await.decode::<u8>().unwrap_err().may_have_run());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_server_gets_no_call() {
+    let client = builder(&["a", "b"]).build().unwrap();
+    assert_eq!(name(&client).await, "a");
+    client.set_servers(["b", "c", "d"]).unwrap();
+    assert_eq!((&*name(&client).await, &*client.servers()[0].name), ("b", "b"));
+    // The router knows each server as `NAME.dc1`, and also by the name that `ServerMeta::at` was given.
+    client.router().remove(Area::Lan, "dc1", "b");
+    assert_eq!(name(&client).await, "c");
+    client.router().failed(Area::Lan, "dc1", "c");
+    assert_eq!(name(&client).await, "d");
+    for name in ["c.dc1", "d"] {
+        client.router().remove(Area::Lan, "dc1", name);
+    }
+    let error = client.read::<Vec<String>>("Status.Peers", &()).await.unwrap_err();
+    assert!(matches!(error.cause(), Cause::NoRoute(_)), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_clone_takes_the_connections_and_the_task_with_it() {
+    let client = builder(&["a"]).build().unwrap();
+    name(&client).await;
+    drop(client);
+    sleep(30 * SEC).await;
+    assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
+}
+
+#[test]
+fn settings_that_cannot_work_are_refused() {
+    let error = |builder: ClientBuilder| builder.build().unwrap_err();
+    assert_eq!(error(Client::builder()), BuildError::NoRuntime);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let _entered = runtime.enter();
+    for server in ["localhost", "http://localhost:8500", "::1", ":8300", "127.0.0.1:0"] {
+        assert_eq!(error(Client::builder().servers([server])), BuildError::Address(server.into()));
+    }
+    assert_eq!(error(Client::builder().dialler(Transport::Plain).type_byte(3)), BuildError::DiallerConflict);
+    assert_eq!(error(Client::builder().tls_after_byte(4)), BuildError::NoTls);
+    assert_eq!(error(Client::builder().datacenter("")), BuildError::EmptyDatacenter);
+}
