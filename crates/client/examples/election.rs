@@ -1,59 +1,31 @@
-//! Elects a leader among all processes that run this with the same key. It leads until it is stopped, or for some seconds.
+//! Elects a leader among all processes that run this. The leader writes a key, and steps down after ten seconds.
 //!
-//! `cargo run -p proconsul-client --example election -- 127.0.0.1:8300 alice 5`
+//! `cargo run -p proconsul-client --example election -- 127.0.0.1:8300 NODE alice`
 use std::time::Duration;
 
-use anyhow::Result;
-use proconsul_client::{
-    Client, Session, SessionOptions, Transport,
-    structs::{
-        catalog::{DeregisterRequest, RegisterRequest},
-        methods::catalog,
-    },
-};
-use tokio::time::sleep;
-
-/// The key that the leader holds; its value is the leader's name.
-pub(crate) const KEY: &str = "service/example/leader";
+use anyhow::{Result, bail};
+use proconsul_client::{Client, Session, SessionOptions, Transport};
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let mut arguments = std::env::args().skip(1);
-    let server = arguments.next().unwrap_or_else(|| "127.0.0.1:8300".to_owned());
-    let name = arguments.next().unwrap_or_else(|| format!("candidate-{}", std::process::id()));
-    let seconds = arguments.next().map(|count| count.parse::<u64>()).transpose()?;
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [server, node, name] = &arguments[..] else { bail!("usage: election HOST:8300 NODE NAME") };
     let client = Client::connect([server], Transport::Plain).await?;
-    run(&client, &name, async || match seconds {
-        Some(seconds) => sleep(Duration::from_secs(seconds)).await,
-        None => std::future::pending().await,
-    })
-    .await
+    campaign(&client, node, name, async { tokio::time::sleep(Duration::from_secs(10)).await }).await
 }
 
-/// Waits to be elected, leads while `lead` runs and the lock is not lost, and leaves nothing behind but the key.
-pub(crate) async fn run(client: &Client, name: &str, lead: impl AsyncFnOnce()) -> Result<()> {
-    // A session lives on a node. A program beside an agent uses that agent's; here every candidate registers a node of its own.
-    let node = format!("example-{name}");
-    let registration =
-        RegisterRequest { node: node.as_str().into(), address: "10.0.0.7".into(), ..RegisterRequest::default() };
-    client.call::<catalog::Register>(&registration).await?;
+/// A session belongs to a `node` of the catalog: any name that `consul members` lists.
+pub(crate) async fn campaign(client: &Client, node: &str, name: &str, work: impl Future<Output = ()>) -> Result<()> {
+    let session = Session::create(client, node, SessionOptions::default()).await?;
+    let mut lock = session.lock("example/leader", name.to_owned()).await?; // waits until the lock is free
 
-    let options = SessionOptions { name: "example election".into(), ..SessionOptions::default() };
-    let session = Session::create(client, node.as_str(), options).await?;
-    println!("{name} waits");
-    let mut lock = session.lock(KEY, name.to_owned()).await?;
-    println!("{name} leads");
+    // Each leader has a higher index than the leaders before it, so the index is a fencing token.
+    println!("{name} leads since index {}", lock.index());
+    client.kv().put(format!("example/terms/{}", lock.index()), name).await?;
+
     tokio::select! {
-        () = lead() => {
-            println!("{name} has had enough");
-            lock.release().await?;
-        }
-        // Another candidate may lead soon, or leads already: stop at once.
-        () = lock.lost() => println!("{name} was voted out"),
-    }
-    session.close().await?;
-    client
-        .call::<catalog::Deregister>(&DeregisterRequest { node: node.into(), ..DeregisterRequest::default() })
-        .await?;
-    Ok(())
+        () = work => lock.release().await?,
+        () = lock.lost() => bail!("{name} has lost the lock, and another candidate may lead soon"),
+    };
+    Ok(session.close().await?)
 }

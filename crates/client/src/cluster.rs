@@ -1,15 +1,13 @@
 //! Servers of a cluster, found and followed.
 mod follow; // the list of servers, kept up to date
-mod reach; // sessions over a dialler
 
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
-use proconsul_router::{Directory, Order, PoolOptions, Router, RouterOptions, ServerView, pool::CONNECT_TIMEOUT};
-
-use self::{
-    follow::{Follower, Source},
-    reach::ByAddress,
+use proconsul_router::{
+    ConnectByName, Directory, Order, PoolOptions, Router, RouterOptions, ServerView, pool::CONNECT_TIMEOUT,
 };
+
+use self::follow::{Follower, Source};
 use crate::{Client, ConnectError, Dialler, Options, task::Task};
 
 /// Time between two looks for new servers.
@@ -98,7 +96,7 @@ impl Cluster {
         options: ClusterOptions,
     ) -> Result<Self, Arc<ConnectError>> {
         let directory = Directory::new(HERE, "", options.order, (options.client.random)()).with_leader_checks();
-        let router = Router::new(directory, ByAddress::new(dialler, &options.client), router_options(&options.client));
+        let router = Router::new(directory, connect_by_name(dialler, &options.client), router_options(&options.client));
         let mut follower = Follower::new(router.clone(), source, options.refresh);
         follower.refresh().await?;
         let task = Arc::new(Task(tokio::spawn(follower.run())));
@@ -108,9 +106,15 @@ impl Cluster {
 
     /// A channel for generated clients of gRPC on the server port. Each call goes to the server that suits best. A stream that only reads
     /// fails with `UNAVAILABLE` when its server is removed or cut off from its leader, so that it can start again elsewhere.
+    ///
+    /// Calls and views without a token of their own get [`Options::token`].
     #[cfg(feature = "grpc")]
     pub fn grpc(&self, options: crate::grpc::GrpcOptions) -> crate::grpc::GrpcChannel {
-        self.found.router.consul_grpc(HERE, options)
+        let token = self.options().token.clone().unwrap_or_default();
+        self.found
+            .router
+            .consul_grpc(HERE, options)
+            .with_token(move || crate::Secret::new(token.get().reveal().to_str_lossy()))
     }
 
     /// The client, for what takes one: watches, sessions, locks.
@@ -147,4 +151,13 @@ pub(crate) fn router_options(options: &Options) -> RouterOptions {
         ..PoolOptions::default()
     };
     RouterOptions { pool, hold: options.hold, backoff: options.backoff, seed: (options.random)() }
+}
+
+/// Returns the connections' part of a client's settings.
+pub(crate) fn connect_by_name(dialler: impl Dialler, options: &Options) -> ConnectByName {
+    let mut connect = ConnectByName::new(dialler);
+    connect.dial_timeout = options.dial_timeout;
+    connect.session.yamux = Arc::new(options.yamux.clone());
+    connect.session.idle_streams_max = options.idle_streams_max;
+    connect
 }

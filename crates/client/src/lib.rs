@@ -1,18 +1,12 @@
-//! A client of Consul's server RPC, for Rust programs that have a cluster.
-//!
-//! Start at [`Cluster`], which finds the servers of a cluster and calls the best server, or at [`Client`], which keeps one
-//! connection to one of the servers that it is given. Calls are typed by the method table of `proconsul-structs`. [`Watch`] repeats a
-//! blocking query and gives what is new; a [`Session`] takes [`Lock`]s. Not
-//! here: what the methods mean, Consul's HTTP interface, agents.
 #![doc = include_str!("../README.md")]
 mod ask; // traits that set a request's token, datacenter and query options
 mod client; // the client
 mod cluster; // servers of a cluster, found and followed
-mod dialling; // connections within a time limit
 mod error; // errors of calls, with advice on a retry
 mod gate; // limit on concurrent calls
 #[cfg(feature = "grpc")]
 pub mod grpc;
+mod kv; // the key/value store
 mod lease; // facts that expire unless a server confirms them
 mod legacy; // superseded items
 mod lifetime; // default time limit of a call
@@ -31,9 +25,11 @@ mod watch; // repeated blocking queries
 mod watching; // state of a watch between its questions
 
 pub use ask::{Ask, AskQuery};
+pub use bytes::Bytes;
 pub use client::Client;
 pub use cluster::{CLUSTER_REFRESH, CLUSTER_SERVERS_MAX, Cluster, ClusterOptions};
 pub use error::CallError;
+pub use kv::{KV_VALUE_BYTES_MAX, Kv, KvEntry, KvError};
 #[allow(deprecated, reason = "the names stay for programs that have them")]
 pub use legacy::{Heard, Next, QUICK_TURN, Retries};
 pub use lifetime::lifetime;
@@ -43,7 +39,11 @@ pub use options::{
     CALL_TIMEOUT, CALLS_MAX, CallOptions, DEFAULT_QUERY_TIME, DIAL_TIMEOUT, HOLD, IDLE_STREAMS_MAX, MAX_QUERY_TIME,
     Options, WAITING_MAX,
 };
-pub use proconsul_router::{Backoff, Cause, ConnectError, Dialler, Io, Order, ServerView, Transport};
+pub use proconsul_msgpack::GoStr;
+pub use proconsul_router::{
+    Advice, Backoff, Cause, ConnectError, DialCause, DialError, DialStep, Dialler, Io, Operation, Order, Route, Secret,
+    ServerView, Transport, WireText,
+};
 pub use session::{LOCK_DELAY, SESSION_TTL, Session, SessionOptions};
 pub use shared_token::SharedToken;
 pub use watch::{Watch, WatchOptions};
@@ -51,6 +51,8 @@ pub use watching::{AnswerKind, IMMEDIATE_ANSWER_MAX, Watching};
 
 /// Markers of the methods and all that they carry.
 pub use proconsul_structs as structs;
+/// Certificates and TLS settings, for [`Transport`].
+pub use proconsul_tls as tls;
 
 // Its examples use every feature.
 #[cfg(any(all(doc, not(doctest)), all(doctest, feature = "views")))]

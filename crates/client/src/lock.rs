@@ -53,8 +53,16 @@ pub enum LockError {
 /// has locked several times is released with the last of these locks.
 pub struct Lock {
     held: KeyUse,
+    index: u64,
     /// Time until which the lock counts as held; `None`: it is lost.
     held_until: watch::Receiver<Option<Instant>>,
+}
+
+/// The leader's confirmation that a session holds a key.
+struct Acquired {
+    /// When the confirmation was requested.
+    asked: Instant,
+    index: u64,
 }
 
 /// Use of a key by one lock, which exists or is being taken. Dropping the last use of a key releases the key.
@@ -92,7 +100,7 @@ impl Session {
         if !self.could_take(&read)? {
             return Ok(None);
         }
-        Ok(held.take().await?.map(|asked| Lock::new(held, asked)))
+        Ok(held.take().await?.map(|acquired| Lock::new(held, acquired)))
     }
 
     fn lock_entry(&self, key: impl Into<GoStr>, value: impl Into<Bytes>) -> DirEntry {
@@ -111,8 +119,8 @@ impl Session {
         let mut read = watch.next().await?;
         loop {
             let is_free = self.could_take(&read)?;
-            if is_free && let Some(asked) = held.take().await? {
-                return Ok(Lock::new(held, asked));
+            if is_free && let Some(acquired) = held.take().await? {
+                return Ok(Lock::new(held, acquired));
             }
             // Another session was faster, which the watch reports, or the lock delay is not over.
             tokio::select! {
@@ -183,17 +191,24 @@ async fn next(watch: &mut Watch<IndexedDirEntries>) -> IndexedDirEntries {
 }
 
 impl Lock {
-    /// A lock that was taken by a call made at `asked`.
-    fn new(held: KeyUse, asked: Instant) -> Self {
+    fn new(held: KeyUse, Acquired { asked, index }: Acquired) -> Self {
         let (session, key) = (held.session.clone(), held.key().clone());
         let (tell, held_until) = watch::channel(Some(asked + unconfirmed(session.lock_delay())));
         tokio::spawn(session.follow(key, asked, tell));
-        Self { held, held_until }
+        Self { held, index, held_until }
     }
 
     /// The key.
     pub fn key(&self) -> &GoStr {
         self.held.key()
+    }
+
+    /// Returns a fencing token: the Raft index at which the lock was acquired. Each later holder of the key has a higher index.
+    ///
+    /// Send it with each write to the resource that the lock protects, and let that resource reject an index below the highest
+    /// one that it has seen. It is the key's `ModifyIndex`, because its `LockIndex` starts again when the key is deleted.
+    pub fn index(&self) -> u64 {
+        self.index
     }
 
     /// The session that holds it.
@@ -214,11 +229,15 @@ impl Lock {
     }
 
     /// Releases the lock, so that others can take it at once. Returns false if it was lost before.
+    /// While the session has another lock on the key, the key stays locked.
     ///
     /// # Errors
     /// [`CallError`]: it may still be held, until the session ends.
     pub async fn release(self) -> Result<bool, CallError> {
         let KeyUse { session, entry } = &self.held;
+        if !session.locked_keys().begin_release(&entry.key) {
+            return Ok(self.is_held());
+        }
         let released = session.apply(KvOp::Unlock, entry).await;
         session.locked_keys().set_taken(&entry.key, false);
         released
@@ -236,14 +255,21 @@ impl KeyUse {
         &self.entry.key
     }
 
-    /// Locks the key if that is possible now, and returns the time of the request.
-    async fn take(&self) -> Result<Option<Instant>, CallError> {
-        let (locked_keys, asked) = (self.session.locked_keys(), Instant::now());
+    /// Locks the key if that is possible now.
+    async fn take(&self) -> Result<Option<Acquired>, CallError> {
+        let locked_keys = self.session.locked_keys();
         // Without an answer the session may hold the key.
         locked_keys.set_taken(self.key(), true);
         let is_taken = self.session.apply(KvOp::Lock, &self.entry).await?;
         locked_keys.set_taken(self.key(), is_taken);
-        Ok(is_taken.then_some(asked))
+        if !is_taken {
+            return Ok(None);
+        }
+        // The reply to a write has no index. While the session holds the key, the key's index lies within its tenure.
+        let asked = Instant::now();
+        let read = self.session.client().call::<Get>(&self.session.question(self.key())).await?;
+        let entry = read.entries.iter().flatten().find(|entry| entry.session == *self.session.id());
+        Ok(entry.map(|entry| Acquired { asked, index: entry.raft_index.modify_index }))
     }
 }
 

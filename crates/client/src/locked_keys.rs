@@ -56,6 +56,18 @@ impl LockedKeys {
         });
     }
 
+    /// Returns true if the key has only one lock. New locks then wait until that lock is [removed](Self::remove_lock).
+    pub(crate) fn begin_release(&self, key: &GoStr) -> bool {
+        let mut is_last = false;
+        self.0.send_if_modified(|keys| {
+            if let Some(state) = keys.get_mut(key).filter(|state| state.locks == 1) {
+                (state.is_releasing, is_last) = (true, true);
+            }
+            false
+        });
+        is_last
+    }
+
     /// Takes one lock off the count. True: the caller must release the key, and call [`released`](Self::released) after that.
     pub(crate) fn remove_lock(&self, key: &GoStr) -> bool {
         let mut must_release = false;
@@ -64,10 +76,11 @@ impl LockedKeys {
             state.locks = state.locks.saturating_sub(1);
             must_release = state.locks == 0 && state.is_taken;
             state.is_releasing = must_release;
+            let is_wanted = state.is_wanted;
             if state.locks == 0 && !must_release {
                 keys.remove(key);
             }
-            false
+            is_wanted
         });
         must_release
     }

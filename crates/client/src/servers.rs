@@ -13,14 +13,12 @@ use proconsul_mux::{
     driver::dial::{Cause as DialCause, DialError},
 };
 use proconsul_router::{
-    Connect, Directory, Order, Peer, Policy, Router, RpcSession, RpcSessionOptions, ServerMeta, Session,
-    pool::PING_TIMEOUT,
+    Connect, ConnectByName, Directory, Order, Peer, Policy, Router, RpcSession, ServerMeta, Session, pool::PING_TIMEOUT,
 };
 
 use crate::{
     ConnectError, Dialler, Io, Options,
-    cluster::{HERE, router_options},
-    dialling::dial_within,
+    cluster::{HERE, connect_by_name, router_options},
     task::Task,
 };
 
@@ -36,9 +34,7 @@ struct ByName(Arc<Dialling>);
 
 struct Dialling {
     servers: Vec<NamedServer>,
-    dialler: Box<dyn Dialler>,
-    dial_timeout: Duration,
-    session: RpcSessionOptions,
+    connect: ConnectByName,
 }
 
 struct NamedServer {
@@ -51,24 +47,16 @@ struct NamedServer {
 
 impl Servers {
     pub(crate) fn new(names: Vec<String>, dialler: impl Dialler, options: &Options) -> Self {
-        let session = RpcSessionOptions {
-            yamux: Arc::new(options.yamux.clone()),
-            idle_streams_max: options.idle_streams_max,
-            // Nobody else could take the calls of the only server, so it needs no pings.
-            ping_timeout: (names.len() > 1).then_some(PING_TIMEOUT),
-        };
+        let mut connect = connect_by_name(dialler, options);
+        // Nobody else could take the calls of the only server, so it needs no pings.
+        connect.session.ping_timeout = (names.len() > 1).then_some(PING_TIMEOUT);
         let server = |(name, port): (&String, u16)| NamedServer {
             meta: ServerMeta::at(HERE, name, (Ipv4Addr::UNSPECIFIED, port).into()),
             first_session: Mutex::default(),
             error: Mutex::default(),
         };
         let servers = names.iter().zip(1..=u16::MAX).map(server).collect();
-        let connect = ByName(Arc::new(Dialling {
-            servers,
-            dialler: Box::new(dialler),
-            dial_timeout: options.dial_timeout,
-            session,
-        }));
+        let connect = ByName(Arc::new(Dialling { servers, connect }));
         let mut settings = router_options(options);
         settings.pool.idle_max = Duration::MAX;
         let directory = Directory::new(HERE, "", Order::Balanced, settings.seed).sticky().with_leader_checks();
@@ -100,10 +88,10 @@ impl Servers {
 
     /// Connects to the first server that can be reached.
     pub(crate) async fn connect(&self) -> Result<(), Arc<ConnectError>> {
-        let dialling = &self.connect.0;
+        let Dialling { servers, connect } = &*self.connect.0;
         let mut tried = Vec::new();
-        for (position, server) in dialling.servers.iter().enumerate() {
-            match RpcSession::dial(dialling.dial(&server.meta.short_name, Route::RpcMulti), &dialling.session).await {
+        for (position, server) in servers.iter().enumerate() {
+            match RpcSession::dial(connect.dial(&server.meta.short_name, Route::RpcMulti), &connect.session).await {
                 Ok(session) => {
                     *server.first_session.lock() = Some(session);
                     self.begin_at(position);
@@ -154,10 +142,6 @@ impl Dialling {
     fn at(&self, address: SocketAddr) -> Option<&NamedServer> {
         self.servers.get(usize::from(address.port()).wrapping_sub(1))
     }
-
-    async fn dial(&self, name: &str, route: Route) -> Result<Box<dyn Io>, DialError> {
-        dial_within(self.dial_timeout, &*self.dialler, name, route).await
-    }
 }
 
 impl Connect for ByName {
@@ -166,7 +150,7 @@ impl Connect for ByName {
         Box::pin(async move {
             let session = match first.filter(|session| !session.is_over()) {
                 Some(session) => session,
-                None => RpcSession::dial(self.open(to, Route::RpcMulti), &self.0.session).await?,
+                None => RpcSession::dial(self.open(to, Route::RpcMulti), &self.0.connect.session).await?,
             };
             Ok(Arc::new(session) as Arc<dyn Session>)
         })
@@ -174,7 +158,7 @@ impl Connect for ByName {
 
     fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
         Box::pin(async move {
-            let (result, error) = match self.0.dial(&to.name, route).await {
+            let (result, error) = match self.0.connect.dial(&to.name, route).await {
                 Ok(io) => (Ok(io), None),
                 Err(error) => (Err(Arc::new(copy(&error))), Some(error)),
             };

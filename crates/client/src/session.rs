@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     GoDuration, List, Token,
+    check::SERF_CHECK_ID,
     methods::session::{Apply, Renew},
     session::{ServiceCheck, Session as Record, SessionBehavior, SessionOp, SessionRequest, SessionSpecificRequest},
 };
@@ -27,6 +28,8 @@ pub const LOCK_DELAY: Duration = Duration::from_secs(15);
 const WITHOUT_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// Pause before another attempt to end a session without a time to live.
 const END_RETRY: Duration = Duration::from_secs(5);
+/// End of the error for a session with `serfHealth` on a node that has no agent.
+const NO_SERF_CHECK: &str = "Missing check 'serfHealth' registration";
 
 /// Settings of a new session.
 #[derive(Clone, Debug)]
@@ -41,7 +44,8 @@ pub struct SessionOptions {
     pub lock_delay: Duration,
     /// Fate of its keys when it ends: released or deleted.
     pub behavior: SessionBehavior,
-    /// Ids of checks of its node that it ends with.
+    /// Ids of checks of its node that it ends with. Without a TTL it also ends with `serfHealth`, which fails with the node's
+    /// agent. An empty list turns that off, as in the HTTP API. A node without an agent has no such check, and never fails.
     pub node_checks: List<GoStr>,
     /// Checks of services on its node that it ends with.
     pub service_checks: List<ServiceCheck>,
@@ -118,7 +122,7 @@ impl Session {
         let request = SessionRequest { op: SessionOp::Create, session, ..SessionRequest::default() };
         let request = request.with_token(token.reveal().clone()).in_datacenter(datacenter.clone());
         let made = Instant::now();
-        let id = client.call::<Apply>(&request).await?;
+        let id = register(client, request).await?;
         let (ended, is_ended) = watch::channel(false);
         let (close, closed) = oneshot::channel();
         let renewal = SessionSpecificRequest { session_id: id.clone(), ..SessionSpecificRequest::default() };
@@ -186,6 +190,23 @@ impl Session {
     pub(crate) fn sign<R: Ask>(&self, request: R) -> R {
         request.with_token(self.0.token.reveal().clone()).in_datacenter(self.0.datacenter.clone())
     }
+}
+
+/// Creates a session, and returns its ID. Servers add no check by themselves, so a session without a TTL names `serfHealth`.
+async fn register(client: &Client, request: SessionRequest) -> Result<GoStr, CallError> {
+    let Record { ttl, node_checks, node, .. } = &request.session;
+    let is_decided = |checks: &Vec<GoStr>| checks.is_empty() || checks.iter().any(|check| *check == SERF_CHECK_ID);
+    if ttl.is_empty() && !node_checks.as_ref().is_some_and(is_decided) {
+        let mut with_check = request.clone();
+        with_check.session.node_checks.get_or_insert_default().push(SERF_CHECK_ID.into());
+        match client.call::<Apply>(&with_check).await {
+            Err(error) if error.answered().is_some_and(|text| text.as_str().ends_with(NO_SERF_CHECK)) => {
+                tracing::warn!(%node, "the node has no agent, so its failure cannot end a session: give the session a TTL");
+            }
+            result => return result,
+        }
+    }
+    client.call::<Apply>(&request).await
 }
 
 impl fmt::Debug for Session {

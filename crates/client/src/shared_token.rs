@@ -10,7 +10,7 @@ use proconsul_structs::Token;
 /// Token that may change while a program runs. Clones are the same token.
 ///
 /// A client that has one in its [`Options`](crate::Options) sends it with every request that carries no token, including the requests of
-/// watches, sessions and locks.
+/// watches, sessions and locks, and the gRPC calls and views of a cluster. An open stream keeps the token that it began with.
 // The standard library's lock, because `Options` must stay `UnwindSafe`, which `parking_lot`'s is not. A poisoned lock still holds a
 // whole token, as the only write is one assignment.
 #[derive(Clone, Debug, Default)]

@@ -67,7 +67,9 @@ impl<Reply: Send + 'static> Watch<Reply> {
     {
         // Servers leave the content out only where its index equals the index in the request.
         request.options_mut().allow_not_modified_response = true;
-        let watching = Watching::new(options.backoff, options.every_index);
+        let wait = request.options_mut().max_query_time.positive().unwrap_or(client.options().default_query_time);
+        let watching =
+            Watching::new(options.backoff, options.every_index).with_wait(wait.min(client.options().max_query_time));
         let hasher = RandomState::new();
         let state =
             State { client, request, watching, hasher, pause: Duration::ZERO, pace: options.pace, has_failed: false };

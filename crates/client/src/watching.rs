@@ -35,6 +35,17 @@ pub struct Watching {
     failures: u32,
     /// Number of answers in a row that came at once without a change.
     quick: u32,
+    /// See [`with_wait`](Self::with_wait).
+    wait: Duration,
+    recheck: Recheck,
+}
+
+/// A query that does not block, after a reply that may stand for a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Recheck {
+    None,
+    Due,
+    Done,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +58,26 @@ impl Watching {
     /// Starts a watch that has seen nothing. With `every_index`, an answer with the same content counts as a change if its index is
     /// another.
     pub fn new(backoff: Backoff, every_index: bool) -> Self {
-        Self { backoff, index: 0, seen: None, every_index, failures: 0, quick: 0 }
+        Self {
+            backoff,
+            index: 0,
+            seen: None,
+            every_index,
+            failures: 0,
+            quick: 0,
+            wait: Duration::ZERO,
+            recheck: Recheck::None,
+        }
+    }
+
+    /// Sets the wait time of the queries, by which the watch notices the restore of a snapshot.
+    ///
+    /// At a restore, Consul ends each blocking query with the result from before the restore. The restored data has a lower
+    /// index, so the next query would block. An unchanged reply within the wait time is therefore followed by a query from
+    /// index 0.
+    #[must_use]
+    pub fn with_wait(self, wait: Duration) -> Self {
+        Self { wait, ..self }
     }
 
     /// The `min_query_index` of the next question. 0 after the start, an error, or an index that went backwards: the answer
@@ -62,7 +92,13 @@ impl Watching {
         let index = meta.index.max(1);
         self.failures = 0;
         let went_backwards = self.seen.is_some_and(|seen| index < seen.index);
-        self.index = if went_backwards { 0 } else { index };
+        let is_unchanged = self.seen.is_some_and(|seen| meta.not_modified || seen.content == content);
+        self.recheck = match self.recheck {
+            Recheck::Due => Recheck::Done,
+            _ if self.index > 0 && is_unchanged && took < self.wait => Recheck::Due,
+            _ => Recheck::None,
+        };
+        self.index = if went_backwards || self.recheck == Recheck::Due { 0 } else { index };
         let heard = match &mut self.seen {
             // A server leaves out only content that it was told we have.
             Some(seen) if meta.not_modified => {
@@ -78,15 +114,18 @@ impl Watching {
                 AnswerKind::News
             }
         };
-        let is_quick = took < IMMEDIATE_ANSWER_MAX && heard == AnswerKind::Nothing;
-        self.quick = if is_quick { self.quick.saturating_add(1) } else { 0 };
+        self.quick = match heard {
+            AnswerKind::Nothing if self.recheck == Recheck::Done => self.quick,
+            AnswerKind::Nothing if took < IMMEDIATE_ANSWER_MAX => self.quick.saturating_add(1),
+            _ => 0,
+        };
         heard
     }
 
     /// Takes the failure of the last question. The next one does not wait, so that changes which were missed show at once.
     pub fn failed(&mut self) {
         self.failures = self.failures.saturating_add(1);
-        self.index = 0;
+        (self.index, self.recheck) = (0, Recheck::None);
     }
 
     /// Pause before the next question.
@@ -94,6 +133,9 @@ impl Watching {
     /// One quick answer without a change is usual: it follows an index that went backwards, or a change of something that is not watched.
     /// A second one in a row is not.
     pub fn pause(&self, random: u64) -> Duration {
+        if self.recheck == Recheck::Done {
+            return Duration::ZERO;
+        }
         self.backoff.pause(self.failures.max(self.quick.saturating_sub(1)), random)
     }
 }

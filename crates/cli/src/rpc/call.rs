@@ -107,7 +107,7 @@ impl Call<'_> {
     }
 
     /// Longest wait of the query on the server.
-    fn wait(&self) -> Result<Duration> {
+    pub(super) fn wait(&self) -> Result<Duration> {
         Ok(match self.request.get("MaxQueryTime") {
             Some(Value::String(text)) => parse_duration(text).context("MaxQueryTime")?,
             Some(Value::Number(nanos)) if nanos.as_i64() != Some(0) => {

@@ -42,7 +42,7 @@ pub(super) async fn until_signal(work: impl Future<Output = Result<()>>) -> Resu
 async fn watch(mut call: Call<'_>) -> Result<()> {
     let contents = Contents::of(call.row.reply)?;
     let random = RandomState::new();
-    let mut watching = Watching::new(WatchOptions::default().backoff, false);
+    let mut watching = Watching::new(WatchOptions::default().backoff, false).with_wait(call.wait()?);
     let mut session = None;
     let mut has_answered = false;
     for turn in 0_u64.. {

@@ -43,10 +43,14 @@ pub trait Source: Send + Sync + 'static {
     }
 }
 
-/// Subscribes on one server.
+/// Subscribes through the channel, with the channel's token unless the request has one.
 impl Source for GrpcChannel {
-    fn subscribe(&self, request: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, Status>> {
-        let channel = self.clone();
+    fn subscribe(&self, mut request: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, Status>> {
+        // A subscription has its token in its message. The metadata must not name a second caller.
+        if let Some(token) = self.token().filter(|_| request.token.is_empty()) {
+            request.token = token.reveal().to_owned();
+        }
+        let channel = self.clone().with_token(|| crate::Secret::new(""));
         Box::pin(async move {
             let mut client = StateChangeSubscriptionClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
             let events = client.subscribe(request).await?.into_inner();

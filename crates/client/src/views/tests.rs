@@ -247,3 +247,16 @@ async fn the_unchanged_state_follows_an_error() {
     let _quiet = opened.recv().await;
     assert_eq!(tokio::time::timeout(VIEW_RESET, states.next()).await.unwrap().unwrap().unwrap().index, 5);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_loop_of_the_guide_shows_the_restored_state() {
+    let guide = include_str!("../../guide.md");
+    assert!(guide.contains(".states();") && !guide.contains(".newer_than("));
+    let (view, first, mut opened) = with_web().await;
+    let mut states = view.states();
+    assert_eq!(names(&states.next().await.unwrap().unwrap()).0, 5);
+    first.fail(Code::Aborted).await;
+    let restored = opened.recv().await.unwrap();
+    restored.end_of_snapshot(3).await;
+    assert_eq!(names(&states.next().await.unwrap().unwrap()), (3, vec![]));
+}

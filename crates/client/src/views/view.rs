@@ -123,8 +123,8 @@ impl<T: Topic> View<T> {
 
     /// Waits for a state with a higher index than `after`. With 0, any state will do. Dropping the future loses nothing.
     ///
-    /// As in a blocking query, the index may go backwards after a restore of the servers. Limit the wait, and take
-    /// [`now`](Self::now) when it is over.
+    /// As in a blocking query, the index may go backwards after a restore of the servers. A loop over this method
+    /// would then miss the restored state, so follow a view with [`states`](Self::states).
     ///
     /// # Errors
     /// A subscription failed while this waited, in a way that a further attempt is unlikely to change, or for the second time in a

@@ -4,8 +4,10 @@ use std::time::Duration;
 use proconsul_client::{
     Client, LOCK_FLAGS, Lock, LockError, Session, SessionOptions,
     structs::{
+        catalog::RegisterRequest,
+        check::HealthCheck,
         kvs::{DirEntry, KeyRequest, KvOp, KvsRequest},
-        methods::{kvs, session as sessions},
+        methods::{catalog, kvs, session as sessions},
         session::{Session as Record, SessionOp, SessionRequest, SessionSpecificRequest},
     },
 };
@@ -153,4 +155,57 @@ async fn a_session_of_no_node_is_refused() {
     let (_server, client) = start().await;
     let refused = Session::create(&client, "nobody", SessionOptions::default()).await.expect_err("no such node");
     assert_eq!(refused.answered().map(ToString::to_string).as_deref(), Some("apply failed: Missing node registration"));
+}
+
+#[tokio::test]
+async fn a_key_is_released_with_the_last_of_its_locks() {
+    let (server, client) = start().await;
+    let (holder, rival) = (session(&server, &client).await, session(&server, &client).await);
+    let (first, second) = (taken(&holder, "k").await, taken(&holder, "k").await);
+    assert!(first.release().await.unwrap());
+    assert!(rival.try_lock("k", "").await.unwrap().is_none(), "a rival has the key beside the second lock");
+    // A lock that is requested during a release is not undone by that release.
+    let (released, third) = tokio::join!(Box::pin(second.release()), Box::pin(taken(&holder, "k")));
+    assert!(released.unwrap());
+    assert!(rival.try_lock("k", "").await.unwrap().is_none(), "a rival has the key beside the third lock");
+    assert!(third.release().await.unwrap());
+    assert!(rival.try_lock("k", "").await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn each_holder_has_a_higher_index_even_if_the_key_was_deleted() {
+    let (server, client) = start().await;
+    let mut last = 0;
+    for is_deleted in [false, true, false] {
+        let lock = taken(&session(&server, &client).await, "k").await;
+        assert!(lock.index() > last);
+        last = lock.index();
+        assert_eq!(client.kv().entry("k").await.unwrap().unwrap().modify_index, last);
+        lock.release().await.unwrap();
+        if is_deleted {
+            client.kv().delete("k").await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_session_without_a_ttl_ends_when_its_node_fails() {
+    let (_server, client) = start().await;
+    // The leader writes `serfHealth` in this way when gossip reports a change.
+    let set_check = async |id: &str, status: &str| {
+        let check =
+            Some(HealthCheck { check_id: id.into(), name: id.into(), status: status.into(), ..HealthCheck::default() });
+        let node =
+            RegisterRequest { node: "a".into(), address: "127.0.0.1".into(), check, ..RegisterRequest::default() };
+        client.call::<catalog::Register>(&node).await.unwrap();
+    };
+    set_check("disk", "passing").await;
+    for (node_checks, survivors) in [(None, 0), (Some(vec!["disk".into()]), 0), (Some(Vec::new()), 1)] {
+        set_check("serfHealth", "passing").await;
+        let options = SessionOptions { ttl: Duration::ZERO, node_checks, ..SessionOptions::default() };
+        let _session = Session::create(&client, "a", options.clone()).await.unwrap();
+        set_check("serfHealth", "critical").await;
+        assert_eq!(count(&client).await, survivors, "{options:?}");
+        assert_eq!(Session::create(&client, "a", options).await.is_ok(), survivors > 0, "the node is down");
+    }
 }

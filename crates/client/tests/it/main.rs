@@ -10,6 +10,7 @@ mod fake_cluster; // scripted servers on a virtual network
 mod grpc; // gRPC channels
 #[cfg(feature = "grpc")]
 mod grpc_retries; // retries of gRPC calls
+mod kv; // the key/value store
 mod leaderless; // servers that have no leader
 mod locks; // sessions and locks
 mod methods; // the table of methods

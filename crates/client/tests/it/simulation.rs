@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use proconsul_client::{
-    AskQuery, CallError, Cause, Client, Options, WatchOptions,
+    AskQuery, CallError, Cause, Client, Cluster, ClusterOptions, Options, WatchOptions,
     structs::{
         kvs::{IndexedDirEntries, KeyRequest, KvsRequest},
         methods::kvs,
@@ -55,7 +55,7 @@ async fn a_watch_gives_the_first_answer_at_once_and_then_what_changes() {
     });
     assert_eq!(content(watch.next().await), (9, 2));
     assert_eq!(began.elapsed().as_secs(), 201);
-    assert_eq!(cluster.asked(), [0, 5, 6, 6, 6, 6], "one question for each answer");
+    assert_eq!(cluster.asked(), [0, 5, 0, 6, 6, 6, 6], "only the early, unchanged reply is checked again");
 }
 
 #[tokio::test(start_paused = true)]
@@ -339,4 +339,42 @@ async fn a_watch_yields_its_unchanged_value_after_an_error() {
     watch.next().await.unwrap_err();
     cluster.always(None);
     assert_eq!(content(timeout(SEC * 5, watch.next()).await.unwrap()), (5, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_yields_the_restored_value() {
+    for (leaves_out, every_index) in [(false, false), (true, false), (true, true)] {
+        let cluster = FakeCluster::new(World { index: 50, content: 1 });
+        if leaves_out {
+            cluster.leaves_out_what_is_known();
+        }
+        let mut watch = client(&cluster)
+            .watch_with::<kvs::Get>(question(), WatchOptions { every_index, ..WatchOptions::default() });
+        assert_eq!(content(watch.next().await), (50, 1));
+        for index in [30, 10] {
+            assert!(timeout(5 * SEC, watch.next()).await.is_err());
+            cluster.restore(World { index, content: index });
+            assert_eq!(content(timeout(SEC, watch.next()).await.expect("the restored value")), (index, index));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_outlasts_the_crash_of_a_leader_and_so_does_a_write_that_was_not_forwarded() {
+    const NOT_FORWARDED: &str =
+        "rpc error getting client: failed to get conn: dial tcp 127.0.0.1:0->127.0.0.1:1: connect: connection refused";
+    let follower = FakeCluster::new(World { index: 5, content: 1 });
+    let named = Client::lazy(["a:8300"], follower.clone(), options());
+    let settings = ClusterOptions { client: options(), ..ClusterOptions::default() };
+    let discovered = Cluster::discover(["127.0.0.1:8300"], follower.clone(), settings).await.unwrap();
+    for kv in [named.kv(), discovered.kv()] {
+        follower.always(Some(Fault::Answers(NOT_FORWARDED)));
+        let election = async {
+            sleep(2 * SEC).await;
+            follower.always(None);
+        };
+        let (read, written, ()) = tokio::join!(kv.get("k"), kv.put("k", "v"), election);
+        assert!(read.unwrap().is_some());
+        written.unwrap();
+    }
 }

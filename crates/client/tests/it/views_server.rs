@@ -3,9 +3,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use proconsul_client::{
-    Client, Dialler, Io, Transport,
+    Client, Cluster, ClusterOptions, Dialler, Io, Options, SharedToken, Transport,
     grpc::GrpcOptions,
     structs::{
+        Token,
         catalog::{RegisterRequest, ServiceSpecificRequest},
         methods::{catalog::Register, health::ServiceNodes},
         service::NodeService,
@@ -14,12 +15,15 @@ use proconsul_client::{
 };
 use proconsul_convert::Mirror;
 use proconsul_mux::{Route, driver::dial::DialError};
-use proconsul_proto::pbservice::CheckServiceNode as Message;
+use proconsul_proto::{
+    pbpeering::{PeeringListRequest, peering_service_client::PeeringServiceClient},
+    pbservice::CheckServiceNode as Message,
+};
 use proconsul_server::{Config, Server};
 
 use crate::{
     fake_cluster::{FakeCluster, World},
-    support::{config, promptly, start},
+    support::{ROOT, config, promptly, start, start_with_acls},
 };
 
 async fn register(client: &Client, node: &str, port: i64) {
@@ -105,4 +109,29 @@ async fn a_view_leaves_a_server_that_is_cut_off() {
         }
     };
     promptly("the state of the other server", moved).await;
+}
+
+#[tokio::test]
+async fn a_view_of_a_cluster_uses_its_token() {
+    let server = start_with_acls().await;
+    let token = SharedToken::new(ROOT);
+    let options = ClusterOptions {
+        client: Options { token: Some(token.clone()), ..Options::default() },
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::discover([server.rpc_address().to_string()], Transport::Plain, options).await.unwrap();
+    register(&cluster, "a", 80).await;
+    let channel = cluster.grpc(GrpcOptions::default());
+    let views = Views::new(channel.clone(), ViewOptions::default());
+    let instances = async |topic: ServiceHealth| views.get(&topic).unwrap().newer_than(0).await.unwrap().value.len();
+    assert_eq!(instances(ServiceHealth::new("web")).await, 1);
+    let with_own_token = ServiceHealth { token: Token::new("anonymous"), ..ServiceHealth::new("web") };
+    assert_eq!(instances(with_own_token).await, 0);
+
+    // Other calls have the token in their metadata, and follow its changes.
+    let mut peerings = PeeringServiceClient::new(channel);
+    peerings.peering_list(PeeringListRequest::default()).await.unwrap();
+    token.set("");
+    let denial = peerings.peering_list(PeeringListRequest::default()).await.unwrap_err();
+    assert!(denial.message().contains("Permission denied"), "{denial}");
 }

@@ -47,6 +47,7 @@ pub(crate) struct FakeCluster(Arc<Inner>);
 
 struct Inner {
     world: watch::Sender<World>,
+    restored: Notify,
     state: parking_lot::Mutex<State>,
 }
 
@@ -74,11 +75,17 @@ struct State {
 impl FakeCluster {
     pub(crate) fn new(world: World) -> Self {
         let state = State { waits: true, ..State::default() };
-        Self(Arc::new(Inner { world: watch::Sender::new(world), state: state.into() }))
+        Self(Arc::new(Inner { world: watch::Sender::new(world), restored: Notify::new(), state: state.into() }))
     }
 
     pub(crate) fn change(&self, change: impl FnOnce(&mut World)) {
         self.0.world.send_modify(change);
+    }
+
+    /// Replaces the state. As in Consul, each blocking query ends with its result from before the restore.
+    pub(crate) fn restore(&self, world: World) {
+        self.0.world.send_replace(world);
+        self.0.restored.notify_waiters();
     }
 
     pub(crate) fn always(&self, fault: Option<Fault>) {
@@ -186,8 +193,12 @@ impl FakeCluster {
             }
             let mut out = Vec::new();
             let mut fault = self.fault();
+            let mut world = *self.0.world.borrow();
             if fault.is_none() && !is_write {
-                self.wait(&request).await;
+                tokio::select! {
+                    () = self.wait(&request) => world = *self.0.world.borrow(),
+                    () = self.0.restored.notified() => {}
+                }
                 // A fault that is set during the wait applies to this answer.
                 fault = self.fault();
             }
@@ -204,7 +215,9 @@ impl FakeCluster {
                     write_response_header(&mut out, b"", header.seq, &header.method);
                     match is_write {
                         true => out.push(0xc3),
-                        false => proconsul_msgpack::encode_into(&mut out, &self.answer(index)).expect("an answer"),
+                        false => {
+                            proconsul_msgpack::encode_into(&mut out, &self.answer(world, index)).expect("an answer")
+                        }
                     }
                 }
             }
@@ -224,8 +237,7 @@ impl FakeCluster {
         let _ = timeout(most, world.wait_for(|world| world.index > index)).await;
     }
 
-    fn answer(&self, asked: u64) -> IndexedDirEntries {
-        let World { index, content } = *self.0.world.borrow();
+    fn answer(&self, World { index, content }: World, asked: u64) -> IndexedDirEntries {
         let not_modified = self.0.state.lock().leaves_out && asked == index;
         let entries = (!not_modified).then(|| vec![DirEntry { flags: content, ..DirEntry::default() }]);
         IndexedDirEntries { entries, query_meta: QueryMeta { index, not_modified, ..QueryMeta::default() } }

@@ -2,8 +2,8 @@
 #![allow(dead_code, reason = "each test file uses its own part")]
 use std::{future::Future, time::Duration};
 
-use proconsul_client::{Client, Transport};
-use proconsul_server::{Config, PortAt, Server};
+use proconsul_client::{Client, Transport, structs::Token};
+use proconsul_server::{Config, PortAt, Server, Setup};
 use proconsul_tls::{
     Policy, Settings,
     create::{CaRequest, CertRequest, Kind, ca, cert},
@@ -23,6 +23,17 @@ pub(crate) async fn start() -> (Server, Client) {
     let server = Server::start(config()).await.expect("the server starts");
     let client = Client::connect([server.rpc_address().to_string()], Transport::Plain).await.expect("a connection");
     (server, client)
+}
+
+/// The management token of [`start_with_acls`].
+pub(crate) const ROOT: &str = "root";
+
+/// Starts a server that denies by default, with a gRPC port.
+pub(crate) async fn start_with_acls() -> Server {
+    let mut setup = Setup::default();
+    let acl = &mut setup.features.acl;
+    (acl.enabled, acl.default_allow, acl.tokens.initial_management) = (true, false, Token::new(ROOT));
+    Server::start_with_setup(Config { grpc: PortAt::At(0), ..config() }, setup).await.expect("the server starts")
 }
 
 /// A folder with certificates of one CA, and the settings of a server and a client that verify everything.

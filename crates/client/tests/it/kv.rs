@@ -1,0 +1,56 @@
+//! The key/value store against our own server.
+use proconsul_client::{Client, KV_VALUE_BYTES_MAX, KvError, Transport};
+
+use crate::support::{ROOT, start, start_with_acls};
+
+#[tokio::test]
+async fn keys_are_written_read_listed_and_deleted() {
+    let (_server, client) = start().await;
+    let kv = client.kv();
+    assert_eq!(kv.get("a/1").await.unwrap(), None);
+    for (key, value) in [("a/2", &b""[..]), ("a/1", b"\xff"), ("a/10", b"x"), ("b", b"y")] {
+        kv.put(key, value).await.unwrap();
+        assert_eq!(kv.get(key).await.unwrap().unwrap(), value);
+    }
+    for _ in 0..2 {
+        kv.delete("a/1").await.unwrap();
+    }
+    let keys: Vec<_> = kv.list("a/").await.unwrap().into_iter().map(|entry| entry.key).collect();
+    assert_eq!(keys, ["a/10", "a/2"]);
+    assert_eq!(kv.list("c").await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn check_and_set_writes_only_at_the_current_index() {
+    let (_server, client) = start().await;
+    let kv = client.kv();
+    assert!(kv.cas("k", "1", 0).await.unwrap());
+    assert!(!kv.cas("k", "2", 0).await.unwrap());
+    let index = kv.entry("k").await.unwrap().unwrap().modify_index;
+    assert!(kv.cas("k", "3", index).await.unwrap());
+    assert!(!kv.cas("k", "4", index).await.unwrap());
+    assert_eq!(kv.get("k").await.unwrap().unwrap(), "3");
+}
+
+#[tokio::test]
+async fn a_value_that_an_agent_would_reject_is_not_sent() {
+    let (_server, client) = start().await;
+    let large = vec![0; KV_VALUE_BYTES_MAX + 1];
+    assert!(matches!(client.kv().put("k", &large).await, Err(KvError::TooLarge { .. })));
+    client.kv().put("k", &large[1..]).await.unwrap();
+    client.kv().value_bytes_max(large.len()).put("k", &large).await.unwrap();
+}
+
+#[tokio::test]
+async fn reads_and_writes_have_the_token_and_the_datacenter() {
+    let server = start_with_acls().await;
+    let anonymous = Client::connect([server.rpc_address().to_string()], Transport::Plain).await.unwrap().kv();
+    assert!(anonymous.put("k", "v").await.unwrap_err().to_string().contains("Permission denied"));
+    let kv = anonymous.with_token(ROOT);
+    kv.put("k", "v").await.unwrap();
+    assert_eq!(kv.get("k").await.unwrap().unwrap(), "v");
+    let elsewhere = kv.in_datacenter("nowhere");
+    for error in [elsewhere.get("k").await.unwrap_err(), elsewhere.delete("k").await.unwrap_err()] {
+        assert!(error.to_string().contains("No path to datacenter"), "{error}");
+    }
+}
