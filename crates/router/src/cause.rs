@@ -128,6 +128,9 @@ const FORWARDED: &str = "rpc error making call: ";
 /// Start of the error of a server that could not connect to the server to which it had to forward a call.
 const NOT_CONNECTED: &str = "rpc error getting client: ";
 
+/// The same error of a Nomad server.
+const NOMAD_NOT_CONNECTED: &str = "rpc error: failed to get conn: ";
+
 impl Cause {
     /// Advice on a retry. A write is not repeated once a server may have applied it.
     pub fn advice(&self, operation: Operation) -> Advice {
@@ -243,7 +246,8 @@ impl Cause {
 
     /// Returns true if the server that was called could not connect to its leader, or to the request's datacenter.
     pub(crate) fn is_not_connected(&self) -> bool {
-        matches!(self, Self::Answered(text) if text.as_str().starts_with(NOT_CONNECTED))
+        let Self::Answered(text) = self else { return false };
+        [NOT_CONNECTED, NOMAD_NOT_CONNECTED].iter().any(|start| text.as_str().starts_with(start))
     }
 
     /// Returns true if the peer has refused or closed the connection, which costs a caller no timeout.

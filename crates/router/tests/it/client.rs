@@ -38,8 +38,8 @@ async fn serve(name: String, calls: Arc<AtomicUsize>, io: impl Io + 'static) {
         .method("Status.Peers", move |_, _: IgnoredAny| ready(Ok(vec![name.clone()])))
         .method("Status.Leader", async |_, _: IgnoredAny| Ok("leader"))
         .method("Status.Ping", async |_, _: IgnoredAny| Ok(()))
-        .method("Test.Elect", move |_, (): ()| {
-            ready(if elections.fetch_add(1, SeqCst) < 3 { Err("No cluster leader".into()) } else { Ok(true) })
+        .method("Test.Elect", move |_, error: String| {
+            ready(if elections.fetch_add(1, SeqCst) < 3 { Err(error.into()) } else { Ok(true) })
         })
         .method("Test.Slow", move |_, _: IgnoredAny| {
             calls.fetch_add(1, SeqCst);
@@ -149,7 +149,8 @@ async fn a_read_that_was_lost_is_sent_again_and_a_write_is_not() {
 
 #[tokio::test(start_paused = true)]
 async fn a_write_waits_for_a_leader_unless_the_settings_say_otherwise() {
-    let write = async |builder: ClientBuilder| builder.build().unwrap().write::<bool>("Test.Elect", &()).await;
+    let write =
+        async |builder: ClientBuilder| builder.build().unwrap().write::<bool>("Test.Elect", "No cluster leader").await;
     assert!(write(builder(&["a"])).await.unwrap());
     let error = write(builder(&["a"]).retry_for(Duration::ZERO)).await.unwrap_err();
     assert_eq!(error.to_string(), "Test.Elect to a failed: it answered: No cluster leader");
@@ -216,4 +217,16 @@ fn settings_that_cannot_work_are_refused() {
     assert_eq!(error(Client::builder().dialler(Transport::Plain).type_byte(3)), BuildError::DiallerConflict);
     assert_eq!(error(Client::builder().tls_after_byte(4)), BuildError::NoTls);
     assert_eq!(error(Client::builder().datacenter("")), BuildError::EmptyDatacenter);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_consul_or_nomad_could_not_forward_is_retried() {
+    for (error, is_retried) in [
+        ("rpc error getting client: failed to get conn: dial tcp 127.0.0.1:1: connect: connection refused", true),
+        ("rpc error: failed to get conn: dial tcp 127.0.0.1:1: connect: connection refused", true),
+        ("rpc error: EOF", false),
+    ] {
+        let client = builder(&["a"]).build().unwrap();
+        assert_eq!(client.write::<bool>("Test.Elect", error).await.is_ok(), is_retried, "{error}");
+    }
 }
