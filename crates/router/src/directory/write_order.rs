@@ -7,12 +7,13 @@
 //! | event | usually | while the server is pinned |
 //! |---|---|---|
 //! | a write fails there, other than by a denial | moves | moves |
-//! | gossip loses the server, or it has been cut off from its leader for Consul's hold time | moves | moves |
+//! | gossip loses the server, or it has been cut off from its leader for [`PIN_TIME`] | moves | moves |
 //! | the connection of the given-up write closes | | moves |
 //! | a read fails there, a call is denied, or the list is rebalanced | moves | stays |
+//! | the server has been cut off for Consul's hold time | moves | stays |
 //!
 //! A server is pinned for [`PIN_TIME`] after a write that was sent to it has been given up. Consul's agent cancels no
-//! write, and the second and third rows are the moments at which its write would fail.
+//! write, and the second and third rows are the moments by which its write has failed.
 use std::{
     sync::Weak,
     time::{Duration, Instant},
@@ -83,13 +84,14 @@ impl ServerList {
         self.cycle(id);
     }
 
-    /// Leaves the first server once it has been cut off for so long that it has failed the writes which it held.
+    /// Leaves the first server once it has been cut off for so long that it has failed the writes which it held. A write
+    /// that it had already forwarded waits in its connection to the leader, until the keepalive closes that.
     pub(super) fn leave_cut_off_server(&mut self) {
-        if let Some(first) = self.servers.first().filter(|first| first.is_behind)
-            && let Some((since, until)) = first.leader.leaderless_period()
-            && since + LEADERLESS_HOLD <= until
-        {
-            self.leave(first.id, until);
+        let Some(first) = self.servers.first().filter(|first| first.is_behind) else { return };
+        match first.leader.leaderless_period() {
+            Some((since, until)) if since + PIN_TIME <= until => self.leave(first.id, until),
+            Some((since, until)) if since + LEADERLESS_HOLD <= until => self.cycle(first.id),
+            _ => {}
         }
     }
 

@@ -425,14 +425,14 @@ async fn an_agent_that_waits_at_a_silent_server_rarely_dials_the_others_and_find
 }
 
 #[tokio::test(start_paused = true)]
-async fn impatient_writes_leave_a_server_that_is_cut_off_when_it_would_have_failed_the_first_of_them() {
+async fn impatient_writes_leave_a_server_that_is_cut_off_once_its_keepalive_has_ended_what_it_forwarded() {
     let run = Run::agent_with(|directory| directory.sticky().with_leader_checks());
     run.set_leader(1, false);
     let mut seconds = 0;
     while seconds < 60 && run.succeeds("dc1", Some(seconds), SEC).await.is_err() {
         seconds += 1;
     }
-    assert!((HOLD.as_secs()..=HOLD.as_secs() + 5).contains(&seconds), "{seconds} s");
+    assert!((40..=48).contains(&seconds), "{seconds} s");
 }
 
 #[tokio::test(start_paused = true)]
