@@ -211,6 +211,7 @@ impl<T> Session<T> {
     }
 
     /// Returns the time at which the peer's last bytes came; before any have come, the time of the session's creation.
+    /// The peer's own ping does not count while that peer owes the response to a [`ping`](Self::ping).
     pub fn last_input(&self) -> Instant {
         self.last_input
     }

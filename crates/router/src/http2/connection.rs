@@ -77,7 +77,7 @@ impl Connection {
             holds_resets: AtomicBool::new(false),
             request_header_bytes_max: AtomicU32::new(u32::MAX),
         });
-        let mut driver = Box::new(Driver::new(io, Arc::clone(&shared), !settings.is_consul_port));
+        let mut driver = Box::new(Driver::new(io, Arc::clone(&shared), settings.is_consul_port));
         poll_fn(|cx| driver.poll_handshake(cx))
             .await
             .map_err(|failure| no_greeting(server.to_owned(), "HTTP/2", Some(&failure)))?;

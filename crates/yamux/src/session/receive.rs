@@ -45,6 +45,9 @@ pub enum Event<'i> {
 /// Flags that change a known stream's state. Most frames have none of these flags.
 const STATE_FLAGS: Flags = Flags(Flags::ACK.0 | Flags::FIN.0 | Flags::RST.0);
 
+/// Version, type and flags of a ping that asks for a pong.
+const PING_REQUEST: [u8; 4] = [0, Kind::Ping as u8, 0, Flags::SYN.0.to_be_bytes()[1]];
+
 /// The data frame that is being received.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Body {
@@ -128,7 +131,7 @@ impl<T> Session<T> {
         mut make: impl FnMut() -> T,
     ) -> Result<Option<Event<'i>>, SessionError> {
         self.clock = now;
-        if !input.is_empty() {
+        if !input.is_empty() && !self.is_ping_of_deaf_peer(input) {
             self.last_input = now;
         }
         if let Some(key) = self.closed_by_both.take() {
@@ -273,10 +276,21 @@ impl<T> Session<T> {
         }
     }
 
+    /// Returns true if the input is only a ping, from a peer that has sent nothing since this side's ping. Packets may be
+    /// lost in one direction, and the peer's keepalive must not postpone the end of such a connection.
+    fn is_ping_of_deaf_peer(&self, input: &[u8]) -> bool {
+        self.pings.back().is_some_and(|(_, sent)| self.last_input < *sent)
+            && self.body.is_empty()
+            && input.len() == HEADER_BYTES
+            && input.starts_with(&PING_REQUEST)
+    }
+
     fn on_ping(&mut self, header: Header, now: Instant) -> Option<Event<'static>> {
         if header.flags.contains(Flags::SYN) {
             self.control(Kind::Ping, Flags::ACK | self.extension.of_pong(header.flags), 0, header.length);
-            self.expect_next_ping(now);
+            if self.last_input == now {
+                self.expect_next_ping(now);
+            }
             return None;
         }
         let id = PingId(header.length);

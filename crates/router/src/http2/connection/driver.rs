@@ -40,6 +40,8 @@ const ROUNDS_MAX: usize = 16;
 const ACCEPT_TIME: Duration = Duration::from_millis(100);
 /// Time without a turn after which the task's runtime may have been at rest.
 const REST_MIN: Duration = Duration::from_millis(1);
+/// Header of a PING frame that asks for an acknowledgement.
+pub(super) const PING_HEADER: [u8; 9] = [0, 0, 8, 6, 0, 0, 0, 0, 0];
 
 pub(super) struct Driver {
     io: Box<dyn Io>,
@@ -48,8 +50,7 @@ pub(super) struct Driver {
     unprocessed: Vec<u8>,
     unwritten: Output,
     reader: Reader,
-    /// Responses may share the buffers of reads. An agent's large responses are rare, and it would keep those buffers.
-    may_share: bool,
+    is_consul_port: bool,
     writer: Writer,
     /// The last batch of output was full, and the socket took it without waiting.
     keeps_up: bool,
@@ -68,7 +69,7 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(io: Box<dyn Io>, shared: Arc<Shared>, may_share: bool) -> Self {
+    pub(super) fn new(io: Box<dyn Io>, shared: Arc<Shared>, is_consul_port: bool) -> Self {
         let unwritten = shared.state.lock().session.take_output();
         Self {
             io,
@@ -76,7 +77,7 @@ impl Driver {
             unprocessed: Vec::new(),
             unwritten,
             reader: Reader::default(),
-            may_share,
+            is_consul_port,
             writer: Writer::default(),
             keeps_up: false,
             woken: Vec::new(),
@@ -171,7 +172,8 @@ impl Driver {
         with_read_buffer(|input| {
             let unprocessed = take(&mut self.unprocessed);
             let input = if unprocessed.is_empty() {
-                ready!(self.reader.poll_read(&mut self.io, input, self.may_share, cx))
+                // Responses may share the buffers of reads. An agent's large responses are rare, and it would keep them.
+                ready!(self.reader.poll_read(&mut self.io, input, !self.is_consul_port, cx))
             } else {
                 Ok(Input::Borrowed(&unprocessed))
             };
@@ -180,7 +182,11 @@ impl Driver {
                 return Poll::Ready(0);
             };
             let mut state = self.shared.state.lock();
-            state.last_input = now();
+            // A Consul server also pings when it hears nothing, and that must not postpone the keepalive of this side.
+            let is_only_ping = bytes.strip_prefix(&PING_HEADER).is_some_and(|payload| payload.len() == 8);
+            if !(self.is_consul_port && is_only_ping) {
+                state.last_input = now();
+            }
             self.unprocessed = bytes[state.session.receive_from(bytes, buffer)..].to_vec();
             self.shared.streams_max.store(state.session.streams_max(), Relaxed);
             self.shared.request_header_bytes_max.store(state.session.request_header_bytes_max(), Relaxed);

@@ -173,3 +173,17 @@ async fn uploads_do_not_postpone_the_keepalive_of_a_consul_server() {
     let closed = timeout(settings.keepalive_timeout + Duration::from_secs(1), reader.head()).await;
     assert_eq!(closed.unwrap().unwrap_err().failure, Failure::Silent);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_ping_of_a_consul_server_that_hears_nothing_does_not_postpone_the_keepalive() {
+    const EMPTY_SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+    let (client, mut server) = duplex(1 << 16);
+    server.write_all(&EMPTY_SETTINGS).await.unwrap();
+    let connection = Connection::start(Box::new(client), "a", &Http2Settings::for_consul(), now()).await.unwrap();
+    let _call = connection.shared.liveness.begin();
+    sleep(Duration::from_secs(30)).await;
+    server.write_all(&[&driver::PING_HEADER[..], &[0; 8]].concat()).await.unwrap();
+    assert!(!connection.is_over());
+    sleep(Duration::from_secs(12)).await;
+    assert!(connection.is_over());
+}

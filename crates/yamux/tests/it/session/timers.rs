@@ -201,3 +201,16 @@ fn paced_data_waits_for_pongs_and_only_bursts_raise_its_limit() {
         assert_eq!(peer.session.paced_room(), 0);
     }
 }
+
+#[test]
+fn the_keepalive_of_a_peer_that_hears_nothing_does_not_postpone_the_timeout() {
+    let mut server = Peer::server();
+    let start = server.now;
+    server.pass(SECOND);
+    server.session.ping(server.now);
+    server.pass(KEEPALIVE_INTERVAL - SECOND * 2);
+    server.feed(&[ping(SYN, 1)]);
+    next_timeout(&mut server).expect("a ping first");
+    assert_eq!(next_timeout(&mut server), Err(SessionError::KeepaliveTimeout));
+    assert_eq!(server.now - start, KEEPALIVE_INTERVAL + WRITE_TIMEOUT);
+}
