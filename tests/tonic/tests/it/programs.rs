@@ -109,7 +109,11 @@ async fn compare(program: &Arc<Program>, faulty: &[Stack], handlers: &Handle) ->
             });
         }
         world.server.get_or_init(|| (stack, address));
-        callers::run(&world, &stubs).await
+        let may_refuse = program.overload.is_some() && shares_connection(program, stack);
+        tokio::select! {
+            outcomes = callers::run(&world, &stubs) => outcomes,
+            never = Box::pin(callers::probe(&stubs[0])), if may_refuse => match never {},
+        }
     };
     let on_tonic = run(Stack::Tonic, handlers.clone()).await;
     if on_tonic.iter().any(Outcome::is_stuck) {

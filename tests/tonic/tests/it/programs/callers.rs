@@ -1,5 +1,6 @@
 //! What a caller does, on any stack, and the outcome of each call.
 use std::{
+    convert::Infallible,
     future::poll_fn,
     pin::pin,
     sync::{Arc, mpsc},
@@ -17,7 +18,7 @@ use tokio::{
 
 use super::{
     PATIENCE,
-    handlers::{Error, Observed, Received, World},
+    handlers::{Error, FLUSH, Observed, Received, World},
     plan::{Call, Caller, Ending, Kind, Reading, message},
     stacks::Stub,
 };
@@ -100,6 +101,16 @@ pub(super) async fn run(world: &Arc<World>, stubs: &[Stub]) -> Vec<Outcome> {
     let gone = timeout(PATIENCE, have_gone).await.map(|observed| observed.unwrap().clone());
     let observed = gone.unwrap_or_else(|_| world.observed.borrow().clone());
     calls.iter().zip(ends).zip(observed).map(|((call, (_, end)), observed)| Outcome::new(call, end, observed)).collect()
+}
+
+/// Makes small calls until it is dropped. The planned calls all begin on an empty server, and these meet
+/// every later state.
+pub(super) async fn probe(stub: &Stub) -> Infallible {
+    loop {
+        let error = stub.clone().call(Kind::Unary, vec![FLUSH.to_owned()]).await.err();
+        assert!(matches!(error, None | Some(Error::NotRun)), "a probe has failed: {error:?}");
+        sleep(Duration::from_millis(5)).await;
+    }
 }
 
 /// Lets the handlers go on once all have begun and their callers have had time to fill their windows.

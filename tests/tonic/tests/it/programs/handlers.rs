@@ -17,8 +17,8 @@ use super::{
     stacks::{Stack, one},
 };
 
-/// The beginning of a request with which a handler calls its own server.
-const FLUSH: &str = "flush";
+/// The beginning of a request with which a handler calls its own server. It gets an empty reply at once.
+pub(super) const FLUSH: &str = "flush";
 /// Calls that a handler makes on its timer at most.
 const FLUSHES_MAX: usize = 2;
 

@@ -112,7 +112,10 @@ impl Program {
             pauses: random.bool(),
             shares_connection: random.u8(..3) == 0,
         };
-        let calls = (0..random.usize(3..=8)).map(|_| Call::of_overload(&mut random)).collect();
+        let mut calls: Vec<_> = (0..random.usize(3..=8)).map(|_| Call::of_overload(&mut random)).collect();
+        if overload.shares_connection {
+            calls.extend((0..random.usize(..32)).map(|_| Call::unread_upload()));
+        }
         Self { calls, overload: Some(overload) }
     }
 }
@@ -187,6 +190,20 @@ impl Call {
             requests.extend((0..random.usize(1..=2)).map(|_| large(random)));
         }
         Self { kind, caller, work, reading, ending: Ending::Completes, requests, replies: vec![random.usize(..200)] }
+    }
+
+    /// Returns an upload whose small messages stay unread until the other calls have ended. Flow control keeps a few
+    /// calls below the limit, so only many of these fill a server.
+    fn unread_upload() -> Self {
+        Self {
+            kind: Kind::Upload,
+            caller: Caller::Waits,
+            work: Work::Nothing,
+            reading: Reading::StopsPolling,
+            ending: Ending::Completes,
+            requests: vec![10_000; 12],
+            replies: vec![10],
+        }
     }
 
     /// True if the handler waits until the other calls have ended.
