@@ -11,7 +11,7 @@ from typing import TypeAlias
 from faults.lab import ACL, CALL_ERRORS, ROOT, Failure, Json, until, wait_for
 from faults.lab.agents import SETUP_SECONDS
 from faults.lab.bed import Bed, Node, between, dialled_by, leader_first
-from faults.lab.relay import YAMUX
+from faults.lab.relay import YAMUX, Choice
 
 Finding: TypeAlias = tuple[bool, str]
 
@@ -38,24 +38,25 @@ def given_up_write(bed: Bed, servers_binary: Path | None = None) -> Finding:
     Without latency, the cancellation would reach the server together with the write, and hide the fault.
     """
     agent, follower, (leader, *_) = _agent_at_a_follower(bed, servers_binary)
-    bed.relays.round_trip = 0.01
-    time.sleep(_FORGIVING_SECONDS)
+    return _overwrite_in_a_stall(bed, agent, leader, between([agent], [follower]), seconds=3.5, patience=15)
 
-    def value() -> str:
-        return leader.http("GET", "kv/config?raw&consistent").body.decode()
 
-    def overwrite() -> str:
-        agent.http("PUT", "kv/config", "new")
-        time.sleep(0.5)  # Two writes that arrive together may swap, in Consul too.
-        return value()
+def given_up_write_at_a_cut_off_follower(bed: Bed) -> Finding:
+    """The agent's follower has forwarded a write into a stall of 20 s. The caller gives up each attempt after 2 s."""
+    agent, follower, (leader, _, spare) = _agent_at_a_follower(bed)
+    return _overwrite_in_a_stall(bed, agent, leader, between([follower], [leader, spare]), seconds=20, patience=2)
 
-    with ThreadPoolExecutor(1) as pool, bed.relays.stalling(between([agent], [follower])):
-        if "timed out" not in (first := _outcome(agent, "PUT", "kv/config", "old", timeout=2)).error:
-            raise Failure(f"the first write did not stall, but got {first}")
-        read_back = pool.submit(overwrite)
-        time.sleep(1.5)
-    is_kept = not until(lambda: value() != read_back.result(), 4, pause=0.2)
-    return is_kept, f"the key is read back as {read_back.result()!r}, and ends as {value()!r}"
+
+def deaf_server(bed: Bed) -> Finding:
+    """An agent's packets to its server are lost. That server's pings must not postpone the keepalive of 40 s."""
+    agent, follower, _ = _agent_at_a_follower(bed)
+    return _writes_resume(agent, follower.deaf_to(agent))
+
+
+def deaf_leader(bed: Bed) -> Finding:
+    """The same between a follower and its leader, whose heartbeats still arrive."""
+    agent, follower, (leader, *_) = _agent_at_a_follower(bed)
+    return _writes_resume(agent, leader.deaf_to(follower))
 
 
 def server_without_new_tokens(bed: Bed, servers_binary: Path | None = None) -> Finding:
@@ -316,7 +317,10 @@ def grpc_writes_at_a_paused_leader(bed: Bed) -> Finding:
 CASES: dict[str, Callable[[Bed], Finding]] = {
     case.__name__.replace("_", "-"): case
     for case in (
+        deaf_server,
+        deaf_leader,
         given_up_write,
+        given_up_write_at_a_cut_off_follower,
         reused_address,
         isolated_agent,
         server_without_new_tokens,
@@ -397,6 +401,44 @@ def _lost_in_gossip(leader: Node, follower: Node) -> Iterator[None]:
         if follower.call("GET", "status/leader") != leader.rpc_address:
             raise Failure("Raft has given up the leader before gossip")
         yield
+
+
+def _overwrite_in_a_stall(
+    bed: Bed, agent: Node, leader: Node, links: Choice, seconds: float, patience: float
+) -> Finding:
+    """Gives up a write of `old`, and repeats a write of `new` with the timeout `patience`. What is read back stays."""
+    bed.relays.round_trip = 0.01
+    time.sleep(_FORGIVING_SECONDS)
+    agent.http("PUT", "kv/config", "first")
+
+    def value() -> str:
+        return leader.http("GET", "kv/config?raw&consistent").body.decode()
+
+    def overwrite() -> str:
+        wait_for("the second write", lambda: agent.http("PUT", "kv/config", "new", timeout=patience), 60)
+        time.sleep(0.5)  # Two writes that arrive together may swap, in Consul too.
+        return value()
+
+    with ThreadPoolExecutor(1) as pool, bed.relays.stalling(links):
+        if "timed out" not in (first := _outcome(agent, "PUT", "kv/config", "old", timeout=2)).error:
+            raise Failure(f"the first write did not stall, but got {first}")
+        reading = pool.submit(overwrite)
+        time.sleep(seconds - first.seconds)
+    read_back = reading.result()
+    is_kept = not until(lambda: value() != read_back, 4, pause=0.2)
+    return is_kept, f"the key is read back as {read_back!r}, and ends as {value()!r}"
+
+
+def _writes_resume(agent: Node, fault: contextlib.AbstractContextManager[None]) -> Finding:
+    """Repeats a write with a timeout of 2 s during a fault. One must succeed soon after the keepalive's 40 s."""
+    agent.http("PUT", "kv/config", "x")
+    time.sleep(0.3)  # Until the response is acknowledged, TCP would repeat it and hold back the server's ping.
+    with fault:
+        began = time.monotonic()
+        if not _outcome(agent, "PUT", "kv/config", "x", timeout=2).error:
+            raise Failure("the fault has not hit the first write")
+        is_served = until(lambda: agent.http("PUT", "kv/config", "x", timeout=2), 50, pause=0.3)
+    return bool(is_served), f"{'a' if is_served else 'no'} write succeeds after {time.monotonic() - began:.0f} s"
 
 
 def _few_fail(times: int, call: Callable[[], _Outcome]) -> Finding:

@@ -117,6 +117,11 @@ class Node(Agent):
         port = f"meta l4proto {{ tcp, udp }} th dport {_SERF_WAN_PORT}"
         return self._firewall([f"{end} {port} drop" for end in (f"meta mark {self.group}", f"ip daddr {self.ip}")])
 
+    def deaf_to(self, caller: "Node") -> contextlib.AbstractContextManager[None]:
+        """Drops a caller's packets to this server's RPC port, but not the packets in return. Needs `nft`."""
+        sources, targets = (f"{{ {node.ip}, {node.hidden_ip} }}" for node in (caller, self))
+        return self._firewall([f"ip saddr {sources} ip daddr {targets} tcp dport {PORTS['server']} drop"])
+
     @contextlib.contextmanager
     def _firewall(self, rules: Sequence[str]) -> Iterator[None]:
         """Applies rules to arriving packets, so that a sender learns nothing. This node's packets bear its group."""
