@@ -1,5 +1,6 @@
 """Turns the attempts of probes into seconds of outage, and those into faults. Pure."""
 
+import copy
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -121,6 +122,15 @@ def comparison_faults(ours: Rows, consuls: Rows) -> list[str]:
                 if round(mine - theirs, 1) > WORSE_SECONDS_MAX:
                     faults.append(f"{name} {probe}: out for {mine:g} s {when} the fault, and Consul for {theirs:g} s")
     return faults
+
+
+def worst_of(first: Row, second: Row) -> Row:
+    """Combines two runs of a row into one that has the longer outage of each cell and phase."""
+    worst = copy.deepcopy(first)
+    for probe, found in worst["cells"].items():
+        other = second["cells"].get(probe, found)
+        found["during"], found["back"] = max(found["during"], other["during"]), max(found["back"], other["back"])
+    return worst
 
 
 def measurement_faults(rows: Rows, wanted: Iterable[str]) -> list[str]:

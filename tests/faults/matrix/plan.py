@@ -97,7 +97,6 @@ _WHOLE_FAULT = DEPENDENCIES["server"].seconds + DEADLINE
 EXEMPTIONS = {
     # An agent stays with a server that responds, however slowly. These probes cross the slow link twice.
     **_cells("server:slow", "read write register maintenance query query-failover lock remote-read", _WHOLE_FAULT),
-    **_cells("server:slow", "watch stale-watch health-watch peer-watch xds", _WHOLE_FAULT),
     # An agent writes its records in turn, and over a slow link they take longer than the probes take to change them.
     **_cells("link:slow", "register", _WHOLE_FAULT),
 }
@@ -112,6 +111,9 @@ _LEADER_LOSS_SECONDS = 15
 """The longest time until Consul's follower gives up a silent leader, which is three heartbeat timeouts."""
 _HOLD_SECONDS = 7
 """The default of `rpc_hold_timeout`."""
+_RETRANSMISSION_SECONDS = 30
+"""From a fault's start to TCP's first retransmission after it: up to 1 s until the write, 127 timeouts of about 0.21 s,
+and up to 2 s by which the kernel rounds its timers."""
 
 WORST_CASES = {
     # Writes stay with their server until gossip loses it, or until it rejects one for want of a leader.
@@ -120,11 +122,13 @@ WORST_CASES = {
     **_cells("leader:silent", "read write query lock peer-watch", _LEADER_LOSS_SECONDS + DEADLINE),
     # An agent's syncs wait behind a write that it has sent, until TCP repeats that write after the fault. Consul's
     # keepalive ends the wait at a random time between 10 and 40 s.
-    **_cells("server:silent", "register maintenance", _WHOLE_FAULT),
-    **_cells("server:cut-off", "register maintenance", _WHOLE_FAULT),
-    **_cells("leader:silent", "register maintenance", _WHOLE_FAULT),
+    **_cells("server:silent", "register maintenance", _RETRANSMISSION_SECONDS),
+    **_cells("server:cut-off", "register maintenance", _RETRANSMISSION_SECONDS),
+    **_cells("leader:silent", "register maintenance", _RETRANSMISSION_SECONDS),
+    # A change takes about one deadline through a slow server, so the phase between its writer and the probe decides.
+    **_cells("server:slow", "watch stale-watch health-watch peer-watch xds", _WHOLE_FAULT),
 }
-"""The cells whose outage depends on a random timer, so that one run of Consul is no reference.
+"""The cells whose outage depends on chance, so that one run of Consul is no reference.
 
 Consul's worst case is the limit of each, during and after the fault, even if the probe needs the failed part.
 """

@@ -58,7 +58,7 @@ class Goals(unittest.TestCase):
             (rows("server:refusing", "register", 24), True),
             (rows("server:slow", "read", 24), False),
             (rows("server:slow", "read", 24, back=4), True),
-            (rows("server:silent", "register", 24, back=4), True),
+            (rows("server:silent", "register", 24, back=7), True),
             (rows("server:slow", "stale-read", 16), True),
             (rows("server:slow", "client-write", 16), True),
             (rows("server:slow", "leaf", 2), True),
@@ -78,6 +78,10 @@ class Goals(unittest.TestCase):
             self.assertFalse(judge.comparison_faults(rows(row, probe, limit), rows(row, probe, 0)))
             self.assertFalse(judge.spread_faults(rows(row, probe, limit)))
             self.assertTrue(judge.spread_faults(rows(row, probe, limit, back=1)))
+
+    def test_a_repeated_row_keeps_the_longer_outage_of_each_phase(self) -> None:
+        first, second, worst = (rows("peer:slow", "dns", *cell)["peer:slow"] for cell in ((6, 4), (23, 0), (23, 4)))
+        self.assertEqual(judge.worst_of(first, second), worst)
 
     def test_a_missing_row_a_fault_without_effect_and_an_overloaded_machine_prove_nothing(self) -> None:
         measured = rows("leader:silent", "write", 5)
