@@ -104,7 +104,7 @@ fn leaf(field: &impl Debug) -> Option<String> {
 }
 
 /// Sends every message from a generated client and by name. `receive` returns `None` for a failure.
-fn judge<F: Debug + PartialEq + DeserializeOwned>(receive: fn([Vec<u8>; 2]) -> Vec<Option<Message<F>>>) {
+fn judge<F: Debug + PartialEq + DeserializeOwned>(receive: impl Fn([Vec<u8>; 2]) -> Vec<Option<Message<F>>>) {
     let (mut only_exact, mut only_as_json, mut faults) = (0, 0, BTreeMap::new());
     for seed in 0..SEEDS {
         let sent = message(seed);
