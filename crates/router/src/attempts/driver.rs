@@ -150,7 +150,7 @@ impl<'p> Driver<'p> {
         mut running: Running<'a, P::Reply>,
     ) -> Result<P::Reply, SendError> {
         let policy = self.rules.policy;
-        let mut hedge_backoff = None;
+        let (mut hedge_backoff, mut handlers_error) = (None, None);
         loop {
             match self.next_result(picker, &mut running, hedge_backoff.take()).await {
                 Some((_, Ok(reply))) => return Ok(reply),
@@ -158,12 +158,17 @@ impl<'p> Driver<'p> {
                     let has_failed = self.attempts().ended(policy, &failure);
                     let is_last = running.is_empty() && !(picker.can_send_again() && self.allows_another());
                     if is_last || self.ends_call(&failure, position == 0) {
-                        return Err(self.error(failure, false));
+                        // No attempt is left to fetch a hedged request's status again, and it says more than a lost connection.
+                        let is_lost = failure.cause.fact() == Fact::Lost && failure.code == Code::Unavailable;
+                        return Err(self.error(handlers_error.filter(|_| is_lost).unwrap_or(failure), false));
                     }
                     let retry = self.retry.filter(|_| self.is_retryable(&failure.cause, failure.code));
                     let backoff = retry.map(|retry| self.attempts().backoff(retry, &failure.cause, picker.random()));
                     if !running.is_empty() {
                         hedge_backoff = backoff;
+                        if self.rules.is_service_call() && policy.is_result(&failure.cause) {
+                            handlers_error = Some(failure);
+                        }
                         continue;
                     }
                     match backoff {

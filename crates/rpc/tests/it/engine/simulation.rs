@@ -516,6 +516,12 @@ fn calls_keep_their_invariants() {
     assert!(violations.is_empty(), "{violations}repeat one with `cargo xtask sim rpc --seeds 1 --from SEED`");
 }
 
+/// In these runs, hedged requests that get `UNAVAILABLE` use up the attempts, and then the first attempt is lost.
+#[test]
+fn a_call_at_its_limit_reports_the_handlers_status_and_not_a_lost_connection() {
+    assert_eq!([10926, 15918].map(|seed| run(seed, None)), [Ok(()), Ok(())]);
+}
+
 #[test]
 fn each_check_finds_its_deliberate_bug() {
     for (bug, invariant) in [

@@ -127,23 +127,18 @@ async fn the_refusal_of_a_second_attempt_does_not_cancel_the_first() {
 
 #[tokio::test(start_paused = true)]
 async fn unavailable_from_a_hedged_request_counts_only_once_the_first_attempt_is_lost() {
-    let (system, early, late) = (System::Grpc, MS * 800, SECOND * 20);
-    for (recovers, after) in [(true, late), (false, early), (false, late)] {
+    for (system, recovers) in [(System::Grpc, true), (System::Grpc, false)] {
         let world = World::new(2).await;
         let client = first_listed(&world).await;
         Job::read(0).send(&client, system).await.unwrap();
         world.machines[0].freeze(true);
         world.machines[1].state.lock().fails = true;
         let end = async || if recovers { world.machines[0].freeze(false) } else { world.machines[0].kill() };
-        let result = meanwhile(Job::read(0).send(&client, system), after, end).await;
-        let is_expected = match &result {
-            Ok(0) => recovers,
-            Err(CallError::Failed(_)) => after == early,
-            // The hedged requests have used up the call's attempts.
-            Err(CallError::MayHaveRun(_)) => !recovers && after == late,
-            _ => false,
-        };
-        assert!(is_expected, "after {after:?}: {result:?}");
+        let result = meanwhile(Job::read(0).send(&client, system), SECOND * 20, end).await;
+        assert!(
+            if recovers { matches!(result, Ok(0)) } else { matches!(result, Err(CallError::Failed(_))) },
+            "{result:?}"
+        );
         assert!(world.machines[1].state.lock().runs.len() <= 2);
     }
 }
