@@ -232,15 +232,15 @@ impl Lock {
     /// While the session has another lock on the key, the key stays locked.
     ///
     /// # Errors
-    /// [`CallError`]: it may still be held, until the session ends.
+    /// [`CallError`]: the key may still be held. The release is retried in the background, as for a dropped lock.
     pub async fn release(self) -> Result<bool, CallError> {
         let KeyUse { session, entry } = &self.held;
         if !session.locked_keys().begin_release(&entry.key) {
             return Ok(self.is_held());
         }
-        let released = session.apply(KvOp::Unlock, entry).await;
+        let released = session.apply(KvOp::Unlock, entry).await?;
         session.locked_keys().set_taken(&entry.key, false);
-        released
+        Ok(released)
     }
 }
 

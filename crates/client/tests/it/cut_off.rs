@@ -149,6 +149,22 @@ async fn a_lock_that_was_lost_and_dropped_is_given_back_once_a_server_is_there()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failed_release_is_retried_in_the_background() {
+    let cluster = Cluster::new();
+    let ((link, client), (_, other)) = (candidate(&cluster).await, candidate(&cluster).await);
+    let session = session(&client, Duration::ZERO).await;
+    let lock = locked(&session).await;
+    link.set(LinkState::Cut);
+    sleep(SEC).await;
+    lock.release().await.expect_err("no server can be reached");
+    assert_eq!(holder(&other).await, Some(session.id().to_string()));
+    link.set(LinkState::Open);
+    sleep(30 * SEC).await;
+    assert_eq!(holder(&other).await.as_deref(), Some(""));
+    assert!(!session.is_ended());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lock_that_is_taken_again_is_not_given_back_by_the_one_before() {
     let cluster = Cluster::new();
     let (link, client) = candidate(&cluster).await;
