@@ -139,7 +139,7 @@ impl Kv {
         self.apply(KvOp::Delete, key.as_ref(), &[], 0).await.map(drop)
     }
 
-    /// Uses this ACL token instead of the client's.
+    /// Uses this ACL token instead of the client's. An empty token stands for the client's token.
     #[must_use]
     pub fn with_token(self, secret: impl Into<GoStr>) -> Self {
         Self { template: self.template.with_token(secret), ..self }
