@@ -342,6 +342,21 @@ impl Dialled {
     pub fn peer(&self) -> SocketAddr {
         self.peer
     }
+
+    /// Lets the kernel drop the connection, with its undelivered bytes, once sent data has been unacknowledged for
+    /// `limit`. This is Linux's `TCP_USER_TIMEOUT`, which gRPC sets too (gRFC A18).
+    ///
+    /// # Errors
+    /// The kernel has rejected the option.
+    #[cfg(target_os = "linux")]
+    pub fn set_user_timeout(&mut self, limit: Duration) -> io::Result<()> {
+        let set = |socket: &TcpStream| socket2::SockRef::from(socket).set_tcp_user_timeout(Some(limit));
+        match &mut self.io {
+            Io::Plain(socket) => set(socket),
+            #[cfg(feature = "tls")]
+            Io::Tls(io) => set(io.socket_mut()),
+        }
+    }
 }
 
 #[cfg(feature = "tls")]

@@ -3,15 +3,12 @@ use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 #[cfg(feature = "tls")]
-use proconsul_mux::driver::{
-    InWords,
-    dial::{Cause, Dialled},
-};
+use proconsul_mux::driver::{InWords, dial::Cause};
 use proconsul_mux::{
     Route,
     driver::{
         Tls,
-        dial::{DialError, Via, dial_from},
+        dial::{DialError, Dialled, Via, dial_from},
     },
 };
 #[cfg(feature = "tls")]
@@ -38,6 +35,7 @@ pub struct TcpConnect {
     source: Option<IpAddr>,
     options: RpcSessionOptions,
     local_ping_timeout: Duration,
+    local_user_timeout: Option<Duration>,
     token: Option<Arc<Secret>>,
 }
 
@@ -52,6 +50,7 @@ impl TcpConnect {
             source: None,
             options: RpcSessionOptions::default(),
             local_ping_timeout: Duration::ZERO,
+            local_user_timeout: None,
             token: None,
         }
     }
@@ -86,6 +85,13 @@ impl TcpConnect {
         self
     }
 
+    /// Drops a connection for calls within the own datacenter once sent data has been unacknowledged for `timeout`, so
+    /// that no request arrives later than that. It has an effect only on Linux.
+    #[must_use]
+    pub fn with_local_user_timeout(self, timeout: Duration) -> Self {
+        Self { local_user_timeout: Some(timeout), ..self }
+    }
+
     /// See [`RpcSession::with_token`].
     #[must_use]
     pub fn with_token(self, token: Option<Arc<Secret>>) -> Self {
@@ -98,9 +104,22 @@ impl TcpConnect {
         RpcSessionOptions { ping_timeout, ..self.options.clone() }
     }
 
+    #[cfg_attr(not(target_os = "linux"), allow(unused, reason = "only Linux has this socket option"))]
+    fn limit_delivery(&self, mut dialled: Dialled, to: &Peer, route: Route) -> Dialled {
+        // The timeout also ends a transfer whose reader pauses, as the reader of a snapshot may.
+        let applies = to.datacenter == self.datacenter && !matches!(route, Route::Raft | Route::Snapshot);
+        let timeout = self.local_user_timeout.filter(|_| applies);
+        #[cfg(target_os = "linux")]
+        if let Some(Err(error)) = timeout.map(|timeout| dialled.set_user_timeout(timeout)) {
+            tracing::debug!(server = %to, %error, "TCP_USER_TIMEOUT could not be set");
+        }
+        dialled
+    }
+
     #[cfg(not(feature = "tls"))]
     async fn dial(&self, to: &Peer, route: Route) -> Result<impl Io + use<>, DialError> {
-        dial_from(self.source, &to.address.to_string(), route, &Via::Plain, DIAL_TIMEOUT).await
+        let dialled = dial_from(self.source, &to.address.to_string(), route, &Via::Plain, DIAL_TIMEOUT).await?;
+        Ok(self.limit_delivery(dialled, to, route))
     }
 
     #[cfg(feature = "tls")]
@@ -116,7 +135,7 @@ impl TcpConnect {
                 dial_from(self.source, &server, route, &via, DIAL_TIMEOUT).await?
             }
         };
-        Ok(InWords(dialled))
+        Ok(InWords(self.limit_delivery(dialled, to, route)))
     }
 
     #[cfg(feature = "tls")]

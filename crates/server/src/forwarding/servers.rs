@@ -3,6 +3,7 @@ use std::{
     future::pending,
     net::{IpAddr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -15,6 +16,12 @@ use proconsul_tls::Tls;
 use super::{ForwardError, ForwardedCall, Servers};
 use crate::ClusterConfig;
 
+/// Time for which TCP repeats a forwarded request. Consul's keepalives close such a connection after 10 s at the earliest.
+///
+/// A follower that is cut off fails new writes after 10.5 s or more, which moves its agents to another server. A write
+/// that it has forwarded before must be gone by then, or it would undo their next writes when the partition heals.
+const DELIVERY_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// Returns the dialler of a server's connections to other servers.
 ///
 /// A silent leader is given up only after half of Raft's heartbeat timeout. No successor can be elected before that, so an earlier retry
@@ -26,7 +33,10 @@ pub(crate) fn to_other_servers(
     cluster: Option<&ClusterConfig>,
 ) -> TcpConnect {
     let patience = cluster.map(|cluster| cluster.heartbeat_timeout() / 2).unwrap_or_default();
-    TcpConnect::new(datacenter, Some(tls.clone())).with_source(source).with_local_ping_timeout(patience)
+    TcpConnect::new(datacenter, Some(tls.clone()))
+        .with_source(source)
+        .with_local_ping_timeout(patience)
+        .with_local_user_timeout(DELIVERY_TIME_MAX)
 }
 
 /// Ways to other servers.
