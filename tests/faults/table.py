@@ -97,7 +97,7 @@ SCENARIOS: dict[str, list[Scenario]] = {
         Scenario("planted-faults", "minutes.planted", "3 min",
                  "the judge of bad-minutes reports each fault that is planted", (ROOT, IP), ConsulRole.NONE),
         Scenario("failed-servers", "failed_servers", "3 min",
-                 "histories in which an agent has to leave a server, or outlast an election", (ROOT, IP, NFT)),
+                 "histories in which an agent has to leave a server, or outlast an election", (ROOT, IP, NFT, TUN)),
         Scenario("stalls", "stalls", "3 min",
                  "histories in which a remedy can do more harm than waiting", (ROOT, IP), _PEER),
         Scenario("replace-all", "replace_all", "2 min",

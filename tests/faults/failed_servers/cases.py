@@ -9,12 +9,14 @@ from pathlib import Path
 from typing import TypeAlias
 
 from faults.lab import ACL, CALL_ERRORS, ROOT, Failure, Json, until, wait_for
-from faults.lab.agents import SETUP_SECONDS
+from faults.lab.agents import PORTS, SETUP_SECONDS
 from faults.lab.bed import Bed, Node, between, dialled_by, leader_first
-from faults.lab.relay import YAMUX, Choice
+from faults.lab.network import delay_on_loopback
+from faults.lab.relay import YAMUX
 
 Finding: TypeAlias = tuple[bool, str]
 
+_ROUND_TRIP_SECONDS = 0.01
 _FORGIVING_SECONDS = 12
 """The other servers refuse an agent while it is steered. After this time it has found them working again."""
 _QUICK_RAFT = {"raft_multiplier": 1}
@@ -38,13 +40,34 @@ def given_up_write(bed: Bed, servers_binary: Path | None = None) -> Finding:
     Without latency, the cancellation would reach the server together with the write, and hide the fault.
     """
     agent, follower, (leader, *_) = _agent_at_a_follower(bed, servers_binary)
-    return _overwrite_in_a_stall(bed, agent, leader, between([agent], [follower]), seconds=3.5, patience=15)
+    bed.relays.round_trip = _ROUND_TRIP_SECONDS
+    time.sleep(_FORGIVING_SECONDS)
+    with ThreadPoolExecutor(1) as pool, bed.relays.stalling(between([agent], [follower])):
+        _give_up_a_write(agent)
+        read_back = pool.submit(_overwrite, agent, leader, timeout=15)
+        time.sleep(1.5)
+    return _stays(leader, read_back.result(), seconds=4)
 
 
 def given_up_write_at_a_cut_off_follower(bed: Bed) -> Finding:
-    """The agent's follower has forwarded a write into a stall of 20 s. The caller gives up each attempt after 2 s."""
+    """The agent's follower forwards a write while its packets are lost for 20 s. Another write's error moves the agent.
+
+    A firewall makes the fault, because a relay that stalls would acknowledge the packets. Consul applies the given-up
+    write late, but then also the caller's given-up attempts to overwrite it. So only the final value counts.
+    """
     agent, follower, (leader, _, spare) = _agent_at_a_follower(bed)
-    return _overwrite_in_a_stall(bed, agent, leader, between([follower], [leader, spare]), seconds=20, patience=2)
+    delay_on_loopback(f"from {leader.ip} ipproto tcp sport {PORTS['server']}", _ROUND_TRIP_SECONDS)
+    time.sleep(_FORGIVING_SECONDS)
+    agent.http("PUT", "kv/config", "first")
+    with ThreadPoolExecutor(2) as pool, contextlib.ExitStack() as partition:
+        for server, caller in ((follower, spare), (spare, follower), (follower, leader), (leader, follower)):
+            partition.enter_context(server.deaf_to(caller))
+        _give_up_a_write(agent)
+        read_back = pool.submit(_overwrite, agent, leader, timeout=2)
+        time.sleep(3)
+        pool.submit(_outcome, agent, "PUT", "kv/other", "x")
+        time.sleep(15)
+    return _stays(leader, read_back.result(), seconds=12)  # TCP retransmits 26 to 29 s after the write.
 
 
 def deaf_server(bed: Bed) -> Finding:
@@ -403,30 +426,27 @@ def _lost_in_gossip(leader: Node, follower: Node) -> Iterator[None]:
         yield
 
 
-def _overwrite_in_a_stall(
-    bed: Bed, agent: Node, leader: Node, links: Choice, seconds: float, patience: float
-) -> Finding:
-    """Gives up a write of `old`, and repeats a write of `new` with the timeout `patience`. What is read back stays."""
-    bed.relays.round_trip = 0.01
-    time.sleep(_FORGIVING_SECONDS)
-    agent.http("PUT", "kv/config", "first")
+def _give_up_a_write(agent: Node) -> None:
+    if "timed out" not in (write := _outcome(agent, "PUT", "kv/config", "old", timeout=2)).error:
+        raise Failure(f"the first write did not stall, but got {write}")
 
-    def value() -> str:
-        return leader.http("GET", "kv/config?raw&consistent").body.decode()
 
-    def overwrite() -> str:
-        wait_for("the second write", lambda: agent.http("PUT", "kv/config", "new", timeout=patience), 60)
-        time.sleep(0.5)  # Two writes that arrive together may swap, in Consul too.
-        return value()
+def _overwrite(agent: Node, leader: Node, timeout: float) -> str:
+    """Repeats a write until it is acknowledged, and returns the value that is read back."""
+    wait_for("the second write", lambda: agent.http("PUT", "kv/config", "new", timeout=timeout), 60)
+    time.sleep(0.5)  # Two writes that arrive together may swap, in Consul too.
+    return _value(leader)
 
-    with ThreadPoolExecutor(1) as pool, bed.relays.stalling(links):
-        if "timed out" not in (first := _outcome(agent, "PUT", "kv/config", "old", timeout=2)).error:
-            raise Failure(f"the first write did not stall, but got {first}")
-        reading = pool.submit(overwrite)
-        time.sleep(seconds - first.seconds)
-    read_back = reading.result()
-    is_kept = not until(lambda: value() != read_back, 4, pause=0.2)
-    return is_kept, f"the key is read back as {read_back!r}, and ends as {value()!r}"
+
+def _stays(leader: Node, read_back: str, seconds: float) -> Finding:
+    time.sleep(seconds)
+    final = _value(leader)
+    is_swapped = read_back == final == "old"
+    return final == "new" or is_swapped, f"the key is read back as {read_back!r}, and ends as {final!r}"
+
+
+def _value(leader: Node) -> str:
+    return leader.http("GET", "kv/config?raw&consistent").body.decode()
 
 
 def _writes_resume(agent: Node, fault: contextlib.AbstractContextManager[None]) -> Finding:
@@ -435,8 +455,7 @@ def _writes_resume(agent: Node, fault: contextlib.AbstractContextManager[None]) 
     time.sleep(0.3)  # Until the response is acknowledged, TCP would repeat it and hold back the server's ping.
     with fault:
         began = time.monotonic()
-        if not _outcome(agent, "PUT", "kv/config", "x", timeout=2).error:
-            raise Failure("the fault has not hit the first write")
+        _give_up_a_write(agent)
         is_served = until(lambda: agent.http("PUT", "kv/config", "x", timeout=2), 50, pause=0.3)
     return bool(is_served), f"{'a' if is_served else 'no'} write succeeds after {time.monotonic() - began:.0f} s"
 

@@ -97,6 +97,19 @@ class Network:
             run("nft", "delete table ip resets")
 
 
+def delay_on_loopback(selector: str, seconds: float) -> None:
+    """From now on, delays the loopback packets that a selector of `ip rule` matches. Call `isolate_network` first."""
+    _DelayLine().seconds = seconds
+    for device in ("all", "delay"):
+        for setting, value in {"route_localnet": "1", "accept_local": "1", "rp_filter": "0"}.items():
+            Path("/proc/sys/net/ipv4/conf", device, setting).write_text(value)
+    _ip(
+        "rule add priority 100 lookup local",
+        "rule del priority 0",
+        f"rule add priority 10 iif lo {selector} lookup {_DELAY_TABLE}",
+    )
+
+
 class _DelayLine:
     """A TUN device that hands each packet back later. It replaces netem, which small kernels lack."""
 
