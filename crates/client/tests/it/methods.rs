@@ -1,4 +1,4 @@
-//! Every method of Consul can be called by its type, and every one that waits for news can be watched.
+//! Every method of Consul can be called by its type, and every blocking query can be watched.
 use std::collections::BTreeSet;
 
 use proconsul_client::{

@@ -106,7 +106,7 @@ impl Drop for RunningCall {
     }
 }
 
-/// Another server's error is passed on byte for byte, because clients match on its text.
+/// Another server's error is forwarded byte for byte, because clients match on its text.
 fn fault_of(error: BoxError) -> Fault {
     let fault = match (error.downcast_ref::<Fault>(), error.downcast_ref()) {
         (Some(fault), _) => fault.clone(),

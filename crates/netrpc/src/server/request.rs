@@ -43,7 +43,7 @@ impl Request {
     /// Decodes the argument. A structure may leave out the fields that it does not need.
     ///
     /// # Errors
-    /// The argument has another type. The text is that of Go's decoder.
+    /// The argument has another type. Go's decoder gives the same error text.
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, Fault> {
         crate::decode(&self.body).map_err(|fault| Fault::answer(fault.text))
     }

@@ -50,7 +50,7 @@ impl Dialler {
         }
     }
 
-    /// Uses TLS, and expects a certificate for `server_name`. The route's ALPN name replaces those of `config`. A type
+    /// Uses TLS, and expects a certificate for `server_name`. The route's ALPN name replaces the names in `config`. A type
     /// byte is written inside TLS.
     #[cfg(feature = "tls")]
     pub fn tls(self, config: impl Into<Arc<ClientConfig>>, server_name: ServerName<'static>) -> Self {
