@@ -212,6 +212,12 @@ metrics! {
         "percent of the memory that is used, on the host";
     HOST_UPTIME = "host.uptime", Gauge, Seconds, [],
         "time since the host started";
+    HTTP_CLIENT_REQUEST_DURATION = "http.client.request.duration", Histogram, Seconds,
+        ["http.request.method", "http.response.status_code", "error.type", "server.address"],
+        "duration of a request of the HTTP client of `proconsul-mesh`";
+    HTTP_SERVER_REQUEST_DURATION = "http.server.request.duration", Histogram, Seconds,
+        ["http.request.method", "http.response.status_code", "error.type", "server.address"],
+        "duration of a plain HTTP request on a `proconsul-rpc` server, until the end of its response";
     INTENTION_APPLY = "intention.apply", Histogram, Milliseconds, [],
         "duration of `Intention.Apply` requests";
     KVS_APPLY = "kvs.apply", Histogram, Milliseconds, [],
