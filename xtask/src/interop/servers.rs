@@ -87,8 +87,13 @@ pub(crate) fn golden_folder() -> PathBuf {
 /// Builds our server and returns the path of its binary, as cargo reports it.
 pub(crate) fn build_proconsul(profile: Profile) -> Result<PathBuf> {
     // `--workspace` selects the same features as `cargo test --workspace`, which has built the debug binary.
-    let scope = if profile == Profile::Debug { "--workspace" } else { "--package=proconsul" };
-    build(&[scope, "--features=proconsul/otlp", "--bin", "proconsul"], "proconsul", profile)
+    // Those include the OTLP exporter, so naming that feature would only link a second binary.
+    let scope: &[&str] = if profile == Profile::Debug {
+        &["--workspace"]
+    } else {
+        &["--package=proconsul", "--features=proconsul/otlp"]
+    };
+    build(&[scope, &["--bin", "proconsul"]].concat(), "proconsul", profile)
 }
 
 /// Builds a crate's example in the release profile and returns the path of its binary.
