@@ -1,15 +1,15 @@
 //! The calls that a layer 7 permission selects, by the rules of Envoy's RBAC filter as the agent configures it.
 //!
-//! Envoy rewrites a path before it decides, and joins repeated headers. Here the handler gets the request as it was sent, and may read
-//! either spelling of a path, or any value of a header. So a condition is tested on every reading, and is [`Match::Unknown`] if they
-//! disagree: `role: guest` followed by `role: admin` escapes no denial, and gains no permission.
+//! Envoy joins repeated headers before it decides. Here the handler gets the request as it was sent, and may read any
+//! value of a header. So a condition is tested on every value, and is [`Match::Unknown`] if the results disagree:
+//! `role: guest` followed by `role: admin` escapes no denial, and gains no permission.
 use std::{borrow::Cow, collections::BTreeMap};
 
-use percent_encoding::percent_decode_str;
 use proconsul_bexpr::GoRegex;
 use proconsul_rpc::guard::CallHead;
 use serde::{Deserialize, de::IgnoredAny};
 
+use super::path::Reading;
 use crate::agent::or_default;
 
 /// Most work of one search, as the size of the compiled pattern times the length of the caller's text.
@@ -41,6 +41,9 @@ const PROXY_HEADERS: [&str; 20] = [
 ];
 const PROXY_HEADER_PREFIXES: [&str; 3] = ["x-b3-", "x-datadog-", "x-envoy-"];
 
+/// The pseudo-header with the path and the query.
+const PATH_HEADER: &str = ":path";
+
 /// The result of a condition. The result of several conditions together is their minimum.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Match {
@@ -66,30 +69,12 @@ impl Match {
     }
 }
 
-/// A path as it was sent, and with its escapes resolved.
-pub(super) struct CallPath<'p> {
-    sent: &'p str,
-    decoded: Cow<'p, [u8]>,
-}
-
-impl<'p> CallPath<'p> {
-    /// Returns `None` for a path that a router may resolve to another one, such as `/public/../admin`, `//admin` or `/admin;x`.
-    pub(super) fn new(sent: &'p str) -> Option<Self> {
-        let decoded = decode(sent);
-        let segments = || decoded.split(|byte| *byte == b'/');
-        let is_normal = sent.starts_with('/')
-            && !sent.contains("//")
-            && segments().count() == sent.split('/').count()
-            && !segments().any(|segment| matches!(segment, b"." | b".."))
-            && !decoded.iter().any(|byte| byte.is_ascii_control() || b"\\;%".contains(byte));
-        is_normal.then_some(Self { sent, decoded })
-    }
-}
-
 /// A call, as the conditions of permissions read it.
 pub(super) struct Call<'c> {
     pub(super) head: &'c dyn CallHead,
-    pub(super) path: CallPath<'c>,
+    pub(super) reading: Reading,
+    /// The path in that reading.
+    pub(super) path: &'c [u8],
     /// The `mesh` entry lets sidecars drop or reject headers with an underscore in their names.
     pub(super) bans_underscores: bool,
 }
@@ -104,14 +89,13 @@ impl Call<'_> {
         let is_rewritten = PROXY_HEADERS.contains(&name)
             || PROXY_HEADER_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
             || (self.bans_underscores && name.contains('_'))
-            || (name == ":path" && self.path.sent.contains('%'))
             || self.head.header("connection").iter().any(names_it);
-        (!is_rewritten).then(|| self.head.header(name))
+        let mut values = (!is_rewritten).then(|| self.head.header(name))?;
+        if name == PATH_HEADER {
+            values.iter_mut().for_each(|value| *value = self.reading.of(value).into_owned().into());
+        }
+        Some(values)
     }
-}
-
-fn decode(text: &str) -> Cow<'_, [u8]> {
-    percent_decode_str(text).into()
 }
 
 #[derive(Default, Deserialize)]
@@ -147,12 +131,18 @@ impl Permission {
         self.action == "allow"
     }
 
+    /// Returns true if a condition on the path has escapes, so that it has several readings too.
+    pub(super) fn has_escapes(&self) -> bool {
+        let HttpConditions { path_exact, path_prefix, header, .. } = &self.http;
+        path_exact.contains('%') || path_prefix.contains('%') || header.iter().any(HeaderCondition::has_escaped_path)
+    }
+
     pub(super) fn selects(&self, call: &Call<'_>) -> Match {
         let http = &self.http;
         let is_understood = self.newer.is_empty() && http.newer.is_empty();
         let has_verb = http.methods.is_empty() || http.methods.iter().any(|verb| verb == call.head.verb());
         let headers = http.header.iter().map(|header| header.selects(call, self.allows()));
-        let conditions = headers.chain([has_verb.into(), http.selects_path(&call.path)]);
+        let conditions = headers.chain([has_verb.into(), http.selects_path(call)]);
         conditions.fold(if is_understood { Match::Yes } else { Match::Unknown }, Match::min)
     }
 }
@@ -172,16 +162,15 @@ struct HttpConditions {
 }
 
 impl HttpConditions {
-    fn selects_path(&self, CallPath { sent, decoded }: &CallPath<'_>) -> Match {
-        let Self { path_exact: exact, path_prefix: prefix, path_regex: regex, .. } = self;
+    /// A condition counts both as it is written and in the call's reading, so `/a%20b` selects its own decoded form.
+    fn selects_path(&self, &Call { reading, path, .. }: &Call<'_>) -> Match {
+        let (exact, prefix) = (self.path_exact.as_bytes(), self.path_prefix.as_bytes());
         if !exact.is_empty() {
-            Match::from(sent == exact).if_same((*decoded == decode(exact)).into())
+            (path == exact || *path == *reading.of(exact)).into()
         } else if !prefix.is_empty() {
-            Match::from(sent.starts_with(prefix)).if_same(decoded.starts_with(&decode(prefix)).into())
-        } else if sent.contains('%') {
-            regex.matches(sent.as_bytes()).if_same(regex.matches(decoded))
+            (path.starts_with(prefix) || path.starts_with(&reading.of(prefix))).into()
         } else {
-            regex.matches(decoded)
+            self.path_regex.matches(path)
         }
     }
 }
@@ -203,6 +192,29 @@ struct HeaderCondition {
 }
 
 impl HeaderCondition {
+    fn texts(&self) -> [&str; 4] {
+        [&self.exact, &self.prefix, &self.suffix, &self.contains]
+    }
+
+    fn has_escaped_path(&self) -> bool {
+        self.name.eq_ignore_ascii_case(PATH_HEADER) && self.texts().iter().any(|text| text.contains('%'))
+    }
+
+    /// Returns the condition with its escapes resolved, unless the result is not UTF-8.
+    fn in_reading(&self, reading: Reading) -> Option<Self> {
+        let [exact, prefix, suffix, contains] =
+            self.texts().map(|text| String::from_utf8(reading.of(text.as_bytes()).into_owned()).ok());
+        let ignore_case = self.ignore_case;
+        Some(Self {
+            exact: exact?,
+            prefix: prefix?,
+            suffix: suffix?,
+            contains: contains?,
+            ignore_case,
+            ..Self::default()
+        })
+    }
+
     fn selects(&self, call: &Call<'_>, allows: bool) -> Match {
         let Some(values) = call.header(&self.name.to_ascii_lowercase()) else { return Match::Unknown };
         let found = match &values[..] {
@@ -210,6 +222,9 @@ impl HeaderCondition {
             _ if self.present => (!values.is_empty()).into(),
             // Leaving a header out escapes no "deny unless", and meets no "allow unless".
             [] => return (self.invert && !allows).into(),
+            [path] if self.has_escaped_path() => {
+                self.in_reading(call.reading).map_or(Match::Unknown, |read| read.matches(path)).max(self.matches(path))
+            }
             [only] => self.matches(only),
             several => {
                 // HTTP/2 joins the parts of a cookie with semicolons.

@@ -6,7 +6,10 @@ use proconsul_rpc::guard::CallHead;
 use proconsul_types::intention::{Effect, Source};
 use serde::Deserialize;
 
-use super::permission::{Call, CallPath, JwtRequirement, Match, Permission};
+use super::{
+    path::{Reading, is_normal},
+    permission::{Call, JwtRequirement, Match, Permission},
+};
 use crate::{DEFAULT_TENANT, agent::or_default};
 
 /// The intentions for one service, in order of precedence. It is public for its fuzz target.
@@ -67,22 +70,32 @@ impl Policy {
             Effect::ByPermissions => call.ok_or("the intention has permissions, and this protocol has no paths")?,
         };
         let sent = call.path();
-        let path = CallPath::new(&sent).ok_or("the path is not in its normal form")?;
-        let call = Call { head: call, path, bans_underscores };
-        for permission in &intention.permissions {
-            return match permission.selects(&call) {
-                Match::No => continue,
-                _ if !permission.allows() => Err("a permission of the intention denies this call"),
-                _ if permission.jwt.is_set() => Err(NEEDS_TOKEN),
-                Match::Unknown => Err("a permission of the intention cannot be evaluated for this call"),
-                Match::Yes => Ok(()),
-            };
-        }
-        by_default("no permission of the intention allows this call")
+        let has_escapes = sent.contains('%') || intention.permissions.iter().any(Permission::has_escapes);
+        let readings = if has_escapes { &Reading::ALL[..] } else { &[Reading::AsSent] };
+        readings.iter().try_for_each(|&reading| {
+            let path = reading.of(sent.as_bytes());
+            if !is_normal(&path) {
+                return Err("the path is not in its normal form");
+            }
+            let decision =
+                intention.decide_by_permissions(&Call { head: call, reading, path: &path, bans_underscores });
+            decision.unwrap_or_else(|| by_default("no permission of the intention allows this call"))
+        })
     }
 }
 
 impl Intention {
+    /// Returns the decision of the first permission that may select the call.
+    fn decide_by_permissions(&self, call: &Call<'_>) -> Option<Result<(), &'static str>> {
+        self.permissions.iter().find_map(|permission| match permission.selects(call) {
+            Match::No => None,
+            _ if !permission.allows() => Some(Err("a permission of the intention denies this call")),
+            _ if permission.jwt.is_set() => Some(Err(NEEDS_TOKEN)),
+            Match::Unknown => Some(Err("a permission of the intention cannot be evaluated for this call")),
+            Match::Yes => Some(Ok(())),
+        })
+    }
+
     fn covers(&self, caller: &str) -> bool {
         let source = Source {
             peer: self.source_peer.as_bytes(),

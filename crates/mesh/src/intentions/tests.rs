@@ -16,10 +16,13 @@ impl CallHead for Get<'_> {
     }
 
     fn path(&self) -> Cow<'_, str> {
-        self.0.into()
+        self.0.split('?').next().unwrap().into()
     }
 
     fn header(&self, name: &str) -> Vec<Cow<'_, [u8]>> {
+        if name == ":path" {
+            return vec![self.0.as_bytes().into()];
+        }
         self.1.iter().filter(|_| name == "role").map(|value| value.as_bytes().into()).collect()
     }
 }
@@ -51,6 +54,22 @@ fn a_path_is_selected_only_if_all_its_readings_agree() {
         (json!({"PathPrefix": "/a/"}), "/a/b%20c", SELECTED),
         (json!({"PathPrefix": "/a/"}), "/a/../b", ALWAYS_DENIED),
         (json!({"PathPrefix": "/a/"}), "/a/%252e%252e/b", ALWAYS_DENIED),
+        (json!({"Methods": ["GET"]}), "/a/50%25", SELECTED),
+        (json!({"PathPrefix": "/a/"}), "/a/b%2Fc", SELECTED),
+        (json!({"PathPrefix": "/a/"}), "/b/c%252Fd", NOT_SELECTED),
+        (json!({"PathPrefix": "/a/"}), "/a%252Fb", ALWAYS_DENIED),
+        (json!({"PathPrefix": "/a/"}), "/a/%2Fb", ALWAYS_DENIED),
+        (json!({"PathPrefix": "/a/"}), "/a/b%253Bc", ALWAYS_DENIED),
+        (json!({"PathExact": "/a%2Fb"}), "/a%2Fb", SELECTED),
+        (json!({"PathExact": "/a%2Fb"}), "/a%2fb", ALWAYS_DENIED),
+        (json!({"PathExact": "/a%2Fb"}), "/a/b", ALWAYS_DENIED),
+        (json!({"PathRegex": "/a/[^/]+"}), "/%61/b%2Fc", ALWAYS_DENIED),
+        (json!({"PathRegex": "/@/[^/]+"}), "/%40/b%2Fc", ALWAYS_DENIED),
+        (json!({"PathRegex": "/a%20b"}), "/%61%20b", ALWAYS_DENIED),
+        (json!({"Header": [{"Name": ":path", "Prefix": "/a/"}]}), "/a/50%25?to=%2F%2F", SELECTED),
+        (json!({"Header": [{"Name": ":path", "Prefix": "/a/"}]}), "/%2561/b", ALWAYS_DENIED),
+        (json!({"Header": [{"Name": ":path", "Exact": "/a%2Fb?c=%20"}]}), "/a%2Fb?c=%20", SELECTED),
+        (json!({"Header": [{"Name": ":path", "Exact": "/a%2Fb"}]}), "/a%2fb", ALWAYS_DENIED),
         (json!({"PathPrefix": "/"}), "*", ALWAYS_DENIED),
         (json!({"PathRegex": "/a|/b"}), "/b", SELECTED),
         (json!({"PathRegex": "/a|/b"}), "/a/b", NOT_SELECTED),
@@ -122,9 +141,12 @@ fn under_the_default_allow_an_outranked_denial_holds_as_in_a_sidecar() {
     }
 }
 
+fn decode(text: &str) -> String {
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
 /// Resolves a path as the most lenient router would.
 fn leniently_resolved(path: &str) -> Vec<String> {
-    let decode = |text: &str| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned();
     let mut resolved = Vec::new();
     for segment in decode(&decode(path)).split(['/', '\\']) {
         match segment.split([';', '\0']).next().unwrap() {
@@ -149,6 +171,55 @@ fn no_spelling_of_a_path_enters_a_denied_folder_or_leaves_an_allowed_one() {
             assert!(if is_inside { denies } else { !allows }, "{http} {path}");
         }
     }
+}
+
+#[test]
+fn seeded_permissions_allow_a_path_if_and_only_if_they_allow_each_reading() {
+    type Model = fn(&str) -> bool;
+    let conditions: [(Value, Model); 8] = [
+        (json!({"Methods": ["GET"]}), |_| true),
+        (json!({"PathPrefix": "/a"}), |path| path.starts_with("/a")),
+        (json!({"PathPrefix": "/a/"}), |path| path.starts_with("/a/")),
+        (json!({"PathExact": "/a/b"}), |path| path == "/a/b"),
+        (json!({"PathRegex": "/a/[^/]*"}), |path| path.strip_prefix("/a/").is_some_and(|rest| !rest.contains('/'))),
+        (json!({"Header": [{"Name": ":path", "Suffix": "/b"}]}), |path| path.ends_with("/b")),
+        (json!({"Header": [{"Name": ":path", "Contains": "b/"}]}), |path| path.contains("b/")),
+        (json!({"Header": [{"Name": ":path", "Prefix": "/b", "Invert": true}]}), |path| !path.starts_with("/b")),
+    ];
+    let names = ["a", "a", "a", "b", "b", "%61", "%2561", "%62", "5%25", "a.b"];
+    let odd_names = ["", ".", "..", "%2e%2e", "%252e", "a;b", "a%3Bb", "a%255Cb"];
+    let (mut allowed_with_escapes, mut denied_by_one_reading) = (0, 0);
+    for seed in 0..300 {
+        let random = &mut fastrand::Rng::with_seed(seed);
+        let default_allow = random.bool();
+        let rules: Vec<_> =
+            (0..random.u8(1..=4)).map(|_| (random.bool(), random.choice(&conditions).unwrap())).collect();
+        let permissions: Vec<_> = rules
+            .iter()
+            .map(|(allows, (http, _))| json!({"Action": if *allows { "allow" } else { "deny" }, "HTTP": http}))
+            .collect();
+        let intentions = json!([{"SourceNS": "default", "SourceName": "shop", "Permissions": permissions}]);
+        let policy: Policy = serde_json::from_value(intentions).unwrap();
+        let model_allows = |path: &String| {
+            let is_odd = ["/./", "/../", ";", "\\"].iter().any(|part| format!("{path}/").contains(part));
+            let first = rules.iter().find(|(_, (_, selects))| selects(path));
+            !is_odd && !path.contains("//") && first.map_or(default_allow, |(allows, _)| *allows)
+        };
+        for _ in 0..50 {
+            let mut path = String::new();
+            for position in 0..random.u8(1..=3) {
+                path += if position == 0 { "/" } else { random.choice(["/", "/", "%2F", "%252F"]).unwrap() };
+                path += if random.u8(..10) == 0 { random.choice(odd_names) } else { random.choice(names) }.unwrap();
+            }
+            let normalized = path.replace("%61", "a").replace("%62", "b").replace("%2e", ".");
+            let readings = [path.clone(), normalized, decode(&path), decode(&decode(&path))];
+            let is_allowed = policy.decide("shop", Some(&Get(&path, &[])), default_allow).is_ok();
+            assert_eq!(is_allowed, readings.iter().all(model_allows), "seed {seed}: {path} under {permissions:?}");
+            allowed_with_escapes += u32::from(is_allowed && (path.contains("%25") || path.contains("%2F")));
+            denied_by_one_reading += u32::from(!is_allowed && readings.iter().any(model_allows));
+        }
+    }
+    assert!(allowed_with_escapes > 500 && denied_by_one_reading > 500);
 }
 
 #[test]

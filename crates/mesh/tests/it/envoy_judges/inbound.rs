@@ -22,8 +22,9 @@ const REQUESTS_PER_SEED: usize = 40;
 const REQUESTS_AT_ONCE: usize = 8;
 
 const CALLERS: [&str; 3] = ["shop", "web", "stranger"];
-const PATHS: [&str; 7] = ["/", "/a", "/a/b", "/ab", "/A", "/b/1", "/a?to=/b/1"];
-const AMBIGUOUS_PATHS: [&str; 7] = ["//a", "/b/../a", "/a/../b/1", "/%61", "/a%2Fb", "/a;b", "/a\\b"];
+const PATHS: [&str; 9] = ["/", "/a", "/a/b", "/ab", "/A", "/b/1", "/a?to=/b/1", "/a/50%25", "/b/1%2F2"];
+const AMBIGUOUS_PATHS: [&str; 9] =
+    ["/%2561", "/%61/b%2Fc", "//a", "/b/../a", "/a/../b/1", "/%61", "/a%2Fb", "/a;b", "/a\\b"];
 const VALUES: [&str; 5] = ["admin", "Admin", "guest", "https", ""];
 
 /// Headers that reach Envoy's permissions as they were sent, unless the `mesh` entry bans underscores.
