@@ -69,7 +69,7 @@ reasons! {
         "only other editions or versions of Consul use this route",
         "upgrade the client, or keep an enterprise edition's gossip away from here";
     PlaintextForbidden = "plaintext_forbidden", Refused, true,
-        "the connection is plaintext, and verify_incoming requires TLS",
+        "the connection is plaintext, and this port requires TLS",
         "give the client certificates and verify_outgoing = true, or set tls.internal_rpc.verify_incoming = false";
     TlsInTls = "tls_in_tls", Refused, true,
         "a TLS handshake was requested inside TLS",

@@ -78,8 +78,9 @@ impl Registry {
         Arc::default()
     }
 
-    /// Creates the registry of a port with the user's routes.
-    pub(super) fn without_advice() -> Arc<Self> {
+    /// Creates the registry of an application's port, whose log has no advice on the agent's settings.
+    #[doc(hidden)]
+    pub fn without_advice() -> Arc<Self> {
         Arc::new(Self { logs_advice: false, ..Self::default() })
     }
 

@@ -370,7 +370,7 @@ impl ServerBuilder {
             port: Arc::new(port),
             address: NO_ADDRESS,
             external_address: None,
-            registry: Registry::new(),
+            registry: Registry::without_advice(),
             listeners: Vec::new(),
             without_standby: self.without_standby,
         })
