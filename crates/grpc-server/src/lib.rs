@@ -17,6 +17,7 @@ mod measured; // metrics by method and status
 mod message_buffer; // large requests, until they are complete
 mod method_filter; // methods that one connection may call
 mod own_task; // the user's part of a call, in a task
+mod plain_http; // HTTP's errors and metrics, for requests that are not gRPC
 #[cfg(feature = "reflection")]
 mod reflection; // the reflection service
 mod request_headers; // checks of a request's headers
@@ -46,6 +47,8 @@ pub use legacy::{ALSO, End};
 pub use mark::Mark;
 pub use message_buffer::PASSED_ON_BYTES_MAX;
 pub use method_filter::MethodFilter;
+#[doc(hidden)]
+pub use plain_http::with_http_semantics;
 #[cfg(feature = "reflection")]
 pub use reflection::reflection;
 #[doc(hidden)]

@@ -16,12 +16,14 @@ use tower_service::Service;
 
 use crate::{
     Answer, Application, BUILTIN_METHODS, GrpcCall, GrpcServerSettings, Handler, IsInline, Mark, MethodFilter, Peer,
+    Refusal,
     dispatch::Dispatch,
     driver::read_in_task,
     go_status::{malformed_method, unknown_method, unknown_service},
     measured::Measured,
     message_buffer::BufferedBody,
     own_task::TaskTicket,
+    plain_http::with_http_status,
     request_headers,
     traced::{self, ReturnHops},
     whole_service,
@@ -275,6 +277,12 @@ impl Surface {
     /// Returns true for a request that goes to the service for plain HTTP.
     pub(crate) fn is_plain_http(&self, head: &Parts) -> bool {
         self.plain_http.is_some() && !self.is_call(head)
+    }
+
+    /// Returns the response for a refusal by the [layers](Self::layers), in the protocol of the method's callers.
+    pub(crate) fn response_for(&self, row: &GrpcRow, Refusal(response): Refusal) -> Response<Body> {
+        let is_plain_http = self.plain_http.as_ref().is_some_and(|method| std::ptr::eq(method.row, row));
+        if is_plain_http { with_http_status(*response) } else { *response }
     }
 
     /// Returns true for a request that belongs to the gRPC services, and not to plain HTTP.

@@ -194,7 +194,7 @@ impl Registration {
         F: Future<Output = Result<Server, BuildError>>,
     {
         check_name("the name of a service", &self.service)?;
-        let mut server = std::mem::take(&mut self.server);
+        let mut server = std::mem::take(&mut self.server).http_service_name(&self.service);
         let mut watches = JoinSet::new();
         let mut guard = None;
         if let Some(identity) = self.identity.clone() {

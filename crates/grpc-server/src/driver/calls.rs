@@ -381,7 +381,7 @@ impl Call {
                     Poll::Ready(Ok(answer)) => answer.into_parts(),
                     Poll::Ready(Err(refusal)) => {
                         shared.connection.count_refusal();
-                        (*refusal.0, None)
+                        (shared.surface.response_for(self.row, refusal), None)
                     }
                 },
             };

@@ -1,12 +1,17 @@
 //! The code of the guide. It needs an agent, so rustdoc only compiles it; the files that run here are copies, which a test compares.
 mod discovery;
 mod in_the_mesh;
+mod peer_address;
 mod rest;
 
 #[test]
 fn every_block_of_the_guide_is_run() {
-    let files =
-        [include_str!("guide/rest.rs"), include_str!("guide/in_the_mesh.rs"), include_str!("guide/discovery.rs")];
+    let files = [
+        include_str!("guide/rest.rs"),
+        include_str!("guide/peer_address.rs"),
+        include_str!("guide/in_the_mesh.rs"),
+        include_str!("guide/discovery.rs"),
+    ];
     let blocks = include_str!("../../guide.md").split("```").skip(1).step_by(2);
     let blocks: Vec<_> = blocks.filter(|block| block.starts_with("rust")).collect();
     assert_eq!(blocks.len(), files.len());

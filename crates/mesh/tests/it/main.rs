@@ -17,6 +17,7 @@ mod intentions; // every way into a server
 mod neighbour; // the load on the agent, and its log
 mod outages; // tokens, the ACL system, the leader and the CA
 mod rest; // the HTTP client
+mod rest_server; // the errors, unread uploads and metrics of a server for plain HTTP
 mod routing; // resolvers and splitters
 mod service; // the service of the tests, and its callers
 mod sidecars; // both directions through a real Envoy

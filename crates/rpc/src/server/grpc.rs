@@ -12,6 +12,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use proconsul_grpc_server::{
     Application, Connection, GrpcServerSettings, Handler, IsInline, Mark, Peer, Surface, reflection,
+    with_http_semantics,
 };
 use proconsul_router::ErrorChain;
 use proconsul_types::{GrpcListener, Stop};
@@ -32,7 +33,7 @@ use self::{
     services::ListenerServices,
 };
 use super::{
-    guard::guarded_if,
+    guard::{Protocol, guarded_if},
     incoming::{Incoming, Request},
 };
 use crate::{
@@ -55,6 +56,8 @@ pub(super) struct Services {
     pub(super) descriptors: Vec<&'static [u8]>,
     pub(super) http_layers: Vec<HttpLayer>,
     pub(super) plain_http: Option<Arc<dyn Handler>>,
+    /// The label `server.address` in the metrics of plain HTTP.
+    pub(super) http_service_name: Option<String>,
     /// `None`: the default.
     pub(super) http1_idle_timeout: Option<Duration>,
     /// Gets the calls of unknown services.
@@ -147,7 +150,10 @@ impl Shared<'_> {
             entrance = Arc::new(Preflights { pages, services: entrance });
         }
 
-        let guarded = |handler| guarded_if(all.is_guarded, handler);
+        let guarded = |handler| guarded_if(all.is_guarded, handler, Protocol::Grpc);
+        let for_plain_http = |handler| {
+            with_http_semantics(guarded_if(all.is_guarded, handler, Protocol::PlainHttp), all.http_service_name.clone())
+        };
         // Health does not pass the layers, because the probes of load balancers have no token. Reflection shows the schema, and does.
         let entrance_of = |name| health.as_ref().filter(|_| name == HEALTH).unwrap_or(&entrance).clone();
         let (inline, is_health_built_in) = (self.common.inline.clone(), health.is_some());
@@ -157,7 +163,7 @@ impl Shared<'_> {
         Ok(Application {
             services: named.iter().map(|&(name, _)| (name, guarded(entrance_of(name)))).collect(),
             unknown: takes_unknown.then(|| guarded(Arc::clone(&entrance))),
-            plain_http: pages.or(is_fallback_for_all.then_some(entrance)).map(guarded),
+            plain_http: pages.or(is_fallback_for_all.then_some(entrance)).map(for_plain_http),
             settings: all.settings.clone(),
             memory: Arc::clone(&self.common.memory),
             is_inline: Some(is_inline),

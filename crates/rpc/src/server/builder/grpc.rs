@@ -42,6 +42,7 @@ impl ServerBuilder {
     ///
     /// This replaces the [fallback](Self::grpc_fallback), and the built-in health and reflection services. Unless you set
     /// [`http`](Self::http), the routes also get plain HTTP requests, which then pass through the layers.
+    /// A gRPC error in response to such a request gets its HTTP status, such as 401 for `UNAUTHENTICATED`.
     ///
     /// ```
     /// fn serving(routes: impl proconsul_rpc::GrpcHandler + 'static) -> proconsul_rpc::ServerBuilder {
@@ -169,6 +170,9 @@ impl ServerBuilder {
     ///
     /// **Plain HTTP bypasses the server's layers**, so the service must authenticate its callers itself.
     ///
+    /// If the service panics, the caller gets the status 500. If a response's body fails, panics or differs from its
+    /// `Content-Length`, the caller gets an error while it reads. The service need not read a request's body.
+    ///
     /// The service also gets gRPC and gRPC-Web calls to services that the server does not know, and those calls do pass through the layers.
     /// A server with layers adds an invalid `grpc-encoding` header to plain HTTP requests. That keeps a caller from bypassing the layers by
     /// calling a gRPC service in your router with another content type.
@@ -179,6 +183,17 @@ impl ServerBuilder {
     /// ```
     pub fn http(mut self, service: impl Handler + 'static) -> Self {
         self.grpc.plain_http = Some(Arc::new(service));
+        self
+    }
+
+    /// Sets the label `server.address` of the metric `http.server.request.duration`, which is absent by default.
+    /// `proconsul-mesh` sets it to the name of the registered service.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().http_service_name("billing");
+    /// ```
+    pub fn http_service_name(mut self, name: impl Into<String>) -> Self {
+        self.grpc.http_service_name = Some(name.into());
         self
     }
 

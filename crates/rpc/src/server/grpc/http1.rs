@@ -1,21 +1,24 @@
 //! HTTP/1 connections, with gRPC-Web and plain HTTP.
+mod discard; // request bodies that handlers drop
 mod head_timer; // the time limits between two requests
 mod loan; // sockets that outlive an upgrade
 
 use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use http::{StatusCode, header};
 use hyper::{server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 use proconsul_grpc_server::MethodFilter;
 use proconsul_mux::{
     Reason,
-    driver::{Entry, Stream},
+    driver::{Entry, Stream, close_lingering},
 };
 use proconsul_types::Stop;
 use tonic::body::Body;
 
 use self::{
+    discard::discarding_unread,
     head_timer::{HeadTimer, REQUEST_HEAD_TIMEOUT},
     loan::Loan,
 };
@@ -33,8 +36,8 @@ const NOT_SERVED: &str =
 pub(crate) async fn serve_http1(port: &Port, mut io: Stream, entry: Arc<Entry>) -> Reason {
     let drain = port.drain_signals.register(entry.id(), DrainSignal::new());
     let info = ConnectInfo::of(&port.grpc, port.caller(&entry, &mut io), &mut io);
-    let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
-        respond(port, &info, &entry, request.map(Body::new))
+    let service = service_fn(|request| {
+        discarding_unread(request, |request| respond(port, &info, &entry, request)).map(Ok::<_, Infallible>)
     });
     let mut builder = Builder::new();
     let idle_timeout = port.grpc.http1_idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT);
@@ -43,17 +46,23 @@ pub(crate) async fn serve_http1(port: &Port, mut io: Stream, entry: Arc<Entry>) 
     let requests = async {
         let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service).with_upgrades());
         tokio::select! {
-            result = &mut connection => return result.map_or_else(|error| reason_of(&error, &entry), |()| Reason::PeerClosed),
+            result = &mut connection => return result.map(|()| Reason::PeerClosed),
             () = port.asked_to_stop(Stop::Drain) => connection.as_mut().graceful_shutdown(),
             () = drain.asked() => connection.as_mut().graceful_shutdown(),
         }
         let _stopped_anyway = connection.await;
-        Reason::Stopped
+        Ok(Reason::Stopped)
     };
     let with_upgrade = async {
-        let reason = requests.await;
+        let ended = requests.await;
         loan.returned().await;
-        reason
+        // hyper responds to a malformed or oversized head, and leaves the rest of the request unread.
+        if ended.as_ref().is_err_and(hyper::Error::is_parse)
+            && let Some(io) = loan.take_back()
+        {
+            Box::pin(close_lingering(io, &[])).await;
+        }
+        ended.unwrap_or_else(|error| reason_of(&error, &entry))
     };
     tokio::select! {
         reason = with_upgrade => reason,
@@ -61,25 +70,21 @@ pub(crate) async fn serve_http1(port: &Port, mut io: Stream, entry: Arc<Entry>) 
     }
 }
 
-async fn respond(
-    port: &Port,
-    info: &ConnectInfo,
-    entry: &Entry,
-    request: http::Request<Body>,
-) -> Result<http::Response<Body>, Infallible> {
+async fn respond(port: &Port, info: &ConnectInfo, entry: &Entry, request: http::Request<Body>) -> http::Response<Body> {
     let (mut head, body) = request.into_parts();
     if port.grpc.internal.is_call(&head) {
-        return Ok(port.grpc.internal.call_over_http1(head, body, entry.peer(), info).await);
+        return port.grpc.internal.call_over_http1(head, body, entry.peer(), info).await;
     }
     let Some(handler) = &port.grpc.plain_http else {
         entry.note("the client speaks HTTP/1, which needs `ServerBuilder::http`");
         let mut response = http::Response::new(Body::new(NOT_SERVED.to_owned()));
         *response.status_mut() = StatusCode::BAD_REQUEST;
         response.headers_mut().insert(header::CONNECTION, header::HeaderValue::from_static("close"));
-        return Ok(response);
+        return response;
     };
     info.annotate(&mut head.extensions);
-    handler.call(http::Request::from_parts(head, body)).await
+    let Ok(response) = handler.call(http::Request::from_parts(head, body)).await;
+    response
 }
 
 fn reason_of(error: &hyper::Error, entry: &Entry) -> Reason {

@@ -22,17 +22,29 @@ use tonic::{Status, body::Body};
 use super::{CallHead, ConnectionGuard, unidentified};
 use crate::{Denied, context::Caller};
 
-/// Puts the guard of each call's connection in front of `handler`.
-pub(crate) fn guarded_if(is_guarded: bool, handler: Arc<dyn Handler>) -> Arc<dyn Handler> {
-    if is_guarded { Arc::new(GuardedHandler(handler)) } else { handler }
+/// The requests that a handler gets. Their protocol decides the form of a denial.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    /// gRPC and gRPC-Web, with the preflights of browsers.
+    Grpc,
+    PlainHttp,
 }
 
-struct GuardedHandler(Arc<dyn Handler>);
+/// Puts the guard of each call's connection in front of `handler`.
+pub(crate) fn guarded_if(is_guarded: bool, handler: Arc<dyn Handler>, protocol: Protocol) -> Arc<dyn Handler> {
+    if is_guarded { Arc::new(GuardedHandler { handler, protocol }) } else { handler }
+}
+
+struct GuardedHandler {
+    handler: Arc<dyn Handler>,
+    protocol: Protocol,
+}
 
 impl Handler for GuardedHandler {
     fn call(&self, mut request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
         let content_type = request.headers().get(CONTENT_TYPE);
-        let is_grpc = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
+        let is_grpc = self.protocol == Protocol::Grpc
+            && content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
         let mut permit = match Permit::request(&request) {
             Ok(permit) => permit,
             Err(denied) => return ready(Ok(refusal(&denied, is_grpc, Mark::NotRun))).boxed(),
@@ -41,7 +53,7 @@ impl Handler for GuardedHandler {
         request.extensions_mut().remove::<hyper::upgrade::OnUpgrade>();
         // Handlers that were written for a sidecar trust this header, because a sidecar removes what the caller has put into it.
         request.headers_mut().remove("x-forwarded-client-cert");
-        let mut responding = self.0.call_when_ready(request.map(|body| permit.guard_body(body, false)));
+        let mut responding = self.handler.call_when_ready(request.map(|body| permit.guard_body(body, false)));
         Box::pin(poll_fn(move |cx| {
             Poll::Ready(Ok(match ready!(permit.poll(cx, |cx| responding.poll_unpin(cx))) {
                 Ok(Ok(response)) => response.map(|body| permit.guard_body(body, is_grpc)),

@@ -49,6 +49,11 @@ impl Loan {
     pub(super) async fn returned(&mut self) {
         self.returned.closed().await;
     }
+
+    /// Takes the socket, once it has been [returned](Self::returned).
+    pub(super) fn take_back(&mut self) -> Option<Stream> {
+        self.socket.lock().take().map(|socket| socket.io)
+    }
 }
 
 impl Drop for Loan {

@@ -1,0 +1,120 @@
+//! The outermost handler of plain HTTP, for HTTP/1 and HTTP/2.
+//!
+//! gRPC reports a failure with the HTTP status 200 and a `grpc-status`, which a REST client takes for a success. So a
+//! failure before the response's head becomes an HTTP error status here, and a later failure becomes an error of the
+//! body. The connection then resets the HTTP/2 stream, or closes the HTTP/1 socket.
+mod body; // a response's body, which fails unless it is whole
+mod isolated; // panics of the user's futures and bodies
+mod measured; // durations by method and status
+
+use std::{convert::Infallible, future::poll_fn, sync::Arc, task::Poll, time::SystemTime};
+
+use http::{
+    HeaderMap, HeaderValue, Method, Request, Response, StatusCode,
+    header::{CONTENT_LENGTH, CONTENT_TYPE, DATE},
+};
+use http_body::Body as _;
+use proconsul_http2::{fields, hpack::FIELD_OVERHEAD_BYTES};
+use tonic::{Code, body::Body, codegen::BoxFuture};
+
+use self::{
+    body::CheckedBody,
+    isolated::Isolated,
+    measured::{RequestMetrics, RequestTimer},
+};
+use crate::{HEADER_LIST_BYTES_MAX, Handler};
+
+/// Gives the responses of `handler` HTTP's errors and a `Date`, and records them under the name of the `service`.
+pub fn with_http_semantics(handler: Arc<dyn Handler>, service: Option<String>) -> Arc<dyn Handler> {
+    Arc::new(PlainHttp { handler, metrics: Arc::new(RequestMetrics::new(service)) })
+}
+
+struct PlainHttp {
+    handler: Arc<dyn Handler>,
+    metrics: Arc<RequestMetrics>,
+}
+
+impl Handler for PlainHttp {
+    fn call(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible> {
+        let mut timer = RequestTimer::start(&self.metrics, request.method());
+        let is_head = request.method() == Method::HEAD;
+        let handler = Arc::clone(&self.handler);
+        let mut handling = Isolated::new(Box::pin(async move { handler.call(request).await }));
+        Box::pin(async move {
+            let handled = poll_fn(|cx| {
+                handling.run(|future| future.as_mut().poll(cx)).map_or(Poll::Ready(None), |polled| polled.map(Some))
+            });
+            let response = match handled.await {
+                None => internal_error("the handler panicked"),
+                Some(Ok(response)) if is_oversized(response.headers()) => {
+                    internal_error("the response's headers are too large")
+                }
+                Some(Ok(response)) => with_http_status(response),
+            };
+            timer.set_status(response.status());
+            Ok(completed(response, is_head, timer))
+        })
+    }
+}
+
+/// Adds the headers that a server owes its client, and removes a body that HTTP forbids (RFC 9110, 6.4.1 and 6.6.1).
+fn completed(response: Response<Body>, is_head: bool, mut timer: RequestTimer) -> Response<Body> {
+    let (mut head, body) = response.into_parts();
+    if let Ok(now) = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now())) {
+        head.headers.entry(DATE).or_insert(now);
+    }
+    let has_no_content =
+        head.status.is_informational() || matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+    if !has_no_content && !is_head {
+        let body = CheckedBody::wrap(body, &head.headers, timer);
+        return Response::from_parts(head, body);
+    }
+    if let Some(length @ 1..) = body.size_hint().exact().filter(|_| !has_no_content) {
+        head.headers.entry(CONTENT_LENGTH).or_insert(length.into());
+    }
+    timer.finish(None);
+    Response::from_parts(head, Body::empty())
+}
+
+/// Gives a gRPC error, such as the refusal of a layer, its HTTP status. Other responses stay as they are.
+pub(crate) fn with_http_status(mut response: Response<Body>) -> Response<Body> {
+    if response.status() == StatusCode::OK
+        && let Some(code) = fields::find(response.headers(), "grpc-status")
+    {
+        *response.status_mut() = http_status(Code::from_bytes(code.as_bytes()));
+    }
+    response
+}
+
+/// Source: `google/rpc/code.proto`. Its 499 for `CANCELLED` is no standard status, so that code gives 500.
+fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::Ok => StatusCode::OK,
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Cancelled | Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+    }
+}
+
+fn internal_error(text: &str) -> Response<Body> {
+    let mut response = Response::new(Body::new(format!("{text}\n")));
+    *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response
+}
+
+/// Returns true for headers or trailers that an HTTP/2 connection might replace with a gRPC status.
+fn is_oversized(fields: &HeaderMap) -> bool {
+    /// Room for the headers that [`completed`] adds.
+    const ADDED_BYTES: usize = 256;
+    let bytes: usize =
+        fields.iter().map(|(name, value)| name.as_str().len() + value.len() + FIELD_OVERHEAD_BYTES).sum();
+    bytes + ADDED_BYTES > HEADER_LIST_BYTES_MAX as usize
+}

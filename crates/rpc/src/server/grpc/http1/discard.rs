@@ -1,0 +1,115 @@
+//! Reads and discards the rest of a request body that its handler has dropped.
+//!
+//! Otherwise hyper would close the socket with unread bytes. TCP then resets the connection, and the client can lose a
+//! response that says why its upload was refused. Some clients even read nothing until they have written the whole
+//! request. The two time limits are the defaults of nginx's `lingering_time` and `lingering_timeout`.
+use std::{
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::{
+    HeaderValue, Request, Response,
+    header::{CONNECTION, EXPECT},
+};
+use http_body::{Body as _, Frame, SizeHint};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use tokio::{runtime::Handle, sync::watch, time::timeout};
+use tonic::body::Body;
+
+/// Longest time for which a request is discarded after the end of its response. The connection is then closed.
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(30);
+/// Longest wait for more bytes within that time.
+const DISCARD_IDLE_MAX: Duration = Duration::from_secs(5);
+
+/// Gets the response to `request` from `respond`, which may drop the request's body at any time.
+pub(super) async fn discarding_unread<F: Future<Output = Response<Body>>>(
+    request: Request<Incoming>,
+    respond: impl FnOnce(Request<Body>) -> F,
+) -> Response<Body> {
+    if request.body().is_end_stream() {
+        return respond(request.map(|_| Body::empty())).await;
+    }
+    let expects_continue = request.headers().contains_key(EXPECT);
+    let (has_begun, response) = watch::channel(false);
+    let request =
+        request.map(|body| Body::new(RequestBody(Some(Unread { body, response, runtime: Handle::current() }))));
+    let mut response = respond(request).await;
+    let is_unread = has_begun.send(true).is_ok();
+    if !is_unread {
+        return response;
+    }
+    if expects_continue {
+        // The client may now omit the body, and its next request must not be taken for that body.
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    // The closure keeps the channel open for as long as the response's body lives.
+    response.map(|body| {
+        Body::new(body.map_err(move |status| {
+            let _kept = &has_begun;
+            status
+        }))
+    })
+}
+
+/// The rest of a request.
+struct Unread {
+    body: Incoming,
+    /// Becomes true when the response begins, and closes when the response ends.
+    response: watch::Receiver<bool>,
+    /// A handler may drop the body on any thread.
+    runtime: Handle,
+}
+
+impl Unread {
+    /// Returns at the latest when the connection is closed, because the body then fails.
+    async fn discard(self) {
+        let Self { mut body, mut response, .. } = self;
+        // An earlier read would make hyper send `100 Continue`.
+        if response.wait_for(|has_begun| *has_begun).await.is_err() {
+            return;
+        }
+        tokio::select! {
+            () = async { while let Some(Ok(_)) = body.frame().await {} } => return,
+            _closed = response.changed() => {}
+        }
+        let rest = async { while let Ok(Some(Ok(_))) = timeout(DISCARD_IDLE_MAX, body.frame()).await {} };
+        let _closed_if_unfinished = timeout(DISCARD_TIME_MAX, rest).await;
+    }
+}
+
+/// The body that the handler gets. It holds `None` once it has been read to its end.
+struct RequestBody(Option<Unread>);
+
+impl http_body::Body for RequestBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let Some(Unread { body, .. }) = &mut self.0 else { return Poll::Ready(None) };
+        let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
+        if frame.is_none() || body.is_end_stream() {
+            self.0 = None;
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.as_ref().map_or(SizeHint::with_exact(0), |unread| unread.body.size_hint())
+    }
+}
+
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        if let Some(unread) = self.0.take() {
+            unread.runtime.clone().spawn(unread.discard());
+        }
+    }
+}
