@@ -22,7 +22,7 @@ use std::{
 
 use proconsul_budget::{Account, connection_turn_is_over, standby::offer_turn};
 use proconsul_http2::socket::{Input, Reader, Writer, with_read_buffer};
-use proconsul_layers::{MemoryCharge, MemoryRefusal, RequestMemory};
+use proconsul_layers::{MemoryCharge, MemoryRefusal, RequestMemory, WindowGrowth};
 use proconsul_types::Stop;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -98,10 +98,13 @@ struct Closing {
 
 impl Driver {
     pub(crate) fn new(connection: Arc<Connection>, surface: Arc<Surface>) -> Self {
-        let session = Session::with_settings(Arc::clone(&surface.settings), Instant::now().into_std());
+        let mut session = Session::with_settings(Arc::clone(&surface.settings), Instant::now().into_std());
         let wakeups = Arc::default();
         connection.notify_of_stops(&wakeups);
         let memory = surface.memory().map(RequestMemory::connection);
+        if let Some(memory) = &memory {
+            session.adapt_windows(WindowGrowth::new(memory.server()), || Instant::now().into_std());
+        }
         Self {
             session,
             age: AgeLimit::new(&surface.settings),

@@ -39,6 +39,8 @@ pub struct GrpcServerSettings {
     client_ping_min: Duration,
     permits_idle_pings: bool,
     pub(crate) stream_window: u32,
+    /// The windows of streams grow with the link, beyond `stream_window`.
+    pub(crate) adapts_windows: bool,
     pub(crate) connection_window: u32,
     /// `None`: the listener's default.
     streams_max: Option<u32>,
@@ -61,6 +63,7 @@ impl Default for GrpcServerSettings {
             client_ping_min: Duration::ZERO,
             permits_idle_pings: true,
             stream_window: RECEIVE_WINDOW_BYTES,
+            adapts_windows: true,
             connection_window: APPLICATION_WINDOW_BYTES,
             streams_max: None,
             message_bytes_max: None,
@@ -111,7 +114,8 @@ impl GrpcServerSettings {
         Self { permits_idle_pings: permit, ..self }
     }
 
-    /// Sets the request bytes that a client may send ahead of the handler that reads them: 64 KiB to 64 MiB, and 1 MiB by default. Windows
+    /// Sets the request bytes that a client may send ahead of the handler that reads them: 64 KiB to 64 MiB. By default
+    /// the window begins at 1 MiB, and grows with the link up to 16 MiB; a window that is set never grows. Windows
     /// shrink to as little as 65 KiB while a connection has 16 MiB unread, or the server is short of memory. At the server's limit,
     /// a request may get no window until its handler reads it.
     ///
@@ -120,7 +124,7 @@ impl GrpcServerSettings {
     /// let settings = GrpcServerSettings::default().stream_window(4 << 20);
     /// ```
     pub fn stream_window(self, bytes: u32) -> Self {
-        Self { stream_window: bytes.clamp(INITIAL_WINDOW_BYTES, WINDOW_BYTES_MAX), ..self }
+        Self { stream_window: bytes.clamp(INITIAL_WINDOW_BYTES, WINDOW_BYTES_MAX), adapts_windows: false, ..self }
     }
 
     /// Sets the request bytes that may be in flight on one connection: 64 KiB to 64 MiB, and 16 MiB by default. Bytes that have arrived do

@@ -4,7 +4,7 @@
 //!
 //! | resource | limit |
 //! |---|---|
-//! | unread data | the windows of [`Config`] |
+//! | unread data | the windows of [`Config`], or the budget of [adaptive](Session::adaptive) windows |
 //! | an incomplete frame | [`Config::frame_bytes_max`] |
 //! | a head or trailers | [`Config::header_bytes_max`]; beyond [`HEADER_EXCESS_BYTES_MAX`] more, the connection closes |
 //! | unwritten acknowledgements and window updates | [`REPLY_BYTES_MAX`] |
@@ -17,18 +17,19 @@ mod receive; // frames of the server
 mod resets; // cancellations, at a pace that servers bear
 mod response; // responses, as callers read them
 mod send; // requests
+mod windows; // the sizes of the receive windows
 
-use std::{collections::VecDeque, sync::Arc, task::Waker};
+use std::{collections::VecDeque, sync::Arc, task::Waker, time::Instant};
 
 use bytes::Bytes;
 use foldhash::HashMap;
 use http::{HeaderMap, StatusCode};
 
-use self::resets::Resets;
 pub use self::{
     error::{Failure, GoAway, StreamError},
     response::Piece,
 };
+use self::{resets::Resets, windows::Windows};
 use crate::{
     Chunks, Output,
     flow::{self, INITIAL_WINDOW_BYTES, ReceiveWindow, SendFlow, SendWindow},
@@ -101,9 +102,10 @@ pub struct Session {
     request_header_bytes_max: u32,
     send_flow: SendFlow,
     receive_window: ReceiveWindow,
+    windows: Windows,
     has_settings: bool,
     marks_refusals: bool,
-    awaits_settings_ack: bool,
+    unacknowledged_settings: u32,
     go_away: Option<Arc<GoAway>>,
     /// The reason why no further stream can be opened.
     refusal: Option<Failure>,
@@ -171,6 +173,16 @@ struct PartialBlock {
 impl Session {
     /// Begins a connection. The preface and the client's settings are in the output at once.
     pub fn new(config: Config) -> Self {
+        Self::with_windows(config, Windows::fixed(config))
+    }
+
+    /// As [`new`](Self::new), with stream windows that follow the link and share one budget. `clock` is read only in
+    /// the handshake and during large responses.
+    pub fn adaptive(config: Config, clock: fn() -> Instant) -> Self {
+        Self::with_windows(config, Windows::adaptive(config, clock))
+    }
+
+    fn with_windows(config: Config, windows: Windows) -> Self {
         let mut output = Output::default();
         output.frames.extend_from_slice(PREFACE);
         let announced = [
@@ -181,7 +193,7 @@ impl Session {
         ];
         frame::put_settings(&mut output.frames, &announced);
         let mut receive_window = ReceiveWindow::new(INITIAL_WINDOW_BYTES);
-        receive_window.reopen(0, config.connection_window, config.connection_window, &mut output.frames);
+        receive_window.reopen(0, windows.in_flight_max, config.connection_window, &mut output.frames);
         Self {
             config,
             output,
@@ -203,9 +215,10 @@ impl Session {
             request_header_bytes_max: u32::MAX,
             send_flow: SendFlow::default(),
             receive_window,
+            windows,
             has_settings: false,
             marks_refusals: false,
-            awaits_settings_ack: true,
+            unacknowledged_settings: 1,
             go_away: None,
             refusal: None,
             is_closed: false,
@@ -245,14 +258,15 @@ impl Session {
 
     /// Sends `SETTINGS` that change nothing, which the server has to acknowledge. Earlier settings without an acknowledgement serve too.
     pub fn probe(&mut self) {
-        if !std::mem::replace(&mut self.awaits_settings_ack, true) {
+        if !self.is_probing() {
+            self.unacknowledged_settings = 1;
             frame::put_settings(&mut self.output.frames, &[]);
         }
     }
 
     /// Returns true until the server has acknowledged the latest [probe](Self::probe).
     pub fn is_probing(&self) -> bool {
-        self.awaits_settings_ack
+        self.unacknowledged_settings > 0
     }
 
     /// Opens no more streams, and closes the connection after the last one.
@@ -325,6 +339,7 @@ impl Session {
         if self.streams.get(&id).is_none_or(|stream| stream.is_in_use()) {
             return;
         }
+        self.windows.sizes.finish(id);
         if self.streams.remove(&id).is_some_and(|stream| stream.state == State::Open) {
             self.open_streams -= 1;
             self.resets.put(id, ErrorCode::Cancel, &mut self.output.frames);

@@ -35,6 +35,25 @@ impl ReceiveWindow {
             frame::put(output, kind::WINDOW_UPDATE, 0, stream, &increment.to_be_bytes());
         }
     }
+
+    /// Reopens a stream's window to `size`, if that at least doubles it. A lower `SETTINGS_INITIAL_WINDOW_SIZE` has
+    /// `withheld` some of the available bytes from the peer. They are still accepted, because they may be under way.
+    #[inline]
+    pub fn reopen_stream(&mut self, stream: u32, size: u32, withheld: u32, output: &mut Vec<u8>) {
+        let target = size.saturating_sub(self.unread);
+        let open = i64::from(self.available) - i64::from(withheld);
+        let increment = i64::from(target) - open;
+        if target > 0 && increment >= open.max(1) {
+            self.available += increment as u32;
+            frame::put(output, kind::WINDOW_UPDATE, 0, stream, &(increment as u32).to_be_bytes());
+        }
+    }
+
+    /// Returns the unread bytes, and the bytes that are still accepted.
+    #[inline]
+    pub fn outstanding(&self) -> u32 {
+        self.available + self.unread
+    }
 }
 
 /// The window for one stream's own data.

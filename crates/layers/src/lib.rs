@@ -65,6 +65,7 @@ pub use request_limits::{LimitMode, REQUEST_BURST_SECONDS, RequestLimits, Reques
 #[doc(hidden)]
 pub use request_memory::{
     ConnectionMemory, MemoryCharge, MemoryRefusal, MessageProgress, Pace, PartialMessages, RequestMemory, Reservation,
+    WindowGrowth,
 };
 pub use slow_calls::{SLOW_CALLS_CLEANUP_INTERVAL, SLOW_CALLS_MAX, SLOW_CALLS_WINDOW, SlowCall, SlowCalls};
 pub use stack::{Stack, StackLayer, stack};

@@ -12,6 +12,7 @@
 //! Slowing all senders alike would deadlock, because only a complete message frees memory. So a quarter of the limit is a reserve, from
 //! which a message reserves all that it still lacks. The connection's task takes and returns reservations, by its [`PartialMessages`]. A
 //! handler only asks for a message, so a handler that is no longer polled holds up no other.
+mod growth; // the share of receive windows that have grown
 mod partial; // the unfinished messages of one connection
 mod reserve; // the queue for the reserve
 #[cfg(test)]
@@ -30,6 +31,7 @@ use proconsul_types::metric;
 
 use self::reserve::Reserve;
 pub use self::{
+    growth::WindowGrowth,
     partial::{MessageProgress, Pace, PartialMessages},
     reserve::Reservation,
 };
@@ -38,6 +40,8 @@ pub use self::{
 pub struct RequestMemory {
     bytes_max: usize,
     charged: AtomicUsize,
+    /// The sum of all [`WindowGrowth`].
+    growth: AtomicUsize,
     reserve: Mutex<Reserve>,
 }
 
@@ -56,7 +60,12 @@ impl RequestMemory {
     /// Creates a limit, which is at least 1 MiB.
     pub fn new(bytes_max: usize) -> Self {
         let bytes_max = bytes_max.max(1024 * 1024);
-        Self { bytes_max, charged: AtomicUsize::new(0), reserve: Mutex::new(Reserve::new(bytes_max / 4)) }
+        Self {
+            bytes_max,
+            charged: AtomicUsize::new(0),
+            growth: AtomicUsize::new(0),
+            reserve: Mutex::new(Reserve::new(bytes_max / 4)),
+        }
     }
 
     /// Opens the account of a connection.

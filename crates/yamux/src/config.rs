@@ -4,6 +4,9 @@ use crate::window::INITIAL_WINDOW_BYTES;
 use std::fmt;
 use std::time::Duration;
 
+/// The default of [`Config::window_bytes`]: windows begin at 256 KiB, and grow with the link. The value is one byte
+/// less, so that 256 KiB can be set as a fixed size.
+pub const ADAPTIVE_WINDOW: u32 = INITIAL_WINDOW_BYTES - 1;
 /// Largest number of streams started by this side that the peer has not acknowledged. A HashiCorp peer resets further ones.
 pub const ACCEPT_BACKLOG: u32 = 256;
 /// Largest number of streams in a session, started by either side. A further one is reset; the session goes on.
@@ -81,7 +84,7 @@ impl fmt::Display for Code {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// Receive window of each stream in bytes. The minimum is 256 KiB, the initial window that a peer assumes; a lower value is
-    /// raised to it.
+    /// raised to it. The window is fixed, unless this is the default, [`ADAPTIVE_WINDOW`].
     pub window_bytes: u32,
     /// See [`ACCEPT_BACKLOG`].
     pub accept_backlog: u32,
@@ -103,7 +106,7 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            window_bytes: INITIAL_WINDOW_BYTES,
+            window_bytes: ADAPTIVE_WINDOW,
             accept_backlog: ACCEPT_BACKLOG,
             streams_max: STREAMS_MAX,
             backlog_bytes_max: BACKLOG_BYTES_MAX,
@@ -116,7 +119,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns the receive window in effect.
+    /// Returns the receive window of a new stream.
     pub(crate) fn window(&self) -> u32 {
         self.window_bytes.max(INITIAL_WINDOW_BYTES)
     }

@@ -35,6 +35,11 @@ impl Deadlines {
         self.queue.front().map(|(at, _)| *at)
     }
 
+    /// Returns a stream's deadline, if it is the next.
+    pub(crate) fn next_of(&self, stream: StreamKey) -> Option<Instant> {
+        self.queue.front().filter(|(_, key)| *key == stream).map(|(at, _)| *at)
+    }
+
     /// Removes and returns the next entry whose deadline has passed.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<StreamKey> {
         self.next().filter(|at| *at <= now)?;

@@ -1,9 +1,11 @@
 //! The protocol: one [`Session`] per connection.
 //!
 //! Parts: opening and accepting streams ([`open`]), received frames to events ([`receive`]), writes to frames ([`send`]),
-//! the pace of long transfers ([`pacing`]), keepalive and timeouts ([`timers`]), proconsul's own flags ([`additions`]).
+//! the pace of long transfers ([`pacing`]), keepalive and timeouts ([`timers`]), proconsul's own flags ([`additions`]),
+//! the sizes of receive windows ([`growth`]).
 
 mod additions;
+mod growth;
 mod open;
 mod pacing;
 mod receive;
@@ -16,12 +18,14 @@ use crate::deadlines::Deadlines;
 use crate::error::SessionError;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 use crate::stream::{Stream, StreamId, StreamState};
+use proconsul_flow::ReceiveWindows;
 pub use receive::Event;
 use receive::{Body, Pending};
 pub use send::{FrameStart, Written};
 use slab::Slab;
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::fmt;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use timers::Keepalive;
@@ -31,7 +35,7 @@ use timers::Keepalive;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct StreamKey {
     slot: u32,
-    generation: u32,
+    generation: NonZeroU32,
 }
 
 /// ID of a ping that this side sent, repeated in [`Event::Pong`].
@@ -63,7 +67,7 @@ pub struct Session<T> {
     streams: Slab<Stream<T>>,
     ids: HashMap<u32, u32, foldhash::fast::RandomState>,
     output: Vec<u8>,
-    pings: VecDeque<(PingId, Instant)>,
+    pings: Vec<(PingId, Instant)>,
     opens: Deadlines,
     closes: Deadlines,
     /// Latest `now` passed to any method.
@@ -74,6 +78,11 @@ pub struct Session<T> {
     /// Time that the last answered ping took.
     round_trip_ms: u32,
     pacing: Option<Box<pacing::Pacing>>,
+    windows: ReceiveWindows,
+    /// Received bytes of all streams that have not been consumed. The sum saturates, far beyond the windows' budget.
+    unread_bytes: u32,
+    /// See [`set_congested`](Self::set_congested).
+    is_congested: bool,
     over: Option<SessionError>,
     /// Bytes in all streams' backlogs.
     backlog_bytes: usize,
@@ -82,7 +91,7 @@ pub struct Session<T> {
     /// Stream that both sides have closed. Its last event is being handled; the next call of `receive` frees it.
     closed_by_both: Option<StreamKey>,
     next_id: u32,
-    next_generation: u32,
+    next_generation: NonZeroU32,
     next_ping: u32,
     unacked: u32,
     partial: [u8; HEADER_BYTES],
@@ -103,13 +112,16 @@ impl<T> Session<T> {
             streams: Slab::new(),
             ids: HashMap::default(),
             output: Vec::new(),
-            pings: VecDeque::new(),
+            pings: Vec::new(),
             opens: Deadlines::default(),
             closes: Deadlines::default(),
             clock: now,
             last_input: now,
             round_trip_ms: 0,
             pacing: None,
+            windows: ReceiveWindows::default(),
+            unread_bytes: 0,
+            is_congested: false,
             over: None,
             backlog_bytes: 0,
             body: Body::default(),
@@ -119,7 +131,7 @@ impl<T> Session<T> {
                 Side::Client => 1,
                 Side::Server => 2,
             },
-            next_generation: 0,
+            next_generation: NonZeroU32::MIN,
             next_ping: 0,
             unacked: 0,
             partial: [0; HEADER_BYTES],
@@ -284,10 +296,10 @@ impl<T> Session<T> {
     pub fn ping(&mut self, now: Instant) -> PingId {
         self.clock = now;
         if self.pings.len() >= crate::config::PINGS_PENDING_MAX {
-            self.pings.pop_front();
+            self.pings.remove(0);
         }
         let id = self.send_ping();
-        self.pings.push_back((id, now));
+        self.pings.push((id, now));
         id
     }
 
@@ -320,7 +332,8 @@ impl<T> Session<T> {
     fn remove(&mut self, key: StreamKey) -> Option<T> {
         self.stream(key)?;
         self.unlink(key);
-        let data = self.streams.remove(key.slot as usize).data;
+        let Stream { data, recv, .. } = self.streams.remove(key.slot as usize);
+        self.unread_bytes = self.unread_bytes.saturating_sub(recv.held());
         let Self { opens, closes, streams, .. } = self;
         opens.prune(|key| waits_for_ack(streams, key));
         closes.prune(|key| waits_for_fin(streams, key));
@@ -336,6 +349,7 @@ impl<T> Session<T> {
         self.backlog_bytes -= backlog.map_or(0, |backlog: Box<Backlog>| backlog.len());
         if self.ids.get(&id.0) == Some(&key.slot) {
             self.ids.remove(&id.0);
+            self.windows.finish(id.0);
         }
     }
 

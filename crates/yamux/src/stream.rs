@@ -4,6 +4,7 @@ use crate::backlog::Backlog;
 use crate::frame::Flags;
 use crate::window::{RecvWindow, SendWindow};
 use std::fmt;
+use std::num::NonZeroU32;
 
 /// ID of a stream on the wire, chosen by the side that started it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -128,7 +129,7 @@ pub fn on_flag(state: StreamState, flag: Flag) -> Result<StreamState, Violation>
 #[derive(Debug)]
 pub(crate) struct Stream<T> {
     pub(crate) id: StreamId,
-    pub(crate) generation: u32,
+    pub(crate) generation: NonZeroU32,
     pub(crate) send: SendWindow,
     pub(crate) recv: RecvWindow,
     pub(crate) state: StreamState,
@@ -136,6 +137,8 @@ pub(crate) struct Stream<T> {
     pub(crate) unacked: bool,
     /// FIN is sent after the backlog.
     pub(crate) finishing: bool,
+    /// The stream carries calls whose replies are read whole.
+    pub(crate) is_unary: bool,
     pub(crate) backlog: Option<Box<Backlog>>,
     pub(crate) data: T,
 }

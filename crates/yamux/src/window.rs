@@ -76,9 +76,19 @@ impl RecvWindow {
         self.held = self.held.saturating_sub(u32::try_from(bytes).unwrap_or(u32::MAX));
     }
 
+    /// Returns the received bytes that the reader has not used up.
+    pub(crate) fn held(self) -> u32 {
+        self.held
+    }
+
+    /// Returns the held bytes, and the bytes that the peer may still send.
+    pub(crate) fn outstanding(self) -> u32 {
+        self.granted + self.held
+    }
+
     /// Adds `bytes` to the window once. Returns false, and adds nothing, if the window would exceed 4 GiB.
     pub(crate) fn grant_ahead(&mut self, bytes: u32) -> bool {
-        let fits = (self.granted + self.held).checked_add(bytes).is_some();
+        let fits = self.outstanding().checked_add(bytes).is_some();
         if fits {
             self.granted += bytes;
         }

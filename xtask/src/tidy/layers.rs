@@ -41,6 +41,7 @@ const FAMILIES: &[(&str, &[Crate])] = &[
             ("proconsul-rpc-macros", Some(1)),
             ("proconsul-types", Some(1)),
             ("proconsul-budget", Some(0)),
+            ("proconsul-flow", Some(0)),
         ],
     ),
     (

@@ -27,7 +27,8 @@ pub(super) const DECODED_BYTES_PER_RECEIVE: usize = 512 * 1024;
 /// Window of an application's stream while memory is short. It has room for the customary chunk of 64 KiB with the rest of its message,
 /// which HTTP/2's own initial window would delay by a round trip.
 pub(crate) const NARROW_WINDOW_BYTES: u32 = 65 * 1024;
-/// Unread bytes of an application's connection from which on its streams have narrow windows.
+/// Unread bytes of an application's connection from which on its streams have narrow windows. The growth of
+/// its windows comes on top.
 pub(super) const NARROW_FROM_UNREAD_BYTES: u32 = 16 * 1024 * 1024;
 /// Largest receive window that can be set.
 pub(crate) const WINDOW_BYTES_MAX: u32 = 64 * 1024 * 1024;

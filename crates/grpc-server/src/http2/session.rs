@@ -1,5 +1,6 @@
 //! State of one connection: its streams, its windows, and its shutdown.
 mod flow; // flow control of the client's data
+mod growth; // windows that follow the link
 mod receive; // frames of the client
 mod send; // responses
 
@@ -66,6 +67,8 @@ pub struct Session {
     recent_resets: VecDeque<u32>,
     send_flow: SendFlow,
     receive_window: ReceiveWindow,
+    /// `None`: the windows of the streams do not grow.
+    growth: Option<Box<growth::Growth>>,
     /// Bytes by which the window of every stream is narrowed.
     withheld: u32,
     narrow_until: Instant,
@@ -197,6 +200,7 @@ impl Session {
             receive_window: ReceiveWindow::new(settings.connection_window),
             unacknowledged_settings: 1,
             overrun_bytes: 0,
+            growth: None,
             withheld: 0,
             narrow_until: now,
             pressure: Pressure::None,
@@ -338,6 +342,7 @@ impl Session {
         let stream = self.streams.remove(&id)?;
         self.new_header_bytes -= stream.request.as_ref().map_or(0, |request| request.header_bytes);
         self.large_header_bytes -= stream.large_header_bytes;
+        self.finish_growth(id);
         self.release_connection(stream.receive_window.unread);
         purge(&mut self.new_requests, &self.streams);
         purge(&mut self.send_flow.senders, &self.streams);

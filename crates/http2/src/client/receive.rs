@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
 use super::{
-    Config, Failure, GoAway, HEADER_EXCESS_BYTES_MAX, PartialBlock, REPLY_BYTES_MAX, Receiving, Session, State,
+    Failure, GoAway, HEADER_EXCESS_BYTES_MAX, PartialBlock, REPLY_BYTES_MAX, Receiving, Session, State,
     WORK_BYTES_PER_RECEIVE,
 };
 use crate::{
@@ -83,8 +83,7 @@ impl Session {
                 let available = self.receive_window.available.checked_sub(flow_bytes);
                 self.receive_window.available = available.ok_or(Violation::WINDOW_EXCEEDED)?;
                 self.data(stream, bytes, buffer, flow_bytes, ends_stream);
-                let Config { connection_window, .. } = self.config;
-                self.receive_window.reopen(0, connection_window, connection_window, &mut self.output.frames);
+                self.reopen_connection();
             }
             Frame::Reset { stream, code } => {
                 self.fail(stream, Failure::Reset(code), code == ErrorCode::RefusedStream as u32);
@@ -98,7 +97,10 @@ impl Session {
                 }
             }
             Frame::Ping(payload) => frame::put(&mut self.output.frames, kind::PING, flag::ACK, 0, &payload),
-            Frame::SettingsAck => self.awaits_settings_ack = false,
+            Frame::SettingsAck => {
+                self.unacknowledged_settings = self.unacknowledged_settings.saturating_sub(1);
+                self.windows.end_handshake();
+            }
             Frame::GoAway { last_stream, code, debug } => self.go_away(last_stream, code, debug),
             Frame::Priority { .. } | Frame::PingAck(_) | Frame::Unknown => {}
         }
@@ -203,13 +205,14 @@ impl Session {
         if !matches!(stream.response, Receiving::Body) {
             return self.reset(id, ErrorCode::Protocol, Failure::Malformed("data is outside of a response's body"));
         }
-        let Some(available) = stream.receive_window.available.checked_sub(flow_bytes) else {
+        let Some(available) = self.windows.accept(&stream.receive_window, flow_bytes) else {
             return self.reset(id, ErrorCode::FlowControl, Failure::Malformed("data exceeds the stream's window"));
         };
         stream.receive_window.available = available;
         if stream.has_reader {
             stream.data.push_shared(bytes, buffer);
             stream.receive_window.unread += bytes.len() as u32;
+            self.windows.unread += bytes.len();
             self.receive_window.unread += self.config.shared_part(bytes.len());
         }
         if ends_stream {
@@ -217,8 +220,7 @@ impl Session {
             stream.close_if_complete(&mut self.open_streams);
         } else {
             // No reader releases padding and dropped data.
-            let Config { stream_window, .. } = self.config;
-            stream.receive_window.reopen(id, stream_window, stream_window, &mut self.output.frames);
+            self.windows.reopen(id, &mut stream.receive_window, &mut self.output.frames);
         }
         self.woken.extend(stream.reader.take());
     }

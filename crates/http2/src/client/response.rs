@@ -7,7 +7,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
-use super::{Config, Failure, Receiving, Session, StreamError, register};
+use super::{Failure, Receiving, Session, StreamError, register};
 
 const RELEASED: StreamError = StreamError { failure: Failure::Cancelled, is_unprocessed: false };
 
@@ -75,15 +75,15 @@ impl Session {
     }
 
     fn release_data(&mut self, id: u32, bytes: usize) {
-        let Config { stream_window, connection_window, .. } = self.config;
-        let frames = &mut self.output.frames;
-        let before = frames.len();
+        let before = self.output.frames.len();
+        self.windows.unread -= bytes;
         if let Some(stream) = self.streams.get_mut(&id).filter(|stream| matches!(stream.response, Receiving::Body)) {
             stream.receive_window.unread -= bytes as u32;
-            stream.receive_window.reopen(id, stream_window, stream_window, frames);
+            self.windows.measure(id, &stream.receive_window, bytes as u32);
+            self.windows.reopen(id, &mut stream.receive_window, &mut self.output.frames);
         }
         self.receive_window.unread -= self.config.shared_part(bytes);
-        self.receive_window.reopen(0, connection_window, connection_window, frames);
-        self.reply_bytes += frames.len() - before;
+        self.reopen_connection();
+        self.reply_bytes += self.output.frames.len() - before;
     }
 }

@@ -50,7 +50,7 @@ impl Session {
             request: Sending::FirstPiece,
             pools_turns: false,
             is_being_read: false,
-            receive_window: ReceiveWindow::new(self.config.stream_window),
+            receive_window: ReceiveWindow::new(self.windows.widest),
             response: Receiving::Head,
             head: None,
             data: Chunks::default(),

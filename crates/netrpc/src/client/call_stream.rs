@@ -18,6 +18,8 @@ pub enum CallStream {
         session: Control,
         /// The loan for the first write.
         lent: Option<Box<Bytes>>,
+        /// Each call has one reply, which is read whole.
+        is_unary: bool,
     },
     /// A request has been written.
     Open {
@@ -31,7 +33,12 @@ pub enum CallStream {
 impl CallStream {
     /// Creates a stream of `session` that is not open yet.
     pub fn new(session: Control) -> Self {
-        Self::Unopened { session, lent: None }
+        Self::Unopened { session, lent: None, is_unary: false }
+    }
+
+    /// As [`new`](Self::new), for calls without streams of items.
+    pub(super) fn unary(session: Control) -> Self {
+        Self::Unopened { session, lent: None, is_unary: true }
     }
 
     /// Notes that a call has ended.
@@ -108,8 +115,8 @@ impl AsyncWrite for CallStream {
                 *begins = false;
                 Poll::Ready(Ok(written))
             }
-            Self::Unopened { session, lent } => {
-                let (stream, written) = ready!(session.poll_open_exchange(cx, parts, lent.as_deref()))?;
+            Self::Unopened { session, lent, is_unary } => {
+                let (stream, written) = ready!(session.poll_open_exchange(cx, parts, lent.as_deref(), *is_unary))?;
                 *self = Self::Open { stream, begins: false };
                 Poll::Ready(Ok(written))
             }

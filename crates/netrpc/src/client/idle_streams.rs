@@ -41,7 +41,7 @@ impl StreamLease<'_> {
     #[inline]
     pub fn client(&mut self, session: &Control, token: Option<&Arc<Secret>>) -> &mut Client<CallStream> {
         self.stream.get_or_insert_with(|| {
-            let stream = CallStream::new(session.clone());
+            let stream = CallStream::unary(session.clone());
             Client::new(stream).reading_with(CallStream::poll_read_all).with_token(token.cloned())
         })
     }

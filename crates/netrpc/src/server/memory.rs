@@ -69,6 +69,12 @@ pub trait MemoryAccount: Send + Sync {
     fn is_excess(&self, bytes: usize) -> bool;
     /// Returns true if the server has so much memory to spare that it can promise `bytes` to a sender.
     fn can_promise(&self, bytes: usize) -> bool;
+    /// Sets the bytes by which the connection's receive windows have grown.
+    fn set_growth(&mut self, _bytes: usize) {}
+    /// Returns the bytes by which the connection's receive windows may grow in all.
+    fn growth_allowance(&self) -> usize {
+        0
+    }
     /// Returns the error for a new call, if the server is at its limit and this connection holds much. That counts as
     /// a refusal.
     fn refusal(&self) -> Option<GoStr>;

@@ -4,6 +4,7 @@
 //! reads and serves new requests, serves the queued streams, and arms one timer for the earliest deadline. The module
 //! `pressure` explains when a stream is queued, rejected or reset.
 mod abort; // tells the peer of an abrupt end
+mod deferred; // large responses that wait for the socket
 mod describe; // description of a session
 mod duplex; // streams that calls have taken over
 mod gather; // one write for the replies of several tasks
@@ -70,6 +71,10 @@ pub struct SessionServer<IO, S, F> {
     piped: usize,
     /// Extra window that unfinished requests have got and not used.
     promised: usize,
+    /// The server's memory has been told of receive windows that have grown.
+    has_growth: bool,
+    /// Responses may be [deferred].
+    has_deferred: bool,
     backlog_check: BacklogCheck,
     /// Streams with buffered requests that wait until the socket accepts the output, for the next turn, or for the
     /// lookahead. First in, first out.
@@ -144,6 +149,8 @@ impl<S> Server<S> {
             held: 0,
             piped: 0,
             promised: 0,
+            has_growth: false,
+            has_deferred: false,
             backlog_check: BacklogCheck::default(),
             blocked_on_peer: VecDeque::new(),
             paced: VecDeque::new(),
@@ -252,6 +259,7 @@ where
         if self.turn.has_own_services() {
             self.gather.count(pending.saturating_sub(left), self.turn.calls.len().saturating_sub(left));
         }
+        self.send_deferred(now, cx);
         self.serve_large_pending(now, cx);
         self.make_room_for_held_reads(now);
         self.settle_memory(now, cx);
@@ -292,6 +300,7 @@ where
     /// Writes the responses that have become ready since the last turn.
     fn take_answers(&mut self, now: Instant, cx: &mut Context<'_>) {
         for (number, delivery) in self.turn.connection.take_answers() {
+            self.defer_if_congested();
             let errors = self.turn.errors;
             if let Some((key, answered)) = self.turn.deliver(&mut self.session, number, delivery)
                 && !self.pump(key, &[])
@@ -300,10 +309,12 @@ where
             }
         }
         while let Poll::Ready((to, received_ms, result)) = self.turn.calls.poll_ready(cx) {
+            self.defer_if_congested();
             let errors = self.turn.errors;
             let answered = self.turn.settle(&mut self.session, to, received_ms, result);
             self.note(to.stream, answered, self.turn.errors - errors, now, cx);
         }
+        self.session.set_congested(false);
     }
 
     /// Records the outcome of a stream's pending call, and serves the requests behind it.

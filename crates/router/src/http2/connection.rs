@@ -66,8 +66,7 @@ impl Connection {
         settings: &Http2Settings,
         began: Instant,
     ) -> Result<Self, Cause> {
-        let state =
-            State { session: Session::new(settings.config()), last_input: now(), task: None, is_abandoned: false };
+        let state = State { session: settings.session(), last_input: now(), task: None, is_abandoned: false };
         let shared = Arc::new(Shared {
             state: Mutex::new(state),
             liveness: Arc::default(),

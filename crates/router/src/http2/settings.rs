@@ -5,16 +5,18 @@ use http::{
     HeaderValue,
     uri::{Authority, Scheme},
 };
-use proconsul_http2::client::Config;
+use proconsul_http2::client::{Config, Session};
 
 use super::HealthCaller;
 use crate::{
     Peer,
-    liveness::{PING_INTERVAL_MAX, SILENCE, Timing},
+    liveness::{PING_INTERVAL_MAX, SILENCE, Timing, now},
 };
 
 /// Largest window that HTTP/2 allows.
 const WINDOW_BYTES_MAX: u32 = (1 << 31) - 1;
+/// The default of [`Http2Settings::stream_window_bytes`]. With less, bidirectional streams through HAProxy can deadlock.
+const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 /// Longest time of the keepalive. It stands for "never", and keeps sums of times from overflowing.
 const KEEPALIVE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -35,6 +37,9 @@ pub struct Http2Settings {
     pub stream_window_bytes: u32,
     /// The same for a whole connection. The default, HTTP/2's largest window, is no limit, so an unread stream stops no other.
     pub connection_window_bytes: u32,
+    /// Stream windows grow with the link up to 16 MiB, and shrink to 256 KiB while a connection has 64 MiB unread.
+    /// This is the default. The windows are fixed anyway if one of the two sizes above is changed.
+    pub adapts_windows: bool,
     /// Calls on one connection, unless the server allows fewer. A further call opens another connection. The default is 2,000.
     pub streams_max: usize,
     /// Connections to one server. When all are full, calls wait. The default is 32.
@@ -79,8 +84,9 @@ pub struct Http2Settings {
 impl Default for Http2Settings {
     fn default() -> Self {
         Self {
-            stream_window_bytes: 2 << 20,
+            stream_window_bytes: STREAM_WINDOW_BYTES,
             connection_window_bytes: WINDOW_BYTES_MAX,
+            adapts_windows: true,
             streams_max: 2000,
             connections_max: 32,
             frame_bytes_max: 16 << 10,
@@ -118,7 +124,14 @@ impl Http2Settings {
         }
     }
 
-    pub(crate) fn config(&self) -> Config {
+    /// Begins a connection.
+    pub(crate) fn session(&self) -> Session {
+        let config = self.config();
+        let has_defaults = (config.stream_window, config.connection_window) == (STREAM_WINDOW_BYTES, WINDOW_BYTES_MAX);
+        if self.adapts_windows && has_defaults { Session::adaptive(config, now) } else { Session::new(config) }
+    }
+
+    fn config(&self) -> Config {
         Config {
             stream_window: self.stream_window_bytes.clamp(1, WINDOW_BYTES_MAX),
             connection_window: self.connection_window_bytes.clamp(1, WINDOW_BYTES_MAX),

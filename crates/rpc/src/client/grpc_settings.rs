@@ -64,7 +64,8 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the flow-control window of each stream, in bytes: how much of a response can arrive before you read it. The default is 2 MiB.
+    /// Fixes the flow-control window of each stream, in bytes: how much of a response can arrive before you read it. By
+    /// default it begins at 2 MiB, grows with the link up to 16 MiB, and shrinks while a connection has 64 MiB unread.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -72,11 +73,13 @@ impl GrpcClientSettings {
     /// ```
     pub fn stream_window(mut self, bytes: u32) -> Self {
         self.http2.stream_window_bytes = bytes;
+        self.http2.adapts_windows = false;
         self
     }
 
     /// Sets the flow-control window of each connection, in bytes. The default is HTTP/2's maximum. If it is smaller than the sum of the
     /// streams' windows, unread streams can block the connection's other calls.
+    /// With any value below the default, the streams' windows are fixed too.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;

@@ -38,12 +38,13 @@ impl Control {
     /// # Errors
     /// See [`OpenError`]; [`OpenError::Unacknowledged`] is not among them.
     pub async fn open(&self) -> Result<Stream, OpenError> {
-        let id = poll_fn(|cx| self.shared.lock().poll_open(cx, now())).await?;
+        let id = poll_fn(|cx| self.shared.lock().poll_open(cx, false, now())).await?;
         Ok(Stream::new(self.shared.clone(), id))
     }
 
     /// Opens a stream together with its first write, which works like [`Stream::poll_begin`]. `parts` must not be empty, and `lent` is for
     /// [`Stream::lend`]. Returns the stream and the number of written bytes.
+    /// `is_unary`: each reply is read whole, and so gets the connection's remembered window in advance.
     ///
     /// # Errors
     /// [`io::ErrorKind::NotConnected`], with an [`OpenError`].
@@ -53,8 +54,9 @@ impl Control {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
         lent: Option<&Bytes>,
+        is_unary: bool,
     ) -> Poll<io::Result<(Stream, usize)>> {
-        let opened = self.shared.lock().poll_open_exchange(cx, parts, lent, now());
+        let opened = self.shared.lock().poll_open_exchange(cx, parts, lent, is_unary, now());
         opened.map_ok(|(id, written)| (Stream::new(self.shared.clone(), id), written))
     }
 

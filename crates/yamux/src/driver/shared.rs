@@ -194,7 +194,12 @@ fn was_reset() -> io::Error {
 /// Operations of [`super::Control`] and [`super::Incoming`].
 impl Inner {
     /// Opens a stream. Pending while the limit of unacknowledged streams is reached, or while nothing could be written to it.
-    pub(super) fn poll_open(&mut self, cx: &mut Context<'_>, now: Instant) -> Poll<Result<CellId, OpenError>> {
+    pub(super) fn poll_open(
+        &mut self,
+        cx: &mut Context<'_>,
+        is_unary: bool,
+        now: Instant,
+    ) -> Poll<Result<CellId, OpenError>> {
         if !self.is_running() {
             return Poll::Ready(Err(OpenError::Over));
         }
@@ -202,7 +207,7 @@ impl Inner {
             self.openers.register(cx.waker());
             return Poll::Pending;
         }
-        match self.session.open(now, None) {
+        match self.session.open_as(now, None, is_unary) {
             Ok(key) => {
                 self.wake_driver();
                 Poll::Ready(Ok(self.add_cell(key)))

@@ -5,6 +5,7 @@ use crate::error::{OpenError, SessionError};
 use crate::frame::{Flags, Kind};
 use crate::stream::{Stream, StreamId, StreamState};
 use crate::window::{INITIAL_WINDOW_BYTES, RecvWindow, SendWindow};
+use std::num::NonZeroU32;
 use std::time::Instant;
 
 impl<T> Session<T> {
@@ -14,11 +15,20 @@ impl<T> Session<T> {
     /// # Errors
     /// See [`OpenError`]; `data` is dropped then.
     pub fn open(&mut self, now: Instant, data: T) -> Result<StreamKey, OpenError> {
+        self.open_as(now, data, false)
+    }
+
+    /// As [`open`](Self::open). The SYN of a stream for unary calls grants the window that the connection remembers.
+    pub(crate) fn open_as(&mut self, now: Instant, data: T, is_unary: bool) -> Result<StreamKey, OpenError> {
         self.clock = now;
         let id = self.next_stream_id()?;
         let key = self.insert(id, StreamState::SynSent, data);
         self.unacked += 1;
-        self.announce(id, Flags::SYN);
+        let window = if is_unary { self.reply_window() } else { self.config.window() };
+        if let Some(stream) = self.stream_mut(key) {
+            (stream.recv, stream.is_unary) = (RecvWindow::new(window), is_unary);
+        }
+        self.announce(id, Flags::SYN, window);
         if let Some(timeout) = self.config.stream_open_timeout {
             let Self { opens, streams, .. } = self;
             opens.push(now + timeout, key, streams.len(), |key| waits_for_ack(streams, key));
@@ -53,7 +63,7 @@ impl<T> Session<T> {
 
     pub(super) fn insert(&mut self, id: StreamId, state: StreamState, data: T) -> StreamKey {
         let generation = self.next_generation;
-        self.next_generation = generation.wrapping_add(1);
+        self.next_generation = generation.checked_add(1).unwrap_or(NonZeroU32::MIN);
         let slot = self.streams.insert(Stream {
             id,
             generation,
@@ -62,6 +72,7 @@ impl<T> Session<T> {
             state,
             unacked: state == StreamState::SynSent,
             finishing: false,
+            is_unary: false,
             backlog: None,
             data,
         });
@@ -72,7 +83,7 @@ impl<T> Session<T> {
     }
 
     /// Sends a stream's first frame. It also grants the part of the receive window beyond the initial one.
-    pub(super) fn announce(&mut self, id: StreamId, flag: Flags) {
-        self.control(Kind::WindowUpdate, flag, id.0, self.config.window() - INITIAL_WINDOW_BYTES);
+    pub(super) fn announce(&mut self, id: StreamId, flag: Flags, window: u32) {
+        self.control(Kind::WindowUpdate, flag, id.0, window - INITIAL_WINDOW_BYTES);
     }
 }

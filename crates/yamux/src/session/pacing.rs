@@ -67,10 +67,17 @@ impl Pacing {
         (self.limit / 4).clamp(LIMIT_BYTES_MIN / 2, CHUNK_BYTES_MAX)
     }
 
+    /// A chunk that the limit has cut short gets its ping too. Otherwise the limit would grow from only a part of itself.
+    fn is_probe_due(&self) -> bool {
+        let is_cut_short = self.in_flight >= self.limit && self.unprobed >= (self.chunk() / 2).max(LIMIT_BYTES_MIN / 2);
+        self.unprobed >= self.chunk() || is_cut_short
+    }
+
     fn adapt(&mut self, probe: Probe, round_trip: Duration) {
         // When the route becomes longer, the limit falls to its minimum, and the base is then measured anew.
         let was_empty = self.limit == LIMIT_BYTES_MIN && probe.in_flight <= 2 * LIMIT_BYTES_MIN;
-        if was_empty && round_trip > self.base {
+        // Mere jitter must not slow the growth on a wide link.
+        if was_empty && round_trip.saturating_sub(self.base) > self.base.max(DELAY_ACCEPTED) / 4 {
             self.growth = CAUTIOUS_GROWTH;
         }
         self.base = if was_empty { round_trip } else { self.base.min(round_trip) };
@@ -124,7 +131,7 @@ impl<T> Session<T> {
     }
 
     fn probe_if_due(&mut self) {
-        let Some(mut pacing) = self.pacing.take_if(|pacing| pacing.unprobed >= pacing.chunk()) else { return };
+        let Some(mut pacing) = self.pacing.take_if(|pacing| pacing.is_probe_due()) else { return };
         let took = self.clock.saturating_duration_since(pacing.unprobed_since);
         let probe = Probe {
             id: self.send_ping(),

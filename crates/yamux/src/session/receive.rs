@@ -165,7 +165,9 @@ impl<T> Session<T> {
     /// window, as HashiCorp's implementation does: once per data frame, after its end.
     pub fn consumed(&mut self, stream: StreamKey, bytes: usize) {
         let Some(entry) = self.stream_mut(stream) else { return };
+        let read = bytes.min(entry.recv.held() as usize) as u32;
         entry.recv.consumed(bytes);
+        self.unread_bytes = self.unread_bytes.saturating_sub(read);
         if self.body.stream != Some(stream) {
             self.grant_if_due(stream);
         }
@@ -224,9 +226,9 @@ impl<T> Session<T> {
 
     #[inline]
     fn grant_if_due(&mut self, stream: StreamKey) {
-        let full = self.config.window();
-        let Some(entry) = self.stream_mut(stream).filter(|entry| entry.state.can_receive()) else { return };
-        if let Some(delta) = entry.recv.update_due(full) {
+        let entry = self.streams.get_mut(stream.slot as usize).filter(|entry| entry.generation == stream.generation);
+        let Some(entry) = entry.filter(|entry| entry.state.can_receive()) else { return };
+        if let Some(delta) = entry.recv.update_due(self.windows.size(entry.id.0, self.config.window())) {
             let id = entry.id;
             self.control(Kind::WindowUpdate, Flags::NONE, id.0, delta);
         }
@@ -279,7 +281,7 @@ impl<T> Session<T> {
     /// Returns true if the input is only a ping, from a peer that has sent nothing since this side's ping. Packets may be
     /// lost in one direction, and the peer's keepalive must not postpone the end of such a connection.
     fn is_ping_of_deaf_peer(&self, input: &[u8]) -> bool {
-        self.pings.back().is_some_and(|(_, sent)| self.last_input < *sent)
+        self.pings.last().is_some_and(|(_, sent)| self.last_input < *sent)
             && self.body.is_empty()
             && input.len() == HEADER_BYTES
             && input.starts_with(&PING_REQUEST)
@@ -298,7 +300,7 @@ impl<T> Session<T> {
         self.confirm_paced(id);
         self.on_keepalive_pong(id, now);
         let place = self.pings.iter().position(|(asked, _)| *asked == id)?;
-        let (_, sent) = self.pings.remove(place)?;
+        let (_, sent) = self.pings.remove(place);
         Some(Event::Pong { id, rtt: self.measure_round_trip(sent, now) })
     }
 
@@ -322,6 +324,7 @@ impl<T> Session<T> {
             self.on_grant(key, header.length);
         } else if header.length > 0 {
             self.take_window(key, header.length)?;
+            self.unread_bytes = self.unread_bytes.saturating_add(header.length);
             // Data after the peer's own FIN counts against the window and is dropped.
             self.body.stream = could_receive.then_some(key);
         }
@@ -341,7 +344,7 @@ impl<T> Session<T> {
             return Ok(is_open);
         }
         let key = self.insert(id, StreamState::SynReceived, make());
-        self.announce(id, Flags::ACK);
+        self.announce(id, Flags::ACK, self.config.window());
         if let Some(stream) = self.stream_mut(key) {
             stream.state = StreamState::Established;
         }
@@ -390,6 +393,7 @@ impl<T> Session<T> {
     fn acknowledge(&mut self, key: StreamKey) -> bool {
         let first = self.stream_mut(key).is_some_and(|stream| std::mem::take(&mut stream.unacked));
         self.unacked -= u32::from(first);
+        self.observe_acknowledgement(key);
         let Self { opens, streams, .. } = self;
         opens.prune(|key| super::waits_for_ack(streams, key));
         first

@@ -1,9 +1,10 @@
 //! Turns writes into frames, within the send windows.
 
-use super::{Session, StreamKey, waits_for_fin};
+use super::{Session, StreamKey, key_of, waits_for_fin};
 use crate::backlog::Backlog;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 use crate::stream::{StreamId, StreamState};
+use crate::window::INITIAL_WINDOW_BYTES;
 use bytes::Bytes;
 
 /// Outcome of a write.
@@ -64,12 +65,13 @@ impl<T> Session<T> {
         let FrameStart { stream, at } = frame;
         let payload = at + HEADER_BYTES;
         let length = self.output.len().saturating_sub(payload);
+        let wanted = self.frame_length(length);
         let Some(entry) = self.stream_mut(stream).filter(|entry| entry.is_writable()) else {
             self.output.truncate(at);
             return Written::Closed;
         };
         let id = entry.id;
-        let allowed = if entry.backlog.is_some() { 0 } else { entry.send.take(length) };
+        let allowed = if entry.backlog.is_some() { 0 } else { entry.send.take(wanted) };
         let written = if allowed == length {
             Written::Framed
         } else {
@@ -112,13 +114,38 @@ impl<T> Session<T> {
         }
     }
 
+    /// While this is set, a write puts at most an initial window into the output, however much the peer has granted.
+    /// The rest waits in the stream's backlog for [`send_deferred`](Self::send_deferred).
+    #[doc(hidden)]
+    pub fn set_congested(&mut self, is_congested: bool) {
+        self.is_congested = is_congested;
+    }
+
+    /// Sends the oldest backlog for which its stream has window, and returns that stream.
+    #[doc(hidden)]
+    pub fn send_deferred(&mut self) -> Option<StreamKey> {
+        let with_window = self.streams.iter().filter(|(_, stream)| stream.send.available() > 0);
+        let deferred =
+            with_window.filter_map(|(slot, stream)| Some((stream.backlog.as_ref()?.moved, key_of(slot, stream))));
+        let (_, key) = deferred.min_by_key(|(moved, _)| *moved)?;
+        if self.drain_backlog(key) {
+            self.remove(key);
+        }
+        Some(key)
+    }
+
+    fn frame_length(&self, length: usize) -> usize {
+        if self.is_congested { length.min(INITIAL_WINDOW_BYTES as usize) } else { length }
+    }
+
     /// Frames the bytes that fit into the window, unless there is a backlog. Returns their number.
     fn frame_prefix(&mut self, stream: StreamKey, bytes: &[u8]) -> Result<usize, Written> {
+        let wanted = self.frame_length(bytes.len());
         let entry = self.stream_mut(stream).filter(|entry| entry.is_writable()).ok_or(Written::Closed)?;
         if entry.backlog.is_some() {
             return Ok(0);
         }
-        let (id, allowed) = (entry.id, entry.send.take(bytes.len()));
+        let (id, allowed) = (entry.id, entry.send.take(wanted));
         if allowed > 0 {
             self.output.reserve(HEADER_BYTES + allowed);
             self.output.extend_from_slice(&data_header(id, allowed).encode());

@@ -75,6 +75,7 @@ impl<T> Session<T> {
 
     pub(super) fn measure_round_trip(&mut self, sent: Instant, now: Instant) -> Duration {
         let round_trip = rtt(sent, now);
+        self.observe_round_trip(round_trip);
         self.round_trip_ms = round_trip.as_millis().try_into().unwrap_or(u32::MAX);
         round_trip
     }

@@ -4,6 +4,7 @@
 mod blocking; // handlers that block their thread
 mod channel; // the channel against tonic's server, and against proxies
 mod dialling; // addresses, certificates and wrong servers
+mod distance; // receive windows on long and on narrow links
 mod fixture; // a service that obeys commands, and clients of it
 mod go; // grpc-go's interoperability suite, and h2spec
 mod health; // health and reflection

@@ -6,7 +6,7 @@
 //!
 //! | windows | when | a stream that nobody has read | a stream that is being read |
 //! |---|---|---|---|
-//! | wide | | the full window | the full window |
+//! | wide | | the initial window | a window that [grows](super::growth) |
 //! | narrow | the connection has many unread bytes | 65 KiB | a share of the connection's budget |
 //! | narrow | the server's memory is tight | 65 KiB | 65 KiB, or the rest of a message that has a reservation |
 //! | closed | the connection's calls are refused, or its budget is used up | none | as when narrow |
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use super::{Session, Stream};
 use crate::http2::{
-    frame::{self, kind, setting},
+    frame::{self, setting},
     limits::{NARROW_FROM_UNREAD_BYTES, NARROW_WINDOW_BYTES, UNREAD_BYTES_MAX},
 };
 
@@ -56,6 +56,10 @@ impl Session {
         let bytes = bytes.min(stream.receive_window.unread as usize) as u32;
         stream.receive_window.unread -= bytes;
         stream.is_read = true;
+        if stream.is_receiving {
+            let outstanding = stream.receive_window.outstanding();
+            self.measure(id, bytes, outstanding);
+        }
         self.reopen_stream(id, 0);
         self.release_connection(bytes);
     }
@@ -88,7 +92,7 @@ impl Session {
         let narrowing = wide.saturating_sub(NARROW_WINDOW_BYTES);
         let needed = match pressure {
             _ if pressure == Pressure::Full || unread > self.settings.unread_bytes_max => wide,
-            Pressure::None if unread < NARROW_FROM_UNREAD_BYTES => 0,
+            Pressure::None if (unread as usize) < NARROW_FROM_UNREAD_BYTES as usize + self.promised_bytes() => 0,
             _ => narrowing,
         };
         let withheld = if needed >= self.withheld {
@@ -114,22 +118,18 @@ impl Session {
     /// Reopens a stream's window, if that at least doubles it. Memory is `reserved` for so many bytes that are still to come.
     pub(crate) fn reopen_stream(&mut self, id: u32, reserved: usize) {
         let (wide, open_streams) = (self.settings.stream_window, self.streams.len() as u32);
+        let full = self.full_window(id);
         let Some(Stream { receive_window: window, is_receiving: true, is_read, .. }) = self.streams.get_mut(&id) else {
             return;
         };
         let share = match self.pressure {
             _ if !*is_read => 0,
+            Pressure::None if self.withheld == 0 => full,
             Pressure::None => (self.settings.unread_bytes_max / 2 / open_streams).max(NARROW_WINDOW_BYTES),
             Pressure::Tight | Pressure::Full => NARROW_WINDOW_BYTES,
         };
         let share = share.max(reserved.try_into().unwrap_or(u32::MAX));
-        let target = share.clamp(wide - self.withheld, wide).saturating_sub(window.unread);
-        let open = i64::from(window.available) - i64::from(self.withheld);
-        let increment = i64::from(target) - open;
-        if target > 0 && increment >= open.max(1) {
-            window.available += increment as u32;
-            frame::put(&mut self.output.frames, kind::WINDOW_UPDATE, 0, id, &(increment as u32).to_be_bytes());
-        }
+        window.reopen_stream(id, share.clamp(wide - self.withheld, full), self.withheld, &mut self.output.frames);
     }
 
     pub(super) fn release_connection(&mut self, bytes: u32) {

@@ -94,6 +94,7 @@ impl Session {
             }
             Frame::Priority { stream, error: Some(code) } => self.stream_error(stream, code, events),
             Frame::SettingsAck => {
+                self.end_handshake(now);
                 self.unacknowledged_settings = self.unacknowledged_settings.saturating_sub(1);
                 self.release_connection(0);
                 self.flood.waste(1)
@@ -253,6 +254,8 @@ impl Session {
                     }
                     if is_last && stream.is_answered {
                         self.remove(id);
+                    } else if is_last {
+                        self.finish_growth(id);
                     } else {
                         // Padding uses up the window, and no reader releases it.
                         self.reopen_stream(id, 0);

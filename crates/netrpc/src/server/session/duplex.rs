@@ -7,7 +7,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::SessionServer;
 use crate::{
     Answer, Fault,
-    server::{Flow, RpcService},
+    server::{Flow, MemoryAccount, RpcService, now},
 };
 
 impl<IO, S, F> SessionServer<IO, S, F>
@@ -74,7 +74,10 @@ where
             self.forget_closed_streams();
             self.paced.push_back(key);
         }
-        self.session.consumed(key, credit);
+        // The first ping follows the call's response, so its pong does not wait behind the call's items.
+        self.session.probe_round_trip(now);
+        let account = self.turn.memory.as_deref();
+        self.session.consumed_adaptively(key, credit, || (now(), account.map_or(0, MemoryAccount::growth_allowance)));
         if !pumped.output.is_empty() {
             self.session.write(key, &pumped.output);
             self.session.sent_paced(pumped.output.len());

@@ -83,6 +83,10 @@ where
         if let Some(account) = &mut self.turn.memory {
             account
                 .set(self.held + self.promised + self.piped + self.session.backlog_bytes_total() + self.unsent.len());
+            let growth = self.session.promised_bytes();
+            if std::mem::replace(&mut self.has_growth, growth > 0) || growth > 0 {
+                account.set_growth(growth);
+            }
         }
     }
 

@@ -4,7 +4,7 @@
 use std::{sync::Arc, task};
 
 use proconsul_layers::{
-    ConnectionMemory, MemoryCharge, MemoryRefusal, MessageProgress, Pace, PartialMessages, RequestMemory,
+    ConnectionMemory, MemoryCharge, MemoryRefusal, MessageProgress, Pace, PartialMessages, RequestMemory, WindowGrowth,
 };
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{
@@ -22,6 +22,7 @@ pub(super) fn account(memory: ConnectionMemory, message_bytes_max: usize) -> Ope
     Arc::new(move || {
         Box::new(Account {
             charge: memory.charge(0),
+            growth: WindowGrowth::new(memory.server()),
             messages: PartialMessages::new(memory.server()),
             message_bytes_max,
         })
@@ -36,6 +37,7 @@ fn refuse() -> Fault {
 
 struct Account {
     charge: MemoryCharge,
+    growth: WindowGrowth,
     messages: PartialMessages<AccountStream>,
     message_bytes_max: usize,
 }
@@ -53,6 +55,14 @@ impl MemoryAccount for Account {
     fn can_promise(&self, bytes: usize) -> bool {
         let server = self.charge.connection().server();
         server.charged() + bytes <= server.bytes_max() / 4
+    }
+
+    fn set_growth(&mut self, bytes: usize) {
+        self.growth.set(bytes);
+    }
+
+    fn growth_allowance(&self) -> usize {
+        self.growth.allowance()
     }
 
     fn refusal(&self) -> Option<GoStr> {

@@ -83,9 +83,10 @@ impl Inner {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
         lent: Option<&Bytes>,
+        is_unary: bool,
         now: Instant,
     ) -> Poll<io::Result<(CellId, usize)>> {
-        let id = ready!(self.poll_open(cx, now)).map_err(unread)?;
+        let id = ready!(self.poll_open(cx, is_unary, now)).map_err(unread)?;
         if let Some(lent) = lent {
             self.lend(id, lent);
         }
@@ -109,6 +110,7 @@ impl Inner {
             return Poll::Ready(Err(unread(OpenError::RemoteGoAway)));
         }
         let written = ready!(self.poll_write(id, cx, parts))?;
+        self.session.expect_reply(self.cells[id].key);
         self.cells[id].exchange.begun_in = self.exchanges.batch;
         self.exchanges.has_begun = true;
         Poll::Ready(Ok(written))

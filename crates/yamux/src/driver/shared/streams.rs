@@ -89,8 +89,9 @@ impl Inner {
         }
         let key = cell.key;
         let before = self.session.output_len();
-        self.session.consumed(key, count);
+        self.session.consumed_adaptively(key, count, || (now(), usize::MAX));
         if self.session.output_len() > before {
+            self.session.probe_round_trip(now);
             self.wake_driver();
         }
         Poll::Ready(Ok(count))

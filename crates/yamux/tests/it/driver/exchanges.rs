@@ -21,7 +21,7 @@ fn client() -> (Control, DuplexStream) {
 /// Begins an exchange whose request is a byte, and then `lent`.
 async fn begin(control: &Control, lent: &Bytes) -> Stream {
     let parts = [IoSlice::new(b"x"), IoSlice::new(lent)];
-    poll_fn(|cx| control.poll_open_exchange(cx, &parts, Some(lent))).await.unwrap().0
+    poll_fn(|cx| control.poll_open_exchange(cx, &parts, Some(lent), true)).await.unwrap().0
 }
 
 /// Begins an exchange, and reads its two frames.

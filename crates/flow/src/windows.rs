@@ -1,0 +1,247 @@
+//! The windows of one connection, and their budget.
+use std::time::{Duration, Instant};
+
+use crate::{BUDGET_BYTES, REMEMBERED_BYTES_MAX, WINDOW_BYTES_MAX, rule::resized};
+
+/// Reads are measured in steps of this size, so that small calls need neither a clock nor any state.
+const STEP_BYTES: u32 = 16 * 1024;
+/// Below this round trip, the smallest initial window carries a gigabyte a second, and nothing is measured.
+const ROUND_TRIP_MICROS_MIN: u32 = 250;
+/// A longer round trip is taken for a queue on a narrow link, which larger windows would lengthen.
+const ROUND_TRIP_MICROS_MAX: u32 = 1_000_000;
+const UNKNOWN: u32 = u32::MAX;
+/// A sample of a slow reader ends after so many round trips, but no sooner than [`SAMPLE_TIME_MIN`].
+const SAMPLE_ROUND_TRIPS: u32 = 4;
+const SAMPLE_TIME_MIN: Duration = Duration::from_millis(500);
+/// Streams for which a connection without transfers keeps room.
+const IDLE_CAPACITY: usize = 4;
+
+/// The sizes of the receive windows of one connection's streams.
+///
+/// ```
+/// use proconsul_flow::{Progress, ReceiveWindows};
+/// use std::time::{Duration, Instant};
+///
+/// let (stream, initial, now) = (1, 256 << 10, Instant::now());
+/// let mut windows = ReceiveWindows::default();
+/// windows.observe_round_trip(Duration::from_millis(80));
+/// // The reader takes a whole window at once, in two halves.
+/// for outstanding in [initial / 2, 0] {
+///     if let Some(bytes) = windows.measurable(initial / 2, outstanding) {
+///         let (unread, allowance) = (outstanding as usize, usize::MAX);
+///         windows.record(Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply: false, now });
+///     }
+/// }
+/// assert_eq!(windows.size(stream, initial), 1 << 20);
+/// ```
+#[derive(Debug)]
+pub struct ReceiveWindows {
+    /// The shortest round trip so far. Longer samples include queues.
+    round_trip_micros: u32,
+    transfers: Option<Box<Transfers>>,
+}
+
+/// The progress of a stream's reader. All sizes are in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    /// The stream's identifier.
+    pub stream: u32,
+    /// The result of [`ReceiveWindows::measurable`].
+    pub bytes: u32,
+    /// The size of a window that has not grown.
+    pub initial: u32,
+    /// The stream's unread bytes, and the bytes that its peer may still send.
+    pub outstanding: u32,
+    /// The unread bytes of the whole connection.
+    pub unread: usize,
+    /// The limit that a server's memory puts on [`ReceiveWindows::promised`].
+    pub allowance: usize,
+    /// The bytes are part of one message that is sent and read without pauses, so a low rate is the link's.
+    pub is_reply: bool,
+    /// The time of the read.
+    pub now: Instant,
+}
+
+#[derive(Debug, Default)]
+struct Transfers {
+    /// Ordered by stream. The connection's limit on streams bounds their number.
+    streams: Vec<Transfer>,
+    /// The largest window that a stream has needed.
+    learnt: u32,
+    /// The sums of the streams' fields.
+    growth: usize,
+    promised: usize,
+}
+
+/// A stream of which at least one step has been read.
+#[derive(Clone, Copy, Debug)]
+struct Transfer {
+    stream: u32,
+    /// Bytes by which the window exceeds the initial size.
+    growth: u32,
+    /// The growth, or more after the window has shrunk: credit that has been granted cannot be taken back.
+    promised: u32,
+    sample_bytes: u32,
+    sample_began: Instant,
+}
+
+impl Default for ReceiveWindows {
+    fn default() -> Self {
+        Self { round_trip_micros: UNKNOWN, transfers: None }
+    }
+}
+
+impl ReceiveWindows {
+    /// Takes the time from a frame to its acknowledgement. Without any, the windows stay fixed.
+    pub fn observe_round_trip(&mut self, time: Duration) {
+        let micros = time.as_micros().min(ROUND_TRIP_MICROS_MAX.into()) as u32;
+        self.round_trip_micros = self.round_trip_micros.min(micros);
+    }
+
+    /// Returns true once a round trip has been observed.
+    #[inline]
+    pub fn knows_round_trip(&self) -> bool {
+        self.round_trip_micros != UNKNOWN
+    }
+
+    /// Returns the size to which a stream's window is to be reopened.
+    #[inline]
+    pub fn size(&self, stream: u32, initial: u32) -> u32 {
+        let Some(transfers) = self.transfers.as_ref().filter(|transfers| transfers.growth > 0) else { return initial };
+        transfers.find(stream).map_or(initial, |place| transfers.streams[place].size(initial))
+    }
+
+    /// Returns the window with which a response may begin, while the connection has so many `unread` bytes.
+    #[inline]
+    pub fn remembered(&self, initial: u32, unread: usize) -> u32 {
+        match &self.transfers {
+            Some(transfers) if unread < BUDGET_BYTES => transfers.learnt.min(REMEMBERED_BYTES_MAX).max(initial),
+            _ => initial,
+        }
+    }
+
+    /// Returns the bytes by which growth lets the unread data of all streams exceed their initial windows.
+    #[inline]
+    pub fn promised(&self) -> usize {
+        self.transfers.as_ref().map_or(0, |transfers| transfers.promised)
+    }
+
+    /// Returns the bytes to [record](Self::record) for a `read` that has left [`Progress::outstanding`] bytes. These
+    /// bytes fall with each read, so the steps that they cross add up small reads without a counter.
+    #[inline]
+    pub fn measurable(&self, read: u32, outstanding: u32) -> Option<u32> {
+        if !(ROUND_TRIP_MICROS_MIN..UNKNOWN).contains(&self.round_trip_micros) {
+            return None;
+        }
+        let steps = outstanding.saturating_add(read).div_ceil(STEP_BYTES) - outstanding.div_ceil(STEP_BYTES);
+        (steps > 0).then(|| steps.saturating_mul(STEP_BYTES))
+    }
+
+    /// Adds a read to its stream's sample, and resizes the stream's window when the sample is complete.
+    pub fn record(&mut self, progress: Progress) {
+        let round_trip = Duration::from_micros(self.round_trip_micros.into());
+        self.transfers.get_or_insert_default().record(progress, round_trip);
+    }
+
+    /// Forgets a stream whose transfer is over.
+    #[inline]
+    pub fn finish(&mut self, stream: u32) {
+        if let Some(transfers) = &mut self.transfers {
+            transfers.remove(stream);
+        }
+    }
+}
+
+impl Transfers {
+    fn find(&self, stream: u32) -> Result<usize, usize> {
+        self.streams.binary_search_by_key(&stream, |transfer| transfer.stream)
+    }
+
+    fn record(&mut self, progress: Progress, round_trip: Duration) {
+        let Progress { stream, bytes, initial, now, .. } = progress;
+        let place = match self.find(stream) {
+            Ok(place) => place,
+            Err(place) => {
+                self.streams
+                    .insert(place, Transfer { stream, growth: 0, promised: 0, sample_bytes: 0, sample_began: now });
+                // The first read has no rate. If it takes most of the window, the second read is a round trip away.
+                if bytes >= initial / 2 {
+                    self.resize(place, self.learnt, progress, round_trip);
+                }
+                return;
+            }
+        };
+        let transfer = &mut self.streams[place];
+        transfer.sample_bytes = transfer.sample_bytes.saturating_add(bytes);
+        let (size, elapsed) = (transfer.size(initial), now.saturating_duration_since(transfer.sample_began));
+        // Of the four samples in a grown window, only one includes the sender's wait for a window update.
+        if transfer.sample_bytes < (size / 4).max(initial / 2) && elapsed < sample_time(round_trip) {
+            return;
+        }
+        let wanted = resized(size, transfer.sample_bytes, elapsed, round_trip);
+        (transfer.sample_bytes, transfer.sample_began) = (0, now);
+        if wanted < size && progress.is_reply {
+            self.learnt = self.learnt.min(wanted.max(self.learnt / 2));
+        }
+        self.resize(place, if wanted > size { wanted.max(self.learnt) } else { wanted }, progress, round_trip);
+    }
+
+    /// Gives a window the `wanted` size, as far as the budget allows. One step takes at most half of what is left.
+    fn resize(&mut self, place: usize, wanted: u32, progress: Progress, round_trip: Duration) {
+        let Transfer { growth: before, promised, .. } = self.streams[place];
+        let wanted = wanted.saturating_sub(progress.initial);
+        if wanted > 0 && self.budget_left(progress) / 2 <= wanted.saturating_sub(before) as usize {
+            self.reclaim_idle(progress.now, 2 * sample_time(round_trip));
+        }
+        let growth = match self.budget_left(progress).min(progress.allowance.saturating_sub(self.promised)) {
+            0 => wanted.min(before / 2),
+            left => wanted.min(before + (left / 2) as u32),
+        };
+        let transfer = &mut self.streams[place];
+        transfer.growth = growth;
+        transfer.promised = promised.min(progress.outstanding.saturating_sub(progress.initial)).max(growth);
+        self.growth = self.growth + growth as usize - before as usize;
+        self.promised = self.promised + transfer.promised as usize - promised as usize;
+        let bytes = transfer.size(progress.initial);
+        if growth > before {
+            self.learnt = self.learnt.max(bytes);
+        }
+        #[cfg(feature = "tracing")]
+        if growth != before {
+            tracing::debug!(stream = progress.stream, bytes, ?round_trip, "a receive window has changed its size");
+        }
+    }
+
+    fn budget_left(&self, progress: Progress) -> usize {
+        BUDGET_BYTES.saturating_sub(progress.unread).saturating_sub(self.growth)
+    }
+
+    /// Returns the growth of the streams that are not being read to the budget. Their unread bytes go on counting.
+    fn reclaim_idle(&mut self, now: Instant, idle_time: Duration) {
+        for transfer in self.streams.iter_mut().filter(|transfer| transfer.growth > 0) {
+            if now.saturating_duration_since(transfer.sample_began) >= idle_time {
+                self.growth -= std::mem::take(&mut transfer.growth) as usize;
+            }
+        }
+    }
+
+    fn remove(&mut self, stream: u32) {
+        let Ok(place) = self.find(stream) else { return };
+        let transfer = self.streams.remove(place);
+        self.growth -= transfer.growth as usize;
+        self.promised -= transfer.promised as usize;
+        if self.streams.is_empty() {
+            self.streams.shrink_to(IDLE_CAPACITY);
+        }
+    }
+}
+
+impl Transfer {
+    fn size(&self, initial: u32) -> u32 {
+        initial + self.growth.min(WINDOW_BYTES_MAX.saturating_sub(initial))
+    }
+}
+
+fn sample_time(round_trip: Duration) -> Duration {
+    (round_trip * SAMPLE_ROUND_TRIPS).max(SAMPLE_TIME_MIN)
+}

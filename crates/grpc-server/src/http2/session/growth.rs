@@ -1,0 +1,68 @@
+//! Lets the windows of an application's streams grow with the link, by the rule of `proconsul-flow`.
+//!
+//! A stream gets more than the initial window only once its handler reads it, so queued calls and idle streams take
+//! nothing of the connection's budget or of the server's memory.
+use std::time::Instant;
+
+use proconsul_flow::{Progress, ReceiveWindows};
+use proconsul_layers::WindowGrowth;
+
+use super::Session;
+
+#[derive(Debug)]
+pub(super) struct Growth {
+    sizes: ReceiveWindows,
+    memory: WindowGrowth,
+    clock: fn() -> Instant,
+    /// Time of the server's first `SETTINGS`.
+    began: Instant,
+}
+
+impl Session {
+    /// Lets the windows of a new connection grow, unless their size is set. `clock` is read only during large requests.
+    pub(crate) fn adapt_windows(&mut self, memory: WindowGrowth, clock: fn() -> Instant) {
+        if self.settings.adapts_windows {
+            self.growth = Some(Box::new(Growth { sizes: ReceiveWindows::default(), memory, clock, began: clock() }));
+        }
+    }
+
+    /// Takes the time until the first `SETTINGS` are acknowledged as the round trip. Later times are longer, and ignored.
+    pub(super) fn end_handshake(&mut self, now: Instant) {
+        if let Some(growth) = &mut self.growth {
+            growth.sizes.observe_round_trip(now.saturating_duration_since(growth.began));
+        }
+    }
+
+    /// Notes that a handler has `read` bytes of a stream, which leaves so many `outstanding`.
+    #[inline]
+    pub(super) fn measure(&mut self, stream: u32, read: u32, outstanding: u32) {
+        let Some(Growth { sizes, memory, clock, .. }) = self.growth.as_deref_mut() else { return };
+        if let Some(bytes) = sizes.measurable(read, outstanding) {
+            let (initial, unread) = (self.settings.stream_window, self.receive_window.unread as usize);
+            let (allowance, now) = (memory.allowance(), clock());
+            sizes.record(Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply: false, now });
+            memory.set(sizes.promised());
+        }
+    }
+
+    /// Returns the size of a stream's window while memory is ample.
+    #[inline]
+    pub(super) fn full_window(&self, stream: u32) -> u32 {
+        let initial = self.settings.stream_window;
+        self.growth.as_ref().map_or(initial, |growth| growth.sizes.size(stream, initial))
+    }
+
+    /// Returns the bytes by which growth lets the unread data of all streams exceed their initial windows.
+    pub(super) fn promised_bytes(&self) -> usize {
+        self.growth.as_ref().map_or(0, |growth| growth.sizes.promised())
+    }
+
+    /// Returns the growth of a stream that receives nothing more.
+    #[inline]
+    pub(super) fn finish_growth(&mut self, stream: u32) {
+        if let Some(growth) = &mut self.growth {
+            growth.sizes.finish(stream);
+            growth.memory.set(growth.sizes.promised());
+        }
+    }
+}

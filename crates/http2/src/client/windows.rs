@@ -1,0 +1,141 @@
+//! The sizes of a client's receive windows: fixed, or by the rule and the budget of `proconsul-flow`.
+//!
+//! A stream gets its initial or remembered window from `SETTINGS_INITIAL_WINDOW_SIZE`, so a call needs no frame for it,
+//! and an idle stream takes nothing of the budget. When unread data has used the budget up, a lower setting takes the
+//! unused part of these windows back (RFC 9113, 6.9.2). The connection's window limits what is under way by then.
+use std::time::Instant;
+
+use proconsul_flow::{BUDGET_BYTES, Progress, ReceiveWindows, WINDOW_BYTES_MAX};
+
+use super::{Config, Receiving, Session};
+use crate::{
+    flow::ReceiveWindow,
+    frame::{self, setting},
+};
+
+/// The window that every stream keeps when the budget is used up.
+const GUARANTEED_BYTES: u32 = 256 * 1024;
+/// The connection's window. It is reopened by halves as data arrives, so an unread stream stops no other.
+const IN_FLIGHT_BYTES_MAX: u32 = 2 * WINDOW_BYTES_MAX;
+/// Unread bytes at which windows are widened again. The gap to the budget keeps `SETTINGS` frames rare.
+const WIDEN_AT_UNREAD_BYTES: usize = BUDGET_BYTES / 4 * 3;
+/// Bytes that are accepted beyond narrowed windows: what was under way, and what the server had queued.
+const OVERRUN_BYTES_MAX: u32 = 2 * IN_FLIGHT_BYTES_MAX;
+
+#[derive(Debug)]
+pub(super) struct Windows {
+    pub(super) sizes: ReceiveWindows,
+    /// The clock, and the time of the preface. `None`: the windows are fixed.
+    clock: Option<(fn() -> Instant, Instant)>,
+    /// The largest initial window that has been announced.
+    pub(super) widest: u32,
+    /// Bytes by which the current initial window is smaller.
+    withheld: u32,
+    /// See [`OVERRUN_BYTES_MAX`].
+    overrun: u32,
+    pub(super) in_flight_max: u32,
+    /// Unread bytes of all streams.
+    pub(super) unread: usize,
+}
+
+impl Windows {
+    pub(super) fn fixed(config: Config) -> Self {
+        let Config { stream_window: widest, connection_window: in_flight_max, .. } = config;
+        Self {
+            sizes: ReceiveWindows::default(),
+            clock: None,
+            widest,
+            withheld: 0,
+            overrun: 0,
+            in_flight_max,
+            unread: 0,
+        }
+    }
+
+    pub(super) fn adaptive(config: Config, clock: fn() -> Instant) -> Self {
+        let in_flight_max = config.connection_window.min(IN_FLIGHT_BYTES_MAX);
+        Self { clock: Some((clock, clock())), in_flight_max, ..Self::fixed(config) }
+    }
+
+    /// Takes the time until the first `SETTINGS` are acknowledged as the round trip.
+    pub(super) fn end_handshake(&mut self) {
+        if let Some((clock, began)) = self.clock.filter(|_| !self.sizes.knows_round_trip()) {
+            self.sizes.observe_round_trip(clock().saturating_duration_since(began));
+        }
+    }
+
+    /// Returns what a frame leaves of a stream's window. `None`: the server has exceeded the window.
+    #[inline]
+    pub(super) fn accept(&mut self, window: &ReceiveWindow, flow_bytes: u32) -> Option<u32> {
+        let available = window.available.checked_sub(flow_bytes)?;
+        if available >= self.withheld {
+            return Some(available);
+        }
+        self.overrun = self.overrun.saturating_add(flow_bytes.min(self.withheld - available));
+        (self.overrun <= OVERRUN_BYTES_MAX).then_some(available)
+    }
+
+    /// Notes that a caller has `read` bytes of a stream.
+    #[inline]
+    pub(super) fn measure(&mut self, stream: u32, window: &ReceiveWindow, read: u32) {
+        if let (Some(bytes), Some((clock, _))) = (self.sizes.measurable(read, window.outstanding()), self.clock) {
+            self.sizes.record(Progress {
+                stream,
+                bytes,
+                initial: self.initial(),
+                outstanding: window.outstanding().saturating_sub(self.withheld),
+                unread: self.unread,
+                allowance: usize::MAX,
+                is_reply: false,
+                now: clock(),
+            });
+        }
+    }
+
+    #[inline]
+    pub(super) fn reopen(&self, stream: u32, window: &mut ReceiveWindow, output: &mut Vec<u8>) {
+        window.reopen_stream(stream, self.sizes.size(stream, self.initial()), self.withheld, output);
+    }
+
+    fn initial(&self) -> u32 {
+        self.widest - self.withheld
+    }
+
+    #[inline]
+    fn wanted_initial(&self) -> u32 {
+        let unread_max = if self.withheld > 0 { WIDEN_AT_UNREAD_BYTES } else { BUDGET_BYTES };
+        if self.unread >= unread_max && self.clock.is_some() {
+            GUARANTEED_BYTES.min(self.widest)
+        } else {
+            self.sizes.remembered(self.widest, self.unread)
+        }
+    }
+}
+
+impl Session {
+    /// Reopens the connection's window. A change of the initial window comes first, so that it applies to all further data.
+    #[inline]
+    pub(super) fn reopen_connection(&mut self) {
+        let initial = self.windows.wanted_initial();
+        if initial != self.windows.initial() {
+            self.announce_initial_window(initial);
+        }
+        let unread_max = self.config.connection_window;
+        self.receive_window.reopen(0, self.windows.in_flight_max, unread_max, &mut self.output.frames);
+    }
+
+    fn announce_initial_window(&mut self, initial: u32) {
+        frame::put_settings(&mut self.output.frames, &[(setting::INITIAL_WINDOW_SIZE, initial)]);
+        self.unacknowledged_settings = self.unacknowledged_settings.saturating_add(1);
+        let added = initial.saturating_sub(self.windows.widest);
+        self.windows.widest += added;
+        (self.windows.withheld, self.windows.overrun) = (self.windows.widest - initial, 0);
+        for (id, stream) in &mut self.streams {
+            stream.receive_window.available += added;
+            // A stream whose reader waits for data may have no window left now.
+            if matches!(stream.response, Receiving::Body) {
+                self.windows.reopen(*id, &mut stream.receive_window, &mut self.output.frames);
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Lets receive windows grow with the link, by the rule of `proconsul-flow`.
+//!
+//! yamux cannot take credit back. So a stream of items begins with the initial window, and gets more only once it is
+//! being read. Only the reply of a unary call gets the remembered window in advance: its caller reads it into memory
+//! whole anyway, so that credit costs nothing, however long the call is parked.
+use std::time::{Duration, Instant};
+
+use proconsul_flow::Progress;
+
+use super::{Session, StreamKey};
+use crate::config::ADAPTIVE_WINDOW;
+
+impl<T> Session<T> {
+    /// As [`consumed`](Self::consumed), and fits the stream's window to its reader's rate. `circumstances` is called
+    /// once for many bytes. It returns the time, and the limit on [`promised_bytes`](Self::promised_bytes).
+    #[doc(hidden)]
+    #[inline]
+    pub fn consumed_adaptively(
+        &mut self,
+        key: StreamKey,
+        bytes: usize,
+        circumstances: impl FnOnce() -> (Instant, usize),
+    ) {
+        let Some(stream) = self.stream(key) else { return };
+        let read = bytes.min(stream.recv.held() as usize) as u32;
+        let outstanding = stream.recv.outstanding() - read;
+        if let Some(bytes) = self.windows.measurable(read, outstanding).filter(|_| stream.state.can_receive()) {
+            let (stream, is_reply) = (stream.id.0, stream.is_unary);
+            let (initial, unread) = (self.config.window(), self.unread_bytes.saturating_sub(read) as usize);
+            let (now, allowance) = circumstances();
+            self.windows.record(Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now });
+        }
+        self.consumed(key, bytes);
+    }
+
+    /// Returns the bytes by which growth lets the unread data of all streams exceed their initial windows.
+    #[doc(hidden)]
+    pub fn promised_bytes(&self) -> usize {
+        self.windows.promised()
+    }
+
+    /// Pings the peer once, if the round trip is needed and unknown. A side that opens streams learns it from ACKs.
+    #[doc(hidden)]
+    #[inline]
+    pub fn probe_round_trip(&mut self, now: impl FnOnce() -> Instant) {
+        if !self.windows.knows_round_trip() && self.config.window_bytes == ADAPTIVE_WINDOW && self.pings.is_empty() {
+            self.ping(now());
+        }
+    }
+
+    /// Prepares a stream for another reply. Small replies hardly use its window, so they rarely cause an update.
+    #[cfg(feature = "tokio")]
+    #[inline]
+    pub(crate) fn expect_reply(&mut self, key: StreamKey) {
+        let Some(stream) = self.stream(key).filter(|stream| stream.is_unary) else { return };
+        let (id, window) = (stream.id, self.reply_window());
+        let missing = window.saturating_sub(stream.recv.outstanding());
+        self.windows.finish(id.0);
+        if window > self.config.window() && missing >= self.config.window() / 2 {
+            self.grant_ahead(key, missing);
+        }
+    }
+
+    pub(super) fn reply_window(&self) -> u32 {
+        self.windows.remembered(self.config.window(), self.unread_bytes as usize)
+    }
+
+    /// Takes the time from a stream's SYN to its ACK as a round trip. The open timeout tells when the SYN was sent.
+    pub(super) fn observe_acknowledgement(&mut self, key: StreamKey) {
+        if let (Some(deadline), Some(timeout)) = (self.opens.next_of(key), self.config.stream_open_timeout) {
+            self.observe_round_trip(timeout.saturating_sub(deadline.saturating_duration_since(self.clock)));
+        }
+    }
+
+    pub(super) fn observe_round_trip(&mut self, time: Duration) {
+        if self.config.window_bytes == ADAPTIVE_WINDOW {
+            self.windows.observe_round_trip(time);
+        }
+    }
+}

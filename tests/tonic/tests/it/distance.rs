@@ -1,0 +1,207 @@
+//! Receive windows on a link with a delay. The clock is paused, so times count only round trips and the link's rate.
+mod rig;
+
+use std::sync::{Arc, atomic::Ordering::SeqCst};
+
+use futures_util::{StreamExt, future::join_all, stream};
+use proconsul_rpc::{Client, GrpcClientSettings, GrpcServerSettings, Limits, Server, YamuxConfig};
+use tokio::time::sleep;
+
+use self::rig::{
+    ITEM_BYTES, KIB, MIB, ROUND_TRIP, Rig, System,
+    Transfer::{self, Download, Reply, Request, Upload},
+    items, read, settle,
+};
+use crate::programs::plan::Kind;
+
+const SYSTEMS: [System; 2] = [System::Grpc, System::NetRpc];
+const ENDLESS: usize = usize::MAX;
+
+/// The most round trips of each transfer on a connection in use.
+const GOALS: [(Transfer, f64); 4] =
+    [(Reply(3 * MIB), 1.5), (Request(3 * MIB), 2.5), (Download(16 * MIB), 4.0), (Upload(16 * MIB), 4.0)];
+
+/// Returns a rig whose connection has carried large transfers in both directions.
+async fn used(system: System) -> Rig {
+    let rig = Rig::new(system).await;
+    rig.round_trips(Download(16 * MIB)).await;
+    rig.round_trips(Upload(16 * MIB)).await;
+    rig
+}
+
+async fn assert_goals(rig: &Rig, system: System) {
+    for (transfer, goal) in GOALS {
+        let taken = rig.round_trips(transfer).await;
+        assert!(taken <= goal, "{system:?}, {transfer:?}: {taken}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_transfers_take_few_round_trips_on_new_and_used_connections() {
+    let mut misses = 0;
+    for system in [System::Grpc, System::Bridge, System::NetRpc] {
+        for (transfer, goal) in GOALS {
+            let rig = Rig::new(system).await;
+            let (first, again) = (rig.round_trips(transfer).await, rig.round_trips(transfer).await);
+            // Neither small calls nor a pause make the connection forget.
+            for _ in 0..20 {
+                rig.round_trips(Reply(50 * KIB)).await;
+            }
+            settle().await;
+            let later = rig.round_trips(transfer).await;
+            println!("{system:?}, {transfer:?}: {first:.1}, {again:.1}, {later:.1}");
+            misses += usize::from(first > 12.0 || again.max(later) > goal);
+        }
+    }
+    assert_eq!(misses, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transfer_fills_a_link_of_a_limited_rate() {
+    for system in SYSTEMS {
+        let rig = Rig::new(system).await;
+        // The link carries 16 MiB in four round trips.
+        rig.up.bytes_per_second.store(40 * MIB, SeqCst);
+        rig.down.bytes_per_second.store(40 * MIB, SeqCst);
+        for transfer in [Download(16 * MIB), Upload(16 * MIB)] {
+            rig.round_trips(transfer).await;
+            let taken = rig.round_trips(transfer).await;
+            assert!(taken < 7.5, "{system:?}, {transfer:?}: {taken}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_window_that_is_set_stays_fixed_even_at_the_default_size() {
+    for (system, transfer) in
+        [(System::Grpc, Download(16 * MIB)), (System::Grpc, Upload(8 * MIB)), (System::NetRpc, Upload(2 * MIB))]
+    {
+        let yamux = Arc::new(YamuxConfig { window_bytes: 256 << 10, ..YamuxConfig::default() });
+        let server = Server::builder().limits(Limits { yamux, ..Limits::default() });
+        let server = server.grpc_settings(GrpcServerSettings::default().stream_window(1 << 20));
+        let client = Client::builder().grpc_settings(GrpcClientSettings::default().stream_window(2 << 20));
+        let rig = Rig::with(system, server, client).await;
+        for _ in 0..2 {
+            assert!(rig.round_trips(transfer).await >= 8.0, "{system:?}, {transfer:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_consumers_share_one_budget_and_all_go_on() {
+    for system in SYSTEMS {
+        let rig = used(system).await;
+        rig.down.carried.store(0, SeqCst);
+        let consume = async |_| {
+            let mut download = rig.ask(Kind::Download, "send", ENDLESS).await.unwrap();
+            for _ in 0..6 {
+                read(&mut download, ITEM_BYTES).await;
+                sleep(ROUND_TRIP * 8).await;
+            }
+            download
+        };
+        let downloads = join_all((0..150).map(consume)).await;
+        let unread = (rig.down.carried.load(SeqCst) - 150 * 6 * ITEM_BYTES) / MIB;
+        println!("{system:?}: {unread} MiB are unread");
+        assert!(unread < 135, "{system:?}");
+        assert!(rig.round_trips(Reply(200 * KIB)).await < 1.5, "{system:?}: each stream has a minimum");
+        rig.round_trips(Download(4 * MIB)).await;
+        drop(downloads);
+        assert_goals(&rig, system).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_whose_readers_stop_stay_within_the_budget_and_block_no_other() {
+    for system in SYSTEMS {
+        let rig = used(system).await;
+        rig.down.carried.store(0, SeqCst);
+        let mut stopped = Vec::new();
+        for count in 0..12 {
+            stopped.push(rig.ask(Kind::Download, "send", ENDLESS).await.unwrap());
+            read(&mut stopped[count], 3 * MIB).await;
+            settle().await;
+            assert!(rig.round_trips(Reply(1)).await < 1.5, "{system:?}");
+        }
+        let unread = rig.down.carried.load(SeqCst) / MIB - 12 * 3;
+        assert!((32..75).contains(&unread), "{system:?}: {unread} MiB");
+        stopped.truncate(1);
+        assert_goals(&rig, system).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_grpc_stream_begins_with_2_mib_beside_many_idle_streams() {
+    let rig = Rig::new(System::Grpc).await;
+    let _idle = join_all((0..200).map(|_| rig.ask(Kind::Download, "send and wait", 0))).await;
+    let _unread = rig.ask(Kind::Download, "send", ENDLESS).await;
+    settle().await;
+    assert_eq!(rig.down.carried.load(SeqCst) / MIB, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn parked_calls_and_idle_streams_leave_the_budget_to_others() {
+    for system in SYSTEMS {
+        let rig = used(system).await;
+        let mut waiting = Vec::from_iter((0..100).map(|_| rig.ask(Kind::Unary, "read and wait", 0)));
+        let mut idle = Vec::new();
+        // The first streams have grown before they become idle.
+        for bytes in [3 * MIB; 6].into_iter().chain([0; 50]) {
+            waiting.push(rig.call(Kind::Upload, "read and wait", bytes, items(bytes).chain(stream::pending()).boxed()));
+            let mut download = rig.ask(Kind::Download, "send and wait", bytes).await.unwrap();
+            read(&mut download, bytes).await;
+            idle.push(download);
+        }
+        settle().await;
+        assert_goals(&rig, system).await;
+        assert!(waiting.iter().all(|call| !call.is_finished()), "{system:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn growth_takes_at_most_half_of_the_servers_memory_and_is_returned() {
+    for (system, initial) in [(System::Grpc, MIB), (System::NetRpc, 256 * KIB)] {
+        let rig = Rig::with(system, Server::builder().request_memory_max(32 * MIB), Client::builder()).await;
+        rig.round_trips(Upload(16 * MIB)).await;
+        let before = rig.round_trips(Upload(16 * MIB)).await;
+        rig.up.carried.store(0, SeqCst);
+        // Each upload grows, is idle until all have grown, and then fills its window.
+        let mut uploads = Vec::new();
+        for _ in 0..6 {
+            let rest = stream::once(sleep(ROUND_TRIP * 400)).flat_map(|()| items(ENDLESS));
+            uploads.push(rig.call(Kind::Upload, "read and wait", 2 * MIB, items(2 * MIB).chain(rest).boxed()));
+            settle().await;
+        }
+        sleep(ROUND_TRIP * 500).await;
+        let grown = rig.up.carried.load(SeqCst).saturating_sub(6 * (2 * MIB + initial));
+        assert!((4 * MIB..=16 * MIB).contains(&grown), "{system:?}: {grown}");
+        assert!(rig.round_trips(Request(KIB)).await < 1.5, "{system:?}");
+        uploads.iter().for_each(tokio::task::JoinHandle::abort);
+        settle().await;
+        assert!(rig.round_trips(Upload(16 * MIB)).await <= before + 1.5, "{system:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_a_narrow_link_a_small_call_waits_for_no_more_than_an_initial_window() {
+    const RATE: usize = 500 * KIB;
+    for (system, transfer, queued) in [
+        (System::Grpc, Download(8 * MIB), 2 * MIB),
+        (System::Grpc, Upload(4 * MIB), MIB),
+        (System::NetRpc, Reply(3 * MIB), 256 * KIB),
+        (System::NetRpc, Download(3 * MIB), 128 * KIB),
+        (System::NetRpc, Upload(3 * MIB), 128 * KIB),
+    ] {
+        let rig = Rig::new(system).await;
+        rig.up.bytes_per_second.store(RATE, SeqCst);
+        rig.down.bytes_per_second.store(RATE, SeqCst);
+        rig.round_trips(transfer).await;
+        let small_calls = async {
+            for _ in 0..10 {
+                let taken = rig.round_trips(Reply(1)).await;
+                assert!(taken < 1.5 + (queued * 10) as f64 / RATE as f64, "{system:?}, {transfer:?}: {taken}");
+            }
+        };
+        tokio::join!(rig.round_trips(transfer), small_calls);
+    }
+}
