@@ -139,3 +139,17 @@ impl Session {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_that_ignores_narrowed_windows_exceeds_them_only_by_what_may_be_under_way() {
+        let config = Config { stream_window: 2 << 20, connection_window: 1, frame_bytes_max: 1, header_bytes_max: 1 };
+        let mut windows = Windows { withheld: 1 << 20, ..Windows::fixed(config) };
+        let stream = ReceiveWindow::new(2 << 20);
+        assert_eq!((0..100).filter_map(|_| windows.accept(&stream, 2 << 20)).count(), 64);
+        assert_eq!(windows.accept(&stream, 1 << 20), Some(1 << 20));
+    }
+}

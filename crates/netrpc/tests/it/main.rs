@@ -10,3 +10,4 @@ mod pressure; // back pressure
 mod readiness; // low-level services that reserve capacity
 mod session; // calls on a yamux session
 mod single; // calls on a plain connection
+mod windows; // windows that have grown

@@ -12,7 +12,10 @@ use self::rig::{
     Transfer::{self, Download, Reply, Request, Upload},
     items, read, settle,
 };
-use crate::programs::plan::Kind;
+use crate::programs::{
+    plan::Kind,
+    stacks::{Handlers, Stack},
+};
 
 const SYSTEMS: [System; 2] = [System::Grpc, System::NetRpc];
 const ENDLESS: usize = usize::MAX;
@@ -203,5 +206,37 @@ async fn on_a_narrow_link_a_small_call_waits_for_no_more_than_an_initial_window(
             }
         };
         tokio::join!(rig.round_trips(transfer), small_calls);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_remembered_window_adds_no_frames_to_small_calls() {
+    for system in SYSTEMS {
+        let mut sent = Vec::new();
+        for rig in [Rig::new(system).await, used(system).await] {
+            rig.round_trips(Reply(1)).await;
+            rig.up.carried.store(0, SeqCst);
+            for _ in 0..20 {
+                rig.round_trips(Reply(100)).await;
+            }
+            sent.push(rig.up.carried.load(SeqCst));
+        }
+        assert_eq!(sent[0], sent[1], "{system:?}");
+    }
+}
+
+#[tokio::test]
+async fn tonics_server_goes_on_after_the_client_has_narrowed_its_windows() {
+    let (produced, mut progress) = tokio::sync::watch::channel(0);
+    let handlers = Handlers::new(move |_| {
+        let produced = produced.clone();
+        async { Ok(items(3 * MIB).inspect(move |item| produced.send_modify(|sum| *sum += item.len())).map(Ok).boxed()) }
+    });
+    let (_server, address) = Stack::OurClient.serve(handlers, None).await;
+    let stub = Stack::OurClient.connect(&address).await;
+    let downloads = join_all((0..60).map(|_| stub.clone().call(Kind::Download, vec![String::new()]))).await;
+    progress.wait_for(|sum| *sum >= 64 * MIB).await.unwrap();
+    for download in downloads {
+        read(&mut download.unwrap(), 3 * MIB).await;
     }
 }

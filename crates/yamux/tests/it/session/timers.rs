@@ -214,3 +214,29 @@ fn the_keepalive_of_a_peer_that_hears_nothing_does_not_postpone_the_timeout() {
     assert_eq!(next_timeout(&mut server), Err(SessionError::KeepaliveTimeout));
     assert_eq!(server.now - start, KEEPALIVE_INTERVAL + WRITE_TIMEOUT);
 }
+
+#[test]
+fn the_limit_of_paced_data_quadruples_in_each_round_trip_also_after_a_trickle_with_jitter() {
+    let mut peer = Peer::server();
+    let answer_after = |peer: &mut Peer, millis| {
+        peer.pass(Duration::from_millis(millis));
+        let pongs = Vec::from_iter(frames_of(&peer.output()).iter().map(|(probe, _)| ping(ACK, probe.length)));
+        peer.feed(&pongs);
+    };
+    for millis in [100, 101] {
+        peer.session.sent_paced(600);
+        peer.pass(SECOND);
+        peer.session.advance(peer.now);
+        peer.session.sent_paced(600);
+        answer_after(&mut peer, millis);
+    }
+    for round in 0..7 {
+        let mut sent = 0;
+        while let room @ 1.. = peer.session.paced_room() {
+            peer.session.sent_paced(room);
+            sent += room;
+        }
+        assert!(sent >= 2000 << (2 * round), "{sent} bytes in round {round}");
+        answer_after(&mut peer, 100);
+    }
+}
