@@ -120,6 +120,7 @@ struct Stream {
     /// Rest of the request's latest piece.
     unsent: Bytes,
     request: Sending,
+    request_trailers: Option<Box<HeaderMap>>,
     /// The request is complete and of medium size, so its turns go to the oldest such request.
     pools_turns: bool,
     /// The server has reopened the stream's window.

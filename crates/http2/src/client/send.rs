@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use http::HeaderMap;
 
 use super::{
     BACKLOG_BYTES_STOP_DATA, BACKLOG_BYTES_STOP_OPENING, Failure, Receiving, Sending, Session, State, Stream, register,
@@ -17,6 +18,7 @@ use crate::{
     Chunks, Output,
     flow::ReceiveWindow,
     frame::{self, ErrorCode, FLAGS_OFFSET, PAYLOAD_BYTES_MAX, U31_MAX, flag, kind},
+    hpack,
 };
 
 /// Room that a new request reserves in the output beside its headers, so that a small call allocates once.
@@ -34,6 +36,15 @@ impl Session {
     /// # Errors
     /// The connection takes no more streams, and nothing was sent.
     pub fn open(&mut self, block: Vec<u8>) -> Result<u32, Failure> {
+        self.open_request(block, true)
+    }
+
+    /// As [`open`](Self::open). A request without a body ends with its headers, or else a proxy would forward it to an
+    /// HTTP/1 server with a chunked body. Its writer sends nothing.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub fn open_request(&mut self, block: Vec<u8>, has_body: bool) -> Result<u32, Failure> {
         if self.next_stream > U31_MAX {
             self.shut_down();
         }
@@ -47,7 +58,8 @@ impl Session {
             state: State::Queued(block),
             send_window: self.send_flow.open(),
             unsent: Bytes::new(),
-            request: Sending::FirstPiece,
+            request: if has_body { Sending::FirstPiece } else { Sending::Complete },
+            request_trailers: None,
             pools_turns: false,
             is_being_read: false,
             receive_window: ReceiveWindow::new(self.windows.widest),
@@ -87,6 +99,13 @@ impl Session {
         Poll::Ready(true)
     }
 
+    /// Sets the trailers that follow the request's last piece.
+    pub fn set_trailers(&mut self, id: u32, trailers: HeaderMap) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.request_trailers = Some(Box::new(trailers));
+        }
+    }
+
     /// Returns true if the server has reopened the stream's window, and so has begun to read the request.
     pub fn is_being_read(&self, id: u32) -> bool {
         self.streams.get(&id).is_some_and(|stream| stream.is_being_read)
@@ -107,15 +126,15 @@ impl Session {
         stream.has_writer = false;
         stream.writer = None;
         let has_reader = stream.has_reader;
-        if is_complete {
+        if !is_complete {
+            self.cancel(id);
+        } else if stream.request != Sending::Complete {
             stream.request = Sending::LastPiece;
             if is_medium(&stream.unsent) {
                 stream.pools_turns = true;
                 self.pooled.push_back(id);
             }
             self.send_frame(id, false);
-        } else {
-            self.cancel(id);
         }
         if !has_reader {
             self.forget_if_unused(id);
@@ -155,7 +174,8 @@ impl Session {
             {
                 let block = take(block);
                 stream.state = State::Open;
-                self.put_headers(id, &block);
+                let ends_stream = stream.request == Sending::Complete;
+                self.put_headers(id, &block, ends_stream);
                 self.send_first_piece(id);
             }
         }
@@ -178,7 +198,7 @@ impl Session {
             && self.output.len() < BACKLOG_BYTES_STOP_OPENING
     }
 
-    fn put_headers(&mut self, id: u32, fields: &[u8]) {
+    fn put_headers(&mut self, id: u32, fields: &[u8], ends_stream: bool) {
         self.open_streams += 1;
         self.last_taken = id;
         if self.output.frames.capacity() < fields.len() + SMALL_REQUEST_BYTES {
@@ -186,7 +206,7 @@ impl Session {
             let expected = (fields.len() + SMALL_REQUEST_BYTES).saturating_mul(1 + self.queued.len());
             self.output.frames.reserve(expected.min(MEDIUM_BYTES_MAX));
         }
-        frame::put_block(&mut self.output.frames, id, false, |block| {
+        frame::put_block(&mut self.output.frames, id, ends_stream, |block| {
             self.encoder_table.begin_block(block);
             block.extend_from_slice(fields);
         });
@@ -248,8 +268,14 @@ impl Session {
         stream.unsent = Bytes::new();
         self.woken.extend(stream.writer.take());
         if stream.request == Sending::LastPiece {
-            match self.last_data {
-                Some((last, position)) if last == id => self.output.frames[position + FLAGS_OFFSET] = flag::END_STREAM,
+            match (stream.request_trailers.take(), self.last_data) {
+                (Some(trailers), _) => frame::put_block(&mut self.output.frames, id, true, |block| {
+                    self.encoder_table.begin_block(block);
+                    hpack::put_fields(block, &trailers);
+                }),
+                (None, Some((last, position))) if last == id => {
+                    self.output.frames[position + FLAGS_OFFSET] = flag::END_STREAM
+                }
                 _ => frame::put(&mut self.output.frames, kind::DATA, flag::END_STREAM, id, &[]),
             }
             stream.request = Sending::Complete;
