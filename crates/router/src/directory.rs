@@ -111,6 +111,8 @@ pub struct Pick {
     /// The header changes of the attempt's split.
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC has headers"))]
     pub(crate) headers: Option<Arc<crate::split_headers::SplitHeaders>>,
+    /// The attempt's route, if the list has routes.
+    pub(crate) route: Option<Arc<crate::routes::RouteAction>>,
     is_trial: bool,
     /// The call does not count as load. An upload becomes such a call while it is in flight.
     waits: AtomicBool,
@@ -450,6 +452,7 @@ impl Pick {
             is_suspected: listed.health.is_suspected,
             has_peers: false,
             headers: None,
+            route: None,
             is_trial,
             waits: AtomicBool::new(false),
         }
@@ -476,6 +479,7 @@ impl Pick {
         Self {
             server: Arc::clone(&self.server),
             headers: self.headers.clone(),
+            route: self.route.clone(),
             waits: self.waits.load(Relaxed).into(),
             ..*self
         }

@@ -29,12 +29,17 @@ mod no_route; // reasons why no server can be chosen
 mod peer; // servers as targets of calls
 #[cfg_attr(not(feature = "driver"), allow(dead_code, reason = "only the router has splits"))]
 mod picker; // the choice of a server for an attempt
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub mod plain_http;
 #[cfg(feature = "driver")]
 mod policy; // what differs between callers, and Consul's rules
 #[cfg(feature = "driver")]
 pub mod pool;
 #[cfg(feature = "driver")]
 mod router; // joins the directory, the attempts and the transports
+#[doc(hidden)]
+pub mod routes;
 #[cfg(feature = "driver")]
 mod server_picker; // the picker alone, for a client with its own connections
 mod split_headers; // the header changes of a split

@@ -81,6 +81,10 @@ pub(crate) struct Inner {
     pub(crate) dial_pauses: Mutex<BTreeMap<ServerId, DialPause>>,
     /// A server is suspected, and gossip has not lost it. Dials read this without the directory's lock, and it may be a tick old.
     pub(crate) has_silent_server: AtomicBool,
+    /// The list of servers has routes. Calls read this without the directory's lock.
+    has_routes: AtomicBool,
+    /// The servers have no ping, so a new connection shows that one has recovered.
+    pub(crate) probes_by_dialling: AtomicBool,
     pub(crate) cut_offs: CutOffs,
     pub(crate) seen_indexes: Mutex<SeenIndexes>,
     /// Wakes held calls when [`Router::set_servers`] adds a server.
@@ -185,6 +189,8 @@ impl Router {
             cut_offs: CutOffs::default(),
             dial_pauses: Mutex::default(),
             has_silent_server: AtomicBool::new(false),
+            has_routes: AtomicBool::new(false),
+            probes_by_dialling: AtomicBool::new(false),
             seen_indexes: Mutex::default(),
             policy,
             listed: Notify::new(),
@@ -349,6 +355,7 @@ impl Router {
 
     /// As [`set_servers`](Self::set_servers), with the servers divided into weighted splits and their failover priorities.
     pub fn set_splits(&self, datacenter: &str, splits: &[Split<ServerMeta>]) {
+        self.0.has_routes.store(splits.iter().any(|split| split.group.is_some()), Relaxed);
         let replaced = self.0.directory.lock().replace(datacenter, splits, now());
         replaced.misfits.into_iter().for_each(|(name, misfit)| log_misfit(Area::Lan, &name, Some(misfit)));
         replaced.gone.iter().for_each(|server| self.drain(server));

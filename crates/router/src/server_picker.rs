@@ -1,4 +1,4 @@
-//! The picker and the classification of a router, for a client that makes its own connections, such as one of plain HTTP.
+//! The picker and the classification of a router, for a client that makes its own connections, such as streams of any protocol.
 //!
 //! Nothing here pings a server. So an ordinary request is the trial of a server that is left out.
 use std::{net::SocketAddr, sync::Arc};

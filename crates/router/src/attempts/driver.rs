@@ -85,6 +85,8 @@ pub struct Driver<'p> {
     /// The statuses after which the user wants another attempt.
     pub(crate) retry: Option<&'p RetryPolicy>,
     pub(crate) began: Instant,
+    /// Limits the time until the request is sent, beside the timeout of the whole call.
+    pub(crate) send_within: Option<Duration>,
     /// Attempts in flight that are suspected. Only attempts that are being polled change this, so it needs no waker.
     suspected: AtomicUsize,
     /// A call whose first attempt succeeds promptly never has this.
@@ -102,7 +104,14 @@ type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 impl<'p> Driver<'p> {
     /// Begins a call.
     pub fn new(rules: CallRules<'p>) -> Self {
-        Self { rules, retry: None, began: now(), suspected: AtomicUsize::new(0), attempts: OnceLock::new() }
+        Self {
+            rules,
+            retry: None,
+            began: now(),
+            send_within: None,
+            suspected: AtomicUsize::new(0),
+            attempts: OnceLock::new(),
+        }
     }
 
     /// Makes the call, with as many attempts as it may have.
@@ -142,6 +151,11 @@ impl<'p> Driver<'p> {
     /// Returns the deadline of an attempt that begins `now`.
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         if self.rules.waits { now } else { self.began }.checked_add(self.rules.timeout?)
+    }
+
+    /// Returns the time after which a request is no longer sent.
+    pub(crate) fn send_deadline(&self) -> Option<Instant> {
+        self.began.checked_add(self.send_within?)
     }
 
     async fn retry_and_hedge<'a, P: Picker>(
@@ -347,7 +361,8 @@ impl<'p> Driver<'p> {
 
     fn time_left(&self) -> Duration {
         let now = now();
-        self.deadline(now).map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(now))
+        let deadline = self.deadline(now).into_iter().chain(self.send_deadline()).min();
+        deadline.map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(now))
     }
 
     fn error(&self, FailedAttempt { cause, server, .. }: FailedAttempt, has_expired: bool) -> SendError {

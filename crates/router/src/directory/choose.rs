@@ -35,6 +35,8 @@ pub(crate) struct Choice<'a> {
     pub(crate) method: &'a str,
     /// This is the call's first attempt.
     pub(crate) is_new: bool,
+    /// The group of splits that the call's route leads to.
+    pub(crate) group: usize,
     /// The call's split, from [`Directory::assign_split`].
     pub(crate) split: Option<usize>,
     /// The [point](Directory::last_point) at which the call's first attempt has chosen among the priorities.
@@ -64,9 +66,10 @@ impl Directory {
         }
         let choice = self.with_settings(&self.datacenter, choice);
         self.usable_split(choice, now).or_else(|| {
-            let splits = self.splits.all.iter().enumerate();
-            let chosen = split::choose(splits.map(|(at, split)| (split.turn, self.readiness(at, choice, now))))?;
-            self.splits.all[chosen].turn.take(&mut self.splits.clock);
+            let mut group = (0..self.splits.all.len()).filter(|at| self.splits.group_of(*at) == choice.group);
+            let rated = group.clone().map(|at| (self.splits.all[at].turn, self.readiness(at, choice, now)));
+            let chosen = group.nth(split::choose(rated)?)?;
+            self.splits.all[chosen].turn.take(&mut self.splits.clocks[choice.group]);
             Some(chosen)
         })
     }
@@ -111,7 +114,8 @@ impl Directory {
         let choice = self.with_settings(datacenter, choice);
         let split = self.usable_split(choice, now);
         let lists = self.datacenters.get(datacenter)?.iter().enumerate();
-        let reachable = lists.filter(|(_, list)| split.is_none_or(|at| list.split == at));
+        let of_group = lists.filter(|(_, list)| self.splits.group_of(list.split) == choice.group);
+        let reachable = of_group.filter(|(_, list)| split.is_none_or(|at| list.split == at));
         best_list(reachable, choice, now).map(|(_, fitness)| fitness)
     }
 
@@ -123,7 +127,8 @@ impl Directory {
 
     /// Returns the call's split, if it has one and can stay there.
     fn usable_split(&self, choice: Choice<'_>, now: Instant) -> Option<usize> {
-        choice.split.filter(|at| self.readiness(*at, choice, now) == Readiness::Usable)
+        let split = choice.split.filter(|at| self.splits.group_of(*at) == choice.group);
+        split.filter(|at| self.readiness(*at, choice, now) == Readiness::Usable)
     }
 
     fn readiness(&self, split: usize, choice: Choice<'_>, now: Instant) -> Readiness {

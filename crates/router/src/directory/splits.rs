@@ -14,6 +14,7 @@ use proconsul_types::ColdSort;
 use super::{Area, Directory, Listed, Misfit, Peer, ServerId, ServerList};
 use crate::{
     picker::{Priority, Split, Turn},
+    routes::{RequestHead, RouteAction, SplitGroup},
     split_headers::SplitHeaders,
 };
 
@@ -21,8 +22,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Splits {
     pub(super) all: Vec<SplitState>,
-    /// The virtual clock of the splits' turns.
-    pub(super) clock: u128,
+    /// The virtual clock of the splits' turns, for each group.
+    pub(super) clocks: Vec<u128>,
     /// The point at which this client's sticky calls choose their priority.
     pub(super) sticky_point: u64,
 }
@@ -35,6 +36,18 @@ pub(super) struct SplitState {
     /// See [`Split::keeping_share`].
     pub(super) error_when_empty: Option<Arc<str>>,
     pub(super) headers: Option<Arc<SplitHeaders>>,
+    group: Option<SplitGroup>,
+}
+
+impl Splits {
+    /// Returns the number of a split's group. A list without routes has only the group 0.
+    pub(super) fn group_of(&self, split: usize) -> usize {
+        self.all.get(split).map_or(0, |split| number_of(split.group.as_ref()))
+    }
+}
+
+fn number_of(group: Option<&SplitGroup>) -> usize {
+    group.map_or(0, |group| group.number)
 }
 
 /// What a new list has changed.
@@ -146,18 +159,31 @@ impl Directory {
     }
 
     fn set_splits(&mut self, splits: &[Split<ServerMeta>]) {
-        let is_plain = matches!(splits, [only] if only.priorities.len() <= 1 && only.error_when_empty.is_none() && only.headers.is_none());
-        let Splits { all, clock, sticky_point } = &mut self.splits;
+        let has_settings = |it: &Split<_>| it.error_when_empty.is_some() || it.headers.is_some() || it.group.is_some();
+        let is_plain = matches!(splits, [only] if only.priorities.len() <= 1 && !has_settings(only));
+        let Splits { all, clocks, sticky_point } = &mut self.splits;
         if all.is_empty() && !is_plain {
             *sticky_point = self.random.u64(..);
         }
         let count = if is_plain { 0 } else { splits.len() };
         all.resize_with(count, || SplitState { point: self.random.u64(..), ..SplitState::default() });
         for (state, split) in all.iter_mut().zip(splits) {
-            state.turn.weigh(split.weight, *clock, &mut self.random);
+            let group = number_of(split.group.as_ref());
+            clocks.resize(clocks.len().max(group + 1), 0);
+            if group != number_of(state.group.as_ref()) {
+                // A turn belongs to the clock of its group.
+                state.turn = Turn::default();
+            }
+            state.turn.weigh(split.weight, clocks[group], &mut self.random);
+            state.group.clone_from(&split.group);
             state.error_when_empty.clone_from(&split.error_when_empty);
             state.headers.clone_from(&split.headers);
         }
+    }
+
+    /// Returns the route of a request, if the list has routes.
+    pub(crate) fn route<'a>(&self, head: impl FnOnce() -> RequestHead<'a>) -> Option<Arc<RouteAction>> {
+        Some(self.splits.all.first()?.group.as_ref()?.table.select(head()))
     }
 
     /// Returns the error for the calls of a split that keeps its share, and lists no server.

@@ -2,7 +2,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use http::Response;
+use http::{Response, request::Parts};
 use proconsul_http2::fields;
 use tokio::time::Instant;
 use tonic::Status;
@@ -64,24 +64,27 @@ impl Routed {
         let retry = parts.extensions.get::<RetryPolicy>();
         let options = SendOptions { key, retry, is_sticky: is_subscription, ..self.persistence.into() };
         let exchange = GrpcCall { routed: self, request, repeatable, is_subscription };
-        self.run(datacenter, parts.uri.path(), &call, &options, &exchange).await
+        self.run(datacenter, Some(parts), &call, &options, &exchange).await
     }
 
     pub(super) async fn connect(&self, datacenter: &str) -> Result<(), Status> {
-        self.run(datacenter, "", &CONNECT, &SendOptions::default(), self).await
+        self.run(datacenter, None, &CONNECT, &SendOptions::default(), self).await
     }
 
     async fn run<E: Exchange>(
         &self,
         datacenter: &str,
-        method: &str,
+        head: Option<&Parts>,
         call: &Outgoing<'_>,
         options: &SendOptions<'_>,
         exchange: &E,
     ) -> Result<E::Output, Status> {
         let mut call =
             RoutedCall::new(&self.router.0, &self.policy, Destination::Datacenter(datacenter), call, options);
-        call.method = method;
+        if let Some(head) = head {
+            call.method = head.uri.path();
+            call.route_by(head);
+        }
         call.run(exchange).await.map_err(|error| status_of(error, self.policy))
     }
 }

@@ -30,6 +30,7 @@ use super::{
     connection::{Connection, ResponseReader},
     overload::Overload,
     replay::REPEATABLE_BYTES_MAX,
+    timeouts::ResponseTimer,
 };
 use crate::{Cause, ErrorChain, cause::Fact, liveness::InFlight};
 
@@ -96,6 +97,7 @@ struct OpenStream {
     deadline: Option<Instant>,
     /// The timer of the deadline. A response that came whole with its head needs none.
     timer: Option<Pin<Box<Sleep>>>,
+    response_timer: Option<Box<ResponseTimer>>,
     /// The mutex only makes the body `Sync`.
     failure: Mutex<Option<BoxFuture<'static, Cause>>>,
     observer: Option<Box<dyn BodyObserver>>,
@@ -117,11 +119,19 @@ impl AnswerBody {
             has_begun: false,
             deadline,
             timer,
+            response_timer: None,
             failure: Mutex::new(None),
             observer: None,
             _call: call,
         };
         Self { open: Some(Box::new(open)), overload: None, permit: None }
+    }
+
+    pub(crate) fn timed_by(mut self, timer: Option<Box<ResponseTimer>>) -> Self {
+        if let Some(open) = &mut self.open {
+            open.response_timer = timer;
+        }
+        self
     }
 
     /// Waits for the rest of a first message that has begun to arrive, so that a repeatable call can still move if a large reply is cut.
@@ -133,7 +143,8 @@ impl AnswerBody {
         let cancels_request = std::mem::replace(&mut open.stream.cancels_request, true);
         poll_fn(|cx| {
             while missing != Some(0) && open.read_ahead.len() < READ_AHEAD_FRAMES_MAX {
-                let data = match open.stream.poll_body(cx) {
+                let polled = ResponseTimer::limit(&mut open.response_timer, open.stream.poll_body(cx), cx);
+                let data = match polled.map_err(|status| Cause::Grpc(Fact::Lost, status))? {
                     Poll::Pending if missing.is_some() => return Poll::Pending,
                     Poll::Ready(Ok(Piece::Data(data))) => data,
                     Poll::Ready(Ok(trailers @ Piece::End(Some(_)))) => {
@@ -195,7 +206,7 @@ impl OpenStream {
         }
         let piece =
             self.read_ahead.pop_front().map_or_else(|| self.stream.poll_body(cx), |piece| Poll::Ready(Ok(piece)));
-        Poll::Ready(match piece {
+        Poll::Ready(match ResponseTimer::limit(&mut self.response_timer, piece, cx)? {
             Poll::Ready(Ok(Piece::Data(mut data))) => {
                 // A full frame usually begins a larger message. The decoder sizes its buffer when it sees the prefix, and would copy again
                 // whatever has come with the prefix.

@@ -159,10 +159,10 @@ impl HealthCall {
         let block = request.encode_head(
             &self.shared,
             &*self.server.upgrade().ok_or(Cause::Closed).map_err(failed)?,
-            &request.parts.headers,
+            &request.parts,
             0,
         )?;
-        let (head, reader) = request.exchange(&self.shared, block, || ()).await.map_err(failed)?;
+        let (head, reader) = request.exchange(&self.shared, block, &mut None, || ()).await.map_err(failed)?;
         request.reject_page(&head).map_err(failed)?;
         Ok(head.map(|()| Body::new(AnswerBody::new(reader, None, request.deadline))))
     }

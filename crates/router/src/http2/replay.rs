@@ -11,7 +11,10 @@ use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
 use tonic::{Status, body::Body};
 
-use super::answer::{MessageCount, PREFIX_BYTES};
+use super::{
+    answer::{MessageCount, PREFIX_BYTES},
+    timeouts::{ResponseTimer, UploadProgress},
+};
 use crate::liveness::now;
 
 /// Bytes of a stream of requests that are kept for another attempt once the server has begun to read it, as in Go's library. Until then,
@@ -20,6 +23,9 @@ pub const REPLAY_BYTES_MAX: usize = 256 * 1024;
 
 /// Size of the largest message that is sent again. It is the limit of a net/rpc request.
 pub(crate) const REPEATABLE_BYTES_MAX: usize = 16 << 20;
+
+/// Largest piece of an upload that has a timer, so that a body of one large piece shows its progress too.
+const TIMED_PIECE_BYTES_MAX: usize = 16 << 10;
 
 /// A request body that every attempt sends from its beginning.
 pub(crate) struct Replay(Arc<Mutex<Source>>);
@@ -50,6 +56,8 @@ pub(crate) struct Attempt {
     turn: u32,
     /// Number of kept pieces that this attempt has sent.
     at: usize,
+    /// The progress for a timer, and the rest of the current piece.
+    timed: Option<(UploadProgress, Bytes)>,
 }
 
 impl Replay {
@@ -77,7 +85,7 @@ impl Replay {
         source.turn += u32::from(!source.ended);
         // The upload of the previous attempt outlives it for a moment, and may have dropped the kept beginning.
         let turn = if source.settled { u32::MAX } else { source.turn };
-        Attempt { turn, source: Arc::clone(&self.0), at: 0 }
+        Attempt { turn, source: Arc::clone(&self.0), at: 0, timed: None }
     }
 
     /// Returns whether there can be another attempt.
@@ -117,6 +125,10 @@ impl Replay {
 }
 
 impl Attempt {
+    pub(crate) fn timed_by(self, timer: Option<&ResponseTimer>) -> Self {
+        Self { timed: timer.map(|timer| (timer.upload_progress(), Bytes::new())), ..self }
+    }
+
     /// Notes that the server reads this attempt, and so will hardly refuse it. A long upload then holds no copy of itself.
     pub(crate) fn server_reads(&self) {
         let mut source = self.source.lock();
@@ -150,7 +162,33 @@ impl HttpBody for Attempt {
     type Error = Status;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let Self { source, turn, at } = self.get_mut();
+        let this = self.get_mut();
+        let Some((progress, mut rest)) = this.timed.take() else { return this.poll_source(cx) };
+        let mut polled = if rest.is_empty() {
+            this.poll_source(cx)
+        } else {
+            Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut rest)))))
+        };
+        if let Poll::Ready(Some(Ok(frame))) = &mut polled
+            && let Some(data) = frame.data_mut()
+        {
+            rest = data.split_off(data.len().min(TIMED_PIECE_BYTES_MAX));
+        }
+        progress.polled(polled.is_ready());
+        this.timed = Some((progress, rest));
+        polled
+    }
+
+    fn is_end_stream(&self) -> bool {
+        let source = self.source.lock();
+        let has_rest = self.timed.as_ref().is_some_and(|(_, rest)| !rest.is_empty());
+        source.turn == self.turn && source.ended && self.at >= source.kept.len() && !has_rest
+    }
+}
+
+impl Attempt {
+    fn poll_source(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let Self { source, turn, at, .. } = self;
         let mut source = source.lock();
         if source.turn != *turn {
             // A clean end would let the server take a part of the request for all of it.
@@ -171,6 +209,8 @@ impl HttpBody for Attempt {
             source.settled = true;
             source.error = Some(error.clone());
         })?;
+        // Trailers are not kept, so no other attempt could send them.
+        source.settled |= frame.as_ref().is_some_and(Frame::is_trailers);
         source.ended = frame.is_none() || source.body.is_end_stream();
         source.ended_late = (source.ended && source.has_paused).then(now);
         if let Some(piece) = frame.as_ref().and_then(Frame::data_ref) {
@@ -178,11 +218,6 @@ impl HttpBody for Attempt {
             *at += 1;
         }
         Poll::Ready(frame.map(Ok))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        let source = self.source.lock();
-        source.turn == self.turn && source.ended && self.at >= source.kept.len()
     }
 }
 

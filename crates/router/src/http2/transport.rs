@@ -1,10 +1,14 @@
-//! Makes one attempt of a gRPC call, and reports what became of it.
-use std::sync::{
-    Arc,
-    atomic::{AtomicU32, Ordering::Relaxed},
+//! Makes one attempt of a gRPC call or of a request of plain HTTP, and reports what became of it.
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
-use http::{HeaderMap, HeaderName, HeaderValue, Response, Version, header, request::Parts};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Version, header, request::Parts};
+use http_body::Body as _;
 use proconsul_http2::hpack;
 use proconsul_types::WireText;
 use tokio::time::Instant;
@@ -16,6 +20,7 @@ use super::{
     connections::Connections,
     deadline,
     replay::Replay,
+    timeouts::ResponseTimer,
     upload,
 };
 use crate::{Cause, cause::Fact, pool::Progress};
@@ -38,6 +43,10 @@ pub(crate) struct GrpcRequest {
     pub(crate) body: Replay,
     pub(crate) deadline: Option<Instant>,
     pub(crate) is_repeatable: bool,
+    /// The request gets none of gRPC's headers, and takes any response.
+    is_plain_http: bool,
+    /// The caller's timeout of such a request.
+    pub(crate) response_timeout: Option<Duration>,
     /// Attempts that a server may have received.
     sent: AtomicU32,
 }
@@ -47,7 +56,42 @@ impl GrpcRequest {
         let is_repeatable = parts.extensions.get::<Repeatable>().is_some();
         let deadline = deadline::read(&parts.headers).and_then(|limit| Instant::now().checked_add(limit));
         let body = Replay::new(body, is_repeatable);
-        Self { parts, body, deadline, is_repeatable, sent: AtomicU32::new(0) }
+        Self {
+            parts,
+            body,
+            deadline,
+            is_repeatable,
+            is_plain_http: false,
+            response_timeout: None,
+            sent: AtomicU32::new(0),
+        }
+    }
+
+    pub(crate) fn plain_http(request: Request<Body>, response_timeout: Option<Duration>) -> Self {
+        let (parts, body) = request.into_parts();
+        Self { deadline: None, is_plain_http: true, response_timeout, ..Self::new(parts, body) }
+    }
+
+    /// Returns the head with the changes of the attempt's split and route, if it has either.
+    pub(crate) fn changed_head(&self, progress: &dyn Progress) -> Result<Option<Box<Parts>>, Cause> {
+        let (split, route) = (progress.split_headers(), progress.route());
+        if split.is_none() && route.is_none() {
+            return Ok(None);
+        }
+        let mut head = Box::new(self.parts.clone());
+        split.into_iter().for_each(|split| split.request.apply(&mut head.headers));
+        if let Some(route) = route {
+            route.headers.request.apply(&mut head.headers);
+            route.rewrite_path(&mut head).map_err(|error| {
+                Cause::Grpc(Fact::Unsent, Status::internal(format!("the route's PrefixRewrite is invalid: {error}")))
+            })?;
+        }
+        Ok(Some(head))
+    }
+
+    /// Replaces the cause of a failure by the error of the request's body, if that has failed.
+    pub(crate) fn blame_body(&self, cause: Cause) -> Cause {
+        self.body.error().map_or(cause, |status| Cause::Grpc(Fact::Lost, status))
     }
 
     /// Sends the request once, and returns the head of the response.
@@ -56,7 +100,9 @@ impl GrpcRequest {
         server: &Arc<Connections>,
         progress: &dyn Progress,
     ) -> Result<Response<AnswerBody>, Cause> {
-        let result = self.send(server.get(progress).await?, server, progress).await;
+        let changed = self.changed_head(progress)?;
+        let head = changed.as_deref().unwrap_or(&self.parts);
+        let result = self.send(head, server.get(progress).await?, server, progress).await;
         if let Err(Cause::Grpc(Fact::Unsent, _)) = result {
             self.sent.fetch_sub(1, Relaxed);
         }
@@ -65,6 +111,7 @@ impl GrpcRequest {
 
     async fn send(
         &self,
+        head: &Parts,
         connection: Arc<Connection>,
         server: &Arc<Connections>,
         progress: &dyn Progress,
@@ -80,13 +127,7 @@ impl GrpcRequest {
         }
         progress.sending(Some(&shared.liveness))?;
         let attempts_before = self.sent.fetch_add(1, Relaxed);
-        let changed = progress.split_headers().map(|split| {
-            let mut headers = self.parts.headers.clone();
-            split.request.apply(&mut headers);
-            headers
-        });
-        let headers = changed.as_ref().unwrap_or(&self.parts.headers);
-        let block = self.encode_head(shared, server, headers, attempts_before).map_err(|status| {
+        let block = self.encode_head(shared, server, head, attempts_before).map_err(|status| {
             in_flight.answered();
             Cause::Grpc(Fact::Refused, status)
         })?;
@@ -95,22 +136,22 @@ impl GrpcRequest {
             progress.uploading();
             (Arc::clone(&connection), shared.liveness.begin_answered())
         };
-        let (mut head, mut reader) = self.exchange(shared, block, hold).await?;
+        let mut timer = ResponseTimer::start(self.response_timeout, progress.route());
+        let (mut head, mut reader) = self.exchange(shared, block, &mut timer, hold).await?;
         in_flight.answered();
         // The mark becomes a fact of this attempt, and is no longer in the metadata that a handler may forward.
         if answer::take_not_run_mark(head.headers_mut())
             && connection.marks_refusals
+            && !self.is_plain_http
             && let Some(status) =
                 Status::from_header_map(head.headers()).filter(|status| status.code() != tonic::Code::Ok)
         {
             return Err(Cause::Grpc(Fact::Refused, status));
         }
         self.reject_page(&head)?;
-        if let Some(split) = progress.split_headers() {
-            split.response.apply(head.headers_mut());
-        }
+        change_response(progress, head.headers_mut());
         reader.cancels_request = settings.cancels_upload_with_response;
-        Ok(head.map(|()| AnswerBody::new(reader, Some((connection, in_flight)), self.deadline)))
+        Ok(head.map(|()| AnswerBody::new(reader, Some((connection, in_flight)), self.deadline).timed_by(timer)))
     }
 
     /// Opens a stream, starts the upload, and waits for the head of the response. Dropping the future cancels the stream at once.
@@ -118,13 +159,16 @@ impl GrpcRequest {
         &self,
         shared: &Arc<Shared>,
         block: Vec<u8>,
+        timer: &mut Option<Box<ResponseTimer>>,
         hold: impl FnOnce() -> T,
     ) -> Result<(Response<()>, ResponseReader), Cause> {
+        let body = self.body.attempt().timed_by(timer.as_deref());
         let (writer, mut reader) = shared
-            .open(block)
+            .open(block, !body.is_end_stream())
             .map_err(|failure| Cause::Grpc(Fact::Unsent, Status::unavailable(failure.to_string())))?;
-        upload::start(writer, self.body.attempt(), self.deadline, hold);
-        let (http_status, headers) = reader.head().await.map_err(|error| match self.body.error() {
+        upload::start(writer, body, self.deadline, hold);
+        let head = ResponseTimer::head(timer, reader.head()).await?;
+        let (http_status, headers) = head.map_err(|error| match self.body.error() {
             Some(status) => Cause::Grpc(Fact::Lost, status),
             None if error.is_unprocessed => Cause::Grpc(Fact::Unsent, answer::status(&error.failure, None)),
             None => Cause::Grpc(Fact::Lost, answer::status(&error.failure, self.deadline)),
@@ -140,7 +184,7 @@ impl GrpcRequest {
     pub(crate) fn reject_page(&self, head: &Response<()>) -> Result<(), Cause> {
         let is_grpc = |_: &Status| {
             let content_type = self.parts.headers.get(header::CONTENT_TYPE);
-            content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+            !self.is_plain_http && content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
         };
         let status = answer::status_of_page(head.status(), head.headers()).filter(is_grpc);
         status.map_or(Ok(()), |status| Err(Cause::Grpc(Fact::Lost, status)))
@@ -152,12 +196,12 @@ impl GrpcRequest {
         &self,
         shared: &Shared,
         server: &Connections,
-        headers: &HeaderMap,
+        head: &Parts,
         attempts_before: u32,
     ) -> Result<Vec<u8>, Status> {
-        let value_bytes: usize = headers.values().map(HeaderValue::len).sum();
+        let value_bytes: usize = head.headers.values().map(HeaderValue::len).sum();
         let mut block = Vec::with_capacity(USUAL_HEAD_BYTES + value_bytes);
-        self.put_head(&mut block, server, headers, attempts_before);
+        self.put_head(&mut block, server, head, attempts_before);
         let limit = shared.request_header_bytes_max.load(Relaxed);
         if hpack::exceeds(&block, limit) {
             let text = format!("the request's metadata exceeds the server's `max_header_list_size` of {limit} bytes");
@@ -167,10 +211,13 @@ impl GrpcRequest {
     }
 
     /// Appends the header block of an attempt.
-    fn put_head(&self, block: &mut Vec<u8>, server: &Connections, headers: &HeaderMap, attempts_before: u32) {
-        server.put_target(block, &self.parts.method, &self.parts.uri);
+    fn put_head(&self, block: &mut Vec<u8>, server: &Connections, head: &Parts, attempts_before: u32) {
+        server.put_target(block, &head.method, &head.uri);
+        if self.is_plain_http {
+            return hpack::put_fields(block, &head.headers);
+        }
         let mut has_agent = false;
-        for (name, value) in headers {
+        for (name, value) in &head.headers {
             has_agent |= name == header::USER_AGENT;
             let is_replaced =
                 attempts_before > 0 && name == PREVIOUS_KEY || self.deadline.is_some() && name == deadline::TIMEOUT_KEY;
@@ -192,6 +239,13 @@ impl GrpcRequest {
         if let Some(at) = self.deadline {
             deadline::put_field(block, at.saturating_duration_since(Instant::now()));
         }
+    }
+}
+
+/// Applies the header changes of the attempt's split, and then those of its route, as Envoy does.
+pub(crate) fn change_response(progress: &dyn Progress, headers: &mut HeaderMap) {
+    for changes in progress.split_headers().into_iter().chain(progress.route().map(|route| &route.headers)) {
+        changes.response.apply(headers);
     }
 }
 

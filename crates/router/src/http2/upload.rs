@@ -78,7 +78,10 @@ impl Upload {
             }
             match Pin::new(&mut self.body).poll_frame(cx) {
                 Poll::Pending => return self.writer.poll_closed(cx),
-                Poll::Ready(Some(Ok(frame))) => self.next = frame.into_data().unwrap_or_default(),
+                Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
+                    Ok(data) => self.next = data,
+                    Err(trailers) => self.writer.set_trailers(trailers.into_trailers().unwrap_or_default()),
+                },
                 Poll::Ready(end) => {
                     self.writer.is_complete = end.is_none();
                     return Poll::Ready(());

@@ -4,7 +4,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use super::{Fitness, Priority, Turn};
-use crate::split_headers::SplitHeaders;
+use crate::{routes::SplitGroup, split_headers::SplitHeaders};
 
 /// A share of a service's calls, such as a canary, with the servers that get it.
 ///
@@ -31,12 +31,21 @@ pub struct Split<S = SocketAddr> {
     /// The changes to the headers of the split's gRPC calls, for `proconsul-mesh`.
     #[doc(hidden)]
     pub headers: Option<Arc<SplitHeaders>>,
+    /// The destination that the split belongs to, if the list has routes.
+    #[doc(hidden)]
+    pub group: Option<SplitGroup>,
 }
 
 impl<S> Split<S> {
     /// Returns a split with these priorities, of which the first is preferred.
     pub fn new(weight: u32, priorities: impl IntoIterator<Item = Priority<S>>) -> Self {
-        Self { weight, priorities: priorities.into_iter().collect(), error_when_empty: None, headers: None }
+        Self {
+            weight,
+            priorities: priorities.into_iter().collect(),
+            error_when_empty: None,
+            headers: None,
+            group: None,
+        }
     }
 
     /// Keeps the split's calls from the other splits even while it has no usable server, as Envoy does. While it lists no server at all, its
@@ -58,6 +67,7 @@ impl<S> Split<S> {
             priorities: priorities.collect(),
             error_when_empty: self.error_when_empty.clone(),
             headers: self.headers.clone(),
+            group: self.group.clone(),
         }
     }
 }

@@ -45,6 +45,12 @@ pub(crate) trait Progress: Sync {
         None
     }
 
+    /// Returns the attempt's route.
+    #[cfg(feature = "grpc")]
+    fn route(&self) -> Option<&crate::routes::RouteAction> {
+        None
+    }
+
     /// The server reports `NOT_SERVING` for this service, or with an empty name for itself.
     #[cfg(feature = "grpc")]
     fn not_serving(&self, _service: &str) -> Result<(), Cause> {

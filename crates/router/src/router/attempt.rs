@@ -140,8 +140,10 @@ impl<'c> Attempt<'c> {
                 self.has_waited.store(true, Relaxed);
                 if supervisor.is_none() && self.call.driver.is_first() && !self.pick.is_suspected {
                     // Nearly every attempt ends before its first check.
-                    let first_check =
-                        first_check.get_or_insert_with(|| SharedAlarm::new(self.pick.began, SILENCE, self.deadline));
+                    let first_check = first_check.get_or_insert_with(|| {
+                        let due = self.deadline.into_iter().chain(self.failover_due(self.pick.began)).min();
+                        SharedAlarm::new(self.pick.began, SILENCE, due)
+                    });
                     ready!(first_check.poll_unpin(cx));
                 }
                 supervisor.get_or_insert_with(|| self.supervise().boxed()).poll_unpin(cx).map(Err)
@@ -239,6 +241,7 @@ impl<'c> Attempt<'c> {
                 excludes_server = false;
                 driver.attempts().set_busy(self.pick.id, false);
             }
+            let next_check = next_check.into_iter().chain(self.send_deadline(&stage)).min();
             // The transport is polled just before this future, so a new stage needs no waker.
             let advanced = poll_fn(|_| if self.stage.lock().is_same(&stage) { Poll::Pending } else { Poll::Ready(()) });
             tokio::select! {
@@ -264,6 +267,7 @@ impl<'c> Attempt<'c> {
         if self.deadline.is_some_and(|deadline| deadline <= now) {
             return Err(Cause::TimedOut(rules.timeout.unwrap_or_default()));
         }
+        self.check_send_deadline(stage, now)?;
         match stage {
             Stage::Starting | Stage::Paused => self.check_listed().map(|()| (false, None)),
             Stage::Connecting(since) => {
@@ -287,8 +291,25 @@ impl<'c> Attempt<'c> {
         }
     }
 
+    fn send_deadline(&self, stage: &Stage) -> Option<Instant> {
+        self.call.driver.send_deadline().filter(|_| !matches!(stage, Stage::Sent(_)))
+    }
+
+    fn check_send_deadline(&self, stage: &Stage, now: Instant) -> Result<(), Cause> {
+        if self.send_deadline(stage).is_some_and(|deadline| deadline <= now) {
+            return Err(Cause::TimedOut(self.call.driver.send_within.unwrap_or_default()));
+        }
+        Ok(())
+    }
+
+    /// Returns the time at which a dial has used half of the call's wait for a server. The rest is for a failover.
+    fn failover_due(&self, since: Instant) -> Option<Instant> {
+        since.checked_add(self.call.driver.send_within? / 2)
+    }
+
     fn dial_overdue_at(&self, since: Instant) -> Instant {
-        since + self.call.router.options.pool.dial_patience.min(SILENCE + PING_TIMEOUT)
+        let usual = since + self.call.router.options.pool.dial_patience.min(SILENCE + PING_TIMEOUT);
+        self.failover_due(since).map_or(usual, |due| due.min(usual))
     }
 
     /// Suspects the server of an unsent attempt, and leaves it for a server that is not suspected, unless the call stays with its server.
@@ -352,6 +373,11 @@ impl Progress for Attempt<'_> {
         self.pick.headers.as_deref()
     }
 
+    #[cfg(feature = "grpc")]
+    fn route(&self) -> Option<&crate::routes::RouteAction> {
+        self.pick.route.as_deref()
+    }
+
     fn is_ordered(&self) -> bool {
         self.call.is_ordered
     }
@@ -369,6 +395,7 @@ impl Progress for Attempt<'_> {
         if self.deadline.is_some_and(|deadline| deadline <= self.pick.began) {
             return Err(Cause::TimedOut(self.call.driver.rules.timeout.unwrap_or_default()));
         }
+        self.check_send_deadline(&Stage::Starting, self.pick.began)?;
         if liveness.is_some_and(|liveness| liveness.standing() != Standing::Responsive) {
             self.steer_away()?;
         }

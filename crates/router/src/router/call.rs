@@ -27,6 +27,7 @@ use crate::{
     liveness::now,
     picker::Fitness,
     policy::Protocol,
+    routes::RequestHead,
 };
 
 /// The value of [`RoutedCall::split`] while the call has none.
@@ -41,6 +42,11 @@ pub(crate) struct RoutedCall<'c> {
     pub(crate) method: &'c str,
     extras: Option<&'c RequestExtras>,
     pub(crate) driver: Driver<'c>,
+    /// The head of a gRPC call, or of a request of plain HTTP.
+    #[cfg(feature = "grpc")]
+    http_head: Option<&'c http::request::Parts>,
+    /// The group of splits that the latest attempt's route has led to.
+    group: AtomicUsize,
     /// Position of the call's split.
     split: AtomicUsize,
     /// The point at which the call chooses among the priorities of that split.
@@ -79,13 +85,16 @@ impl<'c> RoutedCall<'c> {
         let is_sticky = options.is_sticky || query.is_some_and(|query| query.is_stale);
         let mut driver = Driver::new(CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout });
         driver.retry = options.retry;
-        Self {
+        let mut call = Self {
             router,
             to,
             request,
             method: request.method,
             extras: options.extras,
             driver,
+            #[cfg(feature = "grpc")]
+            http_head: None,
+            group: AtomicUsize::new(0),
             split: AtomicUsize::new(NO_SPLIT),
             point: AtomicU16::new(0),
             is_finished: AtomicBool::new(false),
@@ -97,6 +106,41 @@ impl<'c> RoutedCall<'c> {
             stays: is_sticky && waits,
             is_ordered: !is_repeatable && policy.rules().keeps_write_order(),
             is_probe: false,
+        };
+        if has_choice && !waits && !request.method.is_empty() {
+            call.driver.rules.timeout = call.within_route_timeout(timeout);
+        }
+        call
+    }
+
+    /// Lets routes match on this head. The transport applies their timeouts once the request is sent.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn route_by(&mut self, head: &'c http::request::Parts) {
+        self.http_head = Some(head);
+        self.driver.send_within = self.within_route_timeout(self.driver.send_within);
+    }
+
+    /// Returns the shorter of `limit` and the timeout of the call's route.
+    fn within_route_timeout(&self, limit: Option<Duration>) -> Option<Duration> {
+        if !self.router.has_routes.load(Relaxed) {
+            return limit;
+        }
+        let route = self.router.directory.lock().route(|| self.head());
+        route.and_then(|route| route.request_timeout).into_iter().chain(limit).min()
+    }
+
+    fn head(&self) -> RequestHead<'_> {
+        #[cfg(feature = "grpc")]
+        if let Some(head) = self.http_head {
+            return RequestHead::Http(head);
+        }
+        if self.method.is_empty() {
+            return RequestHead::Connection;
+        }
+        RequestHead::NetRpc {
+            method: self.method,
+            metadata: self.extras.map_or(&[], |extras| &extras.header.metadata),
+            token: self.extras.and_then(|extras| Some(extras.header.token.as_ref()?.reveal())),
         }
     }
 
@@ -159,6 +203,7 @@ impl<'c> RoutedCall<'c> {
             waits_out_silence: self.waits_out_silence(),
             key,
             method: self.method,
+            group: self.group.load(Relaxed),
             split: self.split(),
             is_new: attempts.is_none(),
             avoid: attempts.as_ref().map_or(&[], |attempts| &attempts.tried),
@@ -177,10 +222,16 @@ impl<'c> RoutedCall<'c> {
             let mut directory = self.router.directory.lock();
             let mut pick = match self.to {
                 Destination::Datacenter(name) => {
+                    let route = directory.route(|| self.head());
+                    let choice = Choice { group: route.as_ref().map_or(0, |route| route.group), ..choice };
+                    self.group.store(choice.group, Relaxed);
                     let split = directory.assign_split(choice, now);
                     self.split.store(split.unwrap_or(NO_SPLIT), Relaxed);
                     let point = choice.split.filter(|_| choice.split == split).map(|_| self.point.load(Relaxed));
-                    let chosen = directory.choose(name, Choice { split, point, ..choice }, now);
+                    let mut chosen = directory.choose(name, Choice { split, point, ..choice }, now);
+                    if let Ok(pick) = &mut chosen {
+                        pick.route = route;
+                    }
                     if let (Some(split), None) = (split, point) {
                         self.point.store(directory.last_point(split), Relaxed);
                     }
@@ -288,6 +339,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         let untried = Choice {
             avoid: &tried,
             method: self.0.method,
+            group: self.0.group.load(Relaxed),
             split: self.0.split(),
             waits_out_silence,
             ..Choice::default()
@@ -319,7 +371,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         let alternative = call.alternative_to(&[]);
         // Suspicion is a guess, and does not override a health report: the suspected server may well be serving.
         let is_none_serving = || {
-            let choice = Choice { method: call.method, ..Choice::default() };
+            let choice = Choice { method: call.method, group: call.group.load(Relaxed), ..Choice::default() };
             call.router.directory.lock().alternative(call.datacenter(), choice, now()) >= Fitness::NotServing
         };
         exchange.can_hedge() && alternative < Fitness::Down && (!alternative.is_not_serving() || is_none_serving())

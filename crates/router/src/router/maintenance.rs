@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::{Inner, NetRpcCall, consul::cut_off, now};
+use super::{Inner, NetRpcCall, OpenRoute, consul::cut_off, now};
 use crate::{
-    Cause, Outcome, Pick, Rebalance,
+    Cause, Outcome, Pick, Rebalance, Route,
     policy::{NOT_SERVING, NOT_SERVING_KEY, Protocol},
     pool::{PING, REAP_INTERVAL},
 };
@@ -91,6 +91,10 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
     if inner.directory.lock().is_own(&pick.server) {
         inner.directory.lock().ended(&pick, Outcome::Abandoned, now());
         return true;
+    }
+    if inner.probes_by_dialling.load(Relaxed) {
+        let dial = OpenRoute { route: Route::InternalGrpc, pings: false };
+        return inner.probe(&pick, &NetRpcCall::probe(PING).call, &dial).await.is_ok();
     }
     let listed = inner.directory.lock().listed(&pick).map(|listed| listed.not_serving.clone());
     let (of_grpc, of_netrpc): (Vec<_>, Vec<_>) =

@@ -35,6 +35,9 @@ use super::target::{Scheme, Target};
 pub(super) type Tunnel =
     Box<dyn Fn(Target<'_>, SocketAddr, Route) -> BoxFuture<'static, io::Result<Box<dyn Io>>> + Send + Sync>;
 
+/// Returns the time limit of a dial to this address, if it has its own.
+pub(super) type TimeoutOf = Box<dyn Fn(SocketAddr) -> Option<Duration> + Send + Sync>;
+
 /// Makes the connections of a client.
 pub(super) struct Dialler {
     /// Takes the place of TCP.
@@ -43,6 +46,9 @@ pub(super) struct Dialler {
     pub(super) tls: Option<crate::certificates::ClientTls>,
     pub(super) source: Option<IpAddr>,
     pub(super) timeout: Duration,
+    pub(super) timeout_of: Option<TimeoutOf>,
+    /// Sets the options of a gRPC connection's socket.
+    pub(super) configure_tcp: fn(&tokio::net::TcpStream) -> io::Result<()>,
     failed_probes: FailedProbes,
 }
 
@@ -54,6 +60,8 @@ impl Default for Dialler {
             tls: None,
             source: None,
             timeout: DIAL_TIMEOUT,
+            timeout_of: None,
+            configure_tcp: |tcp| proconsul_mux::driver::configure_tcp(tcp),
             failed_probes: FailedProbes::default(),
         }
     }
@@ -69,8 +77,10 @@ impl Dialler {
 
     pub(super) async fn open(self: &Arc<Self>, to: &Peer, route: Route) -> Result<Box<dyn Io>, DialError> {
         let mut step = Step::Connect;
-        let opened = timeout(self.timeout, self.connect(to, route, &mut step)).await;
-        let opened = opened.unwrap_or(Err(Cause::TimedOut(self.timeout)));
+        let limit =
+            self.timeout_of.as_ref().and_then(|of| of(to.address)).map_or(self.timeout, |it| it.min(self.timeout));
+        let opened = timeout(limit, self.connect(to, route, &mut step)).await;
+        let opened = opened.unwrap_or(Err(Cause::TimedOut(limit)));
         #[cfg(feature = "tls")]
         let opened = opened.map_err(|cause| if step == Step::Handshake { with_remedy(cause) } else { cause });
         opened.map_err(|cause| DialError { server: to.name.to_string(), step, cause })
@@ -106,7 +116,7 @@ impl Dialler {
 
     async fn connect_tcp(&self, address: SocketAddr) -> io::Result<tokio::net::TcpStream> {
         let tcp = connect_from(self.source, address).await?;
-        proconsul_mux::driver::configure_tcp(&tcp)?;
+        (self.configure_tcp)(&tcp)?;
         Ok(tcp)
     }
 

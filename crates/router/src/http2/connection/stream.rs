@@ -13,8 +13,12 @@ use super::Shared;
 
 impl Shared {
     /// Opens a stream with this header block. The stream is cancelled when both halves are dropped, at the latest.
-    pub(crate) fn open(self: &Arc<Self>, block: Vec<u8>) -> Result<(RequestWriter, ResponseReader), Failure> {
-        let opened = self.state.lock().session.open(block);
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        block: Vec<u8>,
+        has_body: bool,
+    ) -> Result<(RequestWriter, ResponseReader), Failure> {
+        let opened = self.state.lock().session.open_request(block, has_body);
         let id = opened.inspect_err(|_| self.retire())?;
         let writer = RequestWriter { shared: Arc::clone(self), id, is_complete: false };
         Ok((writer, ResponseReader { shared: Arc::clone(self), id, cancels_request: true }))
@@ -33,6 +37,10 @@ impl RequestWriter {
     /// Takes `piece` once the previous piece is on its way. False: the stream has closed.
     pub(crate) fn poll_send(&mut self, piece: &mut Bytes, cx: &mut Context<'_>) -> Poll<bool> {
         self.shared.state.lock().session.poll_send(self.id, piece, cx)
+    }
+
+    pub(crate) fn set_trailers(&mut self, trailers: HeaderMap) {
+        self.shared.state.lock().session.set_trailers(self.id, trailers);
     }
 
     pub(crate) fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {

@@ -54,7 +54,7 @@ fn open(connection: &Connection, metadata: &HeaderMap) -> (RequestWriter, Respon
     let mut block = Vec::new();
     hpack::put_request(&mut block, "POST", "https", "a:1", "/b/c");
     hpack::put_fields(&mut block, metadata);
-    connection.shared.open(block).unwrap()
+    connection.shared.open(block, true).unwrap()
 }
 
 async fn check(connection: &Connection, call: &Call) {

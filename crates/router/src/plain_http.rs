@@ -1,0 +1,138 @@
+//! Plain HTTP through a router, for `proconsul-mesh`. HTTP/2 takes gRPC's transport, and the caller brings HTTP/1's.
+mod body; // a response's body, whose end finishes the attempt
+
+use std::{
+    pin::Pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::{Request, Response, Version};
+use tonic::{Status, body::Body};
+
+pub use self::body::HttpBody;
+use self::body::Source;
+use crate::{
+    Cause, Destination, Outgoing, Peer, Router, SendError, SendOptions,
+    http2::{
+        settings::Http2Settings,
+        timeouts::ResponseTimer,
+        transport::{GrpcRequest, change_response},
+    },
+    liveness::now,
+    pool::Progress,
+    router::{Attempt, Exchange, MethodName, OpenCall, RoutedCall},
+};
+
+/// The body of a response over HTTP/1.
+pub type Http1Body = Pin<Box<dyn http_body::Body<Data = Bytes, Error = Status> + Send + Sync>>;
+
+/// Pools of HTTP/1 connections.
+pub trait Http1Transport: Send + Sync {
+    /// Takes an idle connection, if there is one.
+    fn idle(&self, server: &Peer) -> Option<Box<dyn Http1Connection>>;
+
+    /// Waits for a new connection, or for one that becomes idle first.
+    fn dial<'a>(&'a self, server: &'a Peer) -> BoxFuture<'a, Result<Box<dyn Http1Connection>, Cause>>;
+}
+
+/// A connection that is ready for a request. It returns to its pool by itself.
+pub trait Http1Connection: Send {
+    /// Sends a request once, and returns the head of the response.
+    fn send(self: Box<Self>, request: Request<Body>) -> BoxFuture<'static, Result<Response<Http1Body>, Cause>>;
+}
+
+/// Sends requests to the servers of a router. A request is sent again only if no server has processed it.
+pub struct HttpChannel {
+    router: Router,
+    datacenter: Arc<str>,
+    http1: Arc<dyn Http1Transport>,
+    http2: Arc<Http2Settings>,
+}
+
+impl HttpChannel {
+    /// Takes a router whose servers speak only HTTP.
+    pub fn new(router: Router, http1: Arc<dyn Http1Transport>, http2: Http2Settings) -> Self {
+        router.0.probes_by_dialling.store(true, Relaxed);
+        let datacenter = Arc::clone(router.0.directory.lock().own_datacenter());
+        Self { router, datacenter, http1, http2: Arc::new(http2) }
+    }
+
+    /// Sends a request in its own version of HTTP. `timeout` limits each of these: the wait for a server, of which the
+    /// caller has already spent `waited`; a stall of the upload; and the wait for the response from the request's end.
+    ///
+    /// # Errors
+    /// No server has responded.
+    pub async fn send(
+        &self,
+        request: Request<Body>,
+        timeout: Option<Duration>,
+        waited: Duration,
+    ) -> Result<Response<HttpBody>, SendError> {
+        let exchange = HttpCall { channel: self, request: GrpcRequest::plain_http(request, timeout) };
+        let (router, outgoing) = (&*self.router.0, Outgoing::default());
+        let to = Destination::Datacenter(&self.datacenter);
+        let mut call = RoutedCall::new(router, &router.policy, to, &outgoing, &SendOptions::default());
+        call.driver.send_within = timeout.map(|timeout| timeout.saturating_sub(waited));
+        call.route_by(&exchange.request.parts);
+        let result = call.run(&exchange).await;
+        exchange.request.body.settle();
+        result
+    }
+}
+
+struct HttpCall<'a> {
+    channel: &'a HttpChannel,
+    request: GrpcRequest,
+}
+
+impl HttpCall<'_> {
+    async fn over_http1(&self, attempt: &Attempt<'_>) -> Result<Response<Source>, Cause> {
+        let Self { channel, request } = self;
+        let head = request.changed_head(attempt)?.map_or_else(|| request.parts.clone(), |changed| *changed);
+        let connection = match channel.http1.idle(attempt.server()) {
+            Some(connection) => connection,
+            None => {
+                attempt.may_dial()?;
+                attempt.connecting(now())?;
+                channel.http1.dial(attempt.server()).await?
+            }
+        };
+        attempt.sending(None)?;
+        let mut timer = ResponseTimer::start(request.response_timeout, attempt.route());
+        let body = request.body.attempt().timed_by(timer.as_deref());
+        // HTTP/1 cannot refuse a request that has begun, so a long upload needs no copy.
+        body.server_reads();
+        let sending = connection.send(Request::from_parts(head, Body::new(body)));
+        let mut response =
+            ResponseTimer::head(&mut timer, sending).await?.map_err(|cause| request.blame_body(cause))?;
+        change_response(attempt, response.headers_mut());
+        Ok(response.map(|body| Source::Http1(body, timer)))
+    }
+}
+
+impl Exchange for HttpCall<'_> {
+    type Output = Response<HttpBody>;
+
+    fn can_send_again(&self) -> bool {
+        self.request.body.is_whole()
+    }
+
+    fn follow(&self, response: &mut Self::Output, attempt: &Attempt<'_>) -> bool {
+        response.body_mut().report_to(OpenCall::new(&self.channel.router.0, attempt, MethodName::Grpc(None)));
+        true
+    }
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
+        let Self { channel: HttpChannel { router, http2, .. }, request } = self;
+        let response = if request.parts.version == Version::HTTP_2 {
+            let connections = router.0.grpc.connections(attempt, &router.0, http2);
+            request.attempt(&connections, attempt).await?.map(Source::Http2)
+        } else {
+            self.over_http1(attempt).await?
+        };
+        Ok(HttpBody::wrap(response, &request.parts.method))
+    }
+}

@@ -1,0 +1,86 @@
+//! Routes, as in a `service-router`. A route chooses the group of splits that the picker then works on.
+//!
+//! The table arrives with the servers, and each attempt consults it. So a route never refers to the splits of another
+//! list, and a call that waits for a server follows a route that is corrected meanwhile.
+use std::{
+    fmt::Debug,
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::Arc,
+    time::Duration,
+};
+
+use crate::split_headers::SplitHeaders;
+
+/// Chooses the route of a call. It runs while the list of servers is locked.
+pub trait RouteTable: Debug + Send + Sync {
+    /// Returns the action of the first route that matches.
+    fn select(&self, request: RequestHead<'_>) -> Arc<RouteAction>;
+}
+
+/// The part of a call that routes match on.
+#[derive(Clone, Copy)]
+pub enum RequestHead<'a> {
+    /// A connection, whose requests are unknown.
+    Connection,
+    /// A net/rpc call.
+    NetRpc {
+        /// The method, as `Service.Method`.
+        method: &'a str,
+        /// The call's metadata.
+        metadata: &'a [(String, String)],
+        /// The call's token.
+        token: Option<&'a str>,
+    },
+    /// A gRPC call, or a request of plain HTTP.
+    #[cfg(feature = "grpc")]
+    Http(&'a http::request::Parts),
+}
+
+/// What a route does with its calls.
+#[derive(Clone, Debug, Default)]
+pub struct RouteAction {
+    /// The [number](SplitGroup::number) of the destination's splits.
+    pub group: usize,
+    /// The length of the path's matched prefix, and its replacement. A greater length stands for the whole path.
+    pub prefix_rewrite: Option<(usize, String)>,
+    /// Header changes, which follow those of the split.
+    pub headers: SplitHeaders,
+    /// Limits the wait for a server, and the time from the end of the request to the end of the response.
+    pub request_timeout: Option<Duration>,
+    /// Limits the time in which neither the request nor the response makes progress.
+    pub idle_timeout: Option<Duration>,
+}
+
+/// The splits of one destination. A call never leaves its group, even if none of its servers works.
+#[derive(Clone, Debug)]
+pub struct SplitGroup {
+    /// Groups are numbered from 0.
+    pub number: usize,
+    /// The routes, which are the same for all groups of a list.
+    pub table: Arc<dyn RouteTable>,
+}
+
+impl PartialEq for SplitGroup {
+    fn eq(&self, other: &Self) -> bool {
+        self.number == other.number && Arc::ptr_eq(&self.table, &other.table)
+    }
+}
+
+impl Eq for SplitGroup {}
+
+// A `Split` was released as unwind safe, and a table is only read.
+impl UnwindSafe for SplitGroup {}
+impl RefUnwindSafe for SplitGroup {}
+
+#[cfg(feature = "grpc")]
+impl RouteAction {
+    /// Rewrites the prefix of the path. As in Envoy, the query stays, and a header keeps the original path.
+    pub(crate) fn rewrite_path(&self, head: &mut http::request::Parts) -> Result<(), http::Error> {
+        let Some((length, replacement)) = &self.prefix_rewrite else { return Ok(()) };
+        let (path, query) = (head.uri.path(), head.uri.query().map(|query| format!("?{query}")).unwrap_or_default());
+        let rewritten = format!("{replacement}{}{query}", path.get(*length..).unwrap_or_default());
+        head.headers.try_insert("x-envoy-original-path", format!("{path}{query}").try_into()?)?;
+        head.uri = http::uri::Builder::from(head.uri.clone()).path_and_query(rewritten).build()?;
+        Ok(())
+    }
+}
