@@ -1,18 +1,24 @@
 //! A service's discovery chain, which the servers compile from its config entries.
-mod headers; // the header changes of a split
+pub(crate) mod headers; // the header changes of a split or a route
+mod routes; // the routes of a router, and the requests that they match
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use proconsul_router::routes::{RouteAction, SplitGroup};
 use proconsul_rpc::SplitHeaders;
 use proconsul_types::intention::is_inbound_callout;
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::routes::{Route, Routes};
 use crate::{
     Error,
     agent::{Reply, Request},
     identity::ServiceName,
 };
+
+/// Time limit of a connection with its handshake, unless the resolver has a `ConnectTimeout`.
+pub(crate) const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
 pub(crate) struct Chain {
@@ -30,6 +36,8 @@ pub(crate) struct Target {
     pub(crate) filter: String,
     /// A warning takes an instance out of the subset.
     pub(crate) only_passing: bool,
+    /// The resolver's `ConnectTimeout`, unless that is the default.
+    pub(crate) connect_timeout: Option<Duration>,
 }
 
 /// One branch of a splitter, or all calls.
@@ -42,6 +50,8 @@ pub(crate) struct ChainSplit {
     /// The peer that has the resolver's own target.
     pub(crate) peer: Option<String>,
     pub(crate) headers: Option<Arc<SplitHeaders>>,
+    /// `None`: the chain has neither routes nor a timeout.
+    pub(crate) group: Option<SplitGroup>,
 }
 
 impl Chain {
@@ -77,14 +87,45 @@ impl Chain {
         })
     }
 
-    /// Returns the branches that get calls. Of a router it takes the last route, which the servers add for the requests that match no
-    /// other.
+    /// Returns the branches that get calls. Each destination of a router has a group of them, which its routes share.
+    pub(crate) fn splits(&self) -> Result<Vec<ChainSplit>, Error> {
+        let start = self.node(&self.compiled["StartNode"]);
+        let (mut routes, mut destinations) = (Vec::new(), Vec::<&Value>::new());
+        for route in items(&start["Routes"]) {
+            let group = destinations.iter().position(|name| **name == route["NextNode"]).unwrap_or(destinations.len());
+            destinations.extend((group == destinations.len()).then_some(&route["NextNode"]));
+            routes.push(Route::read(&route["Definition"], group)?);
+            // The servers append a route for everything, even after the operator's own.
+            if routes.last().is_some_and(|route| route.matches_everything) {
+                break;
+            }
+        }
+        // As in a sidecar, a resolver's timeout applies only if no router or splitter comes before it.
+        let fallback = match (routes.last(), duration(&start["Resolver"]["RequestTimeout"])) {
+            (Some(last), _) => Arc::clone(&last.destination),
+            (None, None) => return self.splits_at(start),
+            (None, request_timeout) => {
+                destinations.push(&self.compiled["StartNode"]);
+                Arc::new(RouteAction { request_timeout, ..RouteAction::default() })
+            }
+        };
+        let table = Arc::new(Routes { routes, fallback });
+        let mut splits = Vec::new();
+        for (number, name) in destinations.into_iter().enumerate() {
+            let in_group = |split| ChainSplit { group: Some(SplitGroup { number, table: table.clone() }), ..split };
+            splits.extend(self.splits_at(self.node(name))?.into_iter().map(in_group));
+        }
+        Ok(splits)
+    }
+
+    fn node(&self, name: &Value) -> &Value {
+        &self.compiled["Nodes"][text(name)]
+    }
+
+    /// Returns the branches of a splitter, or the only branch of a resolver.
     ///
     /// The servers have already followed redirects and default subsets, and have flattened nested splitters.
-    pub(crate) fn splits(&self) -> Result<Vec<ChainSplit>, Error> {
-        let node = |name: &Value| &self.compiled["Nodes"][text(name)];
-        let start = node(&self.compiled["StartNode"]);
-        let start = items(&start["Routes"]).next_back().map_or(start, |route| node(&route["NextNode"]));
+    fn splits_at(&self, start: &Value) -> Result<Vec<ChainSplit>, Error> {
         if start["Type"] != "splitter" {
             return Ok(vec![self.split_at(start)?]);
         }
@@ -92,7 +133,7 @@ impl Chain {
         let read = |split: &Value| {
             let (headers, _) = headers::read(&split["Definition"]);
             let headers = (headers != SplitHeaders::default()).then(|| Arc::new(headers));
-            Ok(ChainSplit { weight: weight_of(split), headers, ..self.split_at(node(&split["NextNode"]))? })
+            Ok(ChainSplit { weight: weight_of(split), headers, ..self.split_at(self.node(&split["NextNode"]))? })
         };
         items(&start["Splits"]).filter(|split| weight_of(split) > 0).map(read).collect()
     }
@@ -111,6 +152,7 @@ impl Chain {
                 sni: text(&target["SNI"]).into(),
                 filter: text(&target["Subset"]["Filter"]).to_owned(),
                 only_passing: target["Subset"]["OnlyPassing"] == true,
+                connect_timeout: duration(&resolver["ConnectTimeout"]).filter(|it| *it != DEFAULT_CONNECT_TIMEOUT),
             })
         };
         let peer = text(&self.compiled["Targets"][text(&resolver["Target"])]["Peer"]);
@@ -119,6 +161,7 @@ impl Chain {
             targets: targets.map(read).collect::<Result<_, Error>>()?,
             peer: (!peer.is_empty()).then(|| peer.to_owned()),
             headers: None,
+            group: None,
         })
     }
 
@@ -127,25 +170,29 @@ impl Chain {
         matches!(text(&self.compiled["Protocol"]), "http2" | "grpc")
     }
 
-    /// Returns the kinds of settings that a sidecar follows, and a client of this crate does not.
-    pub(crate) fn ignored_by_clients(&self) -> BTreeSet<&'static str> {
-        let all = |field: &str| self.compiled[field].as_object().into_iter().flat_map(|map| map.values());
-        let has_gateway = |target: &Value| matches!(text(&target["MeshGateway"]["Mode"]), "local" | "remote");
-        let mut splits = all("Nodes").flat_map(|node| items(&node["Splits"]));
-        let found = [
-            ("header change with a variable", splits.any(|split| !headers::read(&split["Definition"]).1)),
-            ("service-router", all("Nodes").any(|node| node["Type"] == "router")),
-            ("mesh gateway", all("Targets").any(has_gateway)),
-            ("peer", all("Targets").any(|target| !text(&target["Peer"]).is_empty())),
-        ];
-        found.into_iter().filter_map(|(kind, is_found)| is_found.then_some(kind)).collect()
+    /// Returns the settings that a sidecar follows, and a client of this crate does not.
+    pub(crate) fn ignored_by_clients(&self) -> BTreeSet<String> {
+        crate::ignored::in_chain(&self.compiled)
     }
 }
 
-fn items(list: &Value) -> impl DoubleEndedIterator<Item = &Value> {
+/// Reads a timeout, which the agent writes in nanoseconds or as Go prints it, such as `1m0.5s`. Only a positive one applies.
+fn duration(value: &Value) -> Option<Duration> {
+    const UNITS: [(&str, f64); 6] = [("ns", 1e-9), ("µs", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
+    let (mut sum, mut rest) = (Duration::from_nanos(value.as_u64().unwrap_or(0)), text(value));
+    while !rest.is_empty() {
+        let (number, tail) = rest.split_at(rest.find(char::is_alphabetic)?);
+        let (unit, seconds) = UNITS.into_iter().find(|(unit, _)| tail.starts_with(unit))?;
+        sum = sum.saturating_add(Duration::try_from_secs_f64(number.parse::<f64>().ok()? * seconds).ok()?);
+        rest = &tail[unit.len()..];
+    }
+    (!sum.is_zero()).then_some(sum)
+}
+
+pub(crate) fn items(list: &Value) -> impl DoubleEndedIterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn text(value: &Value) -> &str {
+pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

@@ -71,6 +71,8 @@ pub enum Error {
         service: String,
         /// The instance's address, and the failure.
         cause: String,
+        /// The client's timeout, or a timeout in the service's config entries, has ended the request.
+        is_timeout: bool,
     },
     /// The server or the client cannot be built.
     #[error(transparent)]

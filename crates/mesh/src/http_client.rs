@@ -1,27 +1,32 @@
 //! An HTTP client that picks an instance for each request.
-mod bodies; // a request's body across attempts, and a response's body with its final status
-pub(crate) mod pools; // hyper's pools, one for each instance
+mod bodies; // the bodies of requests and responses
+mod http1; // one HTTP/1 connection
+mod measured; // the metric of requests
+pub(crate) mod pools; // the connections to the instances
 
 use std::{
-    error::Error as _,
     task::{Context, Poll},
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Request, Response, Version, request::Parts};
+use http::{
+    HeaderValue, Method, Request, Response, Uri, Version,
+    header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING},
+};
 use http_body::Body;
-use hyper_util::client::legacy::Error as HyperError;
-use proconsul_rpc::{BoxError, Code};
-use tokio::time::timeout;
+use proconsul_router::{Cause, ErrorChain, SendError, plain_http::HttpBody};
+use proconsul_rpc::BoxError;
+use tokio::time::Instant;
+use tonic::{Code, body::Body as AnyBody};
 use tracing::Instrument;
 
 pub use self::bodies::ResponseBody;
-use self::bodies::UnsentBody;
+use self::{bodies::RequestBody, measured::Measurement};
 use crate::{
     Error, Mesh,
-    upstreams::{Attempt, Attempts, Upstream},
+    upstreams::{NONE_LISTED, service_of},
 };
 
 /// A load-balancing HTTP client for services in the mesh, created by [`Mesh::http_client`]. It is a tower service, and its clones share
@@ -29,7 +34,7 @@ use crate::{
 ///
 /// The host in a request's URL is the name of the service. Use the scheme `http://`, because the client adds mTLS itself.
 ///
-/// The client picks an instance for each request. It follows the service's traffic splits, with their header changes, and its failover
+/// The client picks an instance for each request. It follows the service's routes, traffic splits and failover
 /// targets. An instance that returns far more 5xx statuses than the others gets few requests.
 ///
 /// A request is retried only if no instance has processed it, for example because the connection was refused. So no request runs twice. A
@@ -67,7 +72,13 @@ impl Mesh {
 }
 
 impl HttpClient {
-    /// Sets how long the client waits for the response's headers, once it has picked an instance. By default there is no timeout.
+    /// Sets a timeout, which limits each of these separately:
+    ///
+    /// - the wait for an instance;
+    /// - the time for which the instance reads nothing of the request's body;
+    /// - the wait for the response's headers, from the end of the request.
+    ///
+    /// So it cuts neither a steady upload nor a download. By default, only the timeouts in the service's config entries apply.
     ///
     /// Prefer this to a timeout layer around the client. It counts against the instance in outlier detection, so an instance that hangs
     /// soon gets few requests.
@@ -86,8 +97,8 @@ impl HttpClient {
     ///
     /// # Errors
     /// - [`Error::NoResponse`]: the request was sent, and may have run.
-    /// - [`Error::Unreachable`]: no instance has accepted a connection for 7 s.
-    /// - [`Error::Setting`]: the URL names no service.
+    /// - [`Error::Unreachable`]: the request was not sent, because no instance was reached within 7 s or the timeout.
+    /// - [`Error::Setting`]: the URL names no service, or the `Host` header is invalid.
     /// - The errors of a [`Lookup`](crate::Lookup), at the first request to a service.
     pub fn request<B>(
         &self,
@@ -96,91 +107,84 @@ impl HttpClient {
     where
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        let (head, body) = request.into_parts();
-        self.clone().send(head, UnsentBody::new(body))
+        Box::pin(self.clone().measure(request.map(|body| AnyBody::new(RequestBody(Box::pin(body))))))
     }
 
-    async fn send(self, head: Parts, body: UnsentBody) -> Result<Response<ResponseBody>, Error> {
-        let no_service = || Error::Setting("the URL names no service: write it as `http://SERVICE/PATH`".into());
-        let service = head.uri.host().ok_or_else(no_service)?;
-        let upstream = self.mesh.upstream(service).await?;
-        let sending = async {
-            let mut attempts = Attempts::new(&upstream);
-            loop {
-                let attempt = attempts.next().await?;
-                match self.make_attempt(&upstream, attempt, &head, &body).await {
-                    Ok(response) => return Ok(response),
-                    Err(Failure::Unsent(cause)) => attempts.failed(cause),
-                    Err(Failure::Sent(cause)) => return Err(Error::NoResponse { service: service.to_owned(), cause }),
-                }
-            }
-        };
-        sending.instrument(tracing::debug_span!("request", service)).await
+    async fn measure(self, request: Request<AnyBody>) -> Result<Response<ResponseBody>, Error> {
+        let url = request.uri().clone();
+        let service = service_of(&url)?;
+        let mut measurement = Measurement::begin(request.method(), self.mesh.upstreams.label_of(service));
+        let sending =
+            self.send(service, request, measurement.began).instrument(tracing::debug_span!("request", service));
+        let response = sending.await.inspect_err(|error| {
+            measurement.failure = Some(match error {
+                Error::NoResponse { is_timeout: true, .. } => "timeout",
+                Error::NoResponse { .. } => "no_response",
+                _ => "unreachable",
+            });
+        })?;
+        measurement.status = Some(response.status());
+        Ok(response.map(|body| ResponseBody::new(body, measurement)))
     }
 
-    /// Sends the request to one instance, and reports the result to the picker.
-    async fn make_attempt(
+    async fn send(
         &self,
-        upstream: &Upstream,
-        Attempt { picked, endpoint, headers, is_http2 }: Attempt,
-        head: &Parts,
-        body: &UnsentBody,
-    ) -> Result<Response<ResponseBody>, Failure> {
-        let is_http2 = is_http2 || head.version == Version::HTTP_2;
-        let mut request = Request::from_parts(head.clone(), body.for_attempt());
-        *request.version_mut() = if is_http2 { Version::HTTP_2 } else { Version::HTTP_11 };
-        headers.iter().for_each(|changes| changes.request.apply(request.headers_mut()));
-
-        let limit = self.timeout.unwrap_or(Duration::MAX);
-        let error = match timeout(limit, upstream.pools.of(&endpoint, is_http2).request(request)).await {
-            Ok(Ok(mut response)) => {
-                let (status, fields) = (response.status(), response.headers());
-                let code = bodies::grpc_code(fields).unwrap_or(Code::of_http(status.as_u16()));
-                headers.iter().for_each(|changes| changes.response.apply(response.headers_mut()));
-                return Ok(response.map(|body| ResponseBody::new(body, picked, code)));
-            }
-            Ok(Err(error)) => error,
-            Err(_elapsed) => {
-                picked.finish(Code::DeadlineExceeded);
-                return Err(Failure::Sent(format!("{}: no response in {limit:?}", endpoint.address)));
-            }
+        service: &str,
+        mut request: Request<AnyBody>,
+        began: Instant,
+    ) -> Result<Response<HttpBody>, Error> {
+        let upstream = match self.timeout {
+            Some(limit) => self.mesh.upstream_within(service, limit).await?,
+            None => self.mesh.upstream(service).await?,
         };
-        let causes = std::iter::successors(error.source(), |&cause| cause.source());
-        let cause = causes.fold(endpoint.address.to_string(), |text, cause| format!("{text}: {cause}"));
-        if error.is_connect() {
-            picked.unreachable();
-        } else if !is_callers_fault(&error) {
-            picked.finish(Code::Unavailable);
-        }
-        Err(if is_unsent(&error) && body.take_back() { Failure::Unsent(cause) } else { Failure::Sent(cause) })
+        let is_http2 = upstream.routing.borrow().is_http2 || request.version() == Version::HTTP_2;
+        set_target(&mut request, is_http2)
+            .map_err(|error| Error::Setting(format!("the request's host is invalid: {error}")))?;
+        set_length(&mut request);
+        upstream.http.send(request, self.timeout, began.elapsed()).await.map_err(|error| error_of(service, &error))
     }
 }
 
-/// The failure of an attempt, with its cause.
-enum Failure {
-    Unsent(String),
-    Sent(String),
+/// Puts the host where the version of HTTP has it. The request's own `Host` header overrides its URL.
+fn set_target(request: &mut Request<AnyBody>, is_http2: bool) -> Result<(), http::Error> {
+    let url = request.uri().clone();
+    let without_user = url.authority().and_then(|it| it.as_str().rsplit('@').next()).unwrap_or_default();
+    let host = request.headers_mut().remove(HOST).map_or_else(|| HeaderValue::from_str(without_user), Ok)?;
+    let mut target = Uri::builder().path_and_query(url.path_and_query().map_or("/".into(), ToString::to_string));
+    if is_http2 {
+        target = target.scheme("http").authority(host.as_bytes());
+    } else {
+        request.headers_mut().try_insert(HOST, host)?;
+    }
+    *request.uri_mut() = target.build()?;
+    *request.version_mut() = if is_http2 { Version::HTTP_2 } else { Version::HTTP_11 };
+    Ok(())
 }
 
-fn hyper_error(error: &HyperError) -> Option<&hyper::Error> {
-    error.source()?.downcast_ref()
+/// Announces the length of a body that knows it (RFC 9110, 8.6).
+fn set_length(request: &mut Request<AnyBody>) {
+    let expects_body = [Method::POST, Method::PUT, Method::PATCH].contains(request.method());
+    if let Some(length) = request.body().size_hint().exact().filter(|length| *length > 0 || expects_body)
+        && !request.headers().contains_key(TRANSFER_ENCODING)
+    {
+        request.headers_mut().entry(CONTENT_LENGTH).or_insert(length.into());
+    }
 }
 
-/// Returns true if hyper rejects the request, or its body has failed.
-fn is_callers_fault(error: &HyperError) -> bool {
-    hyper_error(error).is_none_or(hyper::Error::is_user)
-}
-
-/// Returns true if no byte of the request has left, or if HTTP/2 proves that the instance has not processed it (RFC 9113, section 8.7).
-fn is_unsent(error: &HyperError) -> bool {
-    let is_refused = |error: &h2::Error| {
-        let reason = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
-        error.is_remote() && error.reason() == Some(reason)
+fn error_of(service: &str, error: &SendError) -> Error {
+    let service = service.to_owned();
+    let cause = match (&error.cause, &error.server) {
+        (Cause::NoRoute(_), _) => NONE_LISTED.to_owned(),
+        (cause @ Cause::Dial(_), _) | (cause, None) => ErrorChain(cause).to_string(),
+        (Cause::TimedOut(_), Some(server)) => format!("{}: no connection within the timeout", server.address),
+        (cause, Some(server)) => format!("{}: {}", server.address, ErrorChain(cause)),
     };
-    let is_unread = |error: &hyper::Error| {
-        error.is_canceled() || error.source().and_then(|it| it.downcast_ref()).is_some_and(is_refused)
-    };
-    error.is_connect() || hyper_error(error).is_some_and(is_unread)
+    let is_timeout = matches!(&error.cause, Cause::Grpc(_, status) if status.code() == Code::DeadlineExceeded);
+    if error.may_have_run() {
+        Error::NoResponse { service, cause, is_timeout }
+    } else {
+        Error::Unreachable { service, cause }
+    }
 }
 
 impl<B> tower_service::Service<Request<B>> for HttpClient

@@ -15,7 +15,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 use serde::Deserialize;
-use tokio::sync::watch;
+use tokio::{sync::watch, task::JoinSet};
 use tracing::Instrument;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -33,6 +33,8 @@ pub(crate) struct Identity {
     pub(crate) service: String,
     leaf: watch::Receiver<Leaf>,
     roots: watch::Receiver<Roots>,
+    /// Warns of ignored settings, for as long as the service is in the mesh.
+    _warnings: JoinSet<()>,
 }
 
 impl Identity {
@@ -43,7 +45,9 @@ impl Identity {
         // The leaf comes first: once it is signed, there is a root.
         let leaf = follow(agent, &leaf, Leaf::read).instrument(span.clone()).await?;
         let roots = follow(agent, &roots, Roots::read).instrument(span).await?;
-        Ok(Arc::new(Self { service, leaf, roots }))
+        let mut warnings = JoinSet::new();
+        warnings.spawn(crate::ignored::follow_own_entries(agent.clone(), service.clone()));
+        Ok(Arc::new(Self { service, leaf, roots, _warnings: warnings }))
     }
 
     /// Returns the datacenter of the agent.

@@ -1,6 +1,6 @@
 //! The local copy of the intentions for one service, which watches keep current.
 mod path; // the readings of a path with escapes
-mod permission; // the calls that a layer 7 permission selects
+pub(crate) mod permission; // the calls that a layer 7 permission selects
 pub(crate) mod policy; // decisions by a list of intentions
 #[cfg(test)]
 mod tests;

@@ -6,8 +6,10 @@ mod chain; // a service's compiled discovery chain
 mod error; // errors with their remedies
 mod http_client; // plain HTTP, with an instance for each request
 mod identity; // the leaf and the roots, and TLS by them
+mod ignored; // warnings of settings that only a sidecar applies
 mod instance; // a registered server, and its check
 mod intentions; // the local copy of a service's intentions
+mod keepalive; // how a client notices a dead host
 mod lookup; // clients that follow a service's instances
 mod mesh; // a service's membership in the mesh
 mod registration; // the settings with which a server is registered

@@ -1,26 +1,28 @@
 //! Clients that follow the healthy instances of a service.
 mod instances; // from the catalog's entries to addresses and weights
+mod names; // the names of servers, and their identities
 mod routing; // the servers by splits and failover targets
 pub(crate) mod upstream; // the watches of a discovery chain and of its targets
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture};
 use parking_lot::Mutex;
 use proconsul_rpc::{Certificates, Client, ClientBuilder, GrpcClientSettings};
 
 pub(crate) use self::routing::{Endpoint, Routing};
-use self::upstream::Selection;
+use self::{names::ServerNames, upstream::Selection};
 use crate::{
     Agent, Error,
     identity::{ClientTls, Identity},
+    keepalive,
 };
 
 /// A builder for a client that finds a service's instances in Consul. Await it to get the [`Client`], which works with service traits and,
 /// through its [channel](Client::channel), with tonic's generated clients.
 ///
-/// In the mesh, the service's `service-resolver` and `service-splitter` config entries select the instances. Tags and filters narrow that
-/// selection.
+/// In the mesh, the service's `service-router`, `service-splitter` and `service-resolver` config entries select the
+/// instances. Tags and filters narrow that selection.
 ///
 /// By default, the client balances all calls, repeatable or not, by weighted round robin. It skips instances with a critical health check.
 /// While the agent or Consul's servers are down, it keeps using the last known instances.
@@ -41,10 +43,14 @@ pub struct Lookup {
 
 impl Lookup {
     pub(crate) fn new(agent: Agent, identity: Option<Arc<Identity>>, service: String) -> Self {
-        // In the mesh a health watch is a call like any other, which permissions may deny. The catalog has the same information.
-        let grpc = GrpcClientSettings::default();
-        let grpc = if identity.is_some() { grpc.watch_health(false) } else { grpc };
-        let client = Client::builder().service_name(&service).grpc_settings(grpc);
+        let mut client = Client::builder().service_name(&service);
+        if identity.is_some() {
+            // In the mesh a health watch is a call like any other, which permissions may deny. The catalog has the same information.
+            let grpc = GrpcClientSettings::default().watch_health(false);
+            client = client
+                .grpc_settings(grpc.keepalive(keepalive::INTERVAL, keepalive::TIMEOUT))
+                .netrpc_keepalive(keepalive::INTERVAL, keepalive::TIMEOUT);
+        }
         Self { agent, identity, selection: Selection::of(service), client }
     }
 
@@ -101,22 +107,24 @@ impl Lookup {
         let Self { agent, identity, selection, mut client } = self;
         let own_datacenter = identity.as_ref().map(|identity| identity.datacenter());
         let lists = upstream::follow(&agent, selection, own_datacenter).await?;
-        let current = Arc::new(Mutex::new(Routing::default()));
+        let current = Arc::new(Mutex::new(ServerNames::default()));
         if let Some(identity) = identity {
+            let names = Arc::clone(&current);
+            client = client.dial_settings(keepalive::configure_http, move |at| names.lock().connect_timeout(at));
             let (tls, current) = (ClientTls::new(&identity)?, Arc::clone(&current));
             client = client.tls(Certificates::rustls_client_per_name(move |address, name| {
                 let current = current.lock();
-                // The name of a server without SNI is its IP address.
-                let sni = name.parse::<IpAddr>().is_err().then_some(name);
-                let listed = current.endpoints().filter(|it| it.address == address && it.sni.as_deref() == sni);
-                tls.accepting(listed.map(|endpoint| endpoint.service.clone()).collect())
+                let listed = current.find(address, name);
+                let mut config = tls.accepting(Vec::from_iter(listed.map(|endpoint| endpoint.service.clone())));
+                config.enable_sni = listed.is_some_and(|endpoint| endpoint.sni.is_some());
+                config
             }));
         }
         // The client's own task polls the lists, so their watches end with the client.
         let lists = lists.map(move |routing| {
-            let splits = routing.splits.iter().map(|split| split.map(|it| (it.address, it.sni.clone()))).collect();
-            *current.lock() = routing;
-            splits
+            let mut names = current.lock();
+            names.set_routing(routing);
+            names.routing.splits.iter().map(|split| split.map(|it| (it.address, names.name_of(it)))).collect()
         });
         Ok(client.discover_named_splits(lists).build().await?)
     }

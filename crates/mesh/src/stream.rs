@@ -31,13 +31,12 @@ use tracing::Instrument;
 use self::pooled::PooledConnection;
 use crate::{
     Error, Mesh,
+    chain::DEFAULT_CONNECT_TIMEOUT,
     identity::ClientTls,
+    keepalive,
     lookup::Endpoint,
-    upstreams::{Attempt, Attempts, HOLD, Upstream},
+    upstreams::{Attempt, Attempts, HOLD, Upstream, service_of},
 };
-
-/// Time limit of a connection with its handshake, as in a sidecar.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time after which the next instance is dialled, beside those that have not responded yet.
 const NEXT_ATTEMPT_DELAY: Duration = Duration::from_secs(1);
@@ -89,7 +88,7 @@ async fn connect_to(upstream: Arc<Upstream>) -> Result<MeshStream, Error> {
 async fn dial_any(tls: &ClientTls, attempts: &mut Attempts<'_>) -> Result<MeshStream, Error> {
     let mut dials = FuturesUnordered::new();
     loop {
-        if let Some(Attempt { picked, endpoint, .. }) = attempts.next_of_round() {
+        if let Some(Attempt { picked, endpoint }) = attempts.next_of_round() {
             attempts.dialling(&endpoint);
             dials.push(dial(tls, endpoint, None).map(|result| (picked, result)));
         }
@@ -120,10 +119,11 @@ pub(crate) async fn dial(tls: &ClientTls, endpoint: Endpoint, alpn: Option<&str>
     };
     let connecting = async {
         let tcp = TcpStream::connect(endpoint.address).await?;
-        tcp.set_nodelay(true)?;
+        keepalive::configure_stream(&tcp)?;
         TlsConnector::from(Arc::new(config)).connect(name, tcp).await
     };
-    let connected = timeout(DIAL_TIMEOUT, connecting).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let limit = endpoint.connect_timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT);
+    let connected = timeout(limit, connecting).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let tls = connected.map_err(|error| io::Error::new(error.kind(), io_in_words(&error)))?;
     Ok(MeshStream { io: TokioIo::new(Transport { tls, pooled: None }), endpoint, _upstream: None })
 }
@@ -143,19 +143,22 @@ impl tower_service::Service<Uri> for Mesh {
     fn call(&mut self, url: Uri) -> Self::Future {
         let mesh = self.clone();
         Box::pin(async move {
-            let service = url.host().unwrap_or_default();
+            let service = service_of(&url)?;
             let upstream = mesh.upstream(service).await?;
             let mut routing = upstream.routing.subscribe();
-            if routing.borrow().splits.iter().any(|split| split.headers.is_some()) {
+            if routing.borrow().splits.iter().any(|split| split.headers.is_some() || split.group.is_some()) {
                 let warn = || {
                     tracing::warn!(
                         service,
-                        "the connector ignores the header changes of splits: use `Mesh::http_client`"
+                        "the connector ignores the matches of routes, rewrites, header changes and timeouts: use `Mesh::http_client`"
                     )
                 };
                 upstream.header_warning.call_once(warn);
             }
-            let mut stream = connect_to(upstream).instrument(tracing::debug_span!("connect", service)).await?;
+            let stream = connect_to(upstream).instrument(tracing::debug_span!("connect", service)).await?;
+            let unusable =
+                |error: io::Error| Error::Unreachable { service: service.to_owned(), cause: error.to_string() };
+            let mut stream = stream.for_http().map_err(unusable)?;
             let endpoint = stream.endpoint.clone();
             // Only a change counts. The picker may have passed over targets that the catalog still chooses.
             let departure =
@@ -184,6 +187,11 @@ impl MeshStream {
     /// Returns the address of the instance, or of its sidecar or gateway.
     pub fn peer_address(&self) -> SocketAddr {
         self.endpoint.address
+    }
+
+    pub(crate) fn for_http(self) -> io::Result<Self> {
+        keepalive::configure_http(self.io.inner().tls.get_ref().0)?;
+        Ok(self)
     }
 
     fn tls(self: Pin<&mut Self>) -> Pin<&mut TlsStream<TcpStream>> {

@@ -1,23 +1,28 @@
-//! The services that streams and the HTTP client call, each with its routing and its picker.
+//! The services that streams and the HTTP client call, each with its routing, its router and its picker.
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::{Stream, StreamExt};
+use http::Uri;
 use parking_lot::Mutex;
-use proconsul_rpc::{Balance, PickedAttempt, PickedRequest, ServerPicker, SplitHeaders};
+use proconsul_router::{
+    Directory, Order, Policy, Router, RouterOptions, ServerMeta, grpc::Http2Settings, plain_http::HttpChannel,
+};
+use proconsul_rpc::{Balance, PickedAttempt, PickedRequest, ServerPicker, Split};
 use tokio::{
     sync::{OnceCell, watch},
     task::JoinSet,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
     Error, Mesh,
-    http_client::pools::Pools,
+    http_client::pools::{IDLE_TIMEOUT, Pools},
     identity::ClientTls,
+    keepalive,
     lookup::{
         Endpoint, Routing,
         upstream::{self, Selection},
@@ -26,6 +31,9 @@ use crate::{
 
 /// Time for which a stream or a request is tried, also while no instance is listed. A client holds a call for as long.
 pub(crate) const HOLD: Duration = Duration::from_secs(7);
+
+/// The cause of an error for a service without instances.
+pub(crate) const NONE_LISTED: &str = "none is listed as healthy";
 
 /// Pause after every instance has failed, unless the list changes.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
@@ -37,9 +45,37 @@ const UPSTREAM_IDLE_MAX: Duration = Duration::from_secs(600);
 /// Most services that are watched without an open stream. The names may come from URLs that others choose.
 const UPSTREAMS_MAX: usize = 1024;
 
-/// The services by name.
+/// Pause before a service is looked up again while the agent is down.
+const LOOKUP_PAUSE: Duration = Duration::from_millis(200);
+
+/// Time for which a lookup goes on after its request has timed out.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Most HTTP/2 connections to one service.
+const CONNECTIONS_MAX: usize = 2048;
+
+/// Longest `ConnectTimeout` of an HTTP/2 connection, and the limit of the wait for the server's first frame.
+const HTTP2_CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The router's name for the instances.
+const DATACENTER: &str = "dc1";
+
+/// Returns the service that a URL names, by itself or in one of Consul's DNS names.
+pub(crate) fn service_of(url: &Uri) -> Result<&str, Error> {
+    let service = url.host().and_then(|host| match host.strip_suffix(".consul").and_then(|it| it.split_once('.')) {
+        Some((service, "virtual" | "service" | "connect")) => Some(service),
+        Some(_) => None,
+        None => Some(host),
+    });
+    service.ok_or_else(|| Error::Setting("the URL names no service: write it as `http://SERVICE/PATH`".into()))
+}
+
 #[derive(Default)]
-pub(crate) struct Upstreams(Mutex<HashMap<String, Entry>>);
+pub(crate) struct Upstreams {
+    by_name: Mutex<HashMap<String, Entry>>,
+    /// The services that have their own label in metrics.
+    labelled: Mutex<HashSet<String>>,
+}
 
 struct Entry {
     used: Instant,
@@ -58,8 +94,15 @@ impl Entry {
 }
 
 impl Upstreams {
+    /// Returns a service's label in metrics. All services after the first [`UPSTREAMS_MAX`] share one.
+    pub(crate) fn label_of(&self, service: &str) -> String {
+        let mut labelled = self.labelled.lock();
+        let has_label = labelled.contains(service) || labelled.len() < UPSTREAMS_MAX && labelled.insert(service.into());
+        if has_label { service } else { "other" }.to_owned()
+    }
+
     fn cell_of(&self, service: &str) -> Arc<OnceCell<Arc<Upstream>>> {
-        let mut all = self.0.lock();
+        let mut all = self.by_name.lock();
         if let Some(entry) = all.get_mut(service) {
             entry.used = Instant::now();
             return Arc::clone(&entry.cell);
@@ -82,37 +125,93 @@ impl Upstreams {
 pub(crate) struct Upstream {
     service: String,
     pub(crate) tls: Arc<ClientTls>,
-    pub(crate) pools: Pools,
+    pub(crate) http: HttpChannel,
+    /// Chooses the instances of the HTTP client.
+    router: Router,
+    pools: Pools,
     /// The picker changes only while this is locked, so a pick and the routing always belong together.
     pub(crate) routing: watch::Sender<Routing>,
+    /// Chooses the instances of streams.
     picker: ServerPicker,
-    /// Warns that the connector ignores the header changes of splits.
+    /// Warns that the connector ignores the settings for single requests.
     pub(crate) header_warning: std::sync::Once,
-    follower: Mutex<JoinSet<()>>,
+    tasks: Mutex<JoinSet<()>>,
 }
 
 impl Mesh {
+    /// Looks a service up at its first use. That waits for an agent that restarts, as requests wait for an instance.
     pub(crate) async fn upstream(&self, service: &str) -> Result<Arc<Upstream>, Error> {
-        self.upstreams.cell_of(service).get_or_try_init(|| Box::pin(self.follow(service))).await.cloned()
+        let (cell, began) = (self.upstreams.cell_of(service), Instant::now());
+        loop {
+            match cell.get_or_try_init(|| Box::pin(self.follow(service))).await {
+                Err(Error::NoAgent { .. } | Error::Agent { status: 403 | 500.., .. }) if began.elapsed() < HOLD => {
+                    sleep(LOOKUP_PAUSE).await;
+                }
+                result => return result.cloned(),
+            }
+        }
+    }
+
+    /// As [`upstream`](Self::upstream). The lookup outlasts `limit`, or else a short limit would never let it finish.
+    pub(crate) async fn upstream_within(&self, service: &str, limit: Duration) -> Result<Arc<Upstream>, Error> {
+        if let Some(upstream) = self.upstreams.cell_of(service).get() {
+            return Ok(Arc::clone(upstream));
+        }
+        let (mesh, name) = (self.clone(), service.to_owned());
+        let lookup = tokio::spawn(timeout(limit.max(LOOKUP_TIME_MAX), async move { mesh.upstream(&name).await }));
+        let Ok(Ok(Ok(result))) = timeout(limit, lookup).await else {
+            let cause = format!("the agent has not listed them within {limit:?}");
+            return Err(Error::Unreachable { service: service.to_owned(), cause });
+        };
+        result
     }
 
     async fn follow(&self, service: &str) -> Result<Arc<Upstream>, Error> {
         let selection = Selection::of(service.to_owned());
         let mut lists = upstream::follow(&self.agent, selection, Some(self.identity.datacenter())).await?;
         let tls = Arc::new(ClientTls::new(&self.identity)?);
+        let pools = Pools::new(Arc::clone(&tls));
+        let (router, http) = http_channel(&pools);
         let upstream = Arc::new(Upstream {
             service: service.to_owned(),
-            pools: Pools::new(Arc::clone(&tls)),
+            http,
+            router: router.clone(),
+            pools: pools.clone(),
             tls,
             routing: watch::Sender::default(),
             picker: ServerPicker::new(Balance::RoundRobin),
             header_warning: std::sync::Once::new(),
-            follower: Mutex::default(),
+            tasks: Mutex::default(),
         });
         upstream.set_routing(lists.next().await.unwrap_or_default());
-        upstream.follower.lock().spawn(keep_current(Arc::downgrade(&upstream), lists));
+        let mut tasks = upstream.tasks.lock();
+        tasks.spawn(keep_current(Arc::downgrade(&upstream), lists));
+        tasks.spawn(async move { router.run().await });
+        tasks.spawn(async move {
+            loop {
+                sleep(IDLE_TIMEOUT).await;
+                pools.close_expired();
+            }
+        });
+        drop(tasks);
         Ok(upstream)
     }
+}
+
+fn http_channel(pools: &Pools) -> (Router, HttpChannel) {
+    let directory =
+        Directory::new(DATACENTER, "", Order::Balanced, fastrand::u64(..)).with_balance(Balance::RoundRobin);
+    let mut options = RouterOptions { hold: HOLD, ..RouterOptions::default() };
+    options.pool.connections_max = CONNECTIONS_MAX;
+    options.pool.connect_timeout = HTTP2_CONNECT_TIMEOUT;
+    let router = Router::with_policy(directory, pools.clone(), options, Policy::SERVICE);
+    let mut http2 = Http2Settings::default();
+    http2.connect_timeout = HTTP2_CONNECT_TIMEOUT;
+    http2.watches_health = false;
+    http2.keeps_request_authority = true;
+    http2.keepalive_for_all_servers = true;
+    (http2.keepalive_interval, http2.keepalive_timeout) = (keepalive::INTERVAL, keepalive::TIMEOUT);
+    (router.clone(), HttpChannel::new(router, Arc::new(pools.clone()), http2))
 }
 
 async fn keep_current(upstream: Weak<Upstream>, mut lists: impl Stream<Item = Routing> + Unpin) {
@@ -125,22 +224,27 @@ async fn keep_current(upstream: Weak<Upstream>, mut lists: impl Stream<Item = Ro
 
 impl Upstream {
     fn set_routing(&self, new: Routing) {
-        let named = |endpoint: &Endpoint| (endpoint.address, endpoint.to_string());
-        let splits: Vec<_> = new.splits.iter().map(|split| split.map(named)).collect();
+        let server = |endpoint: &Endpoint| ServerMeta::at(DATACENTER, &endpoint.to_string(), endpoint.address);
+        self.pools.set_instances(&new);
+        self.router.set_splits(DATACENTER, &Vec::from_iter(new.splits.iter().map(|split| split.map(server))));
+        let without_routes = |split: &Split<Endpoint>| {
+            let mut split = split.map(|endpoint| (endpoint.address, endpoint.to_string()));
+            split.group = None;
+            split
+        };
+        let splits: Vec<_> = new.splits_of_connections().map(without_routes).collect();
         self.routing.send_modify(|routing| {
             self.picker.set_named_splits(&splits);
-            self.pools.keep_only(&new);
             *routing = new;
         });
     }
 }
 
-/// The attempts of one stream or request. Each round tries every instance once.
+/// The attempts of one stream. Each round tries every instance once.
 pub(crate) struct Attempts<'u> {
     upstream: &'u Upstream,
     routing: watch::Receiver<Routing>,
     round: PickedRequest,
-    first_failure: Option<Instant>,
     /// The state of the latest attempt.
     cause: Option<String>,
 }
@@ -149,40 +253,23 @@ pub(crate) struct Attempts<'u> {
 pub(crate) struct Attempt {
     pub(crate) picked: PickedAttempt,
     pub(crate) endpoint: Endpoint,
-    pub(crate) headers: Option<Arc<SplitHeaders>>,
-    /// The service's protocol is `http2` or `grpc`.
-    pub(crate) is_http2: bool,
 }
 
 impl<'u> Attempts<'u> {
     pub(crate) fn new(upstream: &'u Upstream) -> Self {
         let (routing, round) = (upstream.routing.subscribe(), upstream.picker.request(None));
-        Self { upstream, routing, round, first_failure: None, cause: None }
-    }
-
-    /// Waits for an instance to try.
-    ///
-    /// # Errors
-    /// The first failure is [`HOLD`] ago, or the request's split keeps its share and has no further instance.
-    pub(crate) async fn next(&mut self) -> Result<Attempt, Error> {
-        while self.first_failure.is_none_or(|failed| failed.elapsed() < HOLD) {
-            match self.next_of_round() {
-                Some(attempt) => return Ok(attempt),
-                None => self.await_round().await?,
-            }
-        }
-        Err(self.unreachable())
+        Self { upstream, routing, round, cause: None }
     }
 
     /// Returns an instance that this round has not tried.
     pub(crate) fn next_of_round(&mut self) -> Option<Attempt> {
         let routing = self.routing.borrow_and_update();
         let picked = self.round.next_attempt()?;
-        let split = routing.splits.get(self.round.split())?;
+        let split = routing.splits_of_connections().nth(self.round.split())?;
         let mut endpoints =
             split.priorities.iter().flat_map(|priority| &priority.servers).map(|(endpoint, _)| endpoint);
         let endpoint = endpoints.find(|it| it.address == picked.address() && it.to_string() == picked.name())?.clone();
-        Some(Attempt { picked, endpoint, headers: split.headers.clone(), is_http2: routing.is_http2 })
+        Some(Attempt { picked, endpoint })
     }
 
     /// Pauses, and begins the next round.
@@ -192,7 +279,6 @@ impl<'u> Attempts<'u> {
             self.cause.get_or_insert_with(|| error.to_string());
             return Err(self.unreachable());
         }
-        self.first_failure.get_or_insert_with(Instant::now);
         let _either = timeout(ROUND_PAUSE, self.routing.changed()).await;
         self.round = self.upstream.picker.request(None);
         Ok(())
@@ -200,7 +286,6 @@ impl<'u> Attempts<'u> {
 
     pub(crate) fn failed(&mut self, cause: String) {
         tracing::debug!(cause, "an instance cannot be reached");
-        self.first_failure.get_or_insert_with(Instant::now);
         self.cause = Some(cause);
     }
 
@@ -210,7 +295,7 @@ impl<'u> Attempts<'u> {
     }
 
     pub(crate) fn unreachable(&self) -> Error {
-        let cause = self.cause.as_deref().unwrap_or("none is listed as healthy").to_owned();
+        let cause = self.cause.as_deref().unwrap_or(NONE_LISTED).to_owned();
         Error::Unreachable { service: self.upstream.service.clone(), cause }
     }
 }

@@ -1,11 +1,11 @@
-//! Reads the `RequestHeaders` and the `ResponseHeaders` of a split.
+//! Reads the `RequestHeaders` and the `ResponseHeaders` of a split, or of a route's destination.
 use http::{HeaderName, HeaderValue, header::HOST};
 use proconsul_rpc::SplitHeaders;
 use serde_json::Value;
 
-/// Returns the changes in a split's definition, and whether they are complete. A change is left out if it has one of Envoy's variables,
+/// Returns the changes in a definition, and whether they are complete. A change is left out if it has one of Envoy's variables,
 /// such as `%REQ(host)%`, or if Envoy would reject it.
-pub(super) fn read(definition: &Value) -> (SplitHeaders, bool) {
+pub(crate) fn read(definition: &Value) -> (SplitHeaders, bool) {
     let name = |text: &str| HeaderName::try_from(text).ok().filter(|name| name != HOST);
     let mut headers = SplitHeaders::default();
     let mut is_complete = true;

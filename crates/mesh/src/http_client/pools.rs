@@ -1,21 +1,22 @@
-//! hyper's pools of connections. hyper finds a connection by a request's URL, so each instance has a hyper client of its own.
+//! The connections of the HTTP client: a pool of HTTP/1 connections for each instance, and the dials of the router's HTTP/2.
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{HashMap, VecDeque},
     io,
-    sync::Arc,
-    task::{Context, Poll},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::future::BoxFuture;
-use http::Uri;
-use hyper_util::{
-    client::legacy::Client,
-    rt::{TokioExecutor, TokioTimer},
-};
+use http::{Request, Response};
 use parking_lot::Mutex;
+use proconsul_router::{
+    Cause, Connect, DialError, DialStep, Io, Peer, Route, Session,
+    plain_http::{Http1Body, Http1Connection, Http1Transport},
+};
+use tokio::{runtime::Handle, sync::Notify, time::Instant};
+use tonic::body::Body;
 
-use super::bodies::AttemptBody;
+use super::http1::Sender;
 use crate::{
     MeshStream,
     identity::ClientTls,
@@ -23,60 +24,145 @@ use crate::{
     stream::dial,
 };
 
-/// Time for which an idle connection is kept. A request that crosses the server's close fails, and servers of 0.1.5 close after 30 s.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
+/// Time for which an idle connection is used. A request that crosses the server's close fails, and servers of 0.1.5 close after 30 s.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Most idle HTTP/1 connections to one instance.
 const IDLE_CONNECTIONS_MAX: usize = 1024;
 
-/// The connections to the instances of one service.
+/// The connections to the instances of one service. Clones share them.
+#[derive(Clone)]
 pub(crate) struct Pools {
     tls: Arc<ClientTls>,
-    /// The clients by their instance, and by whether they speak HTTP/2.
-    clients: Mutex<HashMap<(Endpoint, bool), Client<Connector, AttemptBody>>>,
+    /// The instances by the names that the router has for them.
+    instances: Arc<Mutex<HashMap<String, Listed>>>,
+}
+
+type Listed = (Endpoint, Arc<Pool>);
+
+#[derive(Default)]
+struct Pool {
+    /// The idle connections with the times of their return, oldest first.
+    idle: Mutex<VecDeque<(Sender, Instant)>>,
+    returned: Notify,
+}
+
+/// A connection that returns to its pool after its request, or unused.
+struct Lease {
+    sender: Option<Sender>,
+    pool: Weak<Pool>,
 }
 
 impl Pools {
     pub(crate) fn new(tls: Arc<ClientTls>) -> Self {
-        Self { tls, clients: Mutex::default() }
-    }
-
-    pub(super) fn of(&self, endpoint: &Endpoint, is_http2: bool) -> Client<Connector, AttemptBody> {
-        let build = || {
-            let mut builder = Client::builder(TokioExecutor::new());
-            builder.timer(TokioTimer::new()).pool_timer(TokioTimer::new()).http2_only(is_http2);
-            builder.pool_idle_timeout(IDLE_TIMEOUT).pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
-            builder.build(Connector { tls: Arc::clone(&self.tls), endpoint: endpoint.clone(), is_http2 })
-        };
-        self.clients.lock().entry((endpoint.clone(), is_http2)).or_insert_with(build).clone()
+        Self { tls, instances: Arc::default() }
     }
 
     /// Closes the connections to the instances that `routing` does not list, once their requests have finished.
-    pub(crate) fn keep_only(&self, routing: &Routing) {
-        let listed: HashSet<_> = routing.endpoints().collect();
-        self.clients.lock().retain(|(endpoint, _), _| listed.contains(endpoint));
+    pub(crate) fn set_instances(&self, routing: &Routing) {
+        let mut instances = self.instances.lock();
+        let listed = routing.endpoints().map(|endpoint| {
+            let name = endpoint.to_string();
+            let pool = instances.get(&name).map(|(_, pool)| Arc::clone(pool)).unwrap_or_default();
+            (name, (endpoint.clone(), pool))
+        });
+        *instances = listed.collect();
+    }
+
+    pub(crate) fn close_expired(&self) {
+        self.instances.lock().values().for_each(|(_, pool)| pool.close_expired());
+    }
+
+    fn listed(&self, server: &Peer) -> io::Result<Listed> {
+        self.instances.lock().get(&*server.name).cloned().ok_or_else(|| io::Error::other("it is no longer listed"))
+    }
+
+    async fn lease(&self, server: &Peer) -> io::Result<Lease> {
+        let (endpoint, pool) = self.listed(server)?;
+        let (tls, home) = (Arc::clone(&self.tls), Arc::downgrade(&pool));
+        // The dial goes on for later requests if this one leaves.
+        let mut dialled = tokio::spawn(async move {
+            let sender = Sender::start(dial(&tls, endpoint, None).await?.for_http()?).await;
+            io::Result::Ok(Lease { sender: Some(sender.map_err(io::Error::other)?), pool: home })
+        });
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut dialled => return result?,
+                () = pool.returned.notified() => if let Some(lease) = pool.take() {
+                    return Ok(lease);
+                },
+            }
+        }
+    }
+
+    async fn dial_http2(&self, server: &Peer) -> io::Result<MeshStream> {
+        dial(&self.tls, self.listed(server)?.0, Some("h2")).await?.for_http()
     }
 }
 
-/// Connects to one instance, whatever the URL is.
-#[derive(Clone)]
-pub(super) struct Connector {
-    tls: Arc<ClientTls>,
-    endpoint: Endpoint,
-    is_http2: bool,
+fn dial_error(server: &Peer, error: io::Error) -> Arc<DialError> {
+    Arc::new(DialError { server: server.address.to_string(), step: DialStep::Connect, cause: error.into() })
 }
 
-impl tower_service::Service<Uri> for Connector {
-    type Response = MeshStream;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<MeshStream>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+impl Http1Transport for Pools {
+    fn idle(&self, server: &Peer) -> Option<Box<dyn Http1Connection>> {
+        Some(Box::new(self.instances.lock().get(&*server.name)?.1.take()?))
     }
 
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let Self { tls, endpoint, is_http2 } = self.clone();
-        Box::pin(async move { dial(&tls, endpoint, is_http2.then_some("h2")).await })
+    fn dial<'a>(&'a self, server: &'a Peer) -> BoxFuture<'a, Result<Box<dyn Http1Connection>, Cause>> {
+        Box::pin(async { Ok(Box::new(self.lease(server).await.map_err(|error| dial_error(server, error))?) as _) })
+    }
+}
+
+impl Connect for Pools {
+    fn connect<'a>(&'a self, to: &'a Peer) -> BoxFuture<'a, Result<Arc<dyn Session>, Arc<DialError>>> {
+        Box::pin(async { Err(dial_error(to, io::Error::other("the HTTP client makes no net/rpc calls"))) })
+    }
+
+    fn open<'a>(&'a self, to: &'a Peer, _: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
+        Box::pin(async { Ok(Box::new(self.dial_http2(to).await.map_err(|error| dial_error(to, error))?) as _) })
+    }
+}
+
+impl Pool {
+    fn close_expired(&self) {
+        let mut idle = self.idle.lock();
+        while idle.front().is_some_and(|(_, since)| since.elapsed() >= IDLE_TIMEOUT) {
+            idle.pop_front();
+        }
+    }
+
+    fn take(self: &Arc<Self>) -> Option<Lease> {
+        self.close_expired();
+        let mut idle = self.idle.lock();
+        let (sender, _) = std::iter::from_fn(|| idle.pop_back()).find(|(sender, _)| sender.is_ready())?;
+        Some(Lease { sender: Some(sender), pool: Arc::downgrade(self) })
+    }
+
+    fn put(pool: &Weak<Self>, sender: Sender) {
+        let Some(pool) = pool.upgrade() else { return };
+        let mut idle = pool.idle.lock();
+        if idle.len() < IDLE_CONNECTIONS_MAX {
+            idle.push_back((sender, Instant::now()));
+            pool.returned.notify_one();
+        }
+    }
+}
+
+impl Http1Connection for Lease {
+    fn send(mut self: Box<Self>, request: Request<Body>) -> BoxFuture<'static, Result<Response<Http1Body>, Cause>> {
+        Box::pin(async move { self.sender.as_mut().ok_or(Cause::Closed)?.send(request).await })
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let (Some(mut sender), pool) = (self.sender.take(), self.pool.clone()) else { return };
+        if sender.is_ready() {
+            Pool::put(&pool, sender);
+        } else if let Ok(runtime) = Handle::try_current() {
+            runtime.spawn(async move { sender.ready().await.map(|()| Pool::put(&pool, sender)) });
+        }
     }
 }

@@ -172,7 +172,7 @@ impl ClientCertVerifier for Identity {
     verify_signatures!();
 }
 
-/// The services under which the catalog lists an address. Usually that is one.
+/// The service under which the catalog lists an address. There is none if the address has just left the list.
 #[derive(Debug)]
 struct ExpectedService {
     own: Arc<Identity>,
@@ -232,7 +232,7 @@ mod tests {
             |pem: String| Roots { pool: Pool::from_pem(pem.as_bytes()).unwrap(), trust_domain: "a.consul".into() };
         let (rotation, roots) = watch::channel(roots_of(root.pem()));
         let (_, leaf) = watch::channel(Leaf::from_pem(&issue(&[BILLING]).pem(), &key.serialize_pem()).unwrap());
-        let own = Arc::new(Identity { service: "billing".into(), leaf, roots });
+        let own = Arc::new(Identity { service: "billing".into(), leaf, roots, _warnings: Default::default() });
         let one_of = vec![ServiceName { name: "billing".into(), datacenter: "dc1".into() }];
         let client = ExpectedService { own: Arc::clone(&own), one_of };
         let as_caller_and_as_billing = |uris: &[&str]| {

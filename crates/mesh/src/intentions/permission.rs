@@ -17,7 +17,7 @@ const REGEX_WORK_MAX: usize = 8 << 20;
 
 /// Headers that Envoy writes, changes or removes before it decides, beside those that begin with [`PROXY_HEADER_PREFIXES`]. What a caller
 /// has sent in them is not what a sidecar would see, so a condition on them cannot be evaluated.
-const PROXY_HEADERS: [&str; 20] = [
+pub(crate) const PROXY_HEADERS: [&str; 20] = [
     ":protocol",
     ":scheme",
     "b3",
@@ -39,14 +39,14 @@ const PROXY_HEADERS: [&str; 20] = [
     "x-ot-span-context",
     "x-request-id",
 ];
-const PROXY_HEADER_PREFIXES: [&str; 3] = ["x-b3-", "x-datadog-", "x-envoy-"];
+pub(crate) const PROXY_HEADER_PREFIXES: [&str; 3] = ["x-b3-", "x-datadog-", "x-envoy-"];
 
 /// The pseudo-header with the path and the query.
 const PATH_HEADER: &str = ":path";
 
 /// The result of a condition. The result of several conditions together is their minimum.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Match {
+pub(crate) enum Match {
     No,
     /// The condition cannot be evaluated. The call is denied, unless another condition rules the permission out.
     Unknown,
@@ -177,15 +177,15 @@ impl HttpConditions {
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-struct HeaderCondition {
-    name: String,
-    present: bool,
+pub(crate) struct HeaderCondition {
+    pub(crate) name: String,
+    pub(crate) present: bool,
     exact: String,
     prefix: String,
     suffix: String,
     contains: String,
     regex: Pattern,
-    invert: bool,
+    pub(crate) invert: bool,
     ignore_case: bool,
     #[serde(flatten)]
     newer: NewerFields,
@@ -235,7 +235,7 @@ impl HeaderCondition {
         found.inverted_if(self.invert)
     }
 
-    fn matches(&self, value: &[u8]) -> Match {
+    pub(crate) fn matches(&self, value: &[u8]) -> Match {
         let equals = |part: &[u8], text: &str| {
             if self.ignore_case { part.eq_ignore_ascii_case(text.as_bytes()) } else { part == text.as_bytes() }
         };
@@ -259,7 +259,7 @@ impl HeaderCondition {
 /// A regular expression in RE2's syntax, which has to match a whole text.
 #[derive(Default, Deserialize)]
 #[serde(from = "String")]
-enum Pattern {
+pub(crate) enum Pattern {
     #[default]
     Absent,
     Invalid,
@@ -279,7 +279,7 @@ impl From<String> for Pattern {
 }
 
 impl Pattern {
-    fn matches(&self, text: &[u8]) -> Match {
+    pub(crate) fn matches(&self, text: &[u8]) -> Match {
         match (self, str::from_utf8(text)) {
             (Self::Absent, _) => Match::Yes,
             (Self::Valid(regex), Ok(text)) if regex.compiled_bytes().saturating_mul(text.len()) <= REGEX_WORK_MAX => {

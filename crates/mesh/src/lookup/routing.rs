@@ -1,6 +1,7 @@
 //! The servers of a service by splits and failover targets, in the form that the picker takes. It is pure.
-use std::{fmt, net::SocketAddr, sync::Arc};
+use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
+use proconsul_router::routes::RequestHead;
 use proconsul_rpc::{Priority, Split};
 
 use super::instances::Instances;
@@ -20,6 +21,8 @@ pub(crate) struct Endpoint {
     pub(crate) sni: Option<Arc<str>>,
     /// The service that lists the address, whose certificate it has to show.
     pub(crate) service: ServiceName,
+    /// `None`: the default applies.
+    pub(crate) connect_timeout: Option<Duration>,
 }
 
 impl fmt::Display for Endpoint {
@@ -51,7 +54,8 @@ pub(super) enum Known<'i> {
 impl Routing {
     /// Returns `None` while a target that decides the result has not been read.
     pub(super) fn of<'i>(splits: &[ChainSplit], is_http2: bool, known: impl Fn(&Target) -> Known<'i>) -> Option<Self> {
-        let servers = splits.iter().map(|split| servers_of(split, splits.len() > 1, &known));
+        let has_siblings = |split: &ChainSplit| splits.iter().filter(|it| it.group == split.group).count() > 1;
+        let servers = splits.iter().map(|split| servers_of(split, has_siblings(split), &known));
         Some(Self { splits: servers.collect::<Option<_>>()?, is_http2 })
     }
 
@@ -60,9 +64,16 @@ impl Routing {
         priorities.flat_map(|priority| &priority.servers).map(|(endpoint, _)| endpoint)
     }
 
-    /// Returns true if the catalog gives `endpoint` a share of the calls. A failover target has none while the earlier targets are healthy.
+    /// Returns the splits of the first route that matches everything.
+    pub(crate) fn splits_of_connections(&self) -> impl Iterator<Item = &Split<Endpoint>> {
+        self.splits.iter().filter(|split| {
+            split.group.as_ref().is_none_or(|group| group.table.select(RequestHead::Connection).group == group.number)
+        })
+    }
+
+    /// Returns true if the catalog gives `endpoint` a share of the connections. A failover target has none while the earlier targets are healthy.
     pub(crate) fn chooses(&self, endpoint: &Endpoint) -> bool {
-        self.splits.iter().any(|split| {
+        self.splits_of_connections().any(|split| {
             let mut taken = 0;
             split.priorities.iter().any(|Priority { servers, unhealthy, .. }| {
                 let has_share = taken < 100;
@@ -84,7 +95,12 @@ fn servers_of<'i>(
 ) -> Option<Split<Endpoint>> {
     let priority = |target: &Target, instances: &Instances, addresses: &[(SocketAddr, u32)]| {
         let sni = Some(&target.sni).filter(|_| instances.is_behind_gateway);
-        let endpoint = |address| Endpoint { address, sni: sni.cloned(), service: target.service.clone() };
+        let endpoint = |address| Endpoint {
+            address,
+            sni: sni.cloned(),
+            service: target.service.clone(),
+            connect_timeout: target.connect_timeout,
+        };
         Priority::new(addresses.iter().map(|&(address, weight)| (endpoint(address), weight)))
     };
     let mut priorities = Vec::new();
@@ -117,6 +133,7 @@ fn servers_of<'i>(
     }
     let mut servers = Split::new(split.weight, priorities);
     servers.headers.clone_from(&split.headers);
+    servers.group.clone_from(&split.group);
     // The calls of an only split are better held, as in any outage. But no wait helps with a peer.
     let obstacle = obstacle.filter(|_| has_siblings || split.peer.is_some());
     Some(obstacle.into_iter().fold(servers, Split::keeping_share))
@@ -151,12 +168,14 @@ mod tests {
             sni: letter.to_string().into(),
             filter: String::new(),
             only_passing: false,
+            connect_timeout: None,
         };
         let split = |letters: &&str| ChainSplit {
             weight: 1,
             targets: letters.chars().filter(|letter| *letter != 'p').map(target).collect(),
             peer: letters.starts_with('p').then(|| "east".into()),
             headers: None,
+            group: None,
         };
         Routing::of(&splits.iter().map(split).collect::<Vec<_>>(), false, |target| match &*target.service.name {
             "x" => Known::Unreadable(&error),

@@ -20,6 +20,7 @@ use crate::{
     agent::{Request, Retries, Watch, check_name},
     chain::{Chain, ChainSplit, Target},
     identity::ServiceName,
+    ignored::IgnoredSettings,
 };
 
 /// The lists that change with every change of a chain that a client follows.
@@ -55,7 +56,7 @@ pub(crate) async fn follow(
         selection,
         own_datacenter: mesh_datacenter.clone().unwrap_or_default(),
         chains: None,
-        ignored: BTreeSet::new(),
+        ignored: IgnoredSettings::default(),
         splits: Vec::new(),
         is_http2: false,
         targets: BTreeMap::new(),
@@ -85,8 +86,7 @@ struct Upstream {
     own_datacenter: String,
     /// `None` outside the mesh.
     chains: Option<Watch>,
-    /// The kinds of settings that the last warning has named.
-    ignored: BTreeSet<&'static str>,
+    ignored: IgnoredSettings,
     splits: Vec<ChainSplit>,
     is_http2: bool,
     targets: BTreeMap<Target, WatchedTarget>,
@@ -117,21 +117,14 @@ impl Upstream {
         }
         let Selection { service, datacenter, .. } = &self.selection;
         let service = ServiceName { name: service.clone(), datacenter: datacenter.clone().unwrap_or_default() };
-        let targets = vec![Target { service, sni: "".into(), filter: String::new(), only_passing: false }];
+        let targets =
+            vec![Target { service, sni: "".into(), filter: String::new(), only_passing: false, connect_timeout: None }];
         self.set_splits(vec![ChainSplit { weight: 1, targets, ..ChainSplit::default() }]);
         Ok(())
     }
 
     fn set_chain(&mut self, chain: &Chain) -> Result<(), Error> {
-        let ignored = chain.ignored_by_clients();
-        if !ignored.is_subset(&self.ignored) {
-            tracing::warn!(
-                service = self.selection.service,
-                ?ignored,
-                "this client ignores a part of the service's routing: use a sidecar to follow it"
-            );
-        }
-        self.ignored = ignored;
+        self.ignored.update(&self.selection.service, chain.ignored_by_clients());
         self.set_splits(chain.splits()?);
         self.is_http2 = chain.is_http2();
         Ok(())

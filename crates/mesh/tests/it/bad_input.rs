@@ -157,7 +157,7 @@ async fn the_log_warns_of_ignored_routing_and_has_no_secret() {
     grpc_caller(&client).await.unwrap_err();
     assert!(log().contains("a call is denied") && !log().contains("ignores"), "{}", log());
     for (mut entry, warning) in [
-        (json!({"Kind": "service-router", "Routes": []}), "service-router"),
+        (json!({"Kind": "service-router", "Routes": [{"Destination": {"NumRetries": 1}}]}), "NumRetries"),
         (json!({"Kind": "service-defaults", "Protocol": "grpc", "MeshGateway": {"Mode": "local"}}), "mesh gateway"),
         (json!({"Kind": "service-resolver", "Failover": {"*": {"Targets": [{"Peer": "east"}]}}}), "\"peer\""),
     ] {

@@ -13,6 +13,7 @@ mod envoy_judges; // seeded entries and requests, on a real Envoy and on this cr
 mod example; // examples/billing.rs, as processes
 mod faults; // replaced instances, a restarted agent and a new root, under load
 mod guide; // the code of the guide
+mod http_client; // routers, timeouts and failures of requests
 mod intentions; // every way into a server
 mod neighbour; // the load on the agent, and its log
 mod outages; // tokens, the ACL system, the leader and the CA

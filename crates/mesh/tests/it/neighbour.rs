@@ -51,8 +51,8 @@ async fn equal_watches_are_shared_and_200_upstreams_take_few_connections() {
     for _ in 0..12 {
         clients.push(join().await.client("search").await.unwrap());
     }
-    // Four watches, and the idle connections.
-    assert!(connections() <= 8, "{}", connections());
+    // Five watches, and the idle connections.
+    assert!(connections() <= 9, "{}", connections());
 
     let shop = join().await;
     for number in 0..200 {

@@ -1,10 +1,7 @@
 //! The HTTP client: its versions, what it sends again, and what it learns from responses.
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::SeqCst},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::SeqCst},
 };
 
 use hyper::{Request, Response, Version};
@@ -73,11 +70,8 @@ async fn a_request_goes_to_another_instance_only_if_it_was_never_sent() {
             }
         };
         let (result, ()) = soon(async { tokio::join!(world.shop.http_client().request(get()), cut) }).await;
-        assert!(matches!(result, Err(Error::NoResponse { .. })), "{result:?}");
+        assert!(matches!(result, Err(Error::NoResponse { is_timeout: false, .. })), "{result:?}");
         assert_eq!(runs.load(SeqCst), 1);
-
-        let error = world.shop.http_client().timeout(Duration::from_millis(50)).request(get()).await.unwrap_err();
-        assert!(error.to_string().contains("no response in 50ms"), "{error}");
     }
 }
 

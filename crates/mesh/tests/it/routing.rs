@@ -43,10 +43,11 @@ async fn a_client_follows_subsets_splits_redirects_and_failover() {
     datacenter.entry("service-splitter", "billing", json!({"Splits": splits})).await;
     reaches(&client, "aaaaaaabbc").await;
     assert_eq!(labels(&shop.client("billing").tag("new").await.unwrap(), 4).await, "bbbb");
-    // Only the router's default route is followed.
     let route = json!({"Match": {"HTTP": {"PathPrefix": "/"}}, "Destination": {"Service": "ledger"}});
     datacenter.entry("service-router", "billing", json!({"Routes": [route]})).await;
-    reaches(&shop.client("billing").await.unwrap(), "aaaaaaabbc").await;
+    reaches(&client, "cccc").await;
+    datacenter.api("DELETE", "config/service-router/billing", Value::Null).await;
+    reaches(&client, "aaaaaaabbc").await;
 
     datacenter.api("DELETE", "config/service-splitter/billing", Value::Null).await;
     datacenter.entry("service-resolver", "billing", json!({"Redirect": {"Service": "ledger"}})).await;

@@ -1,0 +1,222 @@
+//! The routes of a `service-router`, matched as Envoy matches the routes that the agent gives it.
+//!
+//! A header's value and a regular expression are compared as in intentions. The other rules differ, because a route has
+//! to decide where an intention can deny: paths and queries are matched as sent, and repeated headers are joined.
+use std::{borrow::Cow, fmt, sync::Arc};
+
+use proconsul_router::routes::{RequestHead, RouteAction, RouteTable};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{duration, headers, text};
+use crate::{
+    Error,
+    agent::or_default,
+    intentions::permission::{HeaderCondition, Match, Pattern},
+};
+
+/// The paths of gRPC's health checks and health watches, to which no timeout applies.
+const HEALTH_SERVICE: &str = "/grpc.health.v1.Health/";
+
+/// The routes of one service.
+pub(super) struct Routes {
+    pub(super) routes: Vec<Route>,
+    /// The action for all other requests. Without a router, it has the resolver's timeout.
+    pub(super) fallback: Arc<RouteAction>,
+}
+
+pub(super) struct Route {
+    conditions: Conditions,
+    action: Arc<RouteAction>,
+    /// The destination alone, for net/rpc calls and connections.
+    pub(super) destination: Arc<RouteAction>,
+    pub(super) matches_everything: bool,
+}
+
+impl Route {
+    pub(super) fn read(definition: &Value, group: usize) -> Result<Self, Error> {
+        let (http, destination) = (&definition["Match"]["HTTP"], &definition["Destination"]);
+        let conditions: Conditions =
+            or_default(http).map_err(|error| Error::Response(format!("a route is malformed: {error}")))?;
+        let Conditions { path_exact, path_prefix, header, query_param, methods, .. } = &conditions;
+        let path_regex = text(&http["PathRegex"]);
+        // A route without a path has the prefix `/`.
+        let matched =
+            if path_exact.is_empty() && path_regex.is_empty() { path_prefix.len().max(1) } else { usize::MAX };
+        let rewrite = text(&destination["PrefixRewrite"]);
+        let action = RouteAction {
+            group,
+            prefix_rewrite: (!rewrite.is_empty()).then(|| (matched, rewrite.to_owned())),
+            headers: headers::read(destination).0,
+            request_timeout: duration(&destination["RequestTimeout"]),
+            idle_timeout: duration(&destination["IdleTimeout"]),
+        };
+        let has_any_path = matched == 1 || matches!(path_regex, ".*" | "/.*");
+        Ok(Self {
+            matches_everything: has_any_path && header.is_empty() && query_param.is_empty() && methods.is_empty(),
+            conditions,
+            action: Arc::new(action),
+            destination: Arc::new(RouteAction { group, ..RouteAction::default() }),
+        })
+    }
+}
+
+impl RouteTable for Routes {
+    fn select(&self, head: RequestHead<'_>) -> Arc<RouteAction> {
+        let request = match head {
+            RequestHead::Connection => return Arc::clone(&self.fallback),
+            RequestHead::NetRpc { method, .. } => {
+                let (service, method) = method.rsplit_once('.').unwrap_or_default();
+                Request { head, method: "POST", path: format!("/{service}/{method}").into(), query: None }
+            }
+            RequestHead::Http(it) => {
+                Request { head, method: it.method.as_str(), path: it.uri.path().into(), query: it.uri.query() }
+            }
+        };
+        let action = match self.routes.iter().find(|route| route.conditions.hold_for(&request)) {
+            Some(route) if matches!(head, RequestHead::Http(_)) => &route.action,
+            Some(route) => &route.destination,
+            None => &self.fallback,
+        };
+        if request.path.starts_with(HEALTH_SERVICE) {
+            return Arc::new(RouteAction { request_timeout: None, idle_timeout: None, ..RouteAction::clone(action) });
+        }
+        Arc::clone(action)
+    }
+}
+
+/// Conditions and header changes may hold secrets.
+impl fmt::Debug for Routes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Routes").field("count", &self.routes.len()).finish_non_exhaustive()
+    }
+}
+
+/// A call of any kind, as an HTTP request.
+struct Request<'r> {
+    head: RequestHead<'r>,
+    method: &'r str,
+    path: Cow<'r, str>,
+    query: Option<&'r str>,
+}
+
+impl Request<'_> {
+    /// Returns the values of a header, joined by commas.
+    fn header(&self, name: &str) -> Option<Vec<u8>> {
+        let values: Vec<&[u8]> = match (&*name.to_ascii_lowercase(), self.head) {
+            (":method", _) => return Some(self.method.into()),
+            (":path", _) => return Some(Vec::from_iter([&*self.path].into_iter().chain(self.query)).join("?").into()),
+            (":authority" | "host", RequestHead::Http(head)) => {
+                let host = head.headers.get("host").map(|host| host.as_bytes());
+                Vec::from_iter(host.or(head.uri.authority().map(|authority| authority.as_str().as_bytes())))
+            }
+            (name, RequestHead::Http(head)) => head.headers.get_all(name).iter().map(|it| it.as_bytes()).collect(),
+            (name, RequestHead::NetRpc { metadata, token, .. }) => {
+                let sent = metadata.iter().filter(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, it)| it.as_str());
+                sent.chain(token.filter(|_| name == "x-consul-token")).map(str::as_bytes).collect()
+            }
+            (_, RequestHead::Connection) => Vec::new(),
+        };
+        (!values.is_empty()).then(|| values.join(&b','))
+    }
+
+    /// Returns the first value of a query parameter, without decoding it.
+    fn parameter(&self, name: &str) -> Option<&str> {
+        let mut pairs = self.query?.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        pairs.find_map(|(key, value)| (key == name).then_some(value))
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Conditions {
+    path_exact: String,
+    path_prefix: String,
+    path_regex: Pattern,
+    /// It applies to the exact path and to the prefix.
+    case_insensitive: bool,
+    #[serde(deserialize_with = "or_default")]
+    header: Vec<HeaderCondition>,
+    /// A parameter's condition has a subset of a header's fields.
+    #[serde(deserialize_with = "or_default")]
+    query_param: Vec<HeaderCondition>,
+    #[serde(deserialize_with = "or_default")]
+    methods: Vec<String>,
+}
+
+impl Conditions {
+    fn hold_for(&self, request: &Request<'_>) -> bool {
+        self.match_path(&request.path)
+            && (self.methods.is_empty() || self.methods.iter().any(|method| method == request.method))
+            && self.header.iter().all(|it| holds(it, request.header(&it.name).as_deref()))
+            && self.query_param.iter().all(|it| holds(it, request.parameter(&it.name).map(str::as_bytes)))
+    }
+
+    fn match_path(&self, path: &str) -> bool {
+        let equals = |part: &str, text: &str| part == text || self.case_insensitive && part.eq_ignore_ascii_case(text);
+        (self.path_exact.is_empty() || equals(path, &self.path_exact))
+            && path.get(..self.path_prefix.len()).is_some_and(|start| equals(start, &self.path_prefix))
+            && self.path_regex.matches(path.as_bytes()) == Match::Yes
+    }
+}
+
+/// A missing header meets no condition on its value, not even an inverted one.
+fn holds(condition: &HeaderCondition, value: Option<&[u8]>) -> bool {
+    if condition.present {
+        return value.is_some() != condition.invert;
+    }
+    value.is_some_and(|value| condition.matches(value) == Match::from(!condition.invert))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn table(definition: &Value) -> Routes {
+        Routes { routes: vec![Route::read(definition, 1).unwrap()], fallback: Arc::default() }
+    }
+
+    /// A request is its method, its target, and the values of the header `x`.
+    fn select(table: &Routes, request: &str) -> Arc<RouteAction> {
+        let mut words = request.split(' ');
+        let head = http::Request::builder().method(words.next().unwrap()).uri(words.next().unwrap());
+        let head = words.fold(head, |head, value| head.header("x", value));
+        table.select(RequestHead::Http(&head.body(()).unwrap().into_parts().0))
+    }
+
+    #[test]
+    fn requests_match_as_in_envoy() {
+        let header = |condition| json!({"Header": [condition]});
+        for (http, matching, others) in [
+            (json!({"PathExact": "/a"}), "GET /a?b", "GET /a/|GET /A|GET /%61"),
+            (json!({"PathPrefix": "/a", "CaseInsensitive": true}), "GET /Ab", "GET /|GET //a"),
+            (json!({"PathRegex": "/a+", "CaseInsensitive": true}), "GET /aa?b", "GET /ab|GET /A"),
+            (json!({"Methods": ["PUT", "GET"], "PathPrefix": "/a"}), "PUT /a", "POST /a|PUT /b"),
+            (header(json!({"Name": "X", "Exact": "a,b"})), "GET / a b|GET / a,b", "GET / a|GET /"),
+            (header(json!({"Name": "x", "Suffix": "a", "Invert": true})), "GET / a b", "GET / ba|GET /"),
+            (header(json!({"Name": "x", "Present": true, "Invert": true})), "GET /", "GET / a"),
+            (header(json!({"Name": "host", "Exact": "a"})), "GET http://a/", "GET http://b/"),
+            (header(json!({"Name": ":path", "Exact": "/a?b"})), "GET /a?b", "GET /a"),
+            (json!({"QueryParam": [{"Name": "q", "Exact": "a"}]}), "GET /?p&q=a&q=b", "GET /?q=b&q=a|GET /?q=%61"),
+            (json!({"QueryParam": [{"Name": "q", "Present": true}]}), "GET /?q", "GET /?Q|GET /"),
+        ] {
+            let table = table(&json!({"Match": {"HTTP": http}}));
+            assert!(!table.routes[0].matches_everything, "{http}");
+            for (requests, group) in [(matching, 1), (others, 0)] {
+                requests.split('|').for_each(|it| assert_eq!(select(&table, it).group, group, "{http}: {it}"));
+            }
+        }
+    }
+
+    #[test]
+    fn a_routes_timeout_spares_health_checks_and_netrpc() {
+        let table = table(&json!({"Destination": {"RequestTimeout": "1m0.5s", "IdleTimeout": "-1s"}}));
+        let timeouts = |it: Arc<RouteAction>| (it.group, it.request_timeout.map(|it| it.as_millis()), it.idle_timeout);
+        assert_eq!(timeouts(select(&table, "GET /")), (1, Some(60_500), None));
+        assert_eq!(timeouts(select(&table, "POST /grpc.health.v1.Health/Watch")), (1, None, None));
+        let call = RequestHead::NetRpc { method: "Shop.Buy", metadata: &[], token: None };
+        assert_eq!(timeouts(table.select(call)), (1, None, None));
+    }
+}

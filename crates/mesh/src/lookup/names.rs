@@ -1,0 +1,47 @@
+//! The names by which a client tells servers apart, and knows whose certificate each has to show.
+//!
+//! The catalog may list one address under two services of a chain, for example after a port was reused. A connection that
+//! was verified for one of them must carry no call for the other, so the later service gets an alias.
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher, RandomState},
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use super::{Endpoint, Routing};
+use crate::identity::ServiceName;
+
+#[derive(Default)]
+pub(super) struct ServerNames {
+    pub(super) routing: Routing,
+    /// The service that each listed address stands for without a name.
+    owners: HashMap<SocketAddr, ServiceName>,
+    aliases: RandomState,
+}
+
+impl ServerNames {
+    pub(super) fn set_routing(&mut self, routing: Routing) {
+        let mut earlier = std::mem::take(&mut self.owners);
+        for Endpoint { address, service, .. } in routing.endpoints() {
+            self.owners.entry(*address).or_insert_with(|| earlier.remove(address).unwrap_or_else(|| service.clone()));
+        }
+        self.routing = routing;
+    }
+
+    pub(super) fn name_of(&self, Endpoint { address, sni, service, .. }: &Endpoint) -> Option<Arc<str>> {
+        let alias = || format!("service-{:x}", self.aliases.hash_one(service)).into();
+        sni.clone().or_else(|| (self.owners.get(address) != Some(service)).then(alias))
+    }
+
+    /// Returns the endpoint of a handshake. TLS calls a server without a name by its IP address.
+    pub(super) fn find(&self, address: SocketAddr, name: &str) -> Option<&Endpoint> {
+        let name = name.parse::<IpAddr>().is_err().then_some(name);
+        self.routing.endpoints().find(|it| it.address == address && self.name_of(it).as_deref() == name)
+    }
+
+    pub(super) fn connect_timeout(&self, address: SocketAddr) -> Option<Duration> {
+        self.routing.endpoints().find(|it| it.address == address)?.connect_timeout
+    }
+}
