@@ -110,7 +110,7 @@ pub struct Pick {
     pub(crate) has_peers: bool,
     /// The header changes of the attempt's split.
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC has headers"))]
-    pub(crate) headers: Option<Arc<crate::split_headers::SplitHeaders>>,
+    pub(crate) headers: Option<Arc<crate::routes::SplitHeaders>>,
     /// The attempt's route, if the list has routes.
     pub(crate) route: Option<Arc<crate::routes::RouteAction>>,
     is_trial: bool,

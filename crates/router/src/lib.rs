@@ -42,7 +42,6 @@ mod router; // joins the directory, the attempts and the transports
 pub mod routes;
 #[cfg(feature = "driver")]
 mod server_picker; // the picker alone, for a client with its own connections
-mod split_headers; // the header changes of a split
 mod status; // final statuses, and which of them are a server's fault
 
 #[cfg(feature = "driver")]
@@ -95,12 +94,12 @@ pub use router::{
     CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, Outgoing, Router, RouterOptions, SendOptions,
     consul::cut_off::{LEADER_CHECK, has_leader},
 };
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub use routes::HeaderChanges;
+#[doc(hidden)]
+pub use routes::SplitHeaders;
 #[cfg(feature = "driver")]
 #[doc(hidden)]
 pub use server_picker::{PickedAttempt, PickedRequest, ServerPicker};
-#[cfg(feature = "grpc")]
-#[doc(hidden)]
-pub use split_headers::HeaderChanges;
-#[doc(hidden)]
-pub use split_headers::SplitHeaders;
 pub use status::{Code, FinalStatus, is_server_fault};

@@ -2,6 +2,8 @@
 //!
 //! The table arrives with the servers, and each attempt consults it. So a route never refers to the splits of another
 //! list, and a call that waits for a server follows a route that is corrected meanwhile.
+mod headers; // the header changes of a split or a route
+
 use std::{
     fmt::Debug,
     panic::{RefUnwindSafe, UnwindSafe},
@@ -9,7 +11,9 @@ use std::{
     time::Duration,
 };
 
-use crate::split_headers::SplitHeaders;
+#[cfg(feature = "grpc")]
+pub use self::headers::HeaderChanges;
+pub use self::headers::SplitHeaders;
 
 /// Chooses the route of a call. It runs while the list of servers is locked.
 pub trait RouteTable: Debug + Send + Sync {

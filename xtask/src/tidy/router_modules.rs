@@ -10,10 +10,10 @@ use super::{Checkout, Complaints, files};
 const SOURCES: &str = "crates/router/src/";
 
 /// Modules without behaviour of their own, which every module may import. They import nothing.
-const VOCABULARY: [&str; 7] = ["backoff", "budget", "error_chain", "no_route", "peer", "split_headers", "status"];
+const VOCABULARY: [&str; 7] = ["backoff", "budget", "error_chain", "no_route", "peer", "routes", "status"];
 
 /// Each further module with the modules that it may import. A row names only earlier rows, so there is no cycle.
-const IMPORTS: [(&str, &[&str]); 15] = [
+const IMPORTS: [(&str, &[&str]); 16] = [
     // Where an attempt goes. These two know neither attempts nor transports.
     ("picker", &[]),
     ("directory", &["picker"]),
@@ -32,6 +32,7 @@ const IMPORTS: [(&str, &[&str]); 15] = [
     ("client", &["picker", "directory", "cause", "dialler", "pool", "policy", "attempts", "router"]),
     ("legacy", &["cause", "dialler", "pool", "attempts", "router"]),
     ("grpc", &["cause", "liveness", "dialler", "pool", "http2", "policy", "attempts", "router", "legacy"]),
+    ("plain_http", &["cause", "liveness", "pool", "http2", "attempts", "router"]),
     ("engine", &["cause", "policy", "attempts", "router"]),
 ];
 

@@ -14,8 +14,7 @@ use proconsul_types::ColdSort;
 use super::{Area, Directory, Listed, Misfit, Peer, ServerId, ServerList};
 use crate::{
     picker::{Priority, Split, Turn},
-    routes::{RequestHead, RouteAction, SplitGroup},
-    split_headers::SplitHeaders,
+    routes::{RequestHead, RouteAction, SplitGroup, SplitHeaders},
 };
 
 /// The splits of the directory's own datacenter. There are none if it has one plain list.

@@ -4,7 +4,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use super::{Fitness, Priority, Turn};
-use crate::{routes::SplitGroup, split_headers::SplitHeaders};
+use crate::routes::{SplitGroup, SplitHeaders};
 
 /// A share of a service's calls, such as a canary, with the servers that get it.
 ///

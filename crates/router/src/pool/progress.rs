@@ -41,7 +41,7 @@ pub(crate) trait Progress: Sync {
 
     /// Returns the header changes of the attempt's split.
     #[cfg(feature = "grpc")]
-    fn split_headers(&self) -> Option<&crate::split_headers::SplitHeaders> {
+    fn split_headers(&self) -> Option<&crate::routes::SplitHeaders> {
         None
     }
 

@@ -369,7 +369,7 @@ impl Progress for Attempt<'_> {
     }
 
     #[cfg(feature = "grpc")]
-    fn split_headers(&self) -> Option<&crate::split_headers::SplitHeaders> {
+    fn split_headers(&self) -> Option<&crate::routes::SplitHeaders> {
         self.pick.headers.as_deref()
     }
 

@@ -1,8 +1,8 @@
-//! The changes that a split makes to the headers of its requests and responses, as a weighted cluster of Envoy does.
+//! The changes that a split or a route makes to the headers of its requests and responses, as in Envoy.
 #[cfg(feature = "grpc")]
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// The header changes of a split. They apply to gRPC and plain HTTP.
+/// The header changes of a split or a route. They apply to gRPC and plain HTTP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 #[doc(hidden)]
