@@ -34,7 +34,8 @@ def envoy_judges(options: NativeOptions) -> int:
     """Seeded intentions, extensions, resolvers, splitters, health and requests, on proconsul-mesh and on a real Envoy.
 
     The crate must admit nothing that Envoy denies, and must call the same instances. While entries and instances
-    change under load, its HTTP client must give each subset Envoy's share of the calls, and fail no more of them.
+    change under load, its HTTP client must give each subset Envoy's share of the calls, and fail no more of them. Under
+    seeded routers, each request must arrive as the sidecar's does. No panic or cut body may look like a success.
     """
     is_passed = passes(options, ["envoy_judges::"], PROCONSUL_MESH_SEEDS=options.seeds)
     return verdict(is_passed, f"proconsul-mesh agrees with Envoy on the seeds {options.seeds}")

@@ -2,8 +2,10 @@
 //! entries and requests: the twin admits nothing that Envoy denies, and calls the same instances.
 //!
 //! All seeds of one default policy share an agent and an Envoy. `PROCONSUL_MESH_SEEDS` is their number, or a range such as `17..18`.
+mod failures; // handlers that panic, and bodies that are cut or read slowly
 mod inbound; // intentions, extensions and requests
 mod outbound; // resolvers, splitters and health
+mod routes; // routers: matches, destinations, rewritten prefixes and header changes
 mod under_load; // the HTTP client, while entries and instances change
 
 use std::{env, ops::Range, time::Duration};
