@@ -153,7 +153,7 @@ SCENARIOS: dict[str, list[Scenario]] = {
         Scenario("mesh-nomad-native", "mesh.nomad_native", "2 min",
                  "a Nomad job of services on proconsul-mesh, which Nomad registers", (ROOT, IP, NOMAD)),
         Scenario("mesh-native-envoy", "mesh.native:envoy_judges", "15 min",
-                 "200 seeds of entries, requests and changes under load, on proconsul-mesh and on Envoy", (ENVOY,)),
+                 "200 seeds of entries, requests, failures and load, on proconsul-mesh and on Envoy", (ENVOY,)),
     ],
     "proconsul-rpc among other people's gRPC, with tonic as the judge": [
         Scenario("proxies", "proxies", "4 min",
