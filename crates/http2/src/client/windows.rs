@@ -22,11 +22,13 @@ const WIDEN_AT_UNREAD_BYTES: usize = BUDGET_BYTES / 4 * 3;
 /// Bytes that are accepted beyond narrowed windows: what was under way, and what the server had queued.
 const OVERRUN_BYTES_MAX: u32 = 2 * IN_FLIGHT_BYTES_MAX;
 
+type Clock = fn() -> Instant;
+
 #[derive(Debug)]
 pub(super) struct Windows {
     pub(super) sizes: ReceiveWindows,
     /// The clock, and the time of the preface. `None`: the windows are fixed.
-    clock: Option<(fn() -> Instant, Instant)>,
+    clock: Option<(Clock, Instant)>,
     /// The largest initial window that has been announced.
     pub(super) widest: u32,
     /// Bytes by which the current initial window is smaller.
@@ -52,7 +54,7 @@ impl Windows {
         }
     }
 
-    pub(super) fn adaptive(config: Config, clock: fn() -> Instant) -> Self {
+    pub(super) fn adaptive(config: Config, clock: Clock) -> Self {
         let in_flight_max = config.connection_window.min(IN_FLIGHT_BYTES_MAX);
         Self { clock: Some((clock, clock())), in_flight_max, ..Self::fixed(config) }
     }
