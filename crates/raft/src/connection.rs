@@ -1,10 +1,16 @@
 //! Requests and replies on a stream.
-use std::{io, time::Duration};
+use std::{
+    future::poll_fn,
+    io,
+    pin::{Pin, pin},
+    task::{Context, Poll, ready},
+    time::Duration,
+};
 
 use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncReadExt, AsyncWrite, AsyncWriteExt},
     time::timeout,
 };
 
@@ -22,18 +28,27 @@ const READ_BYTES: usize = 16 << 10;
 /// Bytes that a buffer keeps after a longer message.
 const BUFFER_BYTES_KEPT: usize = 128 << 10;
 
-/// A connection between two servers. After an error, or a dropped future, it is useless.
+/// A connection between two servers. It is useless after an error, or a dropped future of a method that may not be
+/// cancelled.
 pub(crate) struct Connection {
     stream: Box<dyn Stream>,
     decoder: Decoder,
     /// The decoder's buffer is larger than [`BUFFER_BYTES_KEPT`].
     has_grown: bool,
     out: Vec<u8>,
+    /// Bytes of `out` that are written, while a request is being sent.
+    written: Option<usize>,
+}
+
+/// An event on a connection with requests in flight.
+pub(crate) enum Activity {
+    RequestWritten,
+    ResponseBegun,
 }
 
 impl Connection {
     pub(crate) fn new(stream: Box<dyn Stream>) -> Self {
-        Self { stream, decoder: Decoder::default(), has_grown: false, out: Vec::new() }
+        Self { stream, decoder: Decoder::default(), has_grown: false, out: Vec::new(), written: None }
     }
 
     /// Reads the next request; `None`: the peer has closed between two. Go's servers keep idle connections for good.
@@ -55,7 +70,7 @@ impl Connection {
         }
     }
 
-    /// Waits for the first bytes of a reply. Unlike the other methods, this one may be cancelled.
+    /// Waits for the first bytes of a reply. May be cancelled.
     pub(crate) async fn response_begins(&mut self) -> io::Result<()> {
         if self.decoder.buffer.is_empty() { self.fill().await } else { Ok(()) }
     }
@@ -76,12 +91,50 @@ impl Connection {
     }
 
     pub(crate) async fn send(&mut self, request: impl Into<Addressed>) -> io::Result<()> {
+        self.start_send(request)?;
+        self.finish_send().await
+    }
+
+    /// Encodes a request, which [`activity`](Self::activity) or [`finish_send`](Self::finish_send) then writes.
+    pub(crate) fn start_send(&mut self, request: impl Into<Addressed>) -> io::Result<()> {
+        debug_assert!(!self.is_writing(), "the previous request must be written first");
         self.out.clear();
         request.into().encode(&mut self.out).map_err(invalid)?;
         if self.out.len() <= BUFFER_BYTES_KEPT / 2 {
             self.out.shrink_to(BUFFER_BYTES_KEPT);
         }
-        write(&mut self.stream, &self.out).await
+        self.written = Some(0);
+        Ok(())
+    }
+
+    pub(crate) async fn finish_send(&mut self) -> io::Result<()> {
+        timeout(STALL_MAX, poll_fn(|context| self.poll_send(context))).await?
+    }
+
+    pub(crate) fn is_writing(&self) -> bool {
+        self.written.is_some()
+    }
+
+    /// Writes and reads at the same time, so that a large request does not delay the responses to earlier ones. May be
+    /// cancelled.
+    pub(crate) async fn activity(&mut self) -> io::Result<Activity> {
+        poll_fn(|context| {
+            if self.is_writing() && self.poll_send(context)?.is_ready() {
+                return Poll::Ready(Ok(Activity::RequestWritten));
+            }
+            pin!(self.response_begins()).poll(context).map_ok(|()| Activity::ResponseBegun)
+        })
+        .await
+    }
+
+    fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while let Some(written) = self.written.filter(|written| *written < self.out.len()) {
+            match ready!(Pin::new(&mut self.stream).poll_write(context, &self.out[written..]))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                more => self.written = Some(written + more),
+            }
+        }
+        Pin::new(&mut self.stream).poll_flush(context).map_ok(|()| self.written = None)
     }
 
     pub(crate) async fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {

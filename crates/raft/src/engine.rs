@@ -6,6 +6,7 @@ mod applier; // committed entries and snapshots for the state machine
 mod bursts; // predicts whether a write is followed by another
 mod log_store; // the log and the vote
 mod network; // requests to other servers
+mod replication; // a stream of entries, pipelined to a follower
 mod runtime; // tokio, with wake-ups in a fixed order
 mod types; // openraft's types for this log
 
@@ -23,7 +24,7 @@ use crate::{PROPOSALS_MAX, node::Node};
 pub(crate) type Engine = openraft::Raft<Types, Adapter>;
 
 /// Most entries in one request.
-const BATCH_ENTRIES_MAX: u64 = 1024;
+pub(crate) const BATCH_ENTRIES_MAX: u64 = 1024;
 
 /// A year in milliseconds: openraft's own lease never ends.
 const NEVER_MS: u64 = 365 * 24 * 3600 * 1000;

@@ -17,6 +17,8 @@ mod machine; // the replicated state
 #[cfg(feature = "engine")]
 mod node; // tasks of a running server
 mod options; // settings
+#[cfg(feature = "engine")]
+mod pacing; // how often a follower is sent entries
 mod peers_file; // peers.json
 #[cfg(feature = "engine")]
 mod raft; // handle of a running server

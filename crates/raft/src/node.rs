@@ -7,6 +7,7 @@ mod leader; // changes of servers, transfers
 mod log_io; // the log's writer and its reads
 mod metrics; // handles of metrics
 mod peer; // requests to another server
+mod pipeline; // requests in flight to a follower
 mod proposals; // entries on their way into the log
 mod replica; // a follower's log, as its leader knows it
 mod rollback; // abandoning a restore or recovery that the cluster did not take
@@ -40,7 +41,12 @@ use self::{
     metrics::{Metrics, elapsed_ms},
     proposals::Proposal,
 };
-pub(crate) use self::{log_io::Operation, peer::Peer, replica::Replica};
+pub(crate) use self::{
+    log_io::Operation,
+    peer::Peer,
+    pipeline::{Append, Pipeline},
+    replica::{Replica, Sent},
+};
 pub use self::{proposals::ENTRY_BYTES_MAX, start::StartError};
 use crate::{
     Connect, Error, Image, Options, Role, StateMachine, View,

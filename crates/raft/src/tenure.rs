@@ -10,7 +10,7 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{Configuration, latch::Latch};
+use crate::{Configuration, latch::Latch, pacing::Pacer};
 
 /// Bytes of proposals that may wait to be applied. Further ones are refused.
 pub const PROPOSED_BYTES_MAX: usize = 256 << 20;
@@ -41,6 +41,7 @@ pub(crate) struct Follower {
     /// Index up to which its log equals the leader's.
     pub(crate) matched: u64,
     pub(crate) heartbeat_run: Option<HeartbeatRun>,
+    pub(crate) pacer: Pacer,
     /// Asks its heartbeat task for a heartbeat now.
     pub(crate) beat: Arc<Notify>,
     /// Ends that task; `None`: it is not started yet.

@@ -1,8 +1,8 @@
 //! Predicts whether a write is followed at once by another, so that its commit index can travel with that one.
 //!
-//! A commit index that travels alone costs a round trip to each follower. One that waits in vain delays the followers' watchers. Callers
-//! write in bursts that have a shape: an agent that replaces an instance writes twice, and a batch job writes without end. So each place in
-//! a burst has a score of how often another write came after it.
+//! A commit index that travels alone costs a request to each follower. One that waits in vain delays the followers'
+//! watchers. Callers write in bursts that have a shape: an agent that replaces an instance writes twice, and a batch
+//! job writes without end. So each place in a burst has a score of how often another write came after it.
 
 /// Places that have a score of their own. Later ones share the last.
 const PLACES: usize = 4;

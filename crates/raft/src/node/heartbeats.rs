@@ -58,6 +58,7 @@ impl Node {
         let mut state = self.state();
         let now = state.now;
         let Some(follower) = state.follower(term, id) else { return };
+        follower.pacer.record_heartbeat(now - stamp.at);
         let first_answered = follower.heartbeat_run.map_or(now, |run| run.first_answered);
         let continues = is_frequent && last_log >= Some(follower.matched);
         follower.heartbeat_run = continues.then_some(HeartbeatRun { first_answered, last_sent: stamp.at });

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Bytes of entries in one read, and so in one request to a follower. The last entry may exceed them.
-const BATCH_BYTES: usize = 1 << 20;
+pub(super) const BATCH_BYTES: usize = 1 << 20;
 
 /// Bytes of the newest entries that stay in memory although every server has them and this one has applied them. After an election
 /// they spare the new leader a read from disk.

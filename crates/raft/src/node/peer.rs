@@ -73,6 +73,11 @@ impl Peer {
         Ok(Connection::new(connected.await??))
     }
 
+    /// Keeps a connection on which no request is in flight.
+    pub(super) fn return_connection(&mut self, connection: Connection) {
+        *self.connection.get_mut() = Some(connection);
+    }
+
     /// Time limit of an answer to `bytes` that the peer must store.
     pub(super) fn patience(&self, bytes: u64) -> Duration {
         self.node.timing.timeout * 2 + Duration::from_secs(bytes / BYTES_A_SECOND_MIN)
@@ -85,7 +90,7 @@ impl Peer {
             connection.response().await
         };
         let response = timeout(limit, exchange).await??;
-        *self.connection.get_mut() = Some(connection);
+        self.return_connection(connection);
         Ok(response)
     }
 
@@ -103,7 +108,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Sends entries as the leader of `term`.
+    /// Sends entries as the leader of `term`, and waits for the response.
     pub(super) async fn append(
         &mut self,
         term: u64,

@@ -81,15 +81,10 @@ impl Node {
 
 /// Hands proposals to the engine in their order. The engine checks role and term in the step in which it appends, so that a deposed
 /// leader appends nothing under a later term.
-///
-/// Proposals wait until the entries before them are committed, and then go as one group. No follower would get them sooner, since
-/// each has one request in flight. But the leader would sync them in several pieces, and wake for each.
 pub(super) async fn run(node: Arc<Node>, mut proposals: mpsc::Receiver<Proposal>) {
     while let Some(first) = proposals.recv().await {
         let term = first.term;
-        let is_idle =
-            |state: &mut State| state.tenure_of(term).is_none() || state.committed.index >= state.tail.last().index;
-        let _stopped = node.wait_for(is_idle).await;
+        let _stopped = node.wait_for(|state| !gathers_proposals(state, term)).await;
         let (engine, waiting) = (node.engine(), proposals.len());
         let others = std::iter::from_fn(|| proposals.try_recv().ok()).take(waiting);
         for Proposal { term, entry, responder } in std::iter::once(first).chain(others) {
@@ -99,6 +94,16 @@ pub(super) async fn run(node: Arc<Node>, mut proposals: mpsc::Receiver<Proposal>
             }
         }
     }
+}
+
+/// Returns true while proposals wait for the commit of earlier entries, to be appended as one group.
+///
+/// If each voter gets one batch at a time, none would get the proposals sooner. But the leader would sync them in
+/// several pieces, and wake for each.
+fn gathers_proposals(state: &State, term: u64) -> bool {
+    let Some(tenure) = state.tenure.as_ref().filter(|_| state.vote.term == term) else { return false };
+    let mut distant = tenure.followers.iter().filter(|(_, follower)| follower.pacer.pace().overlaps_batches());
+    state.committed.index < state.tail.last().index && !distant.any(|(id, _)| state.configuration().is_voter(id))
 }
 
 /// Error of a server that does not lead.

@@ -5,8 +5,11 @@
 //! openraft's probes are answered from its result.
 use std::io;
 
-use super::peer::{Appended, Peer};
-use crate::{Entry, Position};
+use super::{
+    peer::{Appended, Peer},
+    pipeline::{Append, Pipeline},
+};
+use crate::Position;
 
 /// A follower's log in one term of its leader.
 #[derive(Debug, Default)]
@@ -26,69 +29,96 @@ pub(super) enum Common {
     },
 }
 
+/// Result of handing a request to a [`Replica`].
+pub(crate) enum Sent {
+    InFlight,
+    /// The follower is known to have all its entries.
+    AlreadyStored,
+    /// The follower lacks the entry before them.
+    LacksPrevious,
+}
+
 impl Replica {
-    /// Brings entries to the follower. False: it lacks `previous`.
-    pub(crate) async fn append(
+    /// Sends a request without waiting for its response. If others are in flight, it must continue them.
+    ///
+    /// As in hashicorp/raft, only a follower whose log is known gets pipelined requests. At first, and after each
+    /// failure, this waits for the search of the last common entry.
+    pub(crate) async fn send<T>(
         &mut self,
         peer: &mut Peer,
-        term: u64,
-        previous: Position,
-        entries: Vec<Entry>,
-        commit: u64,
-    ) -> io::Result<bool> {
-        let result = self.try_append(peer, term, previous, entries, commit).await;
-        let error = result.as_ref().err();
-        if std::mem::replace(&mut self.error, error.map(io::Error::kind)) != self.error {
-            let (id, address) = (&peer.id, &peer.address);
-            match error {
-                None => tracing::info!(id, address, "a follower accepts entries again"),
-                Some(_) if peer.node.state().tenure_of(term).is_none() => {}
-                Some(error) => tracing::warn!(id, address, %error, "a follower does not accept entries"),
-            }
-        }
-        result
+        pipeline: &mut Pipeline<T>,
+        append: Append,
+        tag: T,
+    ) -> io::Result<Sent> {
+        let term = append.term;
+        self.try_send(peer, pipeline, append, tag).await.map_err(|error| self.abandon(peer, pipeline, term, error))
     }
 
-    async fn try_append(
+    /// Reads the response that has begun, and returns the tag of the request that it accepts. A rejection is an error.
+    pub(crate) async fn receive<T>(&mut self, peer: &mut Peer, pipeline: &mut Pipeline<T>, term: u64) -> io::Result<T> {
+        let error = match pipeline.pop(peer).await {
+            Ok((request, Appended::Matched)) => {
+                if self.error.take().is_some() {
+                    tracing::info!(id = peer.id, address = peer.address, "a follower accepts entries again");
+                }
+                self.matched = Some(request.last);
+                return Ok(request.tag);
+            }
+            Ok((request, Appended::Lacking { .. })) => {
+                io::Error::other(format!("it no longer has {}", request.previous))
+            }
+            Ok((_, Appended::Unrecognized { .. })) => unrecognized(),
+            Err(error) => error,
+        };
+        Err(self.abandon(peer, pipeline, term, error))
+    }
+
+    /// Gives up all requests in flight, and closes their connection. The search begins anew, because the follower may
+    /// have stored any number of them, or may have restarted.
+    pub(crate) fn abandon<T>(
+        &mut self,
+        peer: &Peer,
+        pipeline: &mut Pipeline<T>,
+        term: u64,
+        error: io::Error,
+    ) -> io::Error {
+        (*pipeline, self.matched) = (Pipeline::new(), None);
+        if self.error.replace(error.kind()) != self.error && peer.node.state().tenure_of(term).is_some() {
+            tracing::warn!(id = peer.id, address = peer.address, %error, "a follower does not accept entries");
+        }
+        error
+    }
+
+    async fn try_send<T>(
         &mut self,
         peer: &mut Peer,
-        term: u64,
-        previous: Position,
-        mut entries: Vec<Entry>,
-        commit: u64,
-    ) -> io::Result<bool> {
-        // Taken, so that the search begins anew after an error: the follower may have restarted.
-        let matched = match self.matched.take() {
-            Some(matched) => matched,
-            None => match search(peer, term).await? {
-                Common::At(matched) => matched,
-                Common::Compacted { .. } => return Ok(false),
-            },
-        };
-        if matched.index < previous.index {
-            // A snapshot may have brought it further.
-            match peer.append(term, previous, Vec::new(), 0).await? {
-                Appended::Matched => {}
-                Appended::Lacking { .. } => {
-                    self.matched = Some(matched);
-                    return Ok(false);
+        pipeline: &mut Pipeline<T>,
+        mut append: Append,
+        tag: T,
+    ) -> io::Result<Sent> {
+        if pipeline.is_empty() {
+            let matched = match self.matched {
+                Some(matched) => matched,
+                None => match search(peer, append.term).await? {
+                    Common::At(matched) => *self.matched.insert(matched),
+                    Common::Compacted { .. } => return Ok(Sent::LacksPrevious),
+                },
+            };
+            if matched.index < append.previous.index {
+                // A snapshot may have brought it further.
+                match peer.append(append.term, append.previous, Vec::new(), 0).await? {
+                    Appended::Matched => {}
+                    Appended::Lacking { .. } => return Ok(Sent::LacksPrevious),
+                    Appended::Unrecognized { .. } => return Err(unrecognized()),
                 }
-                Appended::Unrecognized { .. } => return Err(unrecognized()),
+            } else if append.entries.last().is_some_and(|last| last.index <= matched.index) {
+                return Ok(Sent::AlreadyStored);
             }
-        } else if entries.last().is_some_and(|last| last.index <= matched.index) {
-            self.matched = Some(matched);
-            return Ok(true);
+            // Entries that it has are not sent again: it may have compacted the entry before them.
+            append.previous = matched.max(append.previous);
+            append.entries.retain(|entry| entry.index > append.previous.index);
         }
-        // Entries that it has are not sent again: it may have compacted the entry before them.
-        let from = matched.max(previous);
-        entries.retain(|entry| entry.index > from.index);
-        let last = entries.last().map_or(from, Entry::position);
-        match peer.append(term, from, entries, commit).await? {
-            Appended::Matched => self.matched = Some(last),
-            Appended::Lacking { .. } => return Err(io::Error::other(format!("it no longer has {from}"))),
-            Appended::Unrecognized { .. } => return Err(unrecognized()),
-        }
-        Ok(true)
+        pipeline.push(peer, append, tag).await.map(|()| Sent::InFlight)
     }
 }
 

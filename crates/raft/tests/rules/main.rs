@@ -10,6 +10,7 @@ mod link; // a peer's end of a connection, and its messages
 mod machine; // a list of commands
 mod peer; // a follower that behaves as Go's
 mod peers_file; // recovery by peers.json
+mod pipelining; // round trips of writes, and several requests in flight
 mod reads; // leases, confirmations, catching up
 mod restores; // restores that the cluster takes, and that it does not
 mod strangers; // candidates and leaders that are not known as voters

@@ -39,6 +39,8 @@ pub(crate) struct Peer {
     pub(crate) grants_votes: bool,
     /// Time that an answer travels.
     pub(crate) latency: Duration,
+    /// Time that it takes for a request with entries, while later requests of the connection wait.
+    pub(crate) sync_time: Duration,
     pub(crate) term: u64,
     pub(crate) log: BTreeMap<u64, Entry>,
     pub(crate) snapshot: Position,
@@ -210,6 +212,10 @@ async fn serve(peer: Arc<Mutex<Peer>>, header: Header, mut link: Link, replies: 
         peer.lock().requests.push(request.clone());
         while peer.lock().holds(&request) {
             sleep(TICK).await;
+        }
+        let sync_time = peer.lock().sync_time;
+        if !sync_time.is_zero() && matches!(&request, Request::AppendEntries(it) if !it.entries.is_empty()) {
+            sleep(sync_time).await;
         }
         let reply = peer.lock().answer(header.clone(), &request);
         // Never zero, so that an endless exchange moves the clock and meets a deadline.

@@ -25,6 +25,8 @@ pub(crate) struct Cluster {
     pub(crate) hosts: Vec<Mutex<Host>>,
     pub(crate) network: Mutex<Network>,
     pub(crate) mutant: Option<Mutant>,
+    /// Links are long and break often, and calls are dense, so that faults hit leaders with several batches in flight.
+    pub(crate) has_long_links: bool,
     /// Ends when the faults do.
     pub(crate) storm: Life,
     pub(crate) run: Life,
@@ -96,6 +98,7 @@ impl Cluster {
             hosts,
             network: Mutex::default(),
             mutant,
+            has_long_links: seed % 4 == 3 && mutant.is_none(),
             storm: Life::default(),
             run: Life::default(),
             oracle,

@@ -101,6 +101,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         *host.lock().drive.faults() =
             Faults { delay_ms_max: cluster.one_of(&[1, 5, 40]), lies_about, ..Faults::default() };
     }
+    if cluster.has_long_links {
+        let mut network = cluster.network.lock();
+        (network.latency, network.mishaps_percent) = (cluster.millis(10..50), cluster.one_of(&[1, 1, 2]));
+    }
     // Most runs have their first leader before their first fault.
     sleep(cluster.millis(0..700)).await;
     let pause_ms_max = cluster.one_of(&[300, 800, 2000]);

@@ -88,14 +88,14 @@ fn the_checks_find_deliberate_bugs() {
         (Mutant::LyingDisk, "states differ", 913),
         (Mutant::ForgottenVote, "two votes", 100),
         (Mutant::IncompleteSnapshot, "states differ", 0),
-        (Mutant::UnconfirmedRead, "old consistent read", 18),
+        (Mutant::UnconfirmedRead, "old consistent read", 19),
         (Mutant::DoubtAsRefusal, "refused write shows", 169),
-        (Mutant::OrphanSnapshot, "a restore destroys later writes", 26),
+        (Mutant::OrphanSnapshot, "a restore destroys later writes", 43),
         (Mutant::TrustedStranger, "another cluster", 0),
-        (Mutant::OwnLimit, "states differ", 0),
+        (Mutant::OwnLimit, "states differ", 2),
         (Mutant::ChangedId, "no progress", 0),
         (Mutant::NoRollback, "no progress", 10),
-        (Mutant::EqualMultipliers, "old default read", 97),
+        (Mutant::EqualMultipliers, "old default read", 242),
     ] {
         let found = (first..SEEDS)
             .chain(0..first)

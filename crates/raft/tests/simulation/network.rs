@@ -35,6 +35,9 @@ pub(crate) struct Network {
     pub(crate) cut: BTreeSet<(usize, usize)>,
     /// Hosts without power. They neither refuse connections nor close them.
     pub(crate) dark: BTreeSet<usize>,
+    /// Time that every write travels, in addition to its random delay. On long links, leaders have several batches in
+    /// flight.
+    pub(crate) latency: Duration,
     pub(crate) delay_ms_max: u64,
     /// Share of writes that break their connection, and of those that come seconds late.
     pub(crate) mishaps_percent: u64,
@@ -114,9 +117,18 @@ struct Pipe {
     reader: Option<Waker>,
     /// The unanswered request, if it asks for a vote or announces a snapshot.
     request: Option<Request>,
+    /// For each AppendEntries request whose response has not been read, whether it has entries.
+    in_flight: VecDeque<bool>,
 }
 
 impl Pipe {
+    /// Counts an event if it finds several requests with entries in flight.
+    fn count_if_pipelined(&self, event: &str) {
+        if self.in_flight.iter().filter(|has_entries| **has_entries).count() > 1 {
+            count(&format!("several batches in flight: {event}"));
+        }
+    }
+
     fn push(&mut self, delay: Duration, bytes: &[u8]) {
         self.queue.push_back((Instant::now() + delay, Bytes::copy_from_slice(bytes)));
         self.reader.take().into_iter().for_each(Waker::wake);
@@ -171,6 +183,11 @@ impl Socket {
         let mut decoder = Decoder::default();
         match (self.side, requests.request.take()) {
             (DIALLER, Some(Request::InstallSnapshot(_))) => return true,
+            (DIALLER, _) if bytes[0] == 0 => {
+                // Only entries have this key. Decoding each request would slow the runs down.
+                requests.in_flight.push_back(bytes.windows(10).any(|window| window == b"AppendedAt"));
+                requests.count_if_pipelined("request sent");
+            }
             (DIALLER, _) if bytes[0] == 3 => self.own.cluster.oracle().has_transfer = true,
             (DIALLER, _) if matches!(bytes[0], 1 | 2) => {
                 decoder.push(bytes);
@@ -213,7 +230,8 @@ impl AsyncRead for Socket {
         {
             return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
         }
-        let pipe = &mut pipes.lock()[1 - *side];
+        let mut pipes = pipes.lock();
+        let pipe = &mut pipes[1 - *side];
         let Some((arrival, bytes)) = pipe.queue.front_mut() else {
             pipe.reader = Some(context.waker().clone());
             return Poll::Pending;
@@ -231,6 +249,7 @@ impl AsyncRead for Socket {
         buffer.put_slice(&taken);
         if bytes.is_empty() && !taken.is_empty() {
             pipe.queue.pop_front();
+            pipes[*side].in_flight.pop_front();
         }
         Poll::Ready(Ok(()))
     }
@@ -243,15 +262,21 @@ impl AsyncWrite for Socket {
         }
         ready!(self.own.life.poll_running(context));
         let (cluster, is_snapshot, bytes) = (&self.own.cluster, self.inspect(bytes), &self.translate(bytes)[..]);
-        let (network, pipe) = (cluster.network.lock(), &mut self.pipes.lock()[self.side]);
+        let (network, mut pipes) = (cluster.network.lock(), self.pipes.lock());
         let percent = network.mishaps_percent * if is_snapshot { 15 } else { 1 };
-        let delay = cluster.millis(if cluster.chance(percent) { 0..3000 } else { 0..network.delay_ms_max + 1 });
+        let delay = network.latency
+            + cluster.millis(if cluster.chance(percent) { 0..3000 } else { 0..network.delay_ms_max + 1 });
         if cluster.chance(percent) {
             count(if is_snapshot { "snapshot cut off" } else { "connection broken" });
-            pipe.push(delay, &bytes[..cluster.below(bytes.len())]);
-            pipe.push(delay, &[]);
+            pipes[DIALLER].count_if_pipelined(if self.side == DIALLER {
+                "request cut off"
+            } else {
+                "response cut off"
+            });
+            pipes[self.side].push(delay, &bytes[..cluster.below(bytes.len())]);
+            pipes[self.side].push(delay, &[]);
         } else {
-            pipe.push(delay, bytes);
+            pipes[self.side].push(delay, bytes);
         }
         Poll::Ready(Ok(bytes.len()))
     }
@@ -267,6 +292,10 @@ impl AsyncWrite for Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        self.pipes.lock()[self.side].push(Duration::from_millis(1), &[]);
+        let mut pipes = self.pipes.lock();
+        if self.own.life.has_ended() {
+            pipes[DIALLER].count_if_pipelined(if self.side == DIALLER { "leader crashed" } else { "follower crashed" });
+        }
+        pipes[self.side].push(Duration::from_millis(1), &[]);
     }
 }

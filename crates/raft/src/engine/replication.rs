@@ -1,0 +1,305 @@
+//! One of openraft's streams of AppendEntries requests, pipelined to a follower.
+//!
+//! openraft builds a request from all new entries at the moment at which the stream is polled. So the stream is polled
+//! only when the [`Pipeline`] is ready, and the entries that come meanwhile share a request and the follower's sync.
+//! The first error or conflict ends the stream, and openraft begins another at the last entry that the follower has
+//! acknowledged.
+use std::{io, time::Duration};
+
+use futures_util::{Stream, StreamExt, stream::Fuse};
+use openraft::{
+    alias::EntryOf,
+    raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
+};
+use tokio::time::{Instant, sleep_until};
+
+use super::{Payload, Types, bursts::Bursts, log_id, network::Link, position};
+use crate::{
+    Position,
+    connection::Activity,
+    node::{Append, Pipeline, Sent},
+    tenure::{Follower, HeartbeatRun},
+    timing::Timing,
+};
+
+/// Time for which a new commit index waits for the next entries, to travel with them. It waits only if [`Bursts`]
+/// expects them within this time: sparse writes, and the last write of a burst, reach the followers' state machines at
+/// once.
+const COMMIT_DELAY: Duration = Duration::from_millis(1);
+
+/// Pause of a follower that the quorum does not need, during a flood of writes.
+///
+/// A request costs both servers about the same CPU whether it has one entry or ten. So a follower whose acknowledgement
+/// comes when its entries are committed already gets the next ones later, and more at once. The followers that made the
+/// commit never pause. If such a follower slows down, the paused follower acknowledges first and takes its place. A
+/// distant follower does not pause either, as its batches are [paced](crate::pacing).
+const SURPLUS_PAUSE: Duration = Duration::from_millis(2);
+
+/// Longest average time between two entries of a flood.
+const FLOOD_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Requests in a row at that rate that make a flood. A shorter burst reaches every follower without a pause.
+const FLOOD_REQUESTS_MIN: u32 = 8;
+
+/// Bytes of entries from which a request is large enough, so that a pause would only slow down a follower that is
+/// catching up.
+const LARGE_REQUEST_BYTES: usize = 64 << 10;
+
+/// Detector of a flood of writes, from the requests to one follower.
+#[derive(Default)]
+struct Flood {
+    last_request: Option<Instant>,
+    /// Small requests in a row whose entries came at least every [`FLOOD_INTERVAL`].
+    requests: u32,
+}
+
+impl Flood {
+    fn record(&mut self, entries: &[EntryOf<Types>]) {
+        let (now, span) = (Instant::now(), FLOOD_INTERVAL * entries.len() as u32);
+        let is_dense = self.last_request.replace(now).is_some_and(|last| now <= last + span);
+        let is_small = entries.iter().map(|entry| entry.payload.0.size()).sum::<usize>() < LARGE_REQUEST_BYTES;
+        self.requests = if is_dense && is_small { self.requests.saturating_add(1) } else { 0 };
+    }
+
+    fn is_on(&self) -> bool {
+        self.requests >= FLOOD_REQUESTS_MIN
+    }
+}
+
+/// An empty request to an idle follower.
+#[derive(Clone, Copy)]
+struct Probe {
+    previous: Position,
+    commit: u64,
+    at: Instant,
+}
+
+impl Probe {
+    /// Returns true if the follower has accepted the same probe, and heartbeats have stood in for probes since then.
+    ///
+    /// A follower that restarts or loses entries ends its run of heartbeats, and so gets the next probe. If the
+    /// heartbeat of the last step has no response, probes keep up the contact and the lease. One probe in each timeout
+    /// checks the connection for entries.
+    fn is_redundant(self, accepted: Option<Self>, heartbeats: Option<HeartbeatRun>, timing: Timing) -> bool {
+        let (Some(accepted), Some(heartbeats)) = (accepted, heartbeats) else { return false };
+        (self.previous, self.commit) == (accepted.previous, accepted.commit)
+            && heartbeats.first_answered < accepted.at
+            && self.at < heartbeats.last_sent + timing.step * 3 / 2
+            && self.at < accepted.at + timing.timeout
+    }
+}
+
+/// Reason for a request, which decides what openraft is told about its response.
+enum Purpose {
+    /// openraft's request with the entries up to this position.
+    Entries(Position),
+    /// openraft's request without entries, which follows this position.
+    CommitIndex(Position),
+    /// openraft hears of no success: it would take that for the response to a request that it is still building.
+    Probe(Probe),
+}
+
+type Request = AppendEntriesRequest<Types>;
+
+/// Result of a request, for openraft.
+type Outcome = io::Result<StreamAppendResult<Types>>;
+
+/// A stream of requests on its way to a follower.
+pub(super) struct Replication<'l, S> {
+    link: &'l mut Link,
+    requests: Fuse<S>,
+    pipeline: Pipeline<Purpose>,
+    /// A request that was taken from the stream, and is not sent yet.
+    held: Option<Request>,
+    /// The held request has only a commit index, and until this time the next request replaces it.
+    commit_due: Option<Instant>,
+    /// Last entry that was reported to openraft.
+    delivered: Option<Position>,
+    /// Time at which the last request ended, if it had no entries.
+    idle_since: Option<Instant>,
+    probe_due: Instant,
+    /// The last request, if it was a probe that the follower accepted.
+    accepted_probe: Option<Probe>,
+    bursts: Bursts,
+    flood: Flood,
+    /// End of the [`SURPLUS_PAUSE`] before the next request.
+    paused_until: Option<Instant>,
+}
+
+impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
+    pub(super) fn new(link: &'l mut Link, requests: S) -> Self {
+        Self {
+            probe_due: Instant::now() + link.peer.node.timing.step,
+            link,
+            requests: requests.fuse(),
+            pipeline: Pipeline::new(),
+            held: None,
+            commit_due: None,
+            delivered: None,
+            idle_since: None,
+            accepted_probe: None,
+            bursts: Bursts::default(),
+            flood: Flood::default(),
+            paused_until: None,
+        }
+    }
+
+    /// Sends requests and reads responses until there is a result for openraft; `None`: the stream has ended, and
+    /// nothing is in flight.
+    pub(super) async fn next_outcome(&mut self) -> Option<Outcome> {
+        while !self.requests.is_done() || self.held.is_some() || !self.pipeline.is_empty() {
+            // A request that does not continue those in flight waits for their responses.
+            let is_due = |request: &mut Request| {
+                let previous = request.prev_log_id.map(position);
+                self.commit_due.is_none() && self.pipeline.last().is_none_or(|last| Some(last) == previous)
+            };
+            let outcome = match self.held.take_if(is_due) {
+                Some(request) => self.send(request).await,
+                None => self.handle_next_event().await,
+            };
+            if let Some(outcome) = outcome {
+                self.link.is_backing_off = outcome.is_err();
+                return Some(outcome);
+            }
+        }
+        None
+    }
+
+    async fn handle_next_event(&mut self) -> Option<Outcome> {
+        let now = Instant::now();
+        let wants_request = !self.requests.is_done() && (self.held.is_none() || self.commit_due.is_some());
+        // A request that is taken before the first success would sleep for a whole backoff, even after that success.
+        let awaits_success = self.link.is_backing_off && !self.pipeline.is_empty() && !self.has_lone_probe();
+        let ready_at = self.pipeline.ready_at(now).filter(|_| wants_request && !awaits_success);
+        let ready_at = ready_at.map(|at| at.max(self.paused_until.unwrap_or(at)));
+        let probe_due = (self.pipeline.is_empty() && self.held.is_none()).then_some(self.probe_due);
+        tokio::select! {
+            biased;
+            activity = self.pipeline.activity(&self.link.peer) => return self.handle_activity(activity).await,
+            request = self.requests.next(), if ready_at.is_some_and(|at| at <= now) => self.hold(request),
+            () = reach(ready_at.filter(|at| *at > now)) => {}
+            () = reach(self.commit_due) => self.hold(None),
+            () = reach(probe_due) => return self.probe().await,
+        }
+        None
+    }
+
+    /// Takes the stream's next request; `None`: none has come.
+    fn hold(&mut self, request: Option<Request>) {
+        let (has_waited, has_paused) = (self.commit_due.take().is_some(), self.paused_until.take().is_some());
+        let Some(request) = request else { return self.bursts.record_end() };
+        if request.entries.is_empty() && self.bursts.expects_entries() && !has_waited && !has_paused {
+            self.commit_due = Some(Instant::now() + COMMIT_DELAY);
+        }
+        self.held = Some(request);
+    }
+
+    async fn send(&mut self, request: Request) -> Option<Outcome> {
+        let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
+        // openraft sends this while a peer waits for a snapshot. Nothing can conflict, and it panics if told otherwise.
+        let Some(previous) = prev_log_id else { return Some(Ok(Ok(None))) };
+        let (idle_since, has_entries) = (self.idle_since.take(), !entries.is_empty());
+        if has_entries {
+            if idle_since.is_some_and(|since| since.elapsed() > COMMIT_DELAY) {
+                self.bursts.record_end();
+            }
+            self.bursts.record_entries();
+            self.flood.record(&entries);
+        }
+        let append = Append {
+            term: vote.leader_id.term,
+            previous: position(previous),
+            entries: entries.into_iter().map(Payload::entry).collect(),
+            commit: leader_commit.map_or(0, |id| id.index),
+        };
+        let last = append.last();
+        let purpose = if has_entries { Purpose::Entries(last) } else { Purpose::CommitIndex(last) };
+        match self.link.replica.send(&mut self.link.peer, &mut self.pipeline, append, purpose).await {
+            Ok(Sent::InFlight) => None,
+            Ok(Sent::AlreadyStored) => self.deliver(last),
+            Ok(Sent::LacksPrevious) => Some(Ok(Err(StreamAppendError::Conflict(previous)))),
+            Err(error) => Some(Err(error)),
+        }
+    }
+
+    async fn handle_activity(&mut self, activity: io::Result<Activity>) -> Option<Outcome> {
+        let is_lone_probe = self.has_lone_probe();
+        let Link { peer, replica, term, .. } = &mut *self.link;
+        let accepted = match activity {
+            Ok(Activity::RequestWritten) => return None,
+            Ok(Activity::ResponseBegun) => replica.receive(peer, &mut self.pipeline, *term).await,
+            Err(error) => Err(replica.abandon(peer, &mut self.pipeline, *term, error)),
+        };
+        match accepted {
+            Ok(Purpose::Entries(last)) => {
+                let may_pause = self.flood.is_on() && !self.pipeline.pace().overlaps_batches();
+                let is_surplus = may_pause && last <= peer.node.state().committed;
+                self.paused_until = is_surplus.then(|| Instant::now() + SURPLUS_PAUSE);
+                return self.deliver(last);
+            }
+            Ok(Purpose::CommitIndex(last)) => {
+                self.idle_since = self.pipeline.is_empty().then(Instant::now);
+                return self.deliver(last);
+            }
+            Ok(Purpose::Probe(probe)) => self.accepted_probe = Some(probe),
+            // The next probe finds out what the follower has.
+            Err(_) if is_lone_probe => {}
+            Err(error) => return Some(Err(error)),
+        }
+        self.schedule_probe();
+        None
+    }
+
+    /// Reports that the follower's log matches up to `last`, unless openraft knows that.
+    fn deliver(&mut self, last: Position) -> Option<Outcome> {
+        (self.accepted_probe, self.probe_due) = (None, Instant::now() + self.link.peer.node.timing.step);
+        (self.delivered.replace(last) != Some(last)).then(|| Ok(Ok(Some(log_id(last)))))
+    }
+
+    /// Returns true if a probe is the only request in flight. Probes are sent only into an empty pipeline.
+    fn has_lone_probe(&self) -> bool {
+        matches!(self.pipeline.newest_tag(), Some(Purpose::Probe(_)))
+    }
+
+    fn schedule_probe(&mut self) {
+        let node = &self.link.peer.node;
+        self.probe_due = node.next_tick(Instant::now(), node.timing.step);
+    }
+
+    /// Probes the idle follower. If it has lost an entry that it had acknowledged, the outcome is a conflict.
+    async fn probe(&mut self) -> Option<Outcome> {
+        let lost = self.send_probe().await;
+        self.schedule_probe();
+        lost.map(|lost| Ok(Err(StreamAppendError::Conflict(log_id(lost)))))
+    }
+
+    /// Sends an empty request, as heartbeats carry no commit index. Returns the acknowledged entry if it is lost.
+    async fn send_probe(&mut self) -> Option<Position> {
+        let Link { peer, replica, term, acknowledged, .. } = &mut *self.link;
+        let (probe, heartbeats) = {
+            let mut state = peer.node.state();
+            let &mut Follower { matched, heartbeat_run, .. } = state.follower(*term, &peer.id)?;
+            *acknowledged = state.tail.position(matched).unwrap_or_default().max(*acknowledged);
+            (Probe { previous: *acknowledged, commit: state.committed.index, at: state.now }, heartbeat_run)
+        };
+        if probe.previous.index == 0 || probe.is_redundant(self.accepted_probe, heartbeats, peer.node.timing) {
+            return None;
+        }
+        self.accepted_probe = None;
+        let append = Append { term: *term, previous: probe.previous, entries: Vec::new(), commit: probe.commit };
+        let Ok(Sent::LacksPrevious) = replica.send(peer, &mut self.pipeline, append, Purpose::Probe(probe)).await
+        else {
+            return None;
+        };
+        peer.node.state().follower(*term, &peer.id)?.matched = 0;
+        Some(std::mem::take(acknowledged))
+    }
+}
+
+/// Waits until `time`, or forever.
+async fn reach(time: Option<Instant>) {
+    match time {
+        Some(time) => sleep_until(time).await,
+        None => std::future::pending().await,
+    }
+}
