@@ -83,6 +83,10 @@ SCENARIOS: dict[str, list[Scenario]] = {
         Scenario("restart", "cluster.restart", "2 min",
                  "a follower, then all servers, restart with 300,000 keys", _CLUSTER),
     ],
+    "A cluster on long links": [
+        Scenario("distance", "distance", "4 min",
+                 "round trips of writes, consistent reads, catching up and large replies", (ROOT, IP, NFT, TUN)),
+    ],
     "Servers and client agents with TLS and ACLs, at default timing": [
         Scenario("matrix", "matrix", "12 min",
                  "seconds of outage of each way in, while each dependency fails",

@@ -11,7 +11,7 @@ from faults.cluster.go_client import Proxy
 from faults.cluster.judge import Event, differing_lines
 from faults.cluster.node import BRIDGE, Node, NodeSettings
 from faults.lab import Failure, Json, Refused, wait_for, work_dir
-from faults.lab.network import SUBNET
+from faults.lab.network import ROUTER, DelayLine, enable_routing
 from faults.lab.processes import run
 
 _LAG_ENTRIES_MAX = 500
@@ -21,19 +21,25 @@ _CONSUL_CRASHES_MAX = 5
 class Cluster:
     """Call `isolate_network` first: the bridge is made in this process's network namespace."""
 
-    def __init__(self, client: Path, settings: NodeSettings) -> None:
+    def __init__(self, client: Path, settings: NodeSettings, round_trip: float = 0) -> None:
         self.client, self._settings, self._proxy = client, settings, Proxy(client)
         self.nodes: list[Node] = []
         self.events: list[Event] = []
         self.consul_crashes: list[str] = []
         self._created: list[Node] = []
         run("ip", "link", "add", BRIDGE, "type", "bridge")
-        run("ip", "addr", "add", f"{SUBNET}.1/24", "dev", BRIDGE)
+        run("ip", "addr", "add", f"{ROUTER}/24", "dev", BRIDGE)
         run("ip", "link", "set", BRIDGE, "up")
+        self._has_latency = round_trip > 0
+        if self._has_latency:
+            enable_routing()
+            DelayLine(round_trip / 2).divert(f"iif {BRIDGE}")
 
     def create(self, binary: Path) -> Node:
         """A new server, which is not configured and not in `nodes` yet."""
         self._created.append(Node(len(self._created) + 1, binary, self._settings))
+        if self._has_latency:
+            self._created[-1].send_through_router()
         return self._created[-1]
 
     def bootstrap(self, binaries: Sequence[Path]) -> None:

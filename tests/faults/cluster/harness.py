@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
+from faults import needs
 from faults.cluster import go_client
 from faults.cluster.cluster import Cluster
 from faults.cluster.judge import Report
@@ -36,6 +37,9 @@ def add_arguments(parser: argparse.ArgumentParser, short_logs: bool = True) -> N
     )
     parser.add_argument("--seed", type=int, default=1, help="of the faults and the workload (default: 1)")
     parser.add_argument("--multiplier", type=positive, default=1, help="raft_multiplier (default: 1)")
+    parser.add_argument(
+        "--round-trip", type=positive, default=0, metavar="MS", help="between any two servers (default: no latency)"
+    )
     if short_logs:
         parser.add_argument("--trailing", type=positive, default=1500, help="raft_trailing_logs (default: 1500)")
 
@@ -56,6 +60,8 @@ def letters(text: str) -> str:
 
 
 def validate(options: Options, more_letters: str = "") -> None:
+    if options.round_trip:
+        needs.require("--round-trip", [needs.TUN])
     if "c" in options.servers + more_letters:
         if not options.consul:
             raise UsageError("a server c is HashiCorp's Consul; give its binary by --consul PATH")
@@ -73,7 +79,7 @@ def run(options: Options, scenario: Callable[[Cluster, Options], Report], settin
     isolate_network()
     binaries = [binary_for(letter, options) for letter in options.servers]
     with contextlib.closing(
-        Cluster(program, settings or NodeSettings(options.multiplier, options.trailing))
+        Cluster(program, settings or NodeSettings(options.multiplier, options.trailing), options.round_trip / 1000)
     ) as cluster:
         try:
             cluster.bootstrap(binaries)
@@ -85,6 +91,7 @@ def run(options: Options, scenario: Callable[[Cluster, Options], Report], settin
         "servers": "".join("c" if is_consul(binary) else "p" for binary in binaries),
         "seed": options.seed,
         "multiplier": options.multiplier,
+        "round_trip_ms": options.round_trip,
         "ok": not report.faults,
     }
     print(json.dumps({**head, **report.figures, "consul_crashes": cluster.consul_crashes}))

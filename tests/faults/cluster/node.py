@@ -10,7 +10,7 @@ from pathlib import Path
 
 from faults.lab import Json, is_consul, spawn, work_dir
 from faults.lab.namespaces import NetworkNamespace
-from faults.lab.network import SUBNET
+from faults.lab.network import ROUTER, SUBNET
 from faults.lab.processes import run
 
 BRIDGE = "hub"
@@ -56,6 +56,11 @@ class Node:
     @property
     def running(self) -> bool:
         return hasattr(self, "process") and self.process.poll() is None
+
+    def send_through_router(self) -> None:
+        """Routes the packets for other servers through the harness's namespace, which can delay them."""
+        for words in (f"route add {ROUTER} dev eth0", f"route replace {SUBNET}.0/24 via {ROUTER}"):
+            run(*self.network.enter, "ip", *words.split())
 
     def configure(self, peers: Iterable["Node"], bootstrap_expect: int = 0) -> None:
         """Writes the configuration, in keys that both kinds of server have. SIGTERM means: leave, then exit."""

@@ -8,10 +8,11 @@ import fcntl
 import math
 import os
 import queue
+import socket
 import struct
 import threading
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
 from faults.lab.namespaces import NetworkNamespace, isolate_network
@@ -26,6 +27,8 @@ _TUNSETIFF = 0x400454CA
 _TUN_WITHOUT_HEADER = 0x1001
 _DELAY_TABLE = 100
 _DELAYED_PACKETS_MAX = 10_000
+_LARGE_MTU = 32_000
+_LARGE_WINDOW_BYTES = 32 << 20
 
 
 class Host:
@@ -49,6 +52,22 @@ class Host:
             enter=self.enter,
         )
 
+    def skip_slow_start(self) -> None:
+        """Gives this host's new TCP connections a large window at once, and large packets, which are cheap to delay."""
+        packets, buffers = (
+            _LARGE_WINDOW_BYTES // _LARGE_MTU,
+            f"4096 {2 * _LARGE_WINDOW_BYTES} {2 * _LARGE_WINDOW_BYTES}",
+        )
+        _ip(f"link set {self.link} mtu {_LARGE_MTU}")
+        _ip(
+            f"link set eth0 mtu {_LARGE_MTU}",
+            f"route replace {SUBNET}.0/24 via {ROUTER} initcwnd {packets} initrwnd {packets} congctl reno",
+            enter=self.enter,
+        )
+        settings = {"rmem": buffers, "wmem": buffers, "slow_start_after_idle": "0", "no_metrics_save": "1"}
+        for setting, value in settings.items():
+            run(*self.enter, "tee", f"/proc/sys/net/ipv4/tcp_{setting}", stdin=value)
+
 
 class Network:
     """Moves this process into a new network namespace. Create it before any thread."""
@@ -56,9 +75,8 @@ class Network:
     def __init__(self) -> None:
         isolate_network()
         self.hosts: list[Host] = []
-        self._delay_line: _DelayLine | None = None
-        for setting, value in {"ip_forward": "1", "conf/all/rp_filter": "0", "conf/default/rp_filter": "0"}.items():
-            Path("/proc/sys/net/ipv4", setting).write_text(value)
+        self._delay_line: DelayLine | None = None
+        enable_routing()
 
     def add_host(self) -> Host:
         self.hosts.append(Host(len(self.hosts)))
@@ -75,7 +93,7 @@ class Network:
         self, some: Sequence[Host], others: Sequence[Host], seconds: float, bytes_per_second: float = math.inf
     ) -> Iterator[None]:
         """Delays all packets between two groups of hosts, in each direction. They all share the bandwidth."""
-        self._delay_line = self._delay_line or _DelayLine()
+        self._delay_line = self._delay_line or DelayLine()
         self._delay_line.seconds = seconds
         self._delay_line.bytes_per_second = bytes_per_second
         with _routing(some, others, f"lookup {_DELAY_TABLE}"):
@@ -97,9 +115,15 @@ class Network:
             run("nft", "delete table ip resets")
 
 
+def enable_routing() -> None:
+    """Lets this process's namespace forward packets, also from a `DelayLine`. Call `isolate_network` first."""
+    for setting, value in {"ip_forward": "1", "conf/all/rp_filter": "0", "conf/default/rp_filter": "0"}.items():
+        Path("/proc/sys/net/ipv4", setting).write_text(value)
+
+
 def delay_on_loopback(selector: str, seconds: float) -> None:
     """From now on, delays the loopback packets that a selector of `ip rule` matches. Call `isolate_network` first."""
-    _DelayLine().seconds = seconds
+    DelayLine(seconds)
     for device in ("all", "delay"):
         for setting, value in {"route_localnet": "1", "accept_local": "1", "rp_filter": "0"}.items():
             Path("/proc/sys/net/ipv4/conf", device, setting).write_text(value)
@@ -110,11 +134,13 @@ def delay_on_loopback(selector: str, seconds: float) -> None:
     )
 
 
-class _DelayLine:
+class DelayLine:
     """A TUN device that hands each packet back later. It replaces netem, which small kernels lack."""
 
-    def __init__(self) -> None:
-        self.seconds = 0.0
+    def __init__(self, seconds: float = 0) -> None:
+        self.seconds = seconds
+        self.observer: Callable[[str, int], None] | None = None
+        """Is called with the receiver's address and the size of each packet that enters."""
         self.bytes_per_second = math.inf
         self._packets: queue.Queue[tuple[float, bytes]] = queue.Queue(_DELAYED_PACKETS_MAX)
         self._device = os.open("/dev/net/tun", os.O_RDWR)
@@ -123,9 +149,18 @@ class _DelayLine:
         for task in (self._take, self._give):
             threading.Thread(target=task, daemon=True).start()
 
+    def divert(self, selector: str) -> None:
+        """From now on, delays the routed packets that a selector of `ip rule` matches, of any size and in bursts."""
+        _ip(
+            f"link set delay mtu {_LARGE_MTU} txqueuelen {_DELAYED_PACKETS_MAX}",
+            f"rule add priority 200 {selector} lookup {_DELAY_TABLE}",
+        )
+
     def _take(self) -> None:
         transmitted = 0.0
         while packet := os.read(self._device, 1 << 16):
+            if self.observer:
+                self.observer(socket.inet_ntoa(packet[16:20]), len(packet))
             transmitted = max(transmitted, time.monotonic()) + len(packet) / self.bytes_per_second
             self._packets.put((transmitted + self.seconds, packet))
 
