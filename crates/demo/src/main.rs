@@ -1,12 +1,11 @@
 //! A bad day: a client calls three servers, while one of them is frozen, killed and restarted. `cargo run -p proconsul-demo` shows where
 //! the calls go, and counts those that fail. The client has only defaults, and no code for any of these faults.
-mod processes; // each server is a process, so that signals can stop it
+mod processes; // each server is a process, so that it can be frozen and killed
 mod tally; // the calls that each server has served
 
-use std::{env, process::ExitCode, sync::Arc, time::Duration};
+use std::{env, io::stdin, process::ExitCode, sync::Arc, time::Duration};
 
 use proconsul_rpc::{CallOptions, Client, Result, Server};
-use rustix::process::Signal;
 use tokio::{
     sync::{mpsc, oneshot},
     task::{JoinSet, spawn_blocking},
@@ -39,23 +38,27 @@ impl Greeter for String {
     }
 }
 
-#[tokio::main]
-async fn main() -> Result<ExitCode> {
+fn main() -> Result<ExitCode> {
     match &env::args().skip(1).collect::<Vec<_>>()[..] {
-        [] => demonstrate().await,
-        [role, name] if role == processes::ROLE => serve(name).await,
+        [] => demonstrate(),
+        [role, name] if role == processes::ROLE => serve(name),
         _ => Err("the demonstration takes no arguments".into()),
     }
 }
 
-/// Prints the server's address, and serves until the demonstration closes its input.
+/// Prints the server's address, and serves until the demonstration closes its input, or writes a line to freeze it.
+#[tokio::main(flavor = "current_thread")]
 async fn serve(name: &str) -> Result<ExitCode> {
     let server = Server::builder().service(GreeterServer::new(name.to_owned())).bind("127.0.0.1:0").await?;
     println!("{}", server.address());
-    spawn_blocking(|| std::io::stdin().lines().count()).await?;
+    if spawn_blocking(|| stdin().lines().next().is_some()).await? {
+        // This blocks the runtime's only thread, while the connections stay open.
+        stdin().read_line(&mut String::new())?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 
+#[tokio::main]
 async fn demonstrate() -> Result<ExitCode> {
     let mut servers = NAMES.into_iter().map(ServerProcess::start).collect::<Result<Vec<_>>>()?;
     let addresses = |servers: &[ServerProcess]| Vec::from_iter(servers.iter().map(|server| server.address));
@@ -74,10 +77,10 @@ async fn demonstrate() -> Result<ExitCode> {
     };
     tally::print_heading();
     show("all is well").await;
-    servers[VICTIM].signal(Signal::STOP)?;
+    servers[VICTIM].freeze()?;
     show("B is frozen").await;
     show("").await;
-    servers[VICTIM].signal(Signal::KILL)?;
+    servers[VICTIM].kill()?;
     show("B is killed").await;
     // The dead server has stayed on the client's list until now.
     servers[VICTIM] = ServerProcess::start(NAMES[VICTIM])?;

@@ -1,4 +1,4 @@
-//! Each server is a process of this program, so that signals can freeze and kill it.
+//! Each server is a process of this program, so that it can be frozen and killed.
 use std::{
     env,
     io::{BufRead, BufReader},
@@ -7,7 +7,6 @@ use std::{
 };
 
 use proconsul_rpc::Result;
-use rustix::process::{Pid, Signal, kill_process};
 
 /// The argument that makes this program a server.
 pub(crate) const ROLE: &str = "serve";
@@ -27,8 +26,21 @@ impl ServerProcess {
         Ok(Self { address: address.trim().parse().map_err(|_| format!("the server {name} did not start"))?, child })
     }
 
-    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), signal)?)
+    #[cfg(unix)]
+    pub(crate) fn freeze(&self) -> Result<()> {
+        use rustix::process::{Pid, Signal, kill_process};
+        Ok(kill_process(Pid::from_child(&self.child), Signal::STOP)?)
+    }
+
+    /// Windows has no SIGSTOP, so a line of input tells the server to block its runtime.
+    #[cfg(not(unix))]
+    pub(crate) fn freeze(&self) -> Result<()> {
+        use std::io::Write;
+        Ok(self.child.stdin.as_ref().ok_or("the server has no input")?.write_all(b"freeze\n")?)
+    }
+
+    pub(crate) fn kill(&mut self) -> Result<()> {
+        Ok(self.child.kill()?)
     }
 }
 

@@ -1,15 +1,10 @@
 //! A program calls a plugin that runs as its child process, over the child's standard input and output.
 //!
-//! `cargo run --example plugin` starts this same executable as the child. It needs Unix.
-use std::{
-    env,
-    io::{stdin, stdout},
-    os::fd::AsFd,
-    process::Stdio,
-};
+//! `cargo run --example plugin` starts this same executable as the child.
+use std::{env, process::Stdio};
 
 use proconsul_rpc::{Client, Result, Server};
-use tokio::{io, net::unix::pipe, process::Command};
+use tokio::{io, process::Command};
 
 #[proconsul_rpc::service]
 trait Plugin {
@@ -29,11 +24,25 @@ impl Plugin for Shouter {
 /// Serves until the parent closes the pipes, or dies.
 async fn child() -> Result<()> {
     let server = Server::builder().service(PluginServer::new(Shouter)).in_memory().await?;
-    // `tokio::io::stdin` and `stdout` work too, on every platform, at the cost of a thread for each.
-    let input = pipe::Receiver::from_owned_fd(stdin().as_fd().try_clone_to_owned()?)?;
-    let output = pipe::Sender::from_owned_fd(stdout().as_fd().try_clone_to_owned()?)?;
-    server.serve_connection(io::join(input, output)).await?;
+    server.serve_connection(standard_streams()?).await?;
     Ok(())
+}
+
+#[cfg(unix)]
+fn standard_streams() -> Result<impl io::AsyncRead + io::AsyncWrite> {
+    use std::os::fd::AsFd;
+
+    use tokio::net::unix::pipe;
+
+    let input = pipe::Receiver::from_owned_fd(std::io::stdin().as_fd().try_clone_to_owned()?)?;
+    let output = pipe::Sender::from_owned_fd(std::io::stdout().as_fd().try_clone_to_owned()?)?;
+    Ok(io::join(input, output))
+}
+
+/// These work on every platform, at the cost of a thread for each.
+#[cfg(not(unix))]
+fn standard_streams() -> Result<impl io::AsyncRead + io::AsyncWrite> {
+    Ok(io::join(io::stdin(), io::stdout()))
 }
 
 async fn parent() -> Result<()> {
