@@ -29,7 +29,7 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      # Without micromamba, the tests with Vault would be skipped.
+      # Vault comes from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
       # Compiled dependencies, for the tests and for the lints. Only the gate on main renews them.
       - uses: Swatinem/rust-cache@v2
@@ -50,3 +50,24 @@ jobs:
       - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run ${TIER:+"$TIER"}
       - name: Let the caches read what root has written
         run: sudo chown -R "$USER" target "$HOME/.cargo" "$HOME/.cache" "$HOME/.npm" "$HOME/go"
+
+  # The RPC library, its examples and the demonstration. The server's tests run only on Linux.
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.event_name == 'push' }}
+      - run: cargo test --locked -p proconsul-demo
+      - run: cargo test --locked -p proconsul-rpc --examples
+        env:
+          # The examples use TLS, whose assembly would need NASM on Windows.
+          AWS_LC_SYS_PREBUILT_NASM: "1"

@@ -1,2 +1,2 @@
 #![no_main]
-libfuzzer_sys::fuzz_target!(|data: &[u8]| proconsul_testkit::fuzzing::recording(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| proconsul_fuzzing::recording(data));

@@ -20,6 +20,7 @@ pub mod server; // the proconsul binary, started for a variant
 pub mod session; // a small yamux client
 pub mod suite; // many cases on one server, with a report
 pub mod target; // addresses, names and readiness of a server
+mod timing; // differences that a busy machine can cause
 pub mod tls; // TLS connections, with errors in the words of Go's TLS
 pub mod value; // conversion between JSON and the old MessagePack dialect
 pub mod yamux; // yamux frames in the recordings' format

@@ -1,4 +1,5 @@
 //! Misbehaving gRPC clients. Each loses only its own call or connection, bounds hold, and other clients are not affected.
+#![cfg(target_os = "linux")] // They read /proc, and call from several loopback addresses.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod support;
 
@@ -131,10 +132,9 @@ async fn a_declared_length_allocates_nothing() {
     }
     let calls = || conns(&server).iter().map(|conn| conn.calls().len()).sum::<usize>();
     until("the calls to have begun", PROMPTLY, || calls() >= 200).await;
-    if let (Some(before), Some(after)) = (before, resident_bytes()) {
-        let grown = after.saturating_sub(before);
-        assert!(grown < 64 << 20, "{grown} bytes for 40 kilobytes");
-    }
+    let after = resident_bytes();
+    let grown = after.saturating_sub(before);
+    assert!(grown < 64 << 20, "{grown} bytes for 40 kilobytes");
     drop(tcp);
     until("the calls to be gone with their client", PROMPTLY, || calls() == 0).await;
     assert_no_panic();
@@ -254,13 +254,11 @@ async fn a_connection_without_a_preface_does_not_hold_a_stop() {
         received.read_until(&mut waits, PROMPTLY, |received| received.frames.contains_key(&DATA)).await,
         "{received:?}"
     );
-    let start = std::time::Instant::now();
     // It answers the server's ping, as any client does: that is how a server knows that its GOAWAY has been read.
     tokio::join!(
-        server.stop(Duration::from_secs(30)),
+        promptly("a stop before its grace period ends", Box::pin(server.stop(Duration::from_secs(600)))),
         received.read_until(&mut waits, PROMPTLY, |received| received.closed)
     );
-    assert!(start.elapsed() < PROMPTLY, "it took {:?}", start.elapsed());
     assert!(received.has_ended(1) && received.go_away == Some(0), "it was told: {received:?}");
     assert_no_panic();
 }

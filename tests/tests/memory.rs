@@ -1,4 +1,5 @@
 //! Bounds on the memory that one peer can make the server use.
+#![cfg(target_os = "linux")] // They read /proc, and call from several loopback addresses.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod support;
 
@@ -44,7 +45,7 @@ async fn server() -> Server {
 
 /// Writes `bytes` without reading until the server closes the connection. Returns the growth of the process in bytes.
 async fn never_reads(server: &Server, mut tcp: TcpStream, mut bytes: impl Iterator<Item = Vec<u8>>) -> u64 {
-    let before = resident_bytes().unwrap_or(0);
+    let before = resident_bytes();
     let start = Instant::now();
     let (mut taken, mut chunk, mut most) = (0, Vec::new(), before);
     until("its connection and the neighbour's", PROMPTLY, || server.connections() == 2).await;
@@ -63,7 +64,7 @@ async fn never_reads(server: &Server, mut tcp: TcpStream, mut bytes: impl Iterat
             },
             () = sleep(Duration::from_millis(2)) => {}
         }
-        most = most.max(resident_bytes().unwrap_or(0));
+        most = most.max(resident_bytes());
         assert!(start.elapsed() < PROMPTLY, "a connection that never reads is closed within {PROMPTLY:?}");
     }
     println!("after {:?}: took {taken} bytes, grew by {}", start.elapsed(), most - before);
@@ -131,7 +132,7 @@ async fn a_stream_whose_window_stays_shut_is_served_no_further() {
     let _alone = ALONE.lock().await;
     let server = server().await;
     let neighbour = Neighbour::connect(&server).await;
-    let before = resident_bytes().unwrap_or(0);
+    let before = resident_bytes();
     let mut tcp = dial(PEER_IP, server.rpc_address(), &[4]).await;
     tcp.write_all(&open(1, &get().repeat(400))).await.expect("the session begins");
     // It reads all that comes, and never grants a byte more of window.
@@ -143,7 +144,7 @@ async fn a_stream_whose_window_stays_shut_is_served_no_further() {
         }
     })
     .await;
-    let grown = resident_bytes().unwrap_or(0).saturating_sub(before);
+    let grown = resident_bytes().saturating_sub(before);
     println!("grew by {grown}");
     assert!(!reader.streams[&1].ended, "it waits for window; it is not given up");
     assert!(grown <= UNREAD_BYTES_MAX, "{grown}");
@@ -163,7 +164,7 @@ async fn requests_that_are_never_whole_are_bounded() {
     // More than is held, and than lies in the buffers of the system.
     let streams = HELD_BYTES_MAX / begun.len() + 100;
     let tcp = dial(PEER_IP, server.rpc_address(), &[4]).await;
-    let before = resident_bytes().unwrap_or(0);
+    let before = resident_bytes();
     let mut most = before;
     let (mut reads, mut writes) = tcp.into_split();
     let writer = tokio::spawn(async move {
@@ -176,7 +177,7 @@ async fn requests_that_are_never_whole_are_bounded() {
         let _end = tokio::io::copy(&mut reads, &mut tokio::io::sink()).await;
     });
     while !writer.is_finished() {
-        most = most.max(resident_bytes().unwrap_or(0));
+        most = most.max(resident_bytes());
         sleep(Duration::from_millis(5)).await;
     }
     let writes = writer.await.expect("no panic").expect("the session reads on");

@@ -1,4 +1,5 @@
 //! Many stalled TLS handshakes, and TLS peers that never read. Their memory is bounded, and they delay no other connection.
+#![cfg(target_os = "linux")] // They read /proc, and call from several loopback addresses.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod support;
 
@@ -9,6 +10,7 @@ use std::{
 
 use proconsul_netrpc::server::{Limits, OUTPUT_BYTES_STOP_READING};
 use proconsul_server::Config;
+use proconsul_testkit::report_time;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use support::{
@@ -54,7 +56,7 @@ async fn thousands_of_slow_handshakes_keep_nobody_waiting() {
     let neighbour = Neighbour::connect(&server).await;
     let address = server.rpc_address();
     let hello = client_hello(Begin::Byte(TLS), client(None));
-    let (began, before) = (Instant::now(), resident_bytes().unwrap_or(0));
+    let (began, before) = (Instant::now(), resident_bytes());
     let mut opening = JoinSet::new();
     let mut standing: Vec<TcpStream> = Vec::with_capacity(slow);
     for n in 0..slow {
@@ -73,7 +75,7 @@ async fn thousands_of_slow_handshakes_keep_nobody_waiting() {
     }
     standing.extend(opening.join_all().await);
     until("all of them to be there", PROMPTLY, || server.registry().len() > slow).await;
-    let each = resident_bytes().unwrap_or(0).saturating_sub(before) / slow.max(1) as u64;
+    let each = resident_bytes().saturating_sub(before) / slow.max(1) as u64;
     println!("all are there after {:?}; {each} bytes each, both ends", began.elapsed());
 
     let mut slowest = Duration::ZERO;
@@ -83,8 +85,7 @@ async fn thousands_of_slow_handshakes_keep_nobody_waiting() {
         connect_and_ping(PEER_IP, &server, begin, client(Some(&identity))).await.expect("a new client is served");
         slowest = slowest.max(began.elapsed());
     }
-    println!("the slowest of 30 who shook hands, asked and were answered took {slowest:?}");
-    assert!(slowest < PROMPTLY / 2, "somebody waited {slowest:?}");
+    report_time("the slowest of 30 handshakes with a call", slowest, PROMPTLY / 2);
     let detecting = server.registry().entries().iter().filter(|entry| entry.row().is_none()).count();
     assert!(detecting >= slow, "they stand still: {detecting} of {slow}; {:?}", reasons(&server));
     drop(standing);
@@ -128,7 +129,7 @@ async fn a_client_hello_that_is_never_whole_holds_little_more_than_was_sent_of_i
         .chunks(10_000)
         .flat_map(|part| [&[0x16, 3, 1][..], &(part.len() as u16).to_be_bytes(), part].concat())
         .collect();
-    let before = resident_bytes().unwrap_or(0);
+    let before = resident_bytes();
     let mut held = Vec::new();
     for _ in 0..GREEDY {
         let mut tcp = dial(PEER_IP, server.rpc_address(), &[TLS]).await;
@@ -138,7 +139,7 @@ async fn a_client_hello_that_is_never_whole_holds_little_more_than_was_sent_of_i
     until("all of them to be there", PROMPTLY, || server.registry().len() > GREEDY).await;
     connect_and_ping(NEIGHBOUR_IP, &server, Begin::Byte(TLS), client(None)).await.expect("a new client is served");
     assert!(server.registry().len() > GREEDY, "none of them was let go: {:?}", reasons(&server));
-    let each = resident_bytes().unwrap_or(0).saturating_sub(before) / GREEDY as u64;
+    let each = resident_bytes().saturating_sub(before) / GREEDY as u64;
     println!("{each} bytes for each of {GREEDY} that sent {GREEDY_BYTES}");
     assert!(each < 4 * GREEDY_BYTES as u64, "{each} bytes each");
     drop(held);
@@ -170,7 +171,7 @@ async fn a_tls_connection_that_asks_and_never_reads_is_bounded_and_ends() {
     let mut stream = handshake(PEER_IP, server.rpc_address(), Begin::Byte(TLS), client(None)).await.expect("TLS");
     let get = request("KVS.Get", &json!({"Datacenter": "dc1", "Key": "large"}));
     stream.write_all(&[0]).await.expect("it is open");
-    let before = resident_bytes().unwrap_or(0);
+    let before = resident_bytes();
     let (began, mut most) = (Instant::now(), before);
     while !reasons(&server).contains_key("slow_reader") {
         tokio::select! {
@@ -178,7 +179,7 @@ async fn a_tls_connection_that_asks_and_never_reads_is_bounded_and_ends() {
             written = stream.write_all(&get) => if written.is_err() { break },
             () = sleep(Duration::from_millis(2)) => {}
         }
-        most = most.max(resident_bytes().unwrap_or(0));
+        most = most.max(resident_bytes());
         assert!(began.elapsed() < PROMPTLY, "it is still there: {:?}", reasons(&server));
     }
     println!("after {:?}: grew by {}", began.elapsed(), most - before);

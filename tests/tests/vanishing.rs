@@ -1,10 +1,12 @@
 //! Clients that disconnect while queries are parked. Their queries, memory and gauges are released at once.
+#![cfg(target_os = "linux")] // They read /proc, and call from several loopback addresses.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod support;
 
 use std::time::{Duration, Instant};
 
 use proconsul_server::Server;
+use proconsul_testkit::{PATIENCE, report_time};
 use serde_json::json;
 use support::{
     Neighbour, PEER_IP, PROMPTLY, assert_no_panic, dial,
@@ -49,7 +51,7 @@ async fn park(server: &Server, round: usize) -> Vec<TcpStream> {
         write_until_closed(&mut tcp, &blob).await;
         clients.push(tcp);
     }
-    until("all to wait", PROMPTLY, || server.lot().counts().parked == PARKED).await;
+    until("all to wait", PATIENCE, || server.lot().counts().parked == PARKED).await;
     assert_eq!(server.lot().counts().entries, 1 + PARKED / 2, "identical ones are one");
     clients
 }
@@ -61,8 +63,7 @@ async fn wait_until_released(server: &Server, connections: usize) -> Duration {
         (counts.parked, counts.entries, server.connections()) == (0, 0, connections)
     })
     .await;
-    println!("{PARKED} parked queries were gone after {took:?}");
-    assert!(took <= RELEASE_TIME_MAX, "gone after {took:?}");
+    report_time("the release", took, RELEASE_TIME_MAX);
     took
 }
 
@@ -82,9 +83,7 @@ async fn ten_thousand_parked_queries_vanish_with_their_clients() {
         neighbour.assert_answered().await;
     }
     println!("resident bytes, parked and after: {resident:?}");
-    if let (Some((_, Some(first))), Some((_, Some(last)))) = (resident.first(), resident.last()) {
-        assert!(*last <= first + KEPT_BYTES_MAX, "each round keeps more: {resident:?}");
-    }
+    assert!(resident[3].1 <= resident[0].1 + KEPT_BYTES_MAX, "each round keeps more: {resident:?}");
     let counts = server.lot().counts();
     assert_eq!((counts.evaluations, counts.encodings), (0, 0), "nobody was answered");
     neighbour.assert_unaffected().await;
@@ -113,7 +112,7 @@ async fn parked_queries_on_connections_of_their_own_vanish_too() {
         write_until_closed(&mut tcp, &query(&format!("key/{}", n / 2))).await;
         clients.push(tcp);
     }
-    until("all to wait", PROMPTLY, || server.lot().counts().parked == clients.len()).await;
+    until("all to wait", PATIENCE, || server.lot().counts().parked == clients.len()).await;
     assert_eq!(server.lot().counts().entries, clients.len() / 2);
     clients.into_iter().for_each(reset);
     wait_until_released(&server, 0).await;
@@ -134,7 +133,7 @@ async fn one_write_answers_ten_thousand_and_is_evaluated_once() {
         write_until_closed(&mut tcp, &blob).await;
         clients.push(tcp);
     }
-    until("all to wait", PROMPTLY, || server.lot().counts().parked == PARKED).await;
+    until("all to wait", PATIENCE, || server.lot().counts().parked == PARKED).await;
     let before = server.lot().counts();
     assert_eq!(before.entries, 1, "identical ones are one");
 

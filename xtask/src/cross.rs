@@ -7,11 +7,11 @@ use crate::run::{command, succeed};
 const USAGE: &str = "\
 cargo xtask test [ARGUMENTS OF cargo test]
 
-Runs the tests of proconsul-tests (recorded behaviour replayed against proconsul) and of proconsul-testkit (the fuzz
-targets over their corpora). `cargo test --workspace` runs them too.";
+Runs the tests of proconsul (the binary, also against recorded behaviour), of proconsul-tests (misbehaving peers) and of
+proconsul-fuzzing (the fuzz targets over their corpora). `cargo test --workspace` runs them too.";
 
 /// Packages whose tests cover several crates at once.
-const PACKAGES: &[&str] = &["proconsul-tests", "proconsul-testkit"];
+const PACKAGES: &[&str] = &["proconsul", "proconsul-tests", "proconsul-fuzzing"];
 
 /// Runs the command with the arguments that follow `cargo xtask test`.
 ///

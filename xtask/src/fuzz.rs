@@ -1,6 +1,6 @@
 //! `cargo xtask fuzz`: runs every fuzz target for a limited time, on its corpus, under libFuzzer.
 //!
-//! CI does not run this command. It runs the same targets without coverage guidance, in `crates/testkit/tests/it/mutations.rs`.
+//! CI does not run this command. It runs the same targets without coverage guidance, in `crates/fuzzing/tests/it/mutations.rs`.
 mod seeds; // the seed corpora, from the recordings
 
 use std::{fs, process::Command};

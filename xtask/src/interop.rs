@@ -54,6 +54,8 @@ const STRUCTS: &str = "structs";
 const ACL: &str = "acl";
 /// Management token of `variants/acl.hcl`.
 pub(crate) const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
+/// Suffix of the names of the Rust tests that need Go programs. This command runs them, and CI's step `tests` does not.
+pub(crate) const GO_TEST_SUFFIX: &str = "_with_go_peers";
 /// Longest time for a server to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
 
@@ -302,21 +304,18 @@ fn our_side(peers: &Peers) -> Result<()> {
         "proconsul's client, gossip members and declared services with Go peers; gRPC's interoperability suite; h2spec",
     );
     let started = Instant::now();
-    for tests in [&["interop"][..], &["it", "go::"]] {
-        let status = logged(&mut servers::cargo())
-            // All packages, so that their features are those of `cargo test --workspace` and nothing is compiled again.
-            .args(["test", "--quiet", "--workspace", "--test"])
-            .args(tests)
-            .args(["--", "--nocapture"])
-            .env(servers::GO_SERVER_VAR, &peers.server)
-            .env(servers::GO_SERFPEER_VAR, &peers.serfpeer)
-            .env(servers::GO_GREETER_VAR, &peers.greeter)
-            .env(servers::GO_CONFORMANCE_VAR, &peers.conformance)
-            .current_dir(workspace_root())
-            .status()
-            .context("running cargo")?;
-        ensure!(status.success(), "the Rust tests with Go peers failed: --test {}", tests.join(" "));
-    }
+    let status = logged(&mut servers::cargo())
+        // All packages, so that their features are those of `cargo test --workspace` and nothing is compiled again.
+        .args(["test", "--quiet", "--workspace", "--test", "interop", "--test", "it"])
+        .args(["--", "--nocapture", "--include-ignored", GO_TEST_SUFFIX])
+        .env(servers::GO_SERVER_VAR, &peers.server)
+        .env(servers::GO_SERFPEER_VAR, &peers.serfpeer)
+        .env(servers::GO_GREETER_VAR, &peers.greeter)
+        .env(servers::GO_CONFORMANCE_VAR, &peers.conformance)
+        .current_dir(workspace_root())
+        .status()
+        .context("running cargo")?;
+    ensure!(status.success(), "the Rust tests with Go peers failed");
     say(&format!("these tests took {:.1} s", started.elapsed().as_secs_f64()));
     Ok(())
 }

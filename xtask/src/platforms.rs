@@ -1,29 +1,82 @@
-//! The step `macos` of CI: the crates that need no C compiler are type-checked for another platform.
-use anyhow::{Context, Result};
+//! The steps `macos` and `windows` of CI: the code that needs no C compiler is type-checked for other platforms.
+use std::{path::PathBuf, process::Stdio};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 
 use crate::{run::succeed, supported::OldestRust};
 
-const MACOS: &str = "aarch64-apple-darwin";
+/// The demonstration, and the RPC crates that have no TLS by default. They bring `mux` and `router` without TLS.
+const RPC_CRATES: &str = "budget compact connections convert decode demo grpc-server http2 layers members methods \
+    msgpack netrpc proto proto-public rpc stream structs trace types yamux";
 
-/// Crates without C in their default features. The others would need a C compiler and the headers for macOS.
-const WITHOUT_C: &str = "acl admin backend bexpr budget convert decode dns envoy go-json grpc-server hcl hil http-client http2 layers members \
-    methods msgpack netrpc os proto proto-public raft rights rpc sockaddr state stream structs telemetry types xds-stream yamux";
+/// The server's crates without C. The server is a program for Unix.
+const SERVER_CRATES: &str =
+    "acl admin backend bexpr dns envoy go-json hcl hil http-client os raft rights sockaddr state telemetry xds-stream";
 
-/// Crates whose protocol core, which is what remains without default features, has no C.
-const CORES_WITHOUT_C: &str = "mux router";
+/// Every feature of `proconsul-rpc` but `tls`, and what the examples get from dev-dependencies.
+const FEATURES: &str = "proconsul-rpc/opentelemetry proconsul-rpc/standard-msgpack proconsul-rpc/tonic-channel \
+    tokio/io-std tokio/process tower/limit";
 
-/// Runs `cargo check` for macOS, with the oldest supported Rust.
+/// The examples without TLS, below `crates`.
+const EXAMPLES: &[&str] = &[
+    "netrpc/examples/relay/main.rs",
+    "router/examples/three_servers.rs",
+    "rpc/examples/balancer.rs",
+    "rpc/examples/hello.rs",
+    "rpc/examples/jobs.rs",
+    "rpc/examples/nomad.rs",
+    "rpc/examples/plugin.rs",
+];
+
+pub(crate) fn check_macos() -> Result<()> {
+    check("aarch64-apple-darwin", &format!("{RPC_CRATES} {SERVER_CRATES}"))
+}
+
+pub(crate) fn check_windows() -> Result<()> {
+    check("x86_64-pc-windows-msvc", RPC_CRATES)
+}
+
+/// Type-checks the crates, the protocol cores and the examples with the oldest supported Rust.
 ///
 /// # Errors
-/// A crate does not compile, or the standard library for macOS is not installed.
-pub(crate) fn check_macos() -> Result<()> {
+/// Something does not compile, or the target's standard library is not installed.
+fn check(target: &str, crates: &str) -> Result<()> {
     let rust = OldestRust::find()?;
-    for (crates, features) in [(WITHOUT_C, None), (CORES_WITHOUT_C, Some("--no-default-features"))] {
-        let mut cargo = rust.cargo(&["check", "--locked", "--target", MACOS]);
-        cargo.args(crates.split(' ').map(|name| format!("--package=proconsul-{name}"))).args(features);
-        succeed(&mut cargo).with_context(|| {
-            format!("checking for macOS, which needs `rustup target add {MACOS}` for the oldest Rust")
-        })?;
+    let cargo = |crates: &str| {
+        let mut cargo = rust.cargo(&["check", "--locked", "--keep-going", "--target", target]);
+        cargo.args(crates.split(' ').map(|name| format!("--package=proconsul-{name}")));
+        cargo
+    };
+    let flags = ["--message-format=json-render-diagnostics", "--features", FEATURES];
+    let output = cargo(crates).args(flags).stderr(Stdio::inherit()).output().context("running cargo")?;
+    ensure!(output.status.success(), "the check failed; it needs `rustup target add {target}` for the oldest Rust");
+    succeed(cargo("mux router").arg("--no-default-features"))?;
+
+    // `cargo check --examples` would build the dev-dependencies, which turn on TLS and so need the target's C compiler.
+    let libraries = library_flags(&output.stdout, target);
+    let folder = tempfile::tempdir()?;
+    for example in EXAMPLES {
+        println!("checking {example}");
+        let mut rustc = rust.rustc(&["--edition=2024", "--emit=metadata", "--target", target, "--out-dir"]);
+        succeed(rustc.arg(folder.path()).arg(format!("crates/{example}")).args(&libraries))?;
     }
     Ok(())
+}
+
+/// Returns rustc's flags for the libraries in cargo's messages: those for the target by name, and the folders of all.
+fn library_flags(messages: &[u8], target: &str) -> Vec<String> {
+    let mut flags = Vec::new();
+    for message in serde_json::Deserializer::from_slice(messages).into_iter::<Value>().flatten() {
+        let file = PathBuf::from(message["filenames"][0].as_str().unwrap_or_default());
+        let Some(folder) = file.parent().filter(|folder| folder.ends_with("deps")) else { continue };
+        flags.push(format!("-Ldependency={}", folder.display()));
+        if message["target"]["kind"][0] == "lib" && folder.ends_with(format!("{target}/debug/deps")) {
+            let name = message["target"]["name"].as_str().unwrap_or_default();
+            flags.push(format!("--extern={name}={}", file.display()));
+        }
+    }
+    flags.sort();
+    flags.dedup();
+    flags
 }

@@ -10,7 +10,7 @@ use crate::run::{command, succeed};
 
 /// Packages whose API no version has promised. The other internal crates keep what they offered in 0.1.3.
 pub(crate) const NEVER_RELEASED: &[&str] =
-    &["proconsul", "proconsul-cli", "proconsul-testkit", "proconsul-tests", "xtask"];
+    &["proconsul", "proconsul-cli", "proconsul-fuzzing", "proconsul-testkit", "proconsul-tests", "xtask"];
 
 /// Unpacks a commit into a folder of `work`, and returns that folder.
 pub(crate) fn unpack(commit: &str, work: &Path) -> Result<PathBuf> {

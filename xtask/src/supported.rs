@@ -61,6 +61,13 @@ impl OldestRust {
         cargo.env("RUSTC", self.programs.join("rustc")).env("RUSTDOC", self.programs.join("rustdoc"));
         cargo
     }
+
+    /// Returns a command of this toolchain's rustc, in the workspace's folder.
+    pub(crate) fn rustc(&self, args: &[&str]) -> Command {
+        let mut rustc = Command::new(self.programs.join("rustc"));
+        rustc.args(args).current_dir(workspace_root());
+        rustc
+    }
 }
 
 /// Returns cargo's arguments for the supported crates and the binary, with all features.

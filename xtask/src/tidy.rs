@@ -7,13 +7,14 @@ mod examples; // examples of builder methods, and Rust blocks in the manual
 mod families; // crates that stay out of each other's builds
 mod features; // features of dependencies, with and without tests
 mod files; // the files of the checkout
+mod ignored_tests; // the reasons for which a test may be ignored
 mod layers; // dependencies between crates, by layer
 mod legacy; // the place of deprecated items
 mod manifests; // supported and internal crates, and what a registry needs
 mod paths; // absolute paths of one machine
 mod public_api; // the crates that a supported API may name
 mod router_modules; // the direction of imports within the router
-mod source; // lengths of Rust files, and ignored tests
+mod source; // the lengths of source files
 mod test_targets; // binaries of integration tests, and tests that are never built
 
 use anyhow::{Result, bail, ensure};
@@ -26,7 +27,7 @@ cargo xtask tidy
 
 Checks the layers and families of the crates, their rows in ARCHITECTURE.md and their budgets of packages,
 that the router's modules import in one direction, that cores need no tokio, that tests turn on no further
-features of dependencies, the lengths of source files, that no test is ignored or left out of the build, that a crate has one
+features of dependencies, the lengths of source files, that CI builds and runs every test, that a crate has one
 binary of integration tests, and that no file has a path of one machine.
 It also checks that each crate is supported or internal, which crates a supported API names, that deprecated items stand in `legacy`,
 and that builder methods have examples and the manual's Rust is compiled. Clippy checks the other rules: see `cargo xtask ci --help`.";
@@ -53,6 +54,7 @@ const RULES: &[Rule] = &[
     Rule { name: "legacy modules", check: legacy::check },
     Rule { name: "examples", check: examples::check },
     Rule { name: "source files", check: source::check },
+    Rule { name: "ignored tests", check: ignored_tests::check },
     Rule { name: "test targets", check: test_targets::check },
     Rule { name: "paths", check: paths::check },
 ];
@@ -96,12 +98,4 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     }
     ensure!(complaints.is_empty(), "not tidy:\n{}", complaints.join("\n"));
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_workspace_is_tidy() -> anyhow::Result<()> {
-        super::run(&[])
-    }
 }

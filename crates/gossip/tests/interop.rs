@@ -1,7 +1,6 @@
 //! Pools of these members and members made of HashiCorp's serf and memberlist (`tests/interop/go/cmd/serfpeer`).
 //!
-//! `cargo xtask interop` builds that member, names its binary in `PROCONSUL_GO_SERFPEER` and runs these tests. Without the binary they are
-//! skipped, so the tests pass without Go.
+//! `cargo xtask interop` builds that member, names its binary in `PROCONSUL_GO_SERFPEER` and runs these tests.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod serfpeer;
 
@@ -77,9 +76,10 @@ fn with_go<T>(work: impl FnOnce() -> T) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_join_both_ways_and_see_tags_and_events() {
-    let Some(mut go) = GoMember::start("go", &["-tag", "role=go"]) else { return };
-    let Some(mut second) = GoMember::start("second", &[]) else { return };
+#[ignore = "needs Go"]
+async fn members_join_both_ways_and_see_tags_and_events_with_go_peers() {
+    let mut go = GoMember::start("go", &["-tag", "role=go"]);
+    let mut second = GoMember::start("second", &[]);
     let (ours, mut events) = start("rust", &[]).await;
     assert_eq!(ours.join(std::slice::from_ref(&go.address), false).await, Ok(1));
     assert_eq!(wait_for_member(&mut events, MemberChange::Joined, "go").await.tag("role"), "go");
@@ -110,9 +110,10 @@ async fn members_join_both_ways_and_see_tags_and_events() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn queries_are_answered_both_ways() {
-    let Some(mut go) = GoMember::start("go", &["-tag", "role=go"]) else { return };
-    let Some(mut second) = GoMember::start("second", &["-tag", "role=db"]) else { return };
+#[ignore = "needs Go"]
+async fn queries_are_answered_both_ways_with_go_peers() {
+    let mut go = GoMember::start("go", &["-tag", "role=go"]);
+    let mut second = GoMember::start("second", &["-tag", "role=db"]);
     let (ours, mut events) = start("rust", &[]).await;
     ours.join(std::slice::from_ref(&go.address), false).await.expect("it listens");
     with_go(|| second.run(json!({ "join": { "addresses": [go.address] } })));
@@ -147,11 +148,12 @@ async fn queries_are_answered_both_ways() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_rotate_whoever_asks_for_it() {
+#[ignore = "needs Go"]
+async fn keys_rotate_whoever_asks_for_it_with_go_peers() {
     let [old, new] = [[1; 32], [2; 32]];
     let [old_text, new_text] =
         ["AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=", "AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI="];
-    let Some(mut go) = GoMember::start("go", &["-key", old_text]) else { return };
+    let mut go = GoMember::start("go", &["-key", old_text]);
     let (stranger, _events) = start("stranger", &[]).await;
     assert!(stranger.join(std::slice::from_ref(&go.address), false).await.is_err(), "it has no key");
     let (ours, _events) = start("rust", &[old]).await;
@@ -173,8 +175,9 @@ async fn keys_rotate_whoever_asks_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leave_a_failure_and_a_return_are_told_apart() {
-    let Some(mut go) = GoMember::start("go", &[]) else { return };
+#[ignore = "needs Go"]
+async fn a_leave_a_failure_and_a_return_are_told_apart_with_go_peers() {
+    let mut go = GoMember::start("go", &[]);
     let (first, _first_events) = start("first", &[]).await;
     let (second, mut events) = start("second", &[]).await;
     for member in [&first, &second] {
@@ -197,7 +200,7 @@ async fn a_leave_a_failure_and_a_return_are_told_apart() {
     drop(go);
     wait_for_member(&mut events, MemberChange::Failed, "go").await;
     let port = address.rsplit_once(':').expect("IP:PORT").1;
-    let Some(_back) = GoMember::start("go", &["-port", port]) else { return };
+    let _back = GoMember::start("go", &["-port", port]);
     // The member that is there tries the failed one again by itself.
     wait_for_member(&mut events, MemberChange::Joined, "go").await;
     again.force_leave("first", true);
@@ -205,8 +208,9 @@ async fn a_leave_a_failure_and_a_return_are_told_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_heals_and_lost_packets_alone_are_none() {
-    let Some(mut go) = GoMember::start("go", &[]) else { return };
+#[ignore = "needs Go"]
+async fn a_partition_heals_and_lost_packets_alone_are_none_with_go_peers() {
+    let mut go = GoMember::start("go", &[]);
     let (ours, mut events) = start("rust", &[]).await;
     ours.join(std::slice::from_ref(&go.address), false).await.expect("it listens");
     with_go(|| go.wait_for_member("member-join", "rust"));

@@ -1,4 +1,14 @@
-//! Test code that several crates share. No released crate depends on it.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
+//! Test code that several crates share. It uses no other crate of the workspace, so the tests of any crate can use it.
+#![allow(clippy::expect_used, reason = "a test that fails panics")]
 
-pub mod fuzzing; // bodies of fuzz targets: cargo-fuzz runs them, and a test replays their corpora
+mod port; // ports that no other test gets
+mod program; // examples, and the binaries of other packages
+mod seed; // seeds of balancers and backoffs
+mod speed; // goals of speed
+mod wait; // polling for a condition
+
+pub use port::ReservedPort;
+pub use program::built_program;
+pub use seed::{ensure_seeded, seed};
+pub use speed::report_time;
+pub use wait::{Attempt, PATIENCE, until, until_blocking};

@@ -26,6 +26,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: NativeOptions) -> int:
+    if not options.tests:
+        build("--tests", "--workspace", "--example", "billing", folder="crates/mesh")
     is_passed = passes(options, ["--test-threads=3"], PROCONSUL_MESH_SCENARIO="1")
     return verdict(is_passed, "the end-to-end tests of proconsul-mesh pass")
 
@@ -44,5 +46,5 @@ def envoy_judges(options: NativeOptions) -> int:
 def passes(options: NativeOptions, arguments: list[str], **more: str) -> bool:
     # With the workspace's features, `cargo test` has built this program already.
     tests = options.tests or build("--tests", "--workspace", "--test", "it", folder="crates/mesh")
-    variables = {"PROCONSUL_BIN": str(options.binary), "PROCONSUL_REQUIRE_ENVOY": "1", **more}
-    return spawn([tests, *arguments, "--show-output"], env=variables).wait() == 0
+    variables = {"PROCONSUL_BIN": str(options.binary), **more}
+    return spawn([tests, *arguments, "--include-ignored", "--show-output"], env=variables).wait() == 0

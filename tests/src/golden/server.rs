@@ -1,4 +1,4 @@
-//! The proconsul binary: builds it, starts it for a variant, and lists its methods and routes.
+//! The proconsul binary: starts it for a variant, and lists its methods and routes.
 use std::{
     collections::VecDeque,
     env,
@@ -6,7 +6,7 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::{Arc, Mutex, OnceLock, PoisonError, mpsc},
+    sync::{Arc, Mutex, PoisonError, mpsc},
     thread,
     time::Duration,
 };
@@ -83,15 +83,16 @@ impl Drop for Server {
 ///
 /// # Errors
 /// There is no binary, or it does not print its addresses, or never becomes ready. The error holds its last log lines.
-pub fn start_server(variant: &Path) -> Result<Server> {
+pub fn start_server(binary: &Path, variant: &Path) -> Result<Server> {
     let name = variant.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
     if name == CLUSTER {
-        return start_cluster(variant);
+        return start_cluster(binary, variant);
     }
-    let mut server = start(variant, name, &[])?;
+    let mut server = start(binary, variant, name, &[])?;
     if name == WAN {
         let first = server.gossip.wan.context("the server has no pool between datacenters")?.to_string();
-        let other = start(variant, name, &["--node", "probe-srv2", "--datacenter", "dc2", "--retry-join-wan", &first])?;
+        let other =
+            start(binary, variant, name, &["--node", "probe-srv2", "--datacenter", "dc2", "--retry-join-wan", &first])?;
         server.target.rpc2 = Some(other.target.rpc);
         server.target.wait_joined().with_context(|| format!("its last words:\n{}", server.last_words()))?;
         server.others.push(other);
@@ -100,11 +101,11 @@ pub fn start_server(variant: &Path) -> Result<Server> {
 }
 
 /// Starts three servers, and returns a follower with the leader as its second server. The first one founds the cluster, so it leads.
-fn start_cluster(variant: &Path) -> Result<Server> {
+fn start_cluster(binary: &Path, variant: &Path) -> Result<Server> {
     let promote = r#"autopilot { server_stabilization_time = "0s", last_contact_threshold = "5s" }"#;
-    let leader = start(variant, CLUSTER, &["--bootstrap", "--hcl", promote])?;
+    let leader = start(binary, variant, CLUSTER, &["--bootstrap", "--hcl", promote])?;
     let first = leader.gossip.lan.context("the server has no gossip")?.to_string();
-    let join = |node| start(variant, CLUSTER, &["--node", node, "--retry-join", &first]);
+    let join = |node| start(binary, variant, CLUSTER, &["--node", node, "--retry-join", &first]);
     let (mut follower, third) = (join("probe-srv2")?, join("probe-srv3")?);
     follower.target.wait_voters(3).with_context(|| format!("the leader's last words:\n{}", leader.last_words()))?;
     follower.target.rpc2 = Some(leader.target.rpc);
@@ -112,8 +113,8 @@ fn start_cluster(variant: &Path) -> Result<Server> {
     Ok(follower)
 }
 
-fn start(variant: &Path, name: &str, more: &[&str]) -> Result<Server> {
-    let mut command = Command::new(binary()?);
+fn start(binary: &Path, variant: &Path, name: &str, more: &[&str]) -> Result<Server> {
+    let mut command = Command::new(binary);
     command
         .args([
             "server",
@@ -193,50 +194,20 @@ fn announced(line: &str) -> Option<(Target, Gossip)> {
 ///
 /// # Errors
 /// The binary does not print a JSON list of names.
-pub fn served_names() -> Result<Vec<String>> {
-    let output = Command::new(binary()?).args(["rpc", "list", "--served", "--json"]).output()?;
+pub fn served_names(binary: &Path) -> Result<Vec<String>> {
+    let output = Command::new(binary).args(["rpc", "list", "--served", "--json"]).output()?;
     if !output.status.success() {
         bail!("rpc list --served --json: {}", String::from_utf8_lossy(&output.stderr));
     }
     serde_json::from_slice(&output.stdout).context("rpc list --served --json does not print a list of names")
 }
 
-/// Path of the binary: `PROCONSUL_BIN`, or a fresh build of this project.
+/// Path of the binary: `PROCONSUL_BIN`, or else the one that cargo has `built` for the test.
 ///
 /// # Errors
-/// The build fails.
-pub fn binary() -> Result<PathBuf> {
-    static BUILT: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::new();
-    if let Some(named) = env::var_os("PROCONSUL_BIN") {
-        return Ok(std::path::absolute(named)?); // a server is started in another folder
-    }
-    BUILT.get_or_init(|| built().map_err(|error| format!("{error:#}"))).clone().map_err(|error| anyhow!(error))
-}
-
-/// Builds the binary even if there is one already, as an old one would test old code.
-fn built() -> Result<PathBuf> {
-    let exe = env::current_exe()?;
-    let dir = exe.parent().context("a test runs from a folder")?;
-    let profile_dir = if dir.ends_with("deps") { dir.parent().unwrap_or(dir) } else { dir };
-    let target_dir = profile_dir.parent().context("a profile's folder is in the target folder")?;
-    let mut build = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // As `cargo test --workspace` has built it: with the features of the whole workspace, and without this package's variables,
-    // which build scripts may watch.
-    build.args(["build", "--quiet", "--workspace", "--bin=proconsul", "--target-dir"]).arg(target_dir);
-    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for name in names.filter(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
-        build.env_remove(name);
-    }
-    if !cfg!(debug_assertions) {
-        build.arg("--release");
-    }
-    let output = build.current_dir(env!("CARGO_MANIFEST_DIR")).output().context("running cargo")?;
-    if !output.status.success() {
-        bail!("building the binary: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    let binary = profile_dir.join(format!("proconsul{}", env::consts::EXE_SUFFIX));
-    anyhow::ensure!(binary.is_file(), "no {} after building it", binary.display());
-    Ok(binary)
+/// The path cannot be made absolute, which it must be because a server is started in another folder.
+pub fn binary_or(built: &str) -> Result<PathBuf> {
+    Ok(std::path::absolute(env::var_os("PROCONSUL_BIN").unwrap_or_else(|| built.into()))?)
 }
 
 #[cfg(test)]

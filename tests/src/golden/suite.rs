@@ -2,6 +2,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use anyhow::Result;
+use serde_json::Value;
 
 use super::{
     case::Case,
@@ -10,6 +11,7 @@ use super::{
     needs::{Needs, Served},
     run,
     target::Target,
+    timing,
 };
 
 /// The group whose case prepares a fresh server; it runs before anything else.
@@ -72,7 +74,7 @@ pub struct Line {
     pub case: String,
     /// Verdict.
     pub verdict: Verdict,
-    /// The first try differed and the second did not: a matter of timing, or a race.
+    /// The first try differed in its timing, and the second did not differ.
     pub second_try: bool,
 }
 
@@ -164,17 +166,30 @@ impl Suite<'_> {
             }
             return (Verdict::Waiting(missing), false);
         }
-        let first = self.replay(case, &deviations);
-        if !first.is_bad() {
+        let got = run::case(self.target, case);
+        let is_timing = got.as_ref().is_ok_and(|got| self.differs_in_timing(case, &deviations, got));
+        let first = self.verdict(case, &deviations, got);
+        if !first.is_bad() || !is_timing {
             return (first, false);
         }
-        // Cases clean up after themselves, and many turn on how fast an answer came on a busy machine: one more try tells.
-        let second = self.replay(case, &deviations);
+        // Cases clean up after themselves, so they can be repeated on the same server.
+        let second = self.verdict(case, &deviations, run::case(self.target, case));
         if second.is_bad() { (first, false) } else { (second, true) }
     }
 
-    fn replay(&self, case: &Case, deviations: &[&Deviation]) -> Verdict {
-        match self.differences(case, deviations) {
+    fn differs_in_timing(&self, case: &Case, deviations: &[&Deviation], got: &[Value]) -> bool {
+        let expected = case.outcome.iter().zip(got).enumerate().map(|(step, (recorded, got))| {
+            match deviations.iter().find(|row| row.step == step).map(|row| &row.ours) {
+                Some(Ours::Is(ours)) => ours,
+                Some(_) => got,
+                None => recorded,
+            }
+        });
+        timing::explains(&Vec::from_iter(expected.cloned()), got, self.strict)
+    }
+
+    fn verdict(&self, case: &Case, deviations: &[&Deviation], got: Result<Vec<Value>>) -> Verdict {
+        match got.and_then(|got| self.differences(case, deviations, &got)) {
             Err(error) => Verdict::Broken(format!("{error:#}")),
             Ok(differences) if !differences.is_empty() && case.informational => Verdict::Informational(differences),
             Ok(differences) if !differences.is_empty() => Verdict::Failed(differences),
@@ -186,10 +201,9 @@ impl Suite<'_> {
     }
 
     /// The differences that no deviation accounts for.
-    fn differences(&self, case: &Case, deviations: &[&Deviation]) -> Result<Vec<Difference>> {
-        let got = run::case(self.target, case)?;
+    fn differences(&self, case: &Case, deviations: &[&Deviation], got: &[Value]) -> Result<Vec<Difference>> {
         let mut by_step: BTreeMap<usize, Vec<Difference>> = BTreeMap::new();
-        for difference in compare::outcomes(&case.outcome, &got, self.strict) {
+        for difference in compare::outcomes(&case.outcome, got, self.strict) {
             by_step.entry(difference.step).or_default().push(difference);
         }
         for row in deviations {

@@ -15,12 +15,9 @@ pub(crate) struct GoServer {
 }
 
 impl GoServer {
-    /// Starts a server; paths in `args` are relative to `tests/golden`. Without a binary, prints that the test is skipped.
-    pub(crate) fn start(args: &[&str]) -> Option<Self> {
-        let Some(binary) = go_server() else {
-            eprintln!("skipped: the Go server is not built; `cargo xtask interop` builds it");
-            return None;
-        };
+    /// Starts a server; paths in `args` are relative to `tests/golden`.
+    pub(crate) fn start(args: &[&str]) -> Self {
+        let binary = go_server().expect("`cargo xtask interop` builds the Go programs");
         let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden");
         let binary = std::path::absolute(binary).expect("there is a current folder");
         let mut command = Command::new(binary);
@@ -29,7 +26,7 @@ impl GoServer {
         let mut line = String::new();
         BufReader::new(child.stdout.take().expect("asked for above")).read_line(&mut line).expect("it prints a line");
         let addr = line.trim().strip_prefix("listening ").expect("the line names its address").to_owned();
-        Some(Self { child, addr })
+        Self { child, addr }
     }
 }
 

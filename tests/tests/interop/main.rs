@@ -1,7 +1,6 @@
 //! Tests of `netrpc` and `yamux` as clients of a server built from HashiCorp's Go modules (`tests/interop/go/cmd/server`).
 //!
-//! `cargo xtask interop` builds that server, names its binary in `PROCONSUL_GO_SERVER` and runs these tests. Without the binary they
-//! are skipped, so the tests pass without Go.
+//! `cargo xtask interop` builds that server, names its binary in `PROCONSUL_GO_SERVER` and runs these tests.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
 mod go; // starts the Go server

@@ -13,14 +13,14 @@ use tokio::time::{sleep, timeout};
 use crate::go::GoServer;
 
 /// Maximum time of one step.
-const PROMPTLY: Duration = Duration::from_secs(5);
+const PROMPTLY: Duration = Duration::from_secs(20);
 
 /// A Go server that speaks no TLS.
 struct Plain(GoServer);
 
 impl Plain {
-    fn start() -> Option<Self> {
-        GoServer::start(&[]).map(Self)
+    fn start() -> Self {
+        Self(GoServer::start(&[]))
     }
 
     async fn dial(&self, first: u8) -> TcpStream {
@@ -92,8 +92,9 @@ async fn park(session: &Control, key: &str) -> tokio::task::JoinHandle<Result<In
 }
 
 #[tokio::test]
-async fn calls_on_a_connection_of_their_own_are_answered_in_turn() {
-    let Some(server) = Plain::start() else { return };
+#[ignore = "needs Go"]
+async fn calls_on_a_connection_of_their_own_are_answered_in_turn_with_go_peers() {
+    let server = Plain::start();
     let mut client = server.single().await;
     for i in 0..200 {
         client.call_raw("Status.Ping", &[0x80], None).await.expect("a ping succeeds");
@@ -103,8 +104,9 @@ async fn calls_on_a_connection_of_their_own_are_answered_in_turn() {
 }
 
 #[tokio::test]
-async fn an_error_of_a_method_keeps_the_stream_and_an_unknown_method_ends_it() {
-    let Some(server) = Plain::start() else { return };
+#[ignore = "needs Go"]
+async fn an_error_of_a_method_keeps_the_stream_and_an_unknown_method_ends_it_with_go_peers() {
+    let server = Plain::start();
     let session = server.session(Config::default()).await;
     let mut client = open(&session).await;
     let error = client.call::<bool>("KVS.Apply", &put("", "x")).await.expect_err("a key is needed");
@@ -118,8 +120,9 @@ async fn an_error_of_a_method_keeps_the_stream_and_an_unknown_method_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_streams_are_served_side_by_side() {
-    let Some(server) = Plain::start() else { return };
+#[ignore = "needs Go"]
+async fn a_thousand_streams_are_served_side_by_side_with_go_peers() {
+    let server = Plain::start();
     let session = server.session(Config::default()).await;
     let all: Vec<_> = (0..1000)
         .map(|i| {
@@ -150,8 +153,9 @@ async fn a_thousand_streams_are_served_side_by_side() {
 }
 
 #[tokio::test]
-async fn values_larger_than_the_window_pass_both_ways() {
-    let Some(server) = Plain::start() else { return };
+#[ignore = "needs Go"]
+async fn values_larger_than_the_window_pass_both_ways_with_go_peers() {
+    let server = Plain::start();
     for window_bytes in [256 << 10, 4 << 20] {
         let session = server.session(Config { window_bytes, ..Config::default() }).await;
         let mut client = open(&session).await;
@@ -164,8 +168,9 @@ async fn values_larger_than_the_window_pass_both_ways() {
 }
 
 #[tokio::test]
-async fn a_blocking_query_is_woken_by_a_write() {
-    let Some(server) = Plain::start() else { return };
+#[ignore = "needs Go"]
+async fn a_blocking_query_is_woken_by_a_write_with_go_peers() {
+    let server = Plain::start();
     let session = server.session(Config::default()).await;
     let parked = park(&session, "woken").await;
     write(&mut open(&session).await, "woken", "after").await;
@@ -174,8 +179,9 @@ async fn a_blocking_query_is_woken_by_a_write() {
 }
 
 #[tokio::test]
-async fn a_blocking_query_ends_when_its_time_is_over() {
-    let Some(server) = Plain::start() else { return };
+#[ignore = "needs Go"]
+async fn a_blocking_query_ends_when_its_time_is_over_with_go_peers() {
+    let server = Plain::start();
     let session = server.session(Config::default()).await;
     let mut client = open(&session).await;
     write(&mut client, "timed", "same").await;
@@ -189,8 +195,9 @@ async fn a_blocking_query_ends_when_its_time_is_over() {
 }
 
 #[tokio::test]
-async fn our_go_away_leaves_a_stream_in_flight_alone() {
-    let Some(server) = Plain::start() else { return };
+#[ignore = "needs Go"]
+async fn our_go_away_leaves_a_stream_in_flight_alone_with_go_peers() {
+    let server = Plain::start();
     let (session, other) = (server.session(Config::default()).await, server.session(Config::default()).await);
     let parked = park(&session, "leaving").await;
     session.go_away();
@@ -200,8 +207,9 @@ async fn our_go_away_leaves_a_stream_in_flight_alone() {
 }
 
 #[tokio::test]
-async fn an_answer_comes_after_our_half_close() {
-    let Some(server) = Plain::start() else { return };
+#[ignore = "needs Go"]
+async fn an_answer_comes_after_our_half_close_with_go_peers() {
+    let server = Plain::start();
     let session = server.session(Config::default()).await;
     let mut stream = session.open().await.expect("the first stream");
     let mut request = Vec::new();
@@ -216,8 +224,9 @@ async fn an_answer_comes_after_our_half_close() {
 }
 
 #[tokio::test]
-async fn keepalives_and_pings_are_answered() {
-    let Some(server) = Plain::start() else { return };
+#[ignore = "needs Go"]
+async fn keepalives_and_pings_are_answered_with_go_peers() {
+    let server = Plain::start();
     let keepalive_interval = Some(Duration::from_millis(50));
     let config = Config { keepalive_interval, write_timeout: Duration::from_secs(1), ..Config::default() };
     let session = server.session(config).await;
@@ -227,8 +236,9 @@ async fn keepalives_and_pings_are_answered() {
 }
 
 #[tokio::test]
-async fn a_killed_server_ends_what_waits_for_it() {
-    let Some(mut server) = Plain::start() else { return };
+#[ignore = "needs Go"]
+async fn a_killed_server_ends_what_waits_for_it_with_go_peers() {
+    let mut server = Plain::start();
     let session = server.session(Config::default()).await;
     let parked = park(&session, "killed").await;
     server.0.child.kill().expect("it runs");

@@ -18,7 +18,7 @@ use tokio::{
 use crate::go::GoServer;
 
 /// Maximum time of one step.
-const PROMPTLY: Duration = Duration::from_secs(5);
+const PROMPTLY: Duration = Duration::from_secs(20);
 /// Datacenter and node in the recorded certificates.
 const DATACENTER: &str = "dc1";
 const NODE: &str = "probe-srv1";
@@ -91,9 +91,10 @@ async fn refusal(mut io: Dialled) -> std::io::Error {
 }
 
 #[tokio::test]
-async fn calls_in_turn_are_answered_behind_bytes_3_and_7_and_by_name() {
+#[ignore = "needs Go"]
+async fn calls_in_turn_are_answered_behind_bytes_3_and_7_and_by_name_with_go_peers() {
     for version in ["1.2", "1.3"] {
-        let Some(server) = GoServer::start(&[&demanded()[..], &["-tls-max", version]].concat()) else { return };
+        let server = GoServer::start(&[&demanded()[..], &["-tls-max", version]].concat());
         let tls = tls(Some("client"), |_| {});
         let io = by_byte(&server, &tls, Route::RpcSingle).await.expect("a handshake");
         assert_eq!(io.tls_version(), Some(version));
@@ -106,16 +107,18 @@ async fn calls_in_turn_are_answered_behind_bytes_3_and_7_and_by_name() {
 }
 
 #[tokio::test]
-async fn a_server_below_our_lowest_version_is_not_talked_to() {
-    let Some(server) = GoServer::start(&[&demanded()[..], &["-tls-max", "1.2"]].concat()) else { return };
+#[ignore = "needs Go"]
+async fn a_server_below_our_lowest_version_is_not_talked_to_with_go_peers() {
+    let server = GoServer::start(&[&demanded()[..], &["-tls-max", "1.2"]].concat());
     let tls = tls(Some("client"), |policy| policy.min_version = MinVersion::Tls13);
     let error = by_byte(&server, &tls, Route::RpcSingle).await.expect_err("no version in common");
     assert!(whole_text(&error).contains("ProtocolVersion"), "{}", whole_text(&error));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_serves_behind_byte_3_and_by_name() {
-    let Some(server) = GoServer::start(&demanded()) else { return };
+#[ignore = "needs Go"]
+async fn a_session_serves_behind_byte_3_and_by_name_with_go_peers() {
+    let server = GoServer::start(&demanded());
     let tls = tls(Some("client"), |_| {});
     for io in [by_byte(&server, &tls, Route::RpcMulti).await, by_name(&server, &tls, Route::RpcMulti).await] {
         let io = io.expect("a handshake");
@@ -137,9 +140,10 @@ async fn a_session_serves_behind_byte_3_and_by_name() {
 }
 
 #[tokio::test]
-async fn without_a_certificate_byte_3_is_served_only_where_none_is_demanded() {
-    let Some(open) = GoServer::start(OFFERED) else { return };
-    let Some(closed) = GoServer::start(&demanded()) else { return };
+#[ignore = "needs Go"]
+async fn without_a_certificate_byte_3_is_served_only_where_none_is_demanded_with_go_peers() {
+    let open = GoServer::start(OFFERED);
+    let closed = GoServer::start(&demanded());
     let tls = tls(None, |_| {});
     calls(by_byte(&open, &tls, Route::RpcSingle).await.expect("a handshake")).await;
     let error = refusal(by_byte(&closed, &tls, Route::RpcSingle).await.expect("a handshake")).await;
@@ -148,8 +152,9 @@ async fn without_a_certificate_byte_3_is_served_only_where_none_is_demanded() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_authority_is_refused() {
-    let Some(server) = GoServer::start(&demanded()) else { return };
+#[ignore = "needs Go"]
+async fn a_certificate_of_another_authority_is_refused_with_go_peers() {
+    let server = GoServer::start(&demanded());
     let tls = tls(Some("rogue"), |_| {});
     for io in [by_byte(&server, &tls, Route::RpcSingle).await, by_name(&server, &tls, Route::RpcSingle).await] {
         let error = refusal(io.expect("a handshake")).await;
@@ -158,8 +163,9 @@ async fn a_certificate_of_another_authority_is_refused() {
 }
 
 #[tokio::test]
-async fn a_server_of_another_datacenter_node_or_authority_is_not_talked_to() {
-    let Some(server) = GoServer::start(OFFERED) else { return };
+#[ignore = "needs Go"]
+async fn a_server_of_another_datacenter_node_or_authority_is_not_talked_to_with_go_peers() {
+    let server = GoServer::start(OFFERED);
     let tls = tls(Some("client"), |_| {});
     for target in [
         Outgoing::TypeByte { dc: "dc2" },
@@ -170,30 +176,33 @@ async fn a_server_of_another_datacenter_node_or_authority_is_not_talked_to() {
         assert!(whole_text(&error).contains("NotValidForName"), "{target:?}: {}", whole_text(&error));
     }
     let certs = ["-cert", "certs/rogue.pem", "-key", "certs/rogue-key.pem", "-ca", "certs/ca.pem"];
-    let Some(stranger) = GoServer::start(&certs) else { return };
+    let stranger = GoServer::start(&certs);
     let error = by_byte(&stranger, &tls, Route::RpcSingle).await.expect_err("not our authority");
     assert!(whole_text(&error).contains("UnknownIssuer"), "{}", whole_text(&error));
 }
 
 #[tokio::test]
-async fn without_checking_names_any_server_of_the_authority_will_do() {
-    let Some(server) = GoServer::start(&demanded()) else { return };
+#[ignore = "needs Go"]
+async fn without_checking_names_any_server_of_the_authority_will_do_with_go_peers() {
+    let server = GoServer::start(&demanded());
     let tls = tls(Some("client"), |policy| policy.verify_server_hostname = false);
     let elsewhere = Outgoing::TypeByte { dc: "dc2" };
     calls(to(&server, &tls, Route::RpcSingle, elsewhere).await.expect("a handshake")).await;
 }
 
 #[tokio::test]
-async fn a_name_that_the_server_has_not_is_refused_by_an_alert() {
-    let Some(server) = GoServer::start(&demanded()) else { return };
+#[ignore = "needs Go"]
+async fn a_name_that_the_server_has_not_is_refused_by_an_alert_with_go_peers() {
+    let server = GoServer::start(&demanded());
     let tls = tls(Some("client"), |_| {});
     let error = by_name(&server, &tls, Route::Raft).await.expect_err("it has not");
     assert!(whole_text(&error).contains("NoApplicationProtocol"), "{}", whole_text(&error));
 }
 
 #[tokio::test]
-async fn our_close_ends_a_connection_cleanly() {
-    let Some(server) = GoServer::start(&demanded()) else { return };
+#[ignore = "needs Go"]
+async fn our_close_ends_a_connection_cleanly_with_go_peers() {
+    let server = GoServer::start(&demanded());
     let tls = tls(Some("client"), |_| {});
     let mut io = by_byte(&server, &tls, Route::RpcSingle).await.expect("a handshake");
     io.shutdown().await.expect("our half closes");

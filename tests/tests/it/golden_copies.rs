@@ -1,16 +1,11 @@
-//! Compares the recordings in `tests/golden` with their originals, if these lie beside the project.
+//! The recordings in `tests/golden` are not edited. Only a new recording from Consul may change their checksums.
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
 
-/// Files without an original: the project's own list about the recordings.
-const OURS: &[&str] = &["DEVIATIONS.md"];
-/// Folders without an original: the output of `proconsul decode` for the cassettes, and the project's recordings of the HTTP API.
-const OUR_FOLDERS: &[&str] = &["decoded", "http"];
-/// Folders of copies whose originals lie elsewhere. Only files that tests use are copied.
-const WIRE: &str = "wire";
-const XDS: &str = "xds";
+/// What `tests/golden` has beside the recorded cases.
+const NOT_CASES: &[&str] = &["DEVIATIONS.md", "decoded", "http", "wire", "xds"];
 
 fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
@@ -29,36 +24,25 @@ fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-#[test]
-fn the_copies_are_the_originals() {
-    let copies = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden");
-    let originals = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/golden");
-    let mut here = files_below(&copies).unwrap();
-    here.retain(|file| ![WIRE, XDS].iter().chain(OURS).chain(OUR_FOLDERS).any(|other| file.starts_with(other)));
-    assert!(here.iter().any(|file| file == Path::new("base.jsonl")), "the copies are not there");
-    if !originals.is_dir() {
-        println!("no originals at {}: nothing to compare {} copies with", originals.display(), here.len());
-        return;
+/// Returns the number of files in a folder, and the CRC-32 of their names and contents.
+fn checksum(folder: &str, left_out: &[&str]) -> (usize, u32) {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+    let mut files = files_below(&folder).unwrap();
+    files.retain(|file| !file.ends_with(".DS_Store") && !left_out.iter().any(|other| file.starts_with(other)));
+    let mut crc = flate2::Crc::new();
+    for file in &files {
+        crc.update(file.as_os_str().as_encoded_bytes());
+        crc.update(&fs::read(folder.join(file)).unwrap());
     }
-    assert_eq!(files_below(&originals).unwrap(), here, "one side has files that the other has not");
-    for file in here {
-        let same = fs::read(originals.join(&file)).unwrap() == fs::read(copies.join(&file)).unwrap();
-        assert!(same, "{} differs from its original", file.display());
-    }
+    (files.len(), crc.sum())
 }
 
 #[test]
-fn the_copies_of_wire_facts_are_the_originals() {
-    let copies = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(WIRE);
-    let originals = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared").join(WIRE);
-    let here = files_below(&copies).unwrap();
-    assert!(here.iter().any(|file| file == Path::new("encodings.jsonl")), "the copies are not there");
-    if !originals.is_dir() {
-        println!("no originals at {}: nothing to compare {} copies with", originals.display(), here.len());
-        return;
-    }
-    for file in here {
-        let same = fs::read(originals.join(&file)).unwrap() == fs::read(copies.join(&file)).unwrap();
-        assert!(same, "{} differs from its original", file.display());
-    }
+fn the_recorded_cases_are_unmodified() {
+    assert_eq!(checksum("golden", NOT_CASES), (43, 0xc1cb_ad2d));
+}
+
+#[test]
+fn the_wire_facts_are_unmodified() {
+    assert_eq!(checksum("golden/wire", &[]), (5, 0x1beb_e741));
 }

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use crate::support::{
-    self, Neighbour, PEER_IP, PROMPTLY, dial,
+    self, Neighbour, PEER_IP, dial,
     pki::{CLIENT_NAME, Identity, Pki},
     promptly, read_until_closed,
     reasons::{end_reasons, ended, reasons},
@@ -119,19 +119,24 @@ async fn a_client_hello_that_trickles_has_no_more_time_for_it() {
     let address = server.rpc_address();
     for begin in WAYS {
         let hello = client_hello(begin, client(Some(&identity)));
-        let (began, pause) = (Instant::now(), Duration::from_millis(40));
+        let pause = Duration::from_millis(40);
         let all = pause * hello.len() as u32;
         assert!(all > 10 * BRIEF, "a whole one would take {all:?}");
         let mut tcp = dial(PEER_IP, address, begin.first()).await;
         let mut byte = [0];
-        for part in hello.chunks(1) {
+        let mut unsent = hello.chunks(1);
+        for part in &mut unsent {
             write_until_closed(&mut tcp, part).await;
             // The end shows here, or else the pause is over.
             if tokio::time::timeout(pause, tcp.read(&mut byte)).await.is_ok() {
                 break;
             }
         }
-        assert!(began.elapsed() < all / 2, "{begin:?}: it was given up after {:?}", began.elapsed());
+        assert!(
+            unsent.len() > hello.len() / 2,
+            "{begin:?}: it was given up only {} bytes before its end",
+            unsent.len()
+        );
     }
     ended(&server, "tls_timeout", WAYS.len() as u64).await;
 }
@@ -385,9 +390,7 @@ async fn handshakes_end_when_they_are_killed_and_when_the_server_stops() {
     read_until_closed("a handshake that is killed", &mut killed).await;
     ended(&server, "killed", 1).await;
     let mut stopped = [begun(Phase::TypeByte).await, begun(Phase::Hello).await, begun(Phase::Handshake).await];
-    let began = Instant::now();
-    server.stop(PROMPTLY).await;
-    assert!(began.elapsed() < PROMPTLY / 2, "it waited for handshakes: {:?}", began.elapsed());
+    promptly("a stop that waits for no handshake", Box::pin(server.stop(Duration::from_secs(600)))).await;
     for tcp in &mut stopped {
         read_until_closed("a handshake when the server stops", tcp).await;
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 /// Folders of `crates` that no program depends on.
-const INTERNAL: [&str; 2] = ["proconsul", "testkit"];
+const INTERNAL: [&str; 3] = ["fuzzing", "proconsul", "testkit"];
 
 /// A public struct whose fields are all public, or a public enum, that is neither `#[non_exhaustive]` nor `#[doc(hidden)]`.
 pub(crate) struct ExhaustiveType {

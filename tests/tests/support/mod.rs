@@ -3,7 +3,6 @@
 use std::{
     env, fs,
     future::Future,
-    hash::{BuildHasher, Hasher, RandomState},
     net::{IpAddr, Ipv4Addr, SocketAddr},
     panic,
     sync::{
@@ -209,12 +208,9 @@ impl Neighbour {
 pub(crate) struct Random(u64);
 
 impl Random {
-    /// Creates a generator seeded by `PROCONSUL_SEED`, or at random. Prints the seed.
+    /// Creates a generator seeded by `PROCONSUL_SEED`, or by 1. Prints the seed.
     pub(crate) fn new() -> Self {
-        let seed = match env::var("PROCONSUL_SEED") {
-            Ok(text) => text.parse().expect("PROCONSUL_SEED is a number"),
-            Err(_) => RandomState::new().build_hasher().finish(),
-        };
+        let seed = env::var("PROCONSUL_SEED").map_or(1, |text| text.parse().expect("PROCONSUL_SEED is a number"));
         println!("PROCONSUL_SEED={seed}");
         Self(seed)
     }
@@ -238,11 +234,11 @@ impl Random {
     }
 }
 
-/// Resident memory of this process in bytes; `None` if the system does not report it.
-pub(crate) fn resident_bytes() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kib| kib * 1024)
+/// Resident memory of this process in bytes.
+pub(crate) fn resident_bytes() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").expect("Linux has it");
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
+    kib.expect("a line VmRSS").trim().parse::<u64>().expect("a number") * 1024
 }
 
 /// Maximum open descriptors of this process; 256 if the system does not report it.

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use crate::{interop::servers::workspace_root, metadata::Package, run::command, supported::BINARY};
 
 /// Packages whose tests start the binary. Cargo does not know these dependencies.
-const STARTING_THE_BINARY: [&str; 3] = [BINARY, "proconsul-mesh", "proconsul-tests"];
+const STARTING_THE_BINARY: [&str; 2] = [BINARY, "proconsul-mesh"];
 
 /// Files and folders that take part in the build of every package.
 const SHARED_BY_ALL: [&str; 4] = ["Cargo.toml", "Cargo.lock", ".cargo", "patches"];
@@ -99,11 +99,38 @@ fn git(args: &[&str]) -> Result<Vec<PathBuf>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata;
+
+    fn full_name(name: &str) -> String {
+        if name == BINARY { name.to_owned() } else { format!("proconsul-{name}") }
+    }
+
+    fn package(name: &str, depends_on: &str, tests_depend_on: &str) -> Package {
+        Package {
+            name: full_name(name),
+            dir: workspace_root().join("crates").join(name),
+            depends_on: depends_on.split_whitespace().map(full_name).collect(),
+            tests_depend_on: tests_depend_on.split_whitespace().map(full_name).collect(),
+            ..Package::default()
+        }
+    }
 
     #[test]
     fn a_change_reaches_its_users_and_the_tests_that_start_the_binary() {
-        let members = metadata::members().unwrap();
+        let members = [
+            package("types", "", ""),
+            package("raft", "types", ""),
+            package("router", "types", ""),
+            package("rpc", "router", ""),
+            package("mesh", "rpc", ""),
+            package("server", "raft router", ""),
+            package("config", "server", ""),
+            package("xds", "types", ""),
+            package("node", "config xds", ""),
+            package("cli", "node rpc", ""),
+            package("proconsul", "cli", ""),
+            package("tests", "cli", ""),
+            package("tonic-tests", "", "rpc"),
+        ];
         for (file, reached, spared) in [
             ("crates/rpc/src/lib.rs", "rpc mesh cli tonic-tests tests", "server node router"),
             ("crates/rpc/tests/it/main.rs", "rpc", "mesh cli tests"),
@@ -113,7 +140,7 @@ mod tests {
             ("Cargo.lock", "types rpc raft", ""),
         ] {
             let found = packages(&members, &[file.into()]).unwrap();
-            let has = |name: &str| found.contains(&format!("proconsul-{name}"));
+            let has = |name: &str| found.contains(&full_name(name));
             assert!(reached.split_whitespace().all(has) && !spared.split_whitespace().any(has), "{file}: {found:?}");
         }
     }

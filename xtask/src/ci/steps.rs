@@ -1,7 +1,7 @@
 //! The table of CI's steps.
 use anyhow::Result;
 
-use crate::{dist, faults, interop, licences, package, platforms, signatures, supported, tidy, tutorial, ui};
+use crate::{codegen, dist, faults, interop, licences, package, platforms, signatures, supported, tidy, tutorial, ui};
 
 /// The runs that have a step.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,8 +31,8 @@ pub(super) enum How {
     Ours(fn() -> Result<()>),
 }
 
-/// The programs without which some tests of the workspace say that they skip.
-const TEST_TOOLS: &str = "python_msgpack manual_tools envoy moto vault browser mount tini";
+/// The programs that the ignored tests need. Some also need root. `tidy/ignored_tests.rs` lists the allowed reasons.
+const TEST_TOOLS: &str = "python_msgpack manual_tools envoy moto vault browser tini openssl script";
 
 /// The quick checks come first, so that a run fails early.
 pub(super) const STEPS: &[Step] = &[
@@ -46,6 +46,7 @@ pub(super) const STEPS: &[Step] = &[
     ours("shell", "shellcheck on the scripts of CI and of the packages", dist::lint_scripts).needs("shellcheck"),
     ours("tidy", "cargo xtask tidy", || tidy::run(&[])),
     ours("api", "cargo xtask signatures", || signatures::run(&[])),
+    ours("codegen", "cargo xtask codegen --check", || codegen::run(&["--check".to_owned()])),
     // The code of the fault harness and its unit tests.
     ours("faults", "cargo xtask faults --check", faults::check).needs("go python_linters"),
     ours("ui", "tsc --checkJs and eslint in crates/http/ui", ui::check).needs("ui_linters"),
@@ -64,7 +65,9 @@ pub(super) const STEPS: &[Step] = &[
     run("echo", "cargo clippy --locked --manifest-path tests/echo/Cargo.toml -- -D warnings").lint(),
     run("lint-libs", "cargo clippy --locked --all-targets --manifest-path tests/libraries/Cargo.toml -- -D warnings").needs("protoc").lint(),
     ours("echo-go", "gofmt and go vet in tests/echo/go", || faults::lint_go("tests/echo/go")).needs("go").lint(),
-    run("tests", "cargo test --workspace --locked --no-fail-fast").needs(TEST_TOOLS),
+    // The step `interop` builds the Go peers, and runs their tests.
+    run("tests", "cargo test --workspace --locked --no-fail-fast -- --include-ignored --skip _with_go_peers")
+        .needs(TEST_TOOLS),
     run("values", "cargo test --locked --manifest-path tests/values/Cargo.toml"),
     ours("scenarios", "cargo xtask faults kill and partition, on the debug binary", faults::run_short_scenarios)
         .needs("go manual_tools"),
@@ -86,11 +89,19 @@ pub(super) const STEPS: &[Step] = &[
         .needs("oldest_rust")
         .lint()
         .full(),
-    ours("package", "cargo xtask package", || package::run(&[])).needs("oldest_rust").lint().full(),
-    run("all-cases", "cargo test --workspace --locked --no-fail-fast --tests")
-        .with(&[("PROCONSUL_ALL_CASES", "1")])
-        .needs(TEST_TOOLS)
+    ours("windows", "cargo check --target x86_64-pc-windows-msvc, for RPC without TLS", platforms::check_windows)
+        .needs("oldest_rust")
+        .lint()
         .full(),
+    ours("package", "cargo xtask package", || package::run(&[])).needs("oldest_rust").lint().full(),
+    // `--tests` does not build the example `billing`, whose test has no further cases.
+    run(
+        "all-cases",
+        "cargo test --workspace --locked --no-fail-fast --tests -- --include-ignored --skip _with_go_peers --skip billing_serves_shop",
+    )
+    .with(&[("PROCONSUL_ALL_CASES", "1")])
+    .needs(TEST_TOOLS)
+    .full(),
     // `cargo test` simulates only a quick set of seeds.
     run(
         "seeds",
@@ -131,6 +142,13 @@ pub(super) const STEPS: &[Step] = &[
     ours("mesh", "cargo xtask faults mesh-native-envoy", || faults::run_on_debug_binary(&["mesh-native-envoy"]))
         .needs("envoy")
         .full(),
+    // The tests that call testkit's `report_time`, one at a time. The lints have usually finished by now.
+    run(
+        "timed",
+        "cargo test --workspace --locked --quiet --test it --test vanishing --test tls_strain -- --test-threads=1 stop:: pressure:: parked_queries_ slow_handshakes",
+    )
+    .with(&[("PROCONSUL_TIMED", "1")])
+    .full(),
     ours("tutorial", "docs/develop/tutorial.md, in a new package outside the workspace", tutorial::follow).needs("openssl").full(),
     ours("dist", "a Debian package of the debug binary", dist::check).full(),
     ours("systemd", "that package under systemd, in qemu", dist::check_under_systemd).needs("qemu").full(),

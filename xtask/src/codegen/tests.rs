@@ -40,11 +40,6 @@ fn has(generated: &Generated, file: &str, text: &str) -> bool {
 }
 
 #[test]
-fn what_is_committed_is_what_is_generated_and_breaks_nobody() -> Result<()> {
-    run(&["--check".to_owned()])
-}
-
-#[test]
 fn a_new_file_alone_gets_its_module_client_and_server() {
     let generated = with_service(BARE, "");
     for text in ["pub mod pbgreet {", "    pub mod v1 {", "pub use crate::generated::acme::greet::v1::*;"] {

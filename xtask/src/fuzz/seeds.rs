@@ -114,7 +114,7 @@ const GENERATED: &[&str] = &[
 
 /// Takes the seeds of these targets from a program of the test kit, since only that needs their crates.
 fn from_test_kit(corpora: &mut Corpora) -> Result<()> {
-    let example = ["run", "--quiet", "-p", "proconsul-testkit", "--example", "seeds"];
+    let example = ["run", "--quiet", "-p", "proconsul-fuzzing", "--example", "seeds"];
     let out = command("cargo", &example).stderr(Stdio::inherit()).output().context("the example seeds")?;
     ensure!(out.status.success(), "the example seeds failed");
     for line in String::from_utf8(out.stdout)?.lines() {

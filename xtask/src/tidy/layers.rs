@@ -104,6 +104,7 @@ const FAMILIES: &[(&str, &[Crate])] = &[
     (
         "tests",
         &[
+            ("proconsul-fuzzing", None),
             ("proconsul-testkit", None),
             ("proconsul-tests", None),
             ("proconsul-tonic-tests", None),

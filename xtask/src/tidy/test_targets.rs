@@ -11,16 +11,16 @@ use crate::{
 
 /// Integration tests that have a binary of their own beside their crate's: package, target.
 const APART: &[(&str, &str)] = &[
+    ("proconsul", "golden"),         // compares response times, so no other test may load the machine
+    ("proconsul", "web"),            // needs a browser
     ("proconsul-gossip", "interop"), // needs Go peers; `cargo xtask interop` builds and runs it alone
     ("proconsul-raft", "simulation"), // sets the panic hook and the global tracing subscriber
-    ("proconsul-tests", "golden"),   // compares response times, so no other test may load the machine
     ("proconsul-tests", "grpc_bad_input"), // measures the memory of its process
     ("proconsul-tests", "interop"),  // needs Go peers
     ("proconsul-tests", "memory"),   // measures the memory of its process
     ("proconsul-tests", "shapes"),   // fails by not compiling, which would stop the other tests
     ("proconsul-tests", "tls_strain"), // raises the limit of descriptors, and measures memory
     ("proconsul-tests", "vanishing"), // measures the memory of its process
-    ("proconsul-tests", "web"),      // needs a browser
 ];
 
 /// Folder of a crate's integration tests. Cargo compiles only the files in it that are declared as modules.

@@ -5,9 +5,11 @@ use std::time::Duration;
 use super::support::{Behavior, Running, status, to_the_end};
 use proconsul_admin::{
     ANSWER_TIME_MAX, BODY_TIME_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, EXPLAIN_TIME_MAX, HEADER_BYTES_MAX,
-    HEADER_TIME_MAX, HEADERS_MAX, PROXY_REPORTS_MAX, SNAPSHOT_INTERVAL, SUBSCRIBERS_MAX, TOKEN_HEADER, WRITE_TIME_MAX,
+    HEADER_TIME_MAX, HEADERS_MAX, Listen, PROXY_REPORTS_MAX, SNAPSHOT_INTERVAL, SUBSCRIBERS_MAX, TOKEN_HEADER,
+    WRITE_TIME_MAX,
     client::{Client, ClientError, QUESTION_TIME_MAX},
 };
+use proconsul_testkit::ReservedPort;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -200,7 +202,9 @@ async fn a_watcher_that_does_not_read_is_dropped() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stop_waits_for_answers_in_hand_and_not_for_ever() {
-    let running = Running::tcp(Behavior { streams_hang: true, ..Behavior::default() }).await;
+    let reserved = ReservedPort::new();
+    let listen = Listen::Loopback(reserved.address.port());
+    let running = Running::at(listen, Behavior { streams_hang: true, ..Behavior::default() }).await;
     let mut hanging = send(&running, &running.request("GET /v1/streams", "")).await;
     let mut silent = running.connect().await;
     sleep(SNAPSHOT_INTERVAL).await;

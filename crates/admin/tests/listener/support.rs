@@ -150,7 +150,7 @@ impl Running {
         Self::at(Listen::Unix(path), Behavior::default()).await
     }
 
-    async fn at(listen: Listen, behavior: Behavior) -> Self {
+    pub(crate) async fn at(listen: Listen, behavior: Behavior) -> Self {
         let token = Token::random();
         let admin = Admin::bind(listen, token.clone()).await.expect("a listener");
         let address = admin.address().clone();

@@ -54,10 +54,18 @@ pub(crate) async fn written(file: &Path) -> String {
     }
 }
 
+fn is_running(pid: &str) -> bool {
+    if cfg!(target_os = "linux") {
+        return std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
+    }
+    let state = std::process::Command::new("ps").args(["-o", "stat=", "-p", pid]).output().unwrap().stdout;
+    state.trim_ascii().first().is_some_and(|letter| *letter != b'Z')
+}
+
 /// Fails unless the process is gone, or a zombie, within a minute.
 pub(crate) async fn assert_killed(pid: &str) {
     for _ in 0..6000 {
-        if !std::fs::read_to_string(format!("/proc/{}/stat", pid.trim())).is_ok_and(|stat| !stat.contains(") Z ")) {
+        if !is_running(pid.trim()) {
             return;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;

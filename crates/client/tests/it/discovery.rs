@@ -20,6 +20,7 @@ use proconsul_netrpc::{
     server::{Connection, Limits, Server},
     waiting,
 };
+use proconsul_testkit::{ReservedPort, until};
 use proconsul_types::{CallInfo, Listener};
 use tokio::{io::AsyncReadExt, net::TcpListener, task::JoinHandle, time::sleep};
 
@@ -43,7 +44,9 @@ impl Drop for Node {
 }
 
 async fn node(members: &Members) -> Node {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    // The reservation outlasts the node, so that no other test answers in place of a node that is gone.
+    let port = Box::leak(Box::new(ReservedPort::new()));
+    let listener = TcpListener::bind(port.address).await.expect("a port");
     let address = listener.local_addr().expect("an address");
     members.lock().unwrap().push(address.to_string().into());
     let mut registry = Registry::new(&METHODS, Listener::Rpc);
@@ -81,6 +84,7 @@ async fn node(members: &Members) -> Node {
 }
 
 async fn discover(seed: &Node, client: Options) -> Cluster {
+    let client = Options { random: || 1, ..client };
     let options = ClusterOptions { refresh: REFRESH, client, ..ClusterOptions::default() };
     Cluster::discover([seed.address.to_string()], Transport::Plain, options).await.expect("it answers")
 }
@@ -92,13 +96,11 @@ fn known(cluster: &Cluster) -> BTreeSet<SocketAddr> {
 /// Waits until the cluster has these servers.
 async fn until_known(cluster: &Cluster, servers: &[&Node]) {
     let expected: BTreeSet<SocketAddr> = servers.iter().map(|node| node.address).collect();
-    for _ in 0..500 {
-        if known(cluster) == expected {
-            return;
-        }
-        sleep(REFRESH).await;
-    }
-    panic!("{:?} in place of {expected:?}", known(cluster));
+    until(&format!("the servers are {expected:?}"), async || {
+        let known = known(cluster);
+        if known == expected { Ok(()) } else { Err(known) }
+    })
+    .await;
 }
 
 async fn who_answers(cluster: &Cluster) -> String {
@@ -164,7 +166,8 @@ async fn a_shared_token_goes_with_each_request_and_may_change() {
 
 #[tokio::test]
 async fn a_cluster_without_a_server_says_what_was_tried() {
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
+    let port = ReservedPort::new();
+    let closed = port.address.to_string();
     let client = Options { hold: Duration::ZERO, ..Options::default() };
     let options = ClusterOptions { client, ..ClusterOptions::default() };
     let error = Cluster::discover([closed.clone()], Transport::Plain, options).await.expect_err("nobody is there");

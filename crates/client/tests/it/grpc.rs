@@ -17,6 +17,7 @@ use proconsul_proto_public::{
     pbserverdiscovery::{WatchServersRequest, server_discovery_service_client::ServerDiscoveryServiceClient},
 };
 use proconsul_server::{Config, PortAt, Server};
+use proconsul_testkit::ReservedPort;
 use proconsul_tls::{Settings, Tls};
 use tonic::{Code, Request};
 
@@ -26,6 +27,10 @@ use crate::support::{certificates, config, promptly};
 async fn start(tls: Settings) -> Server {
     let config = Config { grpc: PortAt::At(0), tls, ..config() };
     Server::start(config).await.expect("the server starts")
+}
+
+async fn start_on(port: &ReservedPort) -> Server {
+    Server::start(Config { grpc: PortAt::At(port.address.port()), ..config() }).await.expect("the port is free")
 }
 
 fn channel(address: SocketAddr, dialler: impl proconsul_client::Dialler) -> GrpcChannel {
@@ -99,19 +104,20 @@ async fn a_stream_ends_with_its_deadline() {
 
 #[tokio::test]
 async fn a_connection_that_is_lost_is_made_again() {
-    let server = start(Settings::default()).await;
+    let port = ReservedPort::new();
+    let server = start_on(&port).await;
     let address = server.grpc_address().expect("it has one");
     let outer = channel(address, GrpcPort::Plain);
     features(&outer).await;
     server.stop(Duration::ZERO).await;
-    let again = Config { grpc: PortAt::At(address.port()), ..config() };
-    let _server = Server::start(again).await.expect("the port is free");
+    let _server = start_on(&port).await;
     features(&outer).await;
 }
 
 #[tokio::test]
 async fn nobody_to_connect_to_is_unavailable_and_not_tried_at_once_again() {
-    let server = start(Settings::default()).await;
+    let port = ReservedPort::new();
+    let server = start_on(&port).await;
     let address = server.grpc_address().expect("it has one");
     server.stop(Duration::ZERO).await;
     let outer = channel(address, GrpcPort::Plain);
@@ -169,15 +175,15 @@ async fn a_watch_moves_to_another_server_when_its_own_is_gone() {
 
 #[tokio::test]
 async fn a_watch_follows_a_restart() {
-    let server = start(Settings::default()).await;
+    let port = ReservedPort::new();
+    let server = start_on(&port).await;
     let address = server.grpc_address().expect("it has one");
     let watch = watch([address]);
     promptly("the server", watch.current()).await;
     let mut changes = watch.changes();
     server.stop(Duration::ZERO).await;
     drop(promptly("its end", changes.wait_for(Option::is_none)).await.expect("the watch goes on"));
-    let again = Config { grpc: PortAt::At(address.port()), ..config() };
-    let _server = Server::start(again).await.expect("the port is free");
+    let _server = start_on(&port).await;
     let mut client = DataplaneServiceClient::new(watch.channel());
     let asked = client.get_supported_dataplane_features(GetSupportedDataplaneFeaturesRequest::default());
     promptly("the features", asked).await.expect("the call waits for the server");

@@ -15,7 +15,7 @@ mod leaderless; // servers that have no leader
 mod locks; // sessions and locks
 mod methods; // the table of methods
 mod server; // calls to a real server
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc", target_os = "linux"))]
 mod server_watch; // the watch of the list of servers
 mod simulation; // retries and failover on a paused clock
 mod support; // a server in the test's process

@@ -12,11 +12,12 @@ use proconsul_client::{
     },
 };
 use proconsul_server::{Config, Server};
+use proconsul_testkit::ReservedPort;
 use proconsul_tls::Tls;
 use proconsul_types::MethodRow;
 use tokio::task::yield_now;
 
-use crate::support::{certificates, config, promptly, start};
+use crate::support::{certificates, config, promptly, start, start_on};
 
 /// Waits until `so` is true; the tasks that make it true run on this runtime.
 async fn until(what: &str, mut so: impl FnMut() -> bool) {
@@ -122,7 +123,8 @@ async fn a_method_that_the_server_does_not_have_is_its_error() {
 
 #[tokio::test]
 async fn the_connection_is_made_again_when_the_server_comes_back() {
-    let (server, client) = start().await;
+    let reserved = ReservedPort::new();
+    let (server, client) = start_on(reserved.address.port()).await;
     let address = server.rpc_address();
     client.call::<kvs::Apply>(&set("k")).await.expect("it is written");
     server.stop(Duration::ZERO).await;
@@ -135,7 +137,9 @@ async fn the_connection_is_made_again_when_the_server_comes_back() {
 
 #[tokio::test]
 async fn another_server_is_used_when_one_is_gone() {
-    let gone = Server::start(config()).await.expect("the server starts");
+    let reserved = ReservedPort::new();
+    let gone =
+        Server::start(Config { server_port: reserved.address.port(), ..config() }).await.expect("the server starts");
     let servers = [gone.rpc_address().to_string()];
     let (here, _client) = start().await;
     let servers = servers.into_iter().chain([here.rpc_address().to_string()]);
@@ -149,7 +153,9 @@ async fn another_server_is_used_when_one_is_gone() {
 
 #[tokio::test]
 async fn nobody_to_connect_to_is_said_with_every_server() {
-    let gone = Server::start(config()).await.expect("the server starts");
+    let reserved = ReservedPort::new();
+    let gone =
+        Server::start(Config { server_port: reserved.address.port(), ..config() }).await.expect("the server starts");
     let address = gone.rpc_address().to_string();
     gone.stop(Duration::ZERO).await;
     let error = Client::connect([address.clone(), "127.0.0.1:0".into()], Transport::Plain).await.expect_err("nobody");

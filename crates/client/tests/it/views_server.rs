@@ -20,10 +20,11 @@ use proconsul_proto::{
     pbservice::CheckServiceNode as Message,
 };
 use proconsul_server::{Config, Server};
+use proconsul_testkit::{ReservedPort, until};
 
 use crate::{
     fake_cluster::{FakeCluster, World},
-    support::{ROOT, config, promptly, start, start_with_acls},
+    support::{ROOT, config, promptly, start, start_on, start_with_acls},
 };
 
 async fn register(client: &Client, node: &str, port: i64) {
@@ -54,7 +55,8 @@ async fn compare(view: &HealthView, client: &Client) {
 
 #[tokio::test]
 async fn a_view_equals_health_and_follows_a_restart() {
-    let (server, client) = start().await;
+    let reserved = ReservedPort::new();
+    let (server, client) = start_on(reserved.address.port()).await;
     let address = server.rpc_address();
     let ports = ServerPorts::new([address.to_string()], Transport::Plain, ServerPorts::options());
     let views = Views::new(ports, ViewOptions::default());
@@ -70,12 +72,7 @@ async fn a_view_equals_health_and_follows_a_restart() {
     let _server = Server::start(again).await.expect("the port is free");
     let client = Client::connect([address.to_string()], Transport::Plain).await.expect("a connection");
     register(&client, "new", 7).await;
-    let moved = async {
-        while view.now().is_none_or(|now| now.value.len() != 1) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    promptly("the new state", moved).await;
+    until("the new state", async || view.now().is_some_and(|now| now.value.len() == 1)).await;
     compare(&view, &client).await;
 }
 
@@ -103,12 +100,7 @@ async fn a_view_leaves_a_server_that_is_cut_off() {
     register(&client, "a", 1).await;
     assert!(promptly("a snapshot", view.newer_than(0)).await.unwrap().value.is_empty());
     checked.cut_off();
-    let moved = async {
-        while view.now().is_none_or(|now| now.value.is_empty()) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    promptly("the state of the other server", moved).await;
+    until("the state of the other server", async || view.now().is_some_and(|now| !now.value.is_empty())).await;
 }
 
 #[tokio::test]

@@ -22,18 +22,23 @@ struct Moto {
 }
 
 impl Moto {
-    fn start() -> Option<Self> {
+    fn start() -> Self {
         let mut command = Command::new("moto_server");
         command
             .args(["-H", "127.0.0.1", "-p", "0"])
             .env("AWS_EC2_METADATA_DISABLED", "true")
             .env("MOTO_EC2_LOAD_DEFAULT_AMIS", "false");
-        let process = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().ok()?;
+        let process = command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("moto_server is on the PATH");
         let mut moto = Self { process, url: String::new() };
         let mut log = BufReader::new(moto.process.stderr.take().unwrap()).lines().map_while(Result::ok);
         moto.url = log.find_map(|line| Some(line.split_once("Running on ")?.1.trim().to_owned())).expect("moto starts");
         std::thread::spawn(move || log.count());
-        Some(moto)
+        moto
     }
 
     /// Calls a service with a form, or with JSON if there is an action of ECS.
@@ -64,16 +69,9 @@ fn element<'x>(xml: &'x str, name: &str) -> &'x str {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn instances_and_tasks_of_moto_are_found() {
-    let Some(moto) = Moto::start() else {
-        assert!(
-            std::env::var_os("PROCONSUL_REQUIRE_MOTO").is_none_or(|value| value != "1"),
-            "moto_server is not on the PATH"
-        );
-        // Unlike the output of `eprintln!`, this is shown for a test that passes.
-        std::io::Write::write_all(&mut std::io::stderr(), b"skipped: moto_server is not on the PATH\n").unwrap();
-        return;
-    };
+    let moto = Moto::start();
     let mut world = World::new(|_| ok("")).await;
     let token = world.write("token", "a web identity");
     world.set("AWS_ENDPOINT_URL", &moto.url).set("AWS_WEB_IDENTITY_TOKEN_FILE", &token);

@@ -27,12 +27,9 @@ pub(crate) struct GoMember {
 }
 
 impl GoMember {
-    /// Starts a member with short intervals. Without a binary, prints that the test is skipped.
-    pub(crate) fn start(name: &str, more: &[&str]) -> Option<Self> {
-        let Some(binary) = binary() else {
-            eprintln!("skipped: the Go member is not built; `cargo xtask interop` builds it");
-            return None;
-        };
+    /// Starts a member with short intervals.
+    pub(crate) fn start(name: &str, more: &[&str]) -> Self {
+        let binary = binary().expect("`cargo xtask interop` builds the Go programs");
         let mut child = Command::new(binary)
             .args(["-fast", "-name", name])
             .args(more)
@@ -54,7 +51,7 @@ impl GoMember {
         });
         let ready: Value = lines.recv_timeout(LIMIT).expect("it says where it listens");
         let address = ready["ready"]["address"].as_str().expect("an address").to_owned();
-        Some(Self { child, input, lines, events: Vec::new(), address })
+        Self { child, input, lines, events: Vec::new(), address }
     }
 
     /// Runs a command and returns its answer.

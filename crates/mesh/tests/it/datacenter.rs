@@ -1,30 +1,28 @@
 //! The agents of a test.
 use std::{
     env, fs,
-    net::SocketAddr,
     path::PathBuf,
     process::{Child, Command},
     sync::LazyLock,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use proconsul_http_client::Stream;
 use proconsul_mesh::{Agent, Mesh};
+pub(crate) use proconsul_testkit::{PATIENCE, ReservedPort, until};
+use proconsul_testkit::{built_program, ensure_seeded};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::{NamedTempFile, TempDir};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::{TcpSocket, TcpStream},
+    net::TcpStream,
 };
 
 pub(crate) const ROOT: &str = "5f0c2a9e-7d41-4b6a-9c33-0e8d1f2b4a67";
 
-/// Longest wait for an event, on a starved machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(150);
-
 static PROGRAM: LazyLock<PathBuf> =
-    LazyLock::new(|| env::var_os("PROCONSUL_BIN").map_or_else(|| build("--bin=proconsul"), PathBuf::from));
+    LazyLock::new(|| env::var_os("PROCONSUL_BIN").map_or_else(|| built_program("proconsul"), PathBuf::from));
 
 pub(crate) static IS_CONSUL: LazyLock<bool> = LazyLock::new(|| {
     !String::from_utf8_lossy(&Command::new(&*PROGRAM).arg("version").output().unwrap().stdout).contains("proconsul")
@@ -34,31 +32,11 @@ pub(crate) fn is_scenario() -> bool {
     env::var_os("PROCONSUL_MESH_SCENARIO").is_some()
 }
 
-/// Builds a program as `cargo test --workspace` has: with the workspace's features, and without this package's variables.
-pub(crate) fn build(target: &str) -> PathBuf {
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--workspace", target, "--message-format=json"]);
-    cargo.args((!cfg!(debug_assertions)).then_some("--release"));
-    remove_variables(&mut cargo, &["CARGO_PKG_", "CARGO_MANIFEST_"]);
-    let output = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let mut messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
-    messages.find_map(|message| message.unwrap()["executable"].as_str().map(PathBuf::from)).unwrap()
-}
-
 pub(crate) fn remove_variables(command: &mut Command, prefixes: &[&str]) {
     for (name, _) in env::vars_os() {
         if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
             command.env_remove(name);
         }
-    }
-}
-
-pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let started = Instant::now();
-    while !soon(condition()).await {
-        assert!(started.elapsed() < PATIENCE, "never: {what}");
-        tokio::time::sleep((started.elapsed() / 10).max(Duration::from_millis(20))).await;
     }
 }
 
@@ -73,23 +51,6 @@ pub(crate) async fn throughout(what: &str, mut condition: impl AsyncFnMut() -> b
 pub(crate) fn soon<T>(event: impl Future<Output = T>) -> impl Future<Output = T> {
     let event = Box::pin(event);
     async { tokio::time::timeout(PATIENCE, event).await.expect("the event comes") }
-}
-
-/// A port that the operating system gives to nobody else, but on which a server can listen.
-pub(crate) struct ReservedPort {
-    _socket: Option<TcpSocket>,
-    pub(crate) address: SocketAddr,
-}
-
-impl ReservedPort {
-    pub(crate) fn new() -> Self {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.set_reuseaddr(true).unwrap();
-        // A sidecar's public listener may bind 0.0.0.0, so the port has to be free on every address.
-        socket.bind(([0, 0, 0, 0], 0).into()).unwrap();
-        let address = ([127, 0, 0, 1], socket.local_addr().unwrap().port()).into();
-        Self { address, _socket: cfg!(target_os = "linux").then_some(socket) }
-    }
 }
 
 /// A process that is killed when it is dropped. A test that fails prints its output.
@@ -257,11 +218,13 @@ impl Datacenter {
     }
 
     pub(crate) async fn of(settings: Value, has_client_agent: bool) -> Self {
+        ensure_seeded();
         let server = Node::new("server", [&json!({"server": true, "bootstrap": true}), &settings]);
         Self::around(server, &settings, has_client_agent).await
     }
 
     async fn around(mut server: Node, settings: &Value, has_client_agent: bool) -> Self {
+        ensure_seeded();
         server.start().await;
         let alone = Self { local: server, server: None };
         if !has_client_agent {

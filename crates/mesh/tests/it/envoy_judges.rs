@@ -17,7 +17,7 @@ use self::{inbound::Inbound, outbound::Outbound};
 use crate::{
     datacenter::{Datacenter, ReservedPort},
     service::{ANY_PORT, serve, server},
-    sidecars::{Sidecar, has_envoy},
+    sidecars::Sidecar,
 };
 
 /// Time for which a difference may be due to an update that is still on its way.
@@ -34,9 +34,6 @@ fn seeds() -> Range<u64> {
 
 /// Even seeds have the default `deny`, and odd seeds `allow`.
 async fn judge(default: &str, parity: u64) {
-    if !has_envoy() {
-        return;
-    }
     let datacenter = Datacenter::with(json!({"default_intention_policy": default})).await;
     datacenter.entry("proxy-defaults", "global", json!({"Config": {"protocol": "http"}})).await;
     let application = server("sidecar").bind(ANY_PORT).await.unwrap();
@@ -61,11 +58,13 @@ async fn judge(default: &str, parity: u64) {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn with_the_default_deny() {
     judge("deny", 0).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn with_the_default_allow() {
     judge("allow", 1).await;
 }

@@ -1,13 +1,14 @@
 //! `examples/billing.rs`, as processes.
 use std::process::Command;
 
+use proconsul_testkit::built_program;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::datacenter::{Datacenter, Process, build, is_scenario, remove_variables, until};
+use crate::datacenter::{Datacenter, Process, is_scenario, remove_variables, until};
 
 #[tokio::test]
 async fn billing_serves_shop_leaves_at_a_signal_and_turns_critical_when_it_is_killed() {
-    let program = build("--example=billing");
+    let program = built_program("examples/billing");
     let datacenter = Datacenter::start().await;
     let command = async |service, argument| {
         let mut command = Command::new(&program);

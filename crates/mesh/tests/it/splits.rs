@@ -11,7 +11,7 @@ use crate::{
     canaries::{Caller, TwoVersions, labelled, post, serve_version},
     datacenter::{Datacenter, ReservedPort, until},
     service::ANY_PORT,
-    sidecars::{Sidecar, has_envoy},
+    sidecars::Sidecar,
 };
 
 fn tally<const N: usize>(counts: [(&str, usize); N]) -> BTreeMap<String, usize> {
@@ -86,10 +86,8 @@ async fn a_failover_target_whose_instances_are_listed_but_gone_is_passed_over() 
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn services_behind_one_terminating_gateway_get_their_shares_and_keep_them_when_it_is_down() {
-    if !has_envoy() {
-        return;
-    }
     let datacenter = Datacenter::start().await;
     datacenter.entry("proxy-defaults", "global", json!({"Config": {"protocol": "http"}})).await;
     datacenter.shop_to("*", "allow").await;

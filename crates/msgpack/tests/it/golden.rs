@@ -7,13 +7,10 @@ fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
 }
 
-/// Returns type, case and bytes of each line with a msgpack encoding; none where the crate is built outside its workspace.
+/// Returns type, case and bytes of each line with a msgpack encoding.
 fn encodings() -> Vec<(String, Vec<u8>)> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/wire/encodings.jsonl");
-    let Ok(lines) = std::fs::read_to_string(&path) else {
-        eprintln!("skipped: {} is not there", path.display());
-        return Vec::new();
-    };
+    let lines = std::fs::read_to_string(path).unwrap();
     let lines = lines.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
     let found = lines.filter_map(|line| {
         let bytes = unhex(line["msgpack_hex"].as_str()?);

@@ -7,11 +7,12 @@ use proconsul_netrpc::{
     server::{BACKLOG_BYTES_STOP_SERVING, Connection as Served, HELD_BYTES_MAX, Limits, ResetCause, StreamReset},
     write_request_header,
 };
+use proconsul_testkit::{PATIENCE, report_time};
 use proconsul_types::RequestSeq;
 use proconsul_yamux::{Config, Connection, Control, Side, Stream};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, duplex},
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use crate::common::{connection, server, until};
@@ -26,7 +27,8 @@ struct Rig {
 
 /// Connects a client's session to a server that records its stream resets.
 fn rig() -> Rig {
-    rig_with(Limits::default())
+    // A call that waits for an unread reply must hang, and not be freed by this timeout.
+    rig_with(Limits { write_timeout: 10 * PATIENCE, ..Limits::default() })
 }
 
 fn rig_with(limits: Limits) -> Rig {
@@ -56,10 +58,10 @@ async fn ask(control: &Control, bytes: usize) -> Stream {
 async fn echo(control: &Control, text: &str) {
     let stream = control.open().await.expect("a stream");
     let mut client = Client::new(stream);
-    let answer = timeout(Duration::from_secs(2), client.call::<String>("Test.Echo", text))
-        .await
-        .expect("others go on")
-        .expect("a reply");
+    let began = Instant::now();
+    let answer =
+        timeout(PATIENCE, client.call::<String>("Test.Echo", text)).await.expect("others go on").expect("a reply");
+    report_time("a call beside them", began.elapsed(), Duration::from_secs(2));
     assert!(answer == text);
 }
 

@@ -243,7 +243,7 @@ async fn a_call_on_a_stopped_server_is_lost_not_hanging() {
     until("nothing", || rig.bench.waiting() == 0).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn draining_does_not_wait_for_requests_that_came_in_pieces_long_ago() {
     let rig = rig(Limits::default());
     let mut stream = rig.control.open().await.expect("a stream");

@@ -117,6 +117,7 @@ fn an_address_that_cannot_be_is_told_with_the_flag() {
     }
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn grpc_is_served_at_every_address_and_socket_that_is_named() {
     let folder = tempfile::tempdir().expect("a folder");

@@ -5,6 +5,7 @@ use std::{
     process::{Child, Command, Output, Stdio},
 };
 
+use proconsul_testkit::until_blocking;
 use serde_json::Value;
 
 use crate::support::{self, Refusing, Running, code, err, out, proconsul, run};
@@ -22,13 +23,10 @@ fn json(server: &Running, line: &str) -> Value {
 
 /// The rows of a list, once there is one.
 fn once_there(server: &Running, line: &str) -> Vec<Value> {
-    let began = std::time::Instant::now();
-    loop {
-        match json(server, line) {
-            Value::Array(rows) if !rows.is_empty() => return rows,
-            other => assert!(began.elapsed() < support::PROMPTLY, "{line}: {other}"),
-        }
-    }
+    until_blocking(line, || match json(server, line) {
+        Value::Array(rows) if !rows.is_empty() => Ok(rows),
+        other => Err(other),
+    })
 }
 
 /// A server with a key, and a query that waits for it to change.
@@ -37,10 +35,9 @@ fn with_a_parked_query() -> (Running, Child) {
     server.put("w", "b25l");
     let index = server.reply("KVS.Get", r#"{"Key":"w"}"#)["Index"].as_u64().expect("an index");
     let waits = server.park("w", index);
-    let began = std::time::Instant::now();
-    while !json(&server, "streams").as_array().is_some_and(|rows| rows.iter().any(|row| row["state"] == "parked")) {
-        assert!(began.elapsed() < support::PROMPTLY, "it does not park");
-    }
+    until_blocking("the query parks", || {
+        json(&server, "streams").as_array().is_some_and(|rows| rows.iter().any(|row| row["state"] == "parked"))
+    });
     (server, waits)
 }
 
@@ -101,15 +98,11 @@ fn over_the_unix_socket_no_token_is_needed() {
     ]);
     let mut held = TcpStream::connect(server.address).expect("a connection");
     held.write_all(&[0]).expect("written");
-    let began = std::time::Instant::now();
-    let id = loop {
+    let id = until_blocking("the connection is listed", || {
         let listed = run(&["conns", "--admin", &data, "--json"]);
         let rows: Value = serde_json::from_slice(&listed.stdout).expect("JSON");
-        if let Some(row) = rows.as_array().and_then(|rows| rows.iter().find(|row| row["route"] == "rpc")) {
-            break row["id"].to_string();
-        }
-        assert!(began.elapsed() < support::PROMPTLY, "{rows}");
-    };
+        Some(rows.as_array()?.iter().find(|row| row["route"] == "rpc")?["id"].to_string())
+    });
     let socket = format!("{data}/admin.sock");
     let killed = run(&["conns", "kill", &id, "--admin", &socket, "--json"]);
     assert_eq!(code(&killed), Some(0), "{}", err(&killed));
@@ -158,25 +151,22 @@ fn top_without_a_terminal_prints_one_snapshot_or_lines_of_json() {
     let _ = waits.wait();
 }
 
-/// `top` on a terminal of its own, which script(1) makes; `None`: there is none to make it.
-fn top_on_a_terminal(server: &Running, flags: &str) -> Option<Child> {
+/// `top` on a terminal of its own, which util-linux's script(1) makes.
+#[cfg(target_os = "linux")]
+fn top_on_a_terminal(server: &Running, flags: &str) -> Child {
     let binary = support::BINARY;
     let line = format!("stty cols 120 rows 20; {binary} top --interval 100ms --admin {} {flags}", server.admin());
     let mut script = Command::new("script");
     script.args(["-qec", &line, "/dev/null"]).env("TERM", "xterm").env("SHELL", "/bin/sh");
-    match script.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn() {
-        Ok(script) => Some(script),
-        Err(error) => {
-            println!("skipped: no script(1) to have a terminal with: {error}");
-            None
-        }
-    }
+    script.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("script is installed")
 }
 
+#[cfg(target_os = "linux")]
 #[test]
+#[ignore = "needs script"]
 fn on_a_terminal_top_takes_the_screen_and_gives_it_back() {
     let server = Running::dev();
-    let Some(mut top) = top_on_a_terminal(&server, "--count 2") else { return };
+    let mut top = top_on_a_terminal(&server, "--count 2");
     // Kept open: its end would close the terminal.
     let _keys = top.stdin.take();
     let output = top.wait_with_output().expect("it ends");
@@ -187,13 +177,15 @@ fn on_a_terminal_top_takes_the_screen_and_gives_it_back() {
     assert!(!after.contains(enters) && drawn.contains("\x1b[?25h"), "and the cursor: {drawn:?}");
 }
 
+#[cfg(target_os = "linux")]
 #[test]
+#[ignore = "needs script"]
 fn on_a_terminal_a_connection_is_selected_and_ended() {
     let server = Running::dev();
     let mut held = TcpStream::connect(server.address).expect("a connection");
     held.write_all(&[0]).expect("written");
     held.set_read_timeout(Some(support::PROMPTLY)).expect("a time");
-    let Some(mut top) = top_on_a_terminal(&server, &format!("--token {}", server.token())) else { return };
+    let mut top = top_on_a_terminal(&server, &format!("--token {}", server.token()));
     let mut keys = top.stdin.take().expect("asked for above");
     let mut screen = top.stdout.take().expect("asked for above");
     let mut drawn = Vec::new();

@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proconsul_testkit::ReservedPort;
 use serde_json::{Value, json};
 
 use crate::support::{Refusing, Running, code, err, out, proconsul, run};
@@ -85,7 +86,8 @@ fn a_request_that_is_no_json_never_leaves() {
 
 #[test]
 fn no_answer_is_code_4_whatever_the_reason() {
-    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let port = ReservedPort::new();
+    let silent = TcpListener::bind(port.address).expect("a free port");
     let address = silent.local_addr().expect("it is bound").to_string();
     let began = Instant::now();
     let output = run(&["rpc", "call", "Status.Leader", "--server", &address, "--timeout", "300ms"]);

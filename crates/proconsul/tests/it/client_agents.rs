@@ -206,10 +206,9 @@ fn auto_config_gets_keys_and_a_token_and_needs_its_jwt_only_once() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn root_leaves_the_files_of_a_client_agent_to_consuls_user() {
-    if !rustix::process::geteuid().is_root() {
-        return eprintln!("skipped a client agent's way back as root: this user is not root");
-    }
+    assert!(rustix::process::geteuid().is_root(), "this test needs root");
     let id = "6b1a3c0e-52f4-4d8a-9c27-0f3e5d7a9b11";
     for is_killed in [false, true] {
         let folder = Folder::new();

@@ -18,8 +18,8 @@ fn every_script_has_every_method() {
     assert_eq!(code(&run(&["completion", "tcsh"])), Some(2));
 }
 
-/// Completions that bash offers for the last of these words; `None` without bash.
-fn offered(words: &[&str]) -> Option<Vec<String>> {
+/// Completions that bash offers for the last of these words.
+fn offered(words: &[&str]) -> Vec<String> {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("proconsul.bash");
     fs::write(&file, out(&run(&["completion", "bash"]))).expect("a file");
@@ -31,9 +31,9 @@ fn offered(words: &[&str]) -> Option<Vec<String>> {
         file.display(),
         words[last],
     );
-    let output = Command::new("bash").args(["--norc", "-c", &script]).output().ok()?;
+    let output = Command::new("bash").args(["--norc", "-c", &script]).output().expect("bash is installed");
     assert!(output.status.success(), "{}", err(&output));
-    Some(out(&output).lines().map(str::to_owned).collect())
+    out(&output).lines().map(str::to_owned).collect()
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn bash_offers_commands_flags_and_methods() {
         (&["proconsul", "rpc", "call", "KVS.Get", "--wat"], &["--watch"]),
         (&["proconsul", "completion", "z"], &["zsh"]),
     ] {
-        let Some(offered) = offered(words) else { return };
+        let offered = offered(words);
         assert_eq!(offered, meant, "{words:?}");
     }
 }

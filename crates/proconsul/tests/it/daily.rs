@@ -205,7 +205,7 @@ fn damaged_input_writes_nothing_and_no_write_is_reported_that_did_not_happen() {
     shell.prints("proconsul kv put a/b old");
     shell.fails("proconsul kv put a/c/../b new", 1, "Unexpected response code: 307");
     assert_eq!(shell.prints("proconsul --json kv get a/b | grep -c b2xk"), "1\n");
-    if Path::new("/dev/full").exists() {
+    if cfg!(target_os = "linux") {
         shell.fails("proconsul kv export > /dev/full", 1, "Error writing the output");
     }
 }

@@ -12,6 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proconsul_testkit::ReservedPort;
 use rustls::ServerConfig;
 use tempfile::TempDir;
 
@@ -281,7 +282,8 @@ fn servers_are_tried_in_order_and_the_one_that_answered_is_kept() {
 
 #[test]
 fn a_server_that_goes_is_replaced_by_the_next() {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let port = ReservedPort::new();
+    let listener = TcpListener::bind(port.address).expect("a free port");
     let first = listener.local_addr().expect("it is bound").to_string();
     let once = thread::spawn(move || {
         let (mut tcp, _) = listener.accept().expect("the proxy comes");
@@ -360,7 +362,8 @@ fn a_stop_lets_what_is_busy_end_and_closes_what_is_at_rest() {
         close(tcp);
     });
     for signal in ["INT", "TERM"] {
-        let mut proxy = Proxy::start(&[&talks.to_string()]);
+        let port = ReservedPort::new();
+        let mut proxy = Proxy::start(&["--listen", &port.address.to_string(), &talks.to_string()]);
         let mut busy = proxy.connect();
         let mut byte = [0];
         busy.read_exact(&mut byte).expect("the first word");

@@ -22,9 +22,8 @@ use self::{
     site::{MANAGEMENT, Site},
 };
 use crate::{
-    cluster::servers::until,
     manual::{commands_of, text_of},
-    support::{err, http::request, out},
+    support::{err, http::request, out, until},
 };
 
 const PAGE: &str = "docs/debug/incidents.md";

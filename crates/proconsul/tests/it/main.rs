@@ -9,6 +9,7 @@ mod certs; // test certificates with one fault each
 mod children; // programs that a node starts
 mod cli; // help, versions and exit codes
 mod client_agents; // client agents in front of a server
+#[cfg(target_os = "linux")]
 mod cluster; // clusters of server processes
 mod completion; // shell completion
 mod daily; // commands over the HTTP API

@@ -5,8 +5,6 @@ use std::{
     fs,
     io::BufRead,
     net::{SocketAddr, UdpSocket},
-    thread,
-    time::{Duration, Instant},
 };
 
 use proconsul_types::metric::METRICS;
@@ -14,7 +12,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::{
-    PROMPTLY, Running,
+    PROMPTLY, Running, eventually,
     http::{Response, open, request},
     proconsul,
 };
@@ -66,14 +64,6 @@ fn put(server: &Running, target: &str, body: &str) -> u16 {
 
 fn prometheus(server: &Running) -> String {
     get(server, "/v1/agent/metrics?format=prometheus").text().into_owned()
-}
-
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < 2 * PROMPTLY, "{what}");
-        thread::sleep(Duration::from_millis(20));
-    }
 }
 
 #[test]

@@ -19,6 +19,7 @@ fn a_program_is_told_where_it_listens() {
     assert_eq!(nodes["Nodes"][0]["Node"], server.announced["node"], "a newcomer's first query shows something");
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn flags_win_over_what_they_stand_for() {
     let server = Running::start(&[

@@ -15,7 +15,7 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{BINARY, PROMPTLY, ReservedPort, Running, code, err, out, proconsul, run};
+use crate::support::{BINARY, PROMPTLY, ReservedPort, Running, code, err, eventually, out, proconsul, run};
 
 /// Ports that the operating system picks. Those of HTTP and DNS follow the server port.
 const PORTS: [&str; 2] =
@@ -78,14 +78,6 @@ fn get(server: &Running, path: &str) -> Value {
     let (status, body) = request(http(server), &format!("GET {path}"));
     assert_eq!(status, 200, "{path}: {body}");
     serde_json::from_str(&body).unwrap()
-}
-
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PROMPTLY, "{what}");
-        thread::sleep(Duration::from_millis(20));
-    }
 }
 
 #[test]

@@ -7,17 +7,27 @@ use std::{
 
 use proconsul_admin::view::ConnView;
 use proconsul_msgpack::Value;
+use proconsul_testkit::{ReservedPort, report_time};
 
-use crate::{
-    cluster::servers::until,
-    support::{
-        PROMPTLY, Running, http,
-        raw::{Session, dial, field, query, read, request, text},
-    },
+use crate::support::{
+    PROMPTLY, Running, http,
+    raw::{Session, dial, field, query, read, request, text},
+    until,
 };
 
 /// Longest stop without running calls, much less than the time that those are given.
 const AT_ONCE: Duration = Duration::from_secs(2);
+
+/// What a server logs when the grace period ends before its calls.
+const GRACE_ENDED: &str = "still busy";
+
+#[track_caller]
+fn assert_exits_before_its_grace_ends(server: &mut Running, signalled: Instant) {
+    assert_eq!(server.ended(PROMPTLY).code(), Some(0));
+    report_time("the stop", signalled.elapsed(), AT_ONCE);
+    let log = server.rest_of_log();
+    assert!(!log.contains(GRACE_ENDED), "{log}");
+}
 
 /// Sends `bytes` on a new net/rpc connection, and waits until the server has read them. A server that stops does not serve a connection
 /// that is still in the kernel's accept queue.
@@ -38,11 +48,11 @@ fn deliver(server: &Running, bytes: &[u8]) -> TcpStream {
 #[test]
 fn either_signal_ends_it_in_order() {
     for signal in ["INT", "TERM"] {
-        let mut server = Running::dev();
+        let port = ReservedPort::new();
+        let mut server = Running::dev_with(&["--server-port", &port.address.port().to_string()]);
         let began = Instant::now();
         server.signal(signal);
-        assert_eq!(server.ended(PROMPTLY).code(), Some(0), "SIG{signal}");
-        assert!(began.elapsed() < AT_ONCE, "SIG{signal}: {:?}", began.elapsed());
+        assert_exits_before_its_grace_ends(&mut server, began);
         assert!(TcpStream::connect(server.address).is_err(), "nobody listens any more");
     }
 }
@@ -58,8 +68,7 @@ fn clients_that_are_idle_keep_it_from_nothing() {
     server.reply("Status.Ping", "{}");
     let began = Instant::now();
     server.signal("TERM");
-    assert_eq!(server.ended(PROMPTLY).code(), Some(0));
-    assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
+    assert_exits_before_its_grace_ends(&mut server, began);
     session.listen_to_the_end();
     assert!(session.told_to_go, "a session is told before it is closed");
     for tcp in &mut idle {
@@ -87,8 +96,7 @@ fn queries_that_wait_are_answered_early_with_the_index_of_now() {
     server.signal("TERM");
     session.listen_to_the_end();
     assert!(session.told_to_go);
-    assert_eq!(server.ended(PROMPTLY).code(), Some(0));
-    assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
+    assert_exits_before_its_grace_ends(&mut server, began);
     for n in 0..500 {
         let reply = session.reply(2 * n + 1).expect("each is answered");
         assert_eq!(field(&reply, &["Index"]), &Value::Int(index), "with its current index");
@@ -153,5 +161,6 @@ fn one_that_never_ends_its_request_is_not_waited_for_longer_than_the_grace() {
     server.signal("INT");
     assert_eq!(server.ended(PROMPTLY).code(), Some(0));
     assert!(began.elapsed() >= Duration::from_secs(4), "it had its grace: {:?}", began.elapsed());
-    assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
+    report_time("the stop", began.elapsed(), Duration::from_secs(8));
+    server.logged(GRACE_ENDED);
 }

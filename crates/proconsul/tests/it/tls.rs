@@ -239,12 +239,11 @@ fn a_server_does_not_start_with_what_contradicts_itself() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn certificates_are_those_that_openssl_reads() {
     let folder = certificates();
     let openssl = |arguments: &[&str]| Command::new("openssl").current_dir(&folder).args(arguments).output();
-    let Ok(verified) = openssl(&["verify", "-CAfile", "consul-agent-ca.pem", "dc1-server-consul-0.pem"]) else {
-        println!("skipped: there is no openssl here");
-        return;
-    };
+    let verified = openssl(&["verify", "-CAfile", "consul-agent-ca.pem", "dc1-server-consul-0.pem"])
+        .expect("openssl is installed");
     assert_eq!(out(&verified).trim(), "dc1-server-consul-0.pem: OK", "{}", err(&verified));
 }

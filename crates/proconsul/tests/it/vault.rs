@@ -1,7 +1,7 @@
-//! Vault as the CA, with a real Vault from the `PATH`. Without one these tests say that they skip, or fail if
-//! `PROCONSUL_REQUIRE_VAULT` is set.
+//! Vault as the CA, with a real Vault from the `PATH`.
 mod replacement; // intermediates that cannot sign
 mod servers; // Vault, and the servers that use it
+#[cfg(target_os = "linux")]
 mod switch; // doctor migrate contacts Vault
 
 use std::net::TcpListener;
@@ -12,8 +12,7 @@ use servers::{Agent, ROOT_TOKEN, TLS_NAME, Vault};
 
 use crate::{
     certs::{CLIENT, SERVER, write},
-    cluster::servers::{eventually, until},
-    support::{Running, err},
+    support::{Running, err, eventually, until},
 };
 
 /// The page whose Vault policy is tested.
@@ -36,8 +35,9 @@ fn documented_mounts(vault: &Vault, more: Value) -> Value {
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn the_documented_policy_suffices_to_found_renew_and_leave_the_ca() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     add_documented_policy(&vault);
     let created =
         vault.put("auth/token/create", json!({"policies": ["mesh"], "no_default_policy": true, "period": "1h"}));
@@ -78,8 +78,9 @@ fn the_documented_policy_suffices_to_found_renew_and_leave_the_ca() {
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn each_rotation_is_cross_signed_unless_it_is_forced() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     let server = Agent::server(&vault, &json!({}));
     let rsa = json!({"PrivateKeyType": "rsa", "PrivateKeyBits": 2048});
     for (config, is_forced) in [
@@ -119,8 +120,9 @@ fn each_rotation_is_cross_signed_unless_it_is_forced() {
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn two_datacenters_work_with_each_pair_of_providers_and_under_an_outside_root() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     let primary = Agent::server(&vault, &json!({"node_name": "first", "primary_datacenter": "dc1"}));
     let secondary = Agent::server(
         &vault,
@@ -164,8 +166,9 @@ fn two_datacenters_work_with_each_pair_of_providers_and_under_an_outside_root() 
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn every_auth_method_logs_in_over_tls_and_again_when_its_token_is_revoked() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     add_documented_policy(&vault);
     for method in ["approle", "cert", "jwt", "userpass"] {
         vault.put(&format!("sys/auth/{method}"), json!({"type": method}));
@@ -224,8 +227,9 @@ fn every_auth_method_logs_in_over_tls_and_again_when_its_token_is_revoked() {
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn a_sealed_or_emptied_vault_fails_only_new_leaves_and_signing_resumes() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     let unseal = || vault.put("sys/unseal", json!({"key": vault.unseal_key()}));
     vault.put("sys/seal", json!({}));
     let server = Agent::with_vault(&vault, &vault.config("root", "signing", json!({})));
@@ -253,8 +257,9 @@ fn a_sealed_or_emptied_vault_fails_only_new_leaves_and_signing_resumes() {
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn an_intermediate_that_vault_has_switched_to_is_published_before_its_leaves() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     let server = Agent::with_vault(&vault, &vault.config("root", "signing", json!({})));
     let root = server.root();
     // A leader that stops before its log entry leaves Vault in this state.
@@ -286,8 +291,9 @@ fn an_intermediate_that_vault_has_switched_to_is_published_before_its_leaves() {
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn client_agents_get_their_certificates_from_vault() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     let pair = vault.ca.make("server", &SERVER);
     let server = Agent::server(
         &vault,

@@ -15,14 +15,12 @@ use proconsul_netrpc::{
 use proconsul_router::{
     Area, Destination, Directory, Order, Outgoing, RouteError, Router, RouterOptions, ServerMeta, TcpConnect,
 };
+use proconsul_testkit::ReservedPort;
 use proconsul_types::{
     CallInfo, Listener, MethodRow,
     metric::{self, Kind},
 };
-use tokio::{
-    io::AsyncReadExt,
-    net::{TcpListener, TcpSocket},
-};
+use tokio::{io::AsyncReadExt, net::TcpListener};
 
 use crate::servers;
 
@@ -52,16 +50,16 @@ async fn start_server() -> SocketAddr {
     address
 }
 
-/// A port that refuses connections, and stays reserved as long as the socket lives.
-fn refusing_port() -> (TcpSocket, SocketAddr) {
-    let socket = TcpSocket::new_v4().expect("a socket");
-    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
-    let address = socket.local_addr().expect("an address");
-    (socket, address)
+/// A port that refuses connections.
+fn refusing_port() -> (ReservedPort, SocketAddr) {
+    let port = ReservedPort::new();
+    let address = port.address;
+    (port, address)
 }
 
 /// A router in `dc1` that knows these servers of `dc2`, the first one first.
 fn router(servers: &[SocketAddr]) -> Router {
+    proconsul_testkit::ensure_seeded();
     let directory = Directory::new("dc1", "own", Order::Balanced, 7);
     let router = Router::new(directory, TcpConnect::new("dc1", None), RouterOptions::default());
     for (number, address) in servers.iter().enumerate() {

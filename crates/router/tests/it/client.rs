@@ -66,6 +66,7 @@ impl Dialler for InMemory {
 }
 
 fn builder(servers: &[&str]) -> ClientBuilder {
+    proconsul_testkit::ensure_seeded();
     Client::builder().servers(servers).dialler(InMemory::default()).balance(Balance::FirstListed)
 }
 

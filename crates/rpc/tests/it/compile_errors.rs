@@ -1,9 +1,11 @@
 //! A mistake in a declaration is a compile error at the user's own line.
 use std::{
+    any::TypeId,
     env, fs,
     io::Write,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::LazyLock,
 };
 
 /// Each case is a program whose faulty line ends with `//`, and the text of its first error.
@@ -73,43 +75,40 @@ const CASES: &[(&str, &str)] = &[
     ("fn a() {\nlet _ = Server::builder().service(1_u8); //\n}", "`u8` is not a net/rpc service"),
 ];
 
-/// Returns the newest build of this crate beside the test binary.
-fn library() -> PathBuf {
+/// The build of this crate that the test is linked with. Builds with other features or compilers may lie beside it.
+static LIBRARY: LazyLock<PathBuf> = LazyLock::new(|| {
     let folder = env::current_exe().unwrap().with_file_name("");
     let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let is_ours = |path: &PathBuf| {
+    let builds = Vec::from_iter(paths.filter(|path| {
         let name = path.file_name().unwrap().to_string_lossy();
         name.starts_with("libproconsul_rpc-") && name.ends_with(".rlib")
-    };
-    paths
-        .filter(is_ours)
-        .max_by_key(|path| path.metadata().unwrap().modified().unwrap())
-        .expect("cargo has built the library")
+    }));
+    builds.iter().find(|build| builds.len() == 1 || is_linked(build)).expect("cargo has built the library").clone()
+});
+
+/// Compares a type's ID in `library` with its ID in this test. Each build of a crate has other IDs.
+fn is_linked(library: &Path) -> bool {
+    let folder = tempfile::tempdir().unwrap();
+    let program = r#"fn main() { print!("{:?}", std::any::TypeId::of::<Server>()) }"#;
+    compile(program, library, &["--crate-name=probe"], folder.path());
+    let ours = format!("{:?}", TypeId::of::<proconsul_rpc::Server>());
+    Command::new(folder.path().join("probe")).output().is_ok_and(|output| output.stdout == ours.as_bytes())
 }
 
-/// Type-checks a program, and returns the compiler's errors. The program's first line is line 2.
-fn errors(program: &str) -> Vec<String> {
-    let library = library();
-    let output = tempfile::tempdir().unwrap();
+/// Compiles a program into `folder`, and returns the compiler's messages. The program's first line is line 2.
+fn compile(program: &str, library: &Path, flags: &[&str], folder: &Path) -> String {
     let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or("rustc".into()));
-    rustc.args([
-        "-",
-        "--edition=2024",
-        "--crate-type=lib",
-        "--emit=metadata",
-        "--error-format=short",
-        "--color=never",
-        "--out-dir",
-    ]);
-    rustc
-        .arg(output.path())
-        .arg("-L")
-        .arg(library.with_file_name(""))
-        .arg(format!("--extern=proconsul_rpc={}", library.display()));
+    rustc.args(["-", "--edition=2024", "--error-format=short", "--color=never", "--out-dir"]).arg(folder).args(flags);
+    rustc.arg("-L").arg(library.with_file_name("")).arg(format!("--extern=proconsul_rpc={}", library.display()));
     let mut child = rustc.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     write!(child.stdin.take().unwrap(), "use proconsul_rpc::*;\n{program}").unwrap();
-    let printed = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
-    printed
+    String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap()
+}
+
+/// Type-checks a program, and returns the compiler's errors.
+fn errors(program: &str) -> Vec<String> {
+    let folder = tempfile::tempdir().unwrap();
+    compile(program, &LIBRARY, &["--crate-type=lib", "--emit=metadata"], folder.path())
         .lines()
         .filter(|line| line.contains("error") && !line.starts_with("error: aborting"))
         .map(String::from)

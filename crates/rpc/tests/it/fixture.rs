@@ -87,6 +87,7 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn new(name: &'static str) -> Arc<Self> {
+        proconsul_testkit::ensure_seeded();
         Arc::new(Self { name, ..Self::default() })
     }
 

@@ -98,17 +98,20 @@ impl Greeter for Polite {
 }
 
 #[tokio::test]
-async fn a_client_calls_on_a_yamux_stream() {
+#[ignore = "needs Go"]
+async fn a_client_calls_on_a_yamux_stream_with_go_peers() {
     assert_go_calls(Server::builder(), &[]).await;
 }
 
 #[tokio::test]
-async fn a_client_calls_on_a_plain_connection() {
+#[ignore = "needs Go"]
+async fn a_client_calls_on_a_plain_connection_with_go_peers() {
     assert_go_calls(Server::builder(), &["-plain"]).await;
 }
 
 #[tokio::test]
-async fn a_client_calls_with_mtls() {
+#[ignore = "needs Go"]
+async fn a_client_calls_with_mtls_with_go_peers() {
     let ca = create::ca(&CaRequest::default()).unwrap();
     let [server, client] = [Kind::Server { node: None }, Kind::Client]
         .map(|kind| create::cert(&CertRequest { kind, ..CertRequest::default() }, &ca.cert_pem, &ca.key_pem).unwrap());
@@ -122,8 +125,9 @@ async fn a_client_calls_with_mtls() {
 }
 
 #[tokio::test]
-async fn a_server_replies_to_the_typed_client() {
-    let Some((_server, client)) = go_server().await else { return };
+#[ignore = "needs Go"]
+async fn a_server_replies_to_the_typed_client_with_go_peers() {
+    let (_server, client) = go_server().await;
     let greeter = GreeterClient::new(&client);
     assert_eq!(greeter.hello("Rust".into()).await.unwrap(), "Hello, Rust!");
     assert_eq!(greeter.repeat("ho".into(), 3).await.unwrap(), "hohoho");
@@ -147,8 +151,9 @@ async fn a_server_replies_to_the_typed_client() {
 }
 
 #[tokio::test]
-async fn a_server_ignores_the_trace_in_a_header() {
-    let Some((_server, client)) = go_server().await else { return };
+#[ignore = "needs Go"]
+async fn a_server_ignores_the_trace_in_a_header_with_go_peers() {
+    let (_server, client) = go_server().await;
     let trace = proconsul_rpc::trace::Context::collecting_hops();
     let greeter = GreeterClient::new(&client);
     let reply = proconsul_rpc::trace::Span::carrying(trace.clone()).instrument(greeter.hello("Rust".into())).await;
@@ -156,8 +161,9 @@ async fn a_server_ignores_the_trace_in_a_header() {
 }
 
 #[tokio::test]
-async fn errors_of_a_server_say_whether_the_handler_has_run() {
-    let Some((_server, client)) = go_server().await else { return };
+#[ignore = "needs Go"]
+async fn errors_of_a_server_say_whether_the_handler_has_run_with_go_peers() {
+    let (_server, client) = go_server().await;
     let error = GreeterClient::new(&client).hello(String::new()).await.unwrap_err();
     assert!(matches!(&error, CallError::Failed(text) if text == "the name is empty"), "{error:?}");
     assert_unknown(client.call::<()>("Greeter.Wave", &"Rust").await, "can't find method Greeter.Wave");
@@ -165,8 +171,9 @@ async fn errors_of_a_server_say_whether_the_handler_has_run() {
 }
 
 #[tokio::test]
-async fn a_handler_that_relays_a_refusal_has_run() {
-    let Some((_server, client)) = go_server().await else { return };
+#[ignore = "needs Go"]
+async fn a_handler_that_relays_a_refusal_has_run_with_go_peers() {
+    let (_server, client) = go_server().await;
     let rust = Client::mock(GreeterServer::new(Polite::default())).await.unwrap();
     // The first is a wrong argument. The second names the Go handler's own method, which the Rust server lacks.
     for method in ["Greeter.Hello", "Greeter.Relay"] {
@@ -178,8 +185,9 @@ async fn a_handler_that_relays_a_refusal_has_run() {
 
 /// The server closes its connection if a stream is reset before it has read the first byte, as Consul does.
 #[tokio::test]
-async fn calls_that_are_dropped_at_any_poll_spare_a_waiting_call() {
-    let Some((_server, client)) = go_server().await else { return };
+#[ignore = "needs Go"]
+async fn calls_that_are_dropped_at_any_poll_spare_a_waiting_call_with_go_peers() {
+    let (_server, client) = go_server().await;
     let greeter = GreeterClient::new(&client);
     greeter.hello("first".into()).await.unwrap();
     let dropping = async {
@@ -206,8 +214,9 @@ async fn calls_that_are_dropped_at_any_poll_spare_a_waiting_call() {
 }
 
 #[tokio::test]
-async fn a_client_reads_a_stream_and_gets_typed_errors_as_text() {
-    let Some(mut command) = greeter() else { return };
+#[ignore = "needs Go"]
+async fn a_client_reads_a_stream_and_gets_typed_errors_as_text_with_go_peers() {
+    let mut command = greeter();
     let server = Server::builder()
         .service(crate::jobs::JobsServer::new(crate::jobs::Queue::default()))
         .bind(ANY_PORT)
@@ -221,7 +230,7 @@ async fn a_client_reads_a_stream_and_gets_typed_errors_as_text() {
 
 /// Runs the Go client with `flags` against a server from `builder`.
 async fn assert_go_calls(builder: ServerBuilder, flags: &[&str]) {
-    let Some(mut command) = greeter() else { return };
+    let mut command = greeter();
     let polite = Arc::new(Polite::default());
     let server = builder.service(GreeterServer::from_arc(Arc::clone(&polite))).bind(ANY_PORT).await.unwrap();
     command.args(["-call", &server.address().to_string()]).args(flags);
@@ -242,20 +251,17 @@ impl Drop for GoServer {
     }
 }
 
-async fn go_server() -> Option<(GoServer, Client)> {
-    let mut server = GoServer(greeter()?.args(["-listen", ANY_PORT]).stdout(Stdio::piped()).spawn().unwrap());
+async fn go_server() -> (GoServer, Client) {
+    let mut server = GoServer(greeter().args(["-listen", ANY_PORT]).stdout(Stdio::piped()).spawn().unwrap());
     let mut line = String::new();
     BufReader::new(server.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
     let address = line.trim().strip_prefix("listening ").expect("the server prints its address");
-    Some((server, Client::connect(address).await.unwrap()))
+    (server, Client::connect(address).await.unwrap())
 }
 
-/// Returns a command for the named binary, which must exist, or for one built earlier. Without a binary, prints that the test is skipped.
-fn greeter() -> Option<Command> {
+/// Returns a command for the named binary, which must exist, or for one built earlier.
+fn greeter() -> Command {
     let built = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interop/go/bin/greeter");
     let binary = std::env::var_os(GREETER_VAR).map(PathBuf::from).or_else(|| built.exists().then_some(built));
-    if binary.is_none() {
-        eprintln!("skipped: the Go greeter is not built; `cargo xtask interop` builds it");
-    }
-    binary.map(Command::new)
+    Command::new(binary.expect("`cargo xtask interop` builds the Go programs"))
 }

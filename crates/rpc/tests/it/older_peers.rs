@@ -12,6 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_rpc::{CallError, Client, Method, Result, Schema, Server, Watched};
+use proconsul_testkit::ReservedPort;
 use proconsul_yamux::{Config, Connection, Side};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -237,8 +238,11 @@ async fn what_an_older_peer_cannot_be_sent_fails_at_the_sender_with_the_remedy()
 #[tokio::test]
 async fn each_connection_agrees_anew_and_only_the_compact_form_omits_repeated_names() {
     let link = Arc::new(Link::default());
-    let mut server = edges().await;
-    let (address, client) = (server.address(), link.client(&server).await);
+    let port = ReservedPort::new();
+    let start =
+        async || Server::builder().service(EdgesServer::new(Watched::default())).bind(port.address).await.unwrap();
+    let mut server = start().await;
+    let client = link.client(&server).await;
     let lines = vec![Line { item_number: 1, quantity: 2 }; 1000];
     for (is_older, bytes_per_line) in [(false, 4), (true, 24), (false, 4)] {
         link.is_older.store(is_older, SeqCst);
@@ -248,7 +252,7 @@ async fn each_connection_agrees_anew_and_only_the_compact_form_omits_repeated_na
         assert_eq!(EdgesClient::new(&client).count(lines.clone()).await.unwrap(), 1000);
         assert_eq!(link.sent_bytes.load(SeqCst) / 1000, bytes_per_line);
         server.stop(MINUTE).await;
-        server = Server::builder().service(EdgesServer::new(Watched::default())).bind(address).await.unwrap();
+        server = start().await;
     }
 }
 

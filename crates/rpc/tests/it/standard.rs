@@ -74,13 +74,9 @@ async fn depth_and_memory_are_limited() {
 }
 
 #[tokio::test]
+#[ignore = "needs Python's msgpack"]
 async fn a_python_client_tells_strings_from_bytes() {
-    let named = std::env::var_os("PROCONSUL_PYTHON");
-    let has_msgpack =
-        || Command::new("python3").args(["-c", "import msgpack"]).output().is_ok_and(|ran| ran.status.success());
-    let Some(python) = named.or_else(|| has_msgpack().then(|| "python3".into())) else {
-        return eprintln!("skipped: python3 lacks the package msgpack, and PROCONSUL_PYTHON names no other");
-    };
+    let python = std::env::var_os("PROCONSUL_PYTHON").unwrap_or_else(|| "python3".into());
     let server = Server::builder().service(FilesServer::new(Watched::new(0))).bind(ANY_PORT).await.unwrap();
     let mut command = Command::new(python);
     command.args(["examples/client.py", &server.address().to_string()]);

@@ -17,7 +17,10 @@ fn server(answers: &'static [&'static [u8]]) -> SocketAddr {
         for (turn, conn) in listener.incoming().enumerate() {
             let mut conn = conn.unwrap();
             if conn.read_exact(&mut [0]).is_ok() {
-                conn.write_all(answers[turn.min(answers.len() - 1)]).unwrap();
+                match answers[turn.min(answers.len() - 1)] {
+                    SILENCE => drop(conn.read_to_end(&mut Vec::new())),
+                    answer => conn.write_all(answer).unwrap(),
+                }
             }
         }
     });
@@ -48,6 +51,8 @@ fn deviation(step: usize, ours: Ours) -> Deviation {
 }
 
 const RIGHT: &[u8] = &[0xab, 0xcd];
+/// The server keeps the connection open until the client closes it.
+const SILENCE: &[u8] = &[];
 const WRONG: &[u8] = &[0xab, 0xce];
 
 #[test]
@@ -57,7 +62,7 @@ fn a_case_passes_when_every_step_is_as_recorded() {
 }
 
 #[test]
-fn a_case_fails_where_it_differs_twice() {
+fn a_case_fails_where_it_differs() {
     let line = judged(&[WRONG], case(json!({})), &[]);
     let Verdict::Failed(differences) = &line.verdict else { panic!("{line}") };
     assert_eq!((differences[0].step, differences[0].path.as_str()), (2, "hex"));
@@ -65,8 +70,13 @@ fn a_case_fails_where_it_differs_twice() {
 }
 
 #[test]
-fn a_case_that_differs_once_passes_and_says_so() {
-    let line = judged(&[WRONG, RIGHT], case(json!({})), &[]);
+fn a_wrong_response_gets_no_second_try() {
+    assert!(judged(&[WRONG, RIGHT], case(json!({})), &[]).verdict.is_bad());
+}
+
+#[test]
+fn a_case_that_is_late_once_passes_and_says_so() {
+    let line = judged(&[SILENCE, RIGHT], case(json!({})), &[]);
     assert_eq!((line.verdict, line.second_try), (Verdict::Passed, true));
 }
 

@@ -127,6 +127,7 @@ pub(crate) fn echo() -> EchoServer<Scripted> {
 
 /// Returns a builder with one service of each RPC system.
 pub(crate) fn builder() -> ServerBuilder {
+    proconsul_testkit::ensure_seeded();
     Server::builder().grpc(echo()).service(SessionServer::new(()))
 }
 

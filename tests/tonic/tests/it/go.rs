@@ -10,15 +10,12 @@ use tokio::task::spawn_blocking;
 
 use crate::{fixture::*, interop};
 
-/// Returns the program that `cargo xtask interop` names, which must exist, or one built earlier. Without one, prints that the test skips.
-fn conformance() -> Option<PathBuf> {
+/// Returns the program that `cargo xtask interop` names, which must exist, or one built earlier.
+fn conformance() -> PathBuf {
     let built = Path::new(env!("CARGO_MANIFEST_DIR")).join("../interop/go/bin/conformance");
     let program =
         std::env::var_os("PROCONSUL_GO_CONFORMANCE").map(PathBuf::from).or_else(|| built.exists().then_some(built));
-    if program.is_none() {
-        eprintln!("skipped: the Go programs are not built; `cargo xtask interop` builds them");
-    }
-    program
+    program.expect("`cargo xtask interop` builds the Go programs")
 }
 
 fn folder_of(pki: &Pki) -> tempfile::TempDir {
@@ -39,8 +36,9 @@ async fn output_of(mut command: Command) -> String {
 }
 
 #[tokio::test]
-async fn the_server_passes_grpc_gos_client_in_clear_and_with_tls() {
-    let Some(program) = conformance() else { return };
+#[ignore = "needs Go"]
+async fn the_server_passes_grpc_gos_client_in_clear_and_with_tls_with_go_peers() {
+    let program = conformance();
     let pki = Pki::new().unwrap();
     let folder = folder_of(&pki);
     for (builder, tls) in
@@ -61,8 +59,9 @@ async fn the_channel_passes_the_suite_against_its_own_server() {
 }
 
 #[tokio::test]
-async fn the_channel_passes_the_suite_against_grpc_gos_server_in_clear_and_with_tls() {
-    let Some(program) = conformance() else { return };
+#[ignore = "needs Go"]
+async fn the_channel_passes_the_suite_against_grpc_gos_server_in_clear_and_with_tls_with_go_peers() {
+    let program = conformance();
     let pki = Pki::new().unwrap();
     let folder = folder_of(&pki);
     for (builder, tls) in
@@ -94,8 +93,9 @@ async fn pass_the_suite(channel: proconsul_rpc::Channel) {
 }
 
 #[tokio::test]
-async fn the_server_passes_h2spec() {
-    let Some(program) = conformance() else { return };
+#[ignore = "needs Go"]
+async fn the_server_passes_h2spec_with_go_peers() {
+    let program = conformance();
     // h2spec wants a page with a body, and tests the limit of streams by reaching it.
     let page = axum::Router::new().fallback(async |_: bytes::Bytes| "a page for h2spec");
     let settings = proconsul_rpc::GrpcServerSettings::default().max_concurrent_streams(100);

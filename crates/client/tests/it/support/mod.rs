@@ -20,7 +20,11 @@ pub(crate) fn config() -> Config {
 }
 
 pub(crate) async fn start() -> (Server, Client) {
-    let server = Server::start(config()).await.expect("the server starts");
+    start_on(0).await
+}
+
+pub(crate) async fn start_on(server_port: u16) -> (Server, Client) {
+    let server = Server::start(Config { server_port, ..config() }).await.expect("the server starts");
     let client = Client::connect([server.rpc_address().to_string()], Transport::Plain).await.expect("a connection");
     (server, client)
 }

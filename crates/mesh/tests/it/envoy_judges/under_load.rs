@@ -32,7 +32,7 @@ use crate::{
     canaries::Caller,
     datacenter::{Datacenter, PATIENCE, ReservedPort, until},
     service::{ANY_PORT, tonic_server},
-    sidecars::{Sidecar, has_envoy},
+    sidecars::Sidecar,
 };
 
 const SUBSETS: [&str; 3] = ["v1", "v2", "v3"];
@@ -378,9 +378,6 @@ impl World {
 
 /// Even seeds have the protocol `http`, and odd seeds `http2`.
 async fn judge(protocol: &str, parity: u64) {
-    if !has_envoy() {
-        return;
-    }
     let datacenter = Datacenter::start().await;
     datacenter.entry("proxy-defaults", "global", json!({"Config": {"protocol": protocol}})).await;
     let upstream = ReservedPort::new();
@@ -418,11 +415,13 @@ async fn judge(protocol: &str, parity: u64) {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn with_http1() {
     judge("http", 0).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn with_http2() {
     judge("http2", 1).await;
 }

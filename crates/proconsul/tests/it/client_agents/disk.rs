@@ -61,6 +61,7 @@ fn an_agent_starts_and_is_drained_on_a_full_disk_and_saves_everything_afterwards
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn an_agent_starts_with_its_tokens_and_deregisters_on_a_read_only_disk() {
     let folder = Folder::new();
     let mut acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "root"}});
@@ -80,11 +81,7 @@ fn an_agent_starts_with_its_tokens_and_deregisters_on_a_read_only_disk() {
         command
     };
     let works = |namespaces: &&'static str| read_only(*namespaces).arg("true").status().is_ok_and(|it| it.success());
-    let Some(namespaces) = ["-m", "-rm"].into_iter().find(works) else {
-        let is_required = std::env::var_os("PROCONSUL_REQUIRE_MOUNT").is_some_and(|value| value != "0");
-        assert!(!is_required, "nothing can be mounted, and PROCONSUL_REQUIRE_MOUNT is set");
-        return eprintln!("skipped: this user cannot mount with unshare(1)");
-    };
+    let namespaces = ["-m", "-rm"].into_iter().find(works).expect("this user can mount with unshare(1)");
     let agent = folder.client_command(&config);
     let client = Node(Running::of(read_only(namespaces).arg(agent.get_program()).args(agent.get_args())));
     client.await_text("catalog/service/api", "api");

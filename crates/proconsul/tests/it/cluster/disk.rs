@@ -1,6 +1,6 @@
 //! A full disk, and damaged files.
 use std::{
-    env, fs,
+    fs,
     io::{ErrorKind, Read as _},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -49,12 +49,9 @@ impl Drop for SmallDisk {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_full_disk_refuses_writes_loses_nothing_and_takes_writes_when_there_is_room() {
-    let Some(disk) = SmallDisk::mount() else {
-        let required = env::var_os("PROCONSUL_REQUIRE_MOUNT").is_some_and(|value| value != "0");
-        assert!(!required, "no tmpfs can be mounted, and PROCONSUL_REQUIRE_MOUNT is set");
-        return eprintln!("skipped: this user cannot mount a tmpfs with unshare(1)");
-    };
+    let disk = SmallDisk::mount().expect("this user can mount with unshare(1)");
     let mut node = Node::new(1);
     node.config["data_dir"] = json!(disk.path.join("data"));
     node.start();

@@ -1,6 +1,5 @@
 //! Servers that keep their address and data from one start to the next.
 use std::{
-    fmt::Debug,
     fs,
     io::{self, Write},
     net::{Ipv4Addr, SocketAddr},
@@ -17,32 +16,11 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::calls::block_on;
-use crate::support::{Running, back_off, code, err, out, proconsul};
+use crate::support::{Running, code, err, out, proconsul};
+pub(crate) use crate::support::{eventually, until};
 
 /// Time limit for a change of a cluster, on a busy machine.
 const SETTLED: Duration = Duration::from_secs(60);
-
-/// Repeats an attempt until it succeeds.
-#[track_caller]
-pub(crate) fn eventually<T, E: Debug>(what: &str, mut attempt: impl FnMut() -> Result<T, E>) -> T {
-    let start = Instant::now();
-    loop {
-        match attempt() {
-            Ok(value) => return value,
-            Err(error) => assert!(start.elapsed() < SETTLED, "never: {what}; at last: {error:?}"),
-        }
-        back_off(start);
-    }
-}
-
-/// Repeats a look until its result fits.
-#[track_caller]
-pub(crate) fn until<T: Debug>(what: &str, mut look: impl FnMut() -> T, fits: impl Fn(&T) -> bool) -> T {
-    eventually(what, || {
-        let seen = look();
-        if fits(&seen) { Ok(seen) } else { Err(seen) }
-    })
-}
 
 /// A server, running or not. A test that fails prints its log.
 pub(crate) struct Node {

@@ -10,6 +10,7 @@ const ENTRY_POINT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../dist/docke
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/run/kubernetes.md");
 
 #[test]
+#[ignore = "needs tini, namespaces"]
 fn orphans_are_reaped_when_the_chart_replaces_the_entry_point() {
     let as_process_1 = |flags: &str| {
         let mut command = Command::new("unshare");
@@ -17,11 +18,7 @@ fn orphans_are_reaped_when_the_chart_replaces_the_entry_point() {
         command
     };
     let works = |flags: &&str| as_process_1(flags).args(["tini", "true"]).output().is_ok_and(|it| it.status.success());
-    let Some(flags) = ["-pf", "-rpf"].into_iter().find(works) else {
-        let is_required = env::var_os("PROCONSUL_REQUIRE_TINI").is_some_and(|value| value != "0");
-        assert!(!is_required, "tini does not run in a PID namespace, and PROCONSUL_REQUIRE_TINI is set");
-        return eprintln!("skipped: tini is missing, or this user cannot make a PID namespace with unshare(1)");
-    };
+    let flags = ["-pf", "-rpf"].into_iter().find(works).expect("tini runs in a PID namespace of unshare(1)");
     // Like the agent, timeout(1) waits only for its own child. An orphan stays in /proc until process 1 reaps it.
     let script = r#"orphan=$(sh -c 'sleep 60 >/dev/null & echo $!'); kill $orphan; while [ -e /proc/$orphan ]; do sleep 0.05; done"#;
     let limit = PROMPTLY.as_secs().to_string();

@@ -2,7 +2,6 @@
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::TcpListener,
-    path::Path,
     process::Output,
     thread,
 };
@@ -66,7 +65,7 @@ fn a_command_that_does_nothing_fails() {
     }
     shell.fails("proconsul config list -kind mesh -namespace a --server $RPC", 1, "over the HTTP API only");
     shell.fails("proconsul config delete -kind mesh -name mesh -modify-index 3", 1, "without -cas");
-    if Path::new("/dev/full").exists() {
+    if cfg!(target_os = "linux") {
         shell.fails("proconsul keygen > /dev/full", 1, "failed to write the output");
     }
 }

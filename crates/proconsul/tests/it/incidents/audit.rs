@@ -11,10 +11,7 @@ use super::{
     calls::proto_field,
     site::{Host, MANAGEMENT, Site},
 };
-use crate::{
-    cluster::servers::until,
-    support::{err, raw},
-};
+use crate::support::{err, raw, until};
 
 const GOSSIP_KEYS: [&str; 2] = ["AAECAwQFBgcICQoLDA0ODw==", "EBESExQVFhcYGRobHB0eHw=="];
 

@@ -8,10 +8,7 @@ use super::{
     collector::Collector,
     site::{Host, MANAGEMENT, Site},
 };
-use crate::{
-    cluster::servers::until,
-    support::{Refusing, err},
-};
+use crate::support::{Refusing, err, until};
 
 const PROMETHEUS: &str = "telemetry { prometheus_retention_time = \"1h\" }\n";
 

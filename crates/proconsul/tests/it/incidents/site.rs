@@ -9,13 +9,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::collector::Collector;
-use crate::{
-    cluster::servers::until,
-    support::{
-        BINARY, PROMPTLY, Running,
-        http::{Response, request},
-        proconsul,
-    },
+use crate::support::{
+    BINARY, PROMPTLY, Running,
+    http::{Response, request},
+    proconsul, until,
 };
 
 pub(super) const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";

@@ -9,7 +9,7 @@ use super::{
     ACCESSOR, SECRET,
     site::{Host, MANAGEMENT, Site},
 };
-use crate::{cluster::servers::until, support::http::request};
+use crate::support::{http::request, until};
 
 /// Reloads a server with these `limits`, and with rates of zero for the anonymous token and for [`ACCESSOR`].
 fn limit(server: &Host, mut limits: Value) {

@@ -4,7 +4,7 @@ use std::time::Instant;
 use serde_json::{Value, json};
 
 use super::site::{Host, MANAGEMENT, Site};
-use crate::{cluster::servers::until, support::http::request};
+use crate::support::{http::request, until};
 
 /// Agents cache no token for long, so that short periods are complete.
 const SHORT_TTL: &str = "acl { token_ttl = \"1ms\" }\n";

@@ -50,7 +50,7 @@ impl Guide {
         let mut terminal = Terminal::new(self.server);
         self.clusters.iter().for_each(|address| terminal.add_cluster(address));
         self.files.iter().for_each(|(name, content)| terminal.write(name, content));
-        let (mut outputs, mut skipped, mut missing) = (Vec::new(), Vec::new(), None);
+        let mut outputs = Vec::new();
         for block in markdown::Page::read(page).blocks {
             let place = format!("{page}:{}", block.line);
             let commands = shell::commands(&block.script);
@@ -61,21 +61,14 @@ impl Guide {
             for (name, content) in &block.files {
                 terminal.write(name, content);
             }
-            let (mut streams, mut is_skipping) = (Vec::new(), false);
+            let mut streams = Vec::new();
             for command in &commands {
                 let text = &command.text;
                 if let Some(reason) = tools::reason_not_to_run(command) {
                     println!("{place}: {reason}: {text}");
                     continue;
                 }
-                // What may depend on a skipped command is skipped too: the rest of its block, and the page's later uses of optional programs.
-                missing = missing.or_else(|| tools::missing_for(command));
-                is_skipping |= missing.is_some() && tools::OPTIONAL.iter().any(|(program, _)| command.runs(program));
-                if let Some(program) = missing.filter(|_| is_skipping) {
-                    println!("{place}: skipped, as {program} is not installed: {text}");
-                    skipped.push(text.clone());
-                    continue;
-                }
+                tools::assert_installed(command);
                 self.prepare(&mut terminal, text);
                 if terminal::is_endless(command) {
                     streams.push((text, terminal.stream(command)));
@@ -85,7 +78,7 @@ impl Guide {
             }
             outputs.extend(streams.into_iter().map(|(text, stream)| (text.clone(), stream.until(self.awaited(text)))));
         }
-        self.compare(&outputs, &skipped);
+        self.compare(&outputs);
         terminal
     }
 
@@ -120,17 +113,13 @@ impl Guide {
         self.prints.iter().find(|(part, _)| text.contains(part)).map_or("", |(_, output)| output)
     }
 
-    /// Checks the commands that were run, each with its output, against `prints`. `skipped` commands lack their program.
-    fn compare(&self, outputs: &[(String, String)], skipped: &[String]) {
+    /// Checks the commands that were run, each with its output, against `prints`.
+    fn compare(&self, outputs: &[(String, String)]) {
         let named = self.fails.iter().chain(self.polled).chain(self.before.iter().map(|(part, _)| part));
         for (part, expected) in self.prints.iter().copied().chain(named.map(|part| (*part, ""))) {
             let printed: Vec<_> = outputs.iter().filter(|(text, _)| text.contains(part)).collect();
             let is_there = printed.iter().any(|(_, output)| output.contains(expected));
-            assert!(
-                is_there || skipped.iter().any(|text| text.contains(part)),
-                "{}: no command with {part:?} was run and printed {expected:?}: {printed:#?}",
-                self.page
-            );
+            assert!(is_there, "{}: no command with {part:?} was run and printed {expected:?}: {printed:#?}", self.page);
         }
     }
 }

@@ -47,6 +47,7 @@ const TOUR: Guide = Guide {
 };
 
 #[test]
+#[ignore = "needs curl, dig"]
 fn the_tour_works() {
     let mut terminal = TOUR.follow();
 
@@ -86,6 +87,7 @@ const ACLS: &[Guide] = &[
 ];
 
 #[test]
+#[ignore = "needs jq"]
 fn the_guides_to_acls_work() {
     follow(ACLS);
 }
@@ -127,6 +129,7 @@ const MESH: &[Guide] = &[
 ];
 
 #[test]
+#[ignore = "needs jq"]
 fn the_guides_to_the_service_mesh_work() {
     follow(MESH);
 }
@@ -155,6 +158,7 @@ const CALLS: &[Guide] = &[
 ];
 
 #[test]
+#[ignore = "needs jq"]
 fn the_guides_to_calls_work() {
     follow(CALLS);
 }
@@ -216,6 +220,7 @@ const HTTP_AND_DNS: &[Guide] = &[
 ];
 
 #[test]
+#[ignore = "needs curl, dig, jq"]
 fn the_guides_to_the_http_api_and_dns_work() {
     follow(HTTP_AND_DNS);
 }
@@ -275,6 +280,7 @@ const SERVERS: &[Guide] = &[
 ];
 
 #[test]
+#[ignore = "needs curl"]
 fn the_guides_to_configuration_and_monitoring_work() {
     follow(SERVERS);
 }

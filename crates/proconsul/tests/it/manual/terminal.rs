@@ -240,16 +240,14 @@ impl Drop for Job {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn proxy_settings_do_not_redirect_curl() {
     // The proxy is a port of the test's own that refuses connections.
     let proxy = crate::support::Refusing::new();
     let call = "curl localhost:8500/v1/status/leader";
     let line = format!("export http_proxy=http://{0} ALL_PROXY=http://{0}; {call}", proxy.address);
     let command = &super::shell::commands(&line)[0];
-    if let Some(program) = tools::missing_for(command) {
-        println!("skipped, as {program} is not installed");
-        return;
-    }
+    tools::assert_installed(command);
     let mut terminal = Terminal::new(&["--dev"]);
     terminal.write(".curlrc", &format!("proxy = {}\n", proxy.address));
     let (succeeded, output) = terminal.run(command);

@@ -6,7 +6,7 @@ use super::shell::{self, Command};
 /// Programs that every Unix system has.
 pub(super) const STANDARD: &[&str] = &["awk", "cat", "chmod", "grep", "mkdir", "sed", "sh"];
 
-/// Programs that are run where they are installed, each with its Debian package.
+/// Programs that only ignored tests may run, each with its Debian package.
 pub(super) const OPTIONAL: &[(&str, &str)] = &[("curl", "curl"), ("dig", "bind9-dnsutils"), ("jq", "jq")];
 
 /// Programs that are never run, with the reason. A program that is in none of these lists fails the test.
@@ -31,12 +31,11 @@ pub(super) fn find(program: &str) -> Option<PathBuf> {
     env::split_paths(&path).map(|folder| folder.join(program)).find(|file| file.is_file())
 }
 
-/// Returns an optional program that the command needs and that is not installed. Panics instead if `PROCONSUL_REQUIRE_TOOLS` is set.
-pub(super) fn missing_for(command: &Command) -> Option<&'static str> {
-    let (program, package) = OPTIONAL.iter().find(|(program, _)| command.runs(program) && find(program).is_none())?;
-    let required = env::var_os("PROCONSUL_REQUIRE_TOOLS").is_some_and(|value| value != "0");
-    assert!(!required, "no {program}, and PROCONSUL_REQUIRE_TOOLS is set: install Debian's package {package}");
-    Some(program)
+/// Fails if the command needs an optional program that is not installed.
+pub(super) fn assert_installed(command: &Command) {
+    for (program, package) in OPTIONAL.iter().filter(|(program, _)| command.runs(program)) {
+        assert!(find(program).is_some(), "{program} is missing: install Debian's package {package}");
+    }
 }
 
 /// Returns the reason why the command is not run on any machine, if there is one.

@@ -1,6 +1,7 @@
 //! Runs the binary as a user does: starts and signals servers, calls them, and reads the output.
 #![allow(dead_code, reason = "each test file uses its own part")]
 use std::{
+    fmt::Debug,
     io::{BufRead, BufReader, Read},
     net::SocketAddr,
     path::Path,
@@ -13,8 +14,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+pub(crate) use proconsul_testkit::{ReservedPort, until_blocking as eventually};
 use serde_json::Value;
-use tokio::net::TcpSocket;
 
 pub(crate) mod http;
 pub(crate) mod raw;
@@ -84,38 +85,26 @@ pub(crate) fn back_off(start: Instant) {
     thread::sleep((start.elapsed() / 8).clamp(Duration::from_millis(20), Duration::from_millis(250)));
 }
 
-/// A port of the test's own that refuses connections while it is kept: bound, but not listening.
+/// A port of the test's own that refuses connections while it is kept.
 pub(crate) struct Refusing {
-    _socket: TcpSocket,
+    _port: ReservedPort,
     pub(crate) address: String,
 }
 
 impl Refusing {
     pub(crate) fn new() -> Self {
-        let socket = TcpSocket::new_v4().expect("a socket");
-        socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a port");
-        let address = socket.local_addr().expect("it is bound").to_string();
-        Self { _socket: socket, address }
+        let port = ReservedPort::new();
+        Self { address: port.address.to_string(), _port: port }
     }
 }
 
-/// A port for a server that cannot pick the port itself. While this is kept, Linux gives the port to no other test, but lets a server
-/// that names the port listen on it: both sockets have `SO_REUSEADDR`, and this socket does not listen.
-pub(crate) struct ReservedPort {
-    _socket: Option<TcpSocket>,
-    pub(crate) address: SocketAddr,
-}
-
-impl ReservedPort {
-    pub(crate) fn new() -> Self {
-        let socket = TcpSocket::new_v4().expect("a socket");
-        socket.set_reuseaddr(true).expect("a socket option");
-        // A sidecar's public listener binds 0.0.0.0, so the port has to be free on every address.
-        socket.bind(SocketAddr::from(([0, 0, 0, 0], 0))).expect("a port");
-        let address = SocketAddr::from(([127, 0, 0, 1], socket.local_addr().expect("it is bound").port()));
-        // Other systems would refuse the server's bind, so the port is released there.
-        Self { _socket: cfg!(target_os = "linux").then_some(socket), address }
-    }
+/// Repeats a look until its result fits.
+#[track_caller]
+pub(crate) fn until<T: Debug>(what: &str, mut look: impl FnMut() -> T, fits: impl Fn(&T) -> bool) -> T {
+    eventually(what, || {
+        let seen = look();
+        if fits(&seen) { Ok(seen) } else { Err(seen) }
+    })
 }
 
 /// The exit code.
@@ -224,6 +213,11 @@ impl Running {
                 Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => panic!("no log line has {text:?}"),
             }
         }
+    }
+
+    /// The remaining lines of its log. It waits until the server has exited.
+    pub(crate) fn rest_of_log(&self) -> String {
+        Vec::from_iter(&self.log).join("\n")
     }
 
     /// Log lines since the last call.

@@ -5,15 +5,16 @@ use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
 use serde_json::{Value, json};
 
 use super::servers::{Agent, Vault};
-use crate::{cluster::servers::until, support::err};
+use crate::support::{err, until};
 
 fn with_ttls(vault: &Vault, leaf: &str, intermediate: &str) -> Value {
     vault.config("root", "signing", json!({"LeafCertTTL": leaf, "IntermediateCertTTL": intermediate}))
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn an_intermediate_that_is_revoked_restricted_or_deleted_is_replaced_without_a_restart() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     let server = Agent::server(&vault, &json!({}));
     for (mount, verb, action, body) in [
         ("revoked", "PUT", "/revoke", json!({})),
@@ -29,8 +30,9 @@ fn an_intermediate_that_is_revoked_restricted_or_deleted_is_replaced_without_a_r
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn longer_leaves_get_a_longer_intermediate_or_are_refused() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     let server = Agent::with_vault(&vault, &with_ttls(&vault, "24h", "72h"));
     let root = server.root();
     vault.put("sys/mounts/root/tune", json!({"default_lease_ttl": "100h", "max_lease_ttl": "100h"}));
@@ -45,8 +47,9 @@ fn longer_leaves_get_a_longer_intermediate_or_are_refused() {
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn a_bad_csr_replaces_nothing_and_replacements_that_do_not_help_are_limited() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     let server = Agent::with_vault(&vault, &with_ttls(&vault, "24h", "72h"));
     let root = server.root();
     let uri = format!("spiffe://{}.consul/ns/default/dc/dc1/svc/web", root["ExternalTrustDomain"].as_str().unwrap());
@@ -74,8 +77,9 @@ fn a_bad_csr_replaces_nothing_and_replacements_that_do_not_help_are_limited() {
 }
 
 #[test]
+#[ignore = "needs Vault"]
 fn replacements_of_a_deleted_intermediate_are_limited() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     let server = Agent::with_vault(&vault, &with_ttls(&vault, "24h", "72h"));
     server.root();
     let delete = || {

@@ -1,7 +1,6 @@
 //! A Vault in development mode, and the servers that use it.
 use std::{
     env, fs,
-    io::{self, Write},
     net::SocketAddr,
     process::{Child, Command, Stdio},
     sync::{
@@ -22,8 +21,7 @@ use tempfile::TempDir;
 
 use crate::{
     certs::{Ca, Pair, SERVER, Want, write},
-    cluster::servers::eventually,
-    support::{DEV, ReservedPort, Running, http, proconsul},
+    support::{DEV, ReservedPort, Running, eventually, http, proconsul},
 };
 
 /// Vault's root token. It is long enough to be searched for in logs.
@@ -42,16 +40,7 @@ pub(super) struct Vault {
 }
 
 impl Vault {
-    /// Starts Vault. `None`: it is not installed.
-    pub(super) fn start() -> Option<Self> {
-        if !env::split_paths(&env::var_os("PATH").unwrap_or_default()).any(|dir| dir.join("vault").is_file()) {
-            let is_required = env::var_os("PROCONSUL_REQUIRE_VAULT").is_some_and(|value| value != "0");
-            assert!(!is_required, "no vault on the PATH, and PROCONSUL_REQUIRE_VAULT is set: see CONTRIBUTING.md");
-            // The test harness would hide the output of `eprintln!`.
-            let test = thread::current();
-            let _closed = writeln!(io::stderr(), "skipped {}: no vault on the PATH", test.name().unwrap_or_default());
-            return None;
-        }
+    pub(super) fn start() -> Self {
         let directory = Arc::new(TempDir::new().unwrap());
         let port = ReservedPort::new();
         let tls_port = ReservedPort::new();
@@ -72,10 +61,10 @@ impl Vault {
             .stdout(log.try_clone().unwrap())
             .stderr(log)
             .spawn()
-            .unwrap();
+            .expect("vault is on the PATH");
         let vault = Self { child, directory, ca, port, tls_port };
         vault.unseal_key();
-        Some(vault)
+        vault
     }
 
     fn log(&self) -> String {

@@ -8,8 +8,9 @@ use crate::cluster::{
 };
 
 #[test]
+#[ignore = "needs Vault"]
 fn the_doctor_says_no_unless_vault_accepts_the_stored_settings() {
-    let Some(vault) = Vault::start() else { return };
+    let vault = Vault::start();
     let mut node = Node::new(1);
     node.config["connect"] = json!({"ca_provider": "vault", "ca_config": vault.config("root", "inter", json!({}))});
     node.start();

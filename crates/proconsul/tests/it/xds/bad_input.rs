@@ -9,7 +9,7 @@ use super::{
     proxy::{Connection, Proxy, node, request},
     server::{NODE, Server},
 };
-use crate::cluster::servers::until;
+use crate::support::until;
 
 const DELTA: &str = "DeltaAggregatedResources";
 
@@ -97,6 +97,7 @@ fn a_proxy_keeps_its_configuration_while_its_registration_is_gone_or_cannot_be_t
     }
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn an_upstream_that_is_too_large_or_cannot_be_translated_costs_only_itself() {
     let server = Server::start(&Value::Null);
@@ -121,15 +122,17 @@ fn an_upstream_that_is_too_large_or_cannot_be_translated_costs_only_itself() {
     proxy.run_until_held(Listener, "svc/caller");
     let listeners = proxy.held(Listener).to_string();
     assert!(listeners.contains("good:127.0.0.1:5003") && !listeners.contains("api:127.0.0.1:5001"));
-    assert!(resident_kib(server.running.id()).is_none_or(|kib| kib < 512 << 10));
+    assert!(resident_kib(server.running.id()) < 512 << 10);
 }
 
-/// Resident memory of a process in KiB; `None`: the system has no `/proc`.
-fn resident_kib(process: u32) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.trim().strip_suffix(" kB")?.parse().ok()
+/// Resident memory of a process in KiB.
+#[cfg(target_os = "linux")]
+fn resident_kib(process: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+    status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB")).unwrap().trim().parse().unwrap()
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn nothing_is_held_after_ten_thousand_closed_streams() {
     const BATCH: usize = 100;
@@ -137,7 +140,7 @@ fn nothing_is_held_after_ten_thousand_closed_streams() {
     server.register("web", "web", json!({}));
     let first = |id: &str, envoy: &str| [request(Cluster).encode_to_vec(), node(id, NODE, envoy)].concat();
     let served = first("web", "1.34.1");
-    let mut warm = None;
+    let mut warm = 0;
     for batch in 0..10_000 / BATCH {
         let connection = Connection::open(server.address("grpc"));
         let streams: Vec<_> = (0..BATCH).map(|_| connection.stream(DELTA, "")).collect();
@@ -165,8 +168,7 @@ fn nothing_is_held_after_ten_thousand_closed_streams() {
     for metric in ["xds_server_streams", "proxycfg_watches"] {
         until(metric, || server.metric(metric), |value| *value == 0.0);
     }
-    if let Some((warm, end)) = warm.zip(resident_kib(server.running.id())) {
-        // A leak of one stream's state is several KiB.
-        assert!(end < warm + 8000 * 2, "memory grew from {warm} KiB to {end} KiB");
-    }
+    let end = resident_kib(server.running.id());
+    // A leak of one stream's state is several KiB.
+    assert!(end < warm + 8000 * 2, "memory grew from {warm} KiB to {end} KiB");
 }

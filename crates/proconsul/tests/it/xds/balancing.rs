@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use super::{proxy::Proxy, server::Server};
-use crate::cluster::servers::until;
+use crate::support::until;
 
 const TOO_MANY: &str = "this server has too many xDS streams open, please try another";
 

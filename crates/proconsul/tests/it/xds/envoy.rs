@@ -1,12 +1,12 @@
-//! A real Envoy, from the `PATH`. Without one these tests say that they skip, or fail if `PROCONSUL_REQUIRE_ENVOY` is set.
+//! A real Envoy, from the `PATH`.
 mod accepted; // Envoy accepts what is sent for generated entries and instances
 mod guards; // what cannot be enforced denies
 mod guide; // the commands of docs/envoy.md
 mod traffic; // denials and gateways
 
 use std::{
-    env, fs,
-    io::{self, BufRead, BufReader, Write},
+    fs,
+    io::{BufRead, BufReader, Write},
     net::{SocketAddr, TcpListener},
     process::{Child, Command},
     thread,
@@ -16,22 +16,7 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use super::server::{NODE, Server};
-use crate::{
-    cluster::servers::until,
-    support::{ReservedPort, http, proconsul},
-};
-
-fn is_installed() -> bool {
-    let is_found = env::split_paths(&env::var_os("PATH").unwrap_or_default()).any(|dir| dir.join("envoy").is_file());
-    if !is_found {
-        let is_required = env::var_os("PROCONSUL_REQUIRE_ENVOY").is_some_and(|value| value != "0");
-        assert!(!is_required, "no envoy on the PATH, and PROCONSUL_REQUIRE_ENVOY is set: see CONTRIBUTING.md");
-        // The test harness would hide the output of `eprintln!`.
-        let _closed =
-            writeln!(io::stderr(), "skipped {}: no envoy on the PATH", thread::current().name().unwrap_or_default());
-    }
-    is_found
-}
+use crate::support::{ReservedPort, http, proconsul, until};
 
 /// A process that is killed when the test ends. A test that fails prints its output.
 struct Background {

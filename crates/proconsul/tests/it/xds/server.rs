@@ -17,10 +17,7 @@ use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use super::proxy::RUNTIME;
-use crate::{
-    cluster::servers::{eventually, until},
-    support::{Running, err, out, proconsul},
-};
+use crate::support::{Running, err, eventually, out, proconsul, until};
 
 /// The node on which the tests register their proxies. Nothing dials its address.
 pub(super) const NODE: &str = "rack-1";

@@ -9,10 +9,7 @@ use super::{
     proxy::{Proxy, request},
     server::Server,
 };
-use crate::{
-    cluster::servers::until,
-    support::{err, out, proconsul, run},
-};
+use crate::support::{err, out, proconsul, run, until};
 
 const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
 

@@ -62,7 +62,7 @@ async fn writes_stay_with_a_healthy_server_through_hours_timeouts_and_new_lists(
 
 #[tokio::test(start_paused = true)]
 async fn the_writes_of_many_clients_are_spread_over_listed_servers() {
-    fastrand::seed(1);
+    proconsul_testkit::seed(1);
     let world = World::new(3).await;
     let mut used = BTreeSet::new();
     for _ in 0..30 {

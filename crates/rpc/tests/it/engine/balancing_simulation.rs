@@ -153,7 +153,7 @@ struct Run {
 
 fn run(seed: u64, bug: Option<Bug>) -> Result<(), Violation> {
     // The client takes its own seeds from this thread's generator.
-    fastrand::seed(seed);
+    proconsul_testkit::seed(seed);
     let mut random = Rng::with_seed(seed);
     let plan = Plan::new(&mut random);
     // Each kind of call is absent from about half of the runs, and may dominate the others.

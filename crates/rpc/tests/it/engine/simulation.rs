@@ -106,7 +106,7 @@ struct Simulation {
 
 fn run(seed: u64, bug: Option<Bug>) -> Result<(), Violation> {
     // The client takes its own seeds from this thread's generator.
-    fastrand::seed(seed);
+    proconsul_testkit::seed(seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
         let mut random = Rng::with_seed(seed);

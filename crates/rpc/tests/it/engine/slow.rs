@@ -158,7 +158,7 @@ async fn more_calls_than_the_budget_leave_a_dead_server_because_their_retries_su
 #[tokio::test(start_paused = true)]
 async fn a_server_that_becomes_slow_is_avoided_before_its_first_slow_response() {
     for system in SYSTEMS {
-        fastrand::seed(1);
+        proconsul_testkit::seed(1);
         let world = World::new(3).await;
         let client = world.client().await;
         let calls = join_all((0..80).map(async |number| {

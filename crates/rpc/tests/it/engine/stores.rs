@@ -297,6 +297,7 @@ pub(crate) struct Stores(pub(crate) Vec<Arc<Replica>>);
 
 impl Stores {
     pub(crate) async fn new(defects: &[Defect]) -> Self {
+        proconsul_testkit::ensure_seeded();
         let replica = |defect: &Defect| Arc::new(Replica { defect: Mutex::new(*defect), ..Replica::default() });
         let stores = Self(defects.iter().map(replica).collect());
         for replica in &stores.0 {

@@ -317,6 +317,7 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) async fn new(servers: u8) -> Self {
+        proconsul_testkit::ensure_seeded();
         let machines = (0..servers).map(|number| Arc::new(Machine { number, ..Machine::default() })).collect();
         let world = Self { machines, list: watch::Sender::default() };
         for machine in &world.machines {

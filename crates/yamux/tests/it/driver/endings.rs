@@ -31,7 +31,7 @@ async fn a_peer_that_floods_without_reading_is_read_no_further_and_given_up() {
     assert!(matches!(soon(task).await.expect("no panic"), Err(ConnectionError::Session(SessionError::WriteTimeout))));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_peer_that_floods_and_then_reads_is_served_all_the_same() {
     let (peer, (_control, _incoming, _task)) = by_hand(1024);
     let (mut reader, mut writer) = tokio::io::split(peer);

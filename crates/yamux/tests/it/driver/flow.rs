@@ -64,7 +64,7 @@ async fn a_task_that_waits_for_window_while_it_reads_is_woken() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_is_opened_when_something_can_be_written_to_it() {
     let (here, mut there) = tokio::io::duplex(1024);
     let (client, _in, driver) = Connection::new(here, Side::Client, Config::default());

@@ -1,6 +1,7 @@
 //! Limits of connections, the server's keepalive, and its address.
 use futures_util::future::try_join_all;
 use proconsul_rpc::GrpcServerSettings;
+use proconsul_testkit::ReservedPort;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::{Instant, sleep, timeout},
@@ -23,7 +24,8 @@ async fn many_clients_behind_one_address_are_served() {
 
 #[tokio::test]
 async fn a_dropped_server_frees_its_address() {
-    let server = builder().external_listener(ANY_PORT).bind(ANY_PORT).await.unwrap();
+    let ports = [ReservedPort::new(), ReservedPort::new()];
+    let server = builder().external_listener(ports[0].address).bind(ports[1].address).await.unwrap();
     let addresses = [server.address(), server.external_address().unwrap()];
     drop(server);
     for address in addresses {

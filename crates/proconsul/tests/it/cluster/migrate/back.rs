@@ -39,10 +39,9 @@ fn the_way_back_names_what_consul_drops_and_needs_force_where_traffic_changes() 
 }
 
 #[test]
+#[ignore = "needs root"]
 fn root_gives_the_agents_files_to_consuls_user_and_no_others() {
-    if !rustix::process::geteuid().is_root() {
-        return writeln!(std::io::stderr(), "skipped the way back as root: this user is not root").unwrap();
-    }
+    assert!(rustix::process::geteuid().is_root(), "this test needs root");
     let mut node = on_consuls_data("wal");
     let volume = node.data().with_file_name("volume");
     fs::rename(node.data().join("raft/snapshots"), &volume).unwrap();

@@ -83,13 +83,12 @@ fn after_mounts(node: &Node, script: &str, arguments: &[&str]) -> Command {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn mounted_snapshots_are_switched_and_a_mounted_log_or_a_small_disk_is_refused() {
     const MOUNTED_SNAPSHOTS: &str = "mount --bind snapshots snapshots";
     let mut node = on_consuls_data("wal");
-    if !after_mounts(&node, &format!("{MOUNTED_SNAPSHOTS} && exit"), &[]).status().is_ok_and(|it| it.success()) {
-        assert!(std::env::var_os("PROCONSUL_REQUIRE_MOUNT").is_none_or(|value| value == "0"), "nothing can be mounted");
-        return eprintln!("skipped: this user cannot mount with unshare(1)");
-    }
+    let probed = after_mounts(&node, &format!("{MOUNTED_SNAPSHOTS} && exit"), &[]).status().unwrap();
+    assert!(probed.success(), "this user cannot mount with unshare(1)");
     let small_disk =
         r#"cp -r . ../../copy && mount -t tmpfs -o size=1m tmpfs "$PWD" && cd "$PWD" && ln -s ../../copy/* ."#;
     for (script, text) in [("mount --bind wal wal", "is a mount point"), (small_disk, "MiB free")] {

@@ -18,9 +18,8 @@ use serde_json::json;
 
 use super::{ACCESSOR, MANAGEMENT, SECRET, Site, limit, refusals};
 use crate::{
-    cluster::servers::until,
     incidents::StopOnDrop,
-    support::{err, http, proconsul, raw},
+    support::{err, http, proconsul, raw, until},
 };
 
 /// The token of the observed calls may read everything, and write what cannot stop a node or change the cluster.

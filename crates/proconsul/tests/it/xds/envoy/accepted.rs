@@ -7,11 +7,8 @@ use std::{collections::BTreeMap, env, fs, path::Path};
 use proconsul_types::quick_set;
 use serde_json::{Value, json};
 
-use super::{Envoy, application, is_installed, register, server};
-use crate::{
-    cluster::servers::until,
-    support::{ReservedPort, http},
-};
+use super::{Envoy, application, register, server};
+use crate::support::{ReservedPort, http, until};
 
 const ROUNDS: u32 = 25;
 
@@ -47,10 +44,8 @@ impl Generator<'_> {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn envoy_accepts_generated_entries_and_instances() {
-    if !is_installed() {
-        return;
-    }
     let number = |name: &str| env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seed = number("PROPTEST_RNG_SEED").unwrap_or(0);
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/xds/envoy/accepted.json");

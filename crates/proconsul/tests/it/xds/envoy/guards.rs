@@ -5,13 +5,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{
-    Envoy, Server, application, is_installed, register, responds, responds_to, server,
+    Envoy, Server, application, register, responds, responds_to, server,
     traffic::{http_server, sidecar, upstream},
 };
-use crate::{
-    cluster::servers::until,
-    support::{ReservedPort, http},
-};
+use crate::support::{ReservedPort, http, until};
 
 /// A key set with one key for HS256, in base64.
 const KEYS: &str =
@@ -43,10 +40,8 @@ fn serving_pair(server: &Server) -> (ReservedPort, [Envoy; 2]) {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn a_denial_arrives_despite_keys_that_envoy_cannot_load() {
-    if !is_installed() {
-        return;
-    }
     let server = http_server();
     let (to_web, _sidecars) = serving_pair(&server);
     let folder = TempDir::new().unwrap();
@@ -93,10 +88,8 @@ fn a_denial_arrives_despite_keys_that_envoy_cannot_load() {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn a_jwt_denies_the_connections_to_a_service_that_is_or_becomes_tcp() {
-    if !is_installed() {
-        return;
-    }
     let server = server();
     provide(&server, "good", &json!({"Local": {"JWKS": KEYS}}));
     server.write_entry(json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}));
@@ -124,10 +117,8 @@ fn a_jwt_denies_the_connections_to_a_service_that_is_or_becomes_tcp() {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn a_terminating_gateway_denies_only_the_service_that_requires_external_authorization() {
-    if !is_installed() {
-        return;
-    }
     let server = server();
     for service in ["db", "open"] {
         register(&server, json!({"Service": service, "Address": "127.0.0.1", "Port": application(200)}));
@@ -165,10 +156,8 @@ fn a_jwt_denies_the_connections_that_an_application_authorizes_itself() {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn an_inverted_denial_holds_without_the_header() {
-    if !is_installed() {
-        return;
-    }
     let server = http_server();
     let (to_web, _sidecars) = serving_pair(&server);
     for (kind, value) in [
@@ -190,10 +179,8 @@ fn an_inverted_denial_holds_without_the_header() {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn a_required_authorization_that_is_not_in_effect_denies() {
-    if !is_installed() {
-        return;
-    }
     let server = http_server();
     let (to_web, _sidecars) = serving_pair(&server);
     let extend = |extensions: Value| {

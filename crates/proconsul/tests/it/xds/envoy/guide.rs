@@ -1,18 +1,12 @@
 //! Runs the commands of docs/envoy.md: its first part on ports that the operating system picks, and its second in a network namespace.
-use std::{
-    env, fs,
-    io::{self, Write},
-    path::Path,
-    process::Command,
-};
+use std::{env, fs, path::Path, process::Command};
 
 use tempfile::TempDir;
 
-use super::{Background, is_installed};
+use super::Background;
 use crate::{
-    cluster::servers::until,
     manual::commands_of,
-    support::{BINARY, ReservedPort, err, out},
+    support::{BINARY, ReservedPort, err, out, until},
 };
 
 /// Returns the page's commands before the section about the transparent proxy, and the commands of that section.
@@ -31,10 +25,8 @@ fn is_long_running(script: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn two_services_talk_until_an_intention_denies_it() {
-    if !is_installed() {
-        return;
-    }
     let folder = TempDir::new().unwrap();
     let reserved = [(); 8].map(|()| ReservedPort::new());
     let [http, admin, app, upstream, api_proxy, web_proxy, api_admin, web_admin] =
@@ -97,17 +89,13 @@ fn two_services_talk_until_an_intention_denies_it() {
     assert!(is_denied && running.len() == 4, "the page has changed");
 }
 
+#[cfg(target_os = "linux")]
 #[test]
+#[ignore = "needs Envoy, root, ip, nft, dig"]
 fn a_transparent_proxy_carries_a_call_to_a_virtual_ip_until_an_intention_denies_it() {
-    if !is_installed() {
-        return;
-    }
     let probe = "ip link && nft list ruleset && setpriv --reuid 1234 true && dig -v";
-    if !Command::new("unshare").args(["--net", "sh", "-c", probe]).output().is_ok_and(|it| it.status.success()) {
-        // The test harness would hide the output of `eprintln!`.
-        let _closed = writeln!(io::stderr(), "skipped the guide's transparent proxy: it needs root, ip, nft and dig");
-        return;
-    }
+    let probed = Command::new("unshare").args(["--net", "sh", "-c", probe]).output().unwrap();
+    assert!(probed.status.success(), "this needs root, ip, nft, setpriv and dig: {probed:?}");
     let folder = TempDir::new().unwrap();
     let holder = Background::start(Command::new("unshare").args(["--net", "sh", "-c", "echo ready; exec sleep 3600"]));
     // Before that line, the holder may still be in the machine's own namespace.

@@ -4,7 +4,7 @@ use std::{io::Read, net::TcpStream, sync::Arc};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs::default_provider};
 use serde_json::{Value, json};
 
-use super::{Envoy, Server, application, is_installed, register, responds, server};
+use super::{Envoy, Server, application, register, responds, server};
 use crate::support::{PROMPTLY, ReservedPort};
 
 pub(super) fn http_server() -> Server {
@@ -29,10 +29,8 @@ pub(super) fn sidecar(server: &Server, service: &str, upstreams: &[Value]) -> En
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn a_denial_arrives_despite_a_faulty_upstream() {
-    if !is_installed() {
-        return;
-    }
     let server = http_server();
     let [to_web, to_api] = [(); 2].map(|()| ReservedPort::new());
     let web = sidecar(&server, "web", &[upstream("api", &to_api)]);
@@ -71,10 +69,8 @@ fn a_denial_arrives_despite_a_faulty_upstream() {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn updates_go_on_after_a_cluster_was_dropped_while_it_warmed() {
-    if !is_installed() {
-        return;
-    }
     let server = http_server();
     let to_web = ReservedPort::new();
     let caller = sidecar(&server, "caller", &[upstream("web", &to_web)]);
@@ -86,10 +82,8 @@ fn updates_go_on_after_a_cluster_was_dropped_while_it_warmed() {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn a_denial_arrives_although_envoy_rejects_the_inbound_listener() {
-    if !is_installed() {
-        return;
-    }
     let server = http_server();
     let to_web = ReservedPort::new();
     let _web = sidecar(&server, "web", &[]);
@@ -114,10 +108,8 @@ fn a_denial_arrives_although_envoy_rejects_the_inbound_listener() {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn a_sidecar_that_reconnects_with_untranslatable_settings_admits_nobody_and_still_calls_its_upstreams() {
-    if !is_installed() {
-        return;
-    }
     let server = http_server();
     let [to_web, to_api] = [(); 2].map(|()| ReservedPort::new());
     let _api = sidecar(&server, "api", &[]);
@@ -142,10 +134,8 @@ fn a_sidecar_that_reconnects_with_untranslatable_settings_admits_nobody_and_stil
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn a_terminating_gateway_follows_links_and_moves_also_while_its_listener_is_rejected() {
-    if !is_installed() {
-        return;
-    }
     let server = http_server();
     server.write_entry(json!({"Kind": "mesh", "ValidateClusters": true}));
     let place = |name: &str, host: &str, status: u16| {
@@ -176,10 +166,8 @@ fn a_terminating_gateway_follows_links_and_moves_also_while_its_listener_is_reje
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn extensions_work_without_deprecated_fields() {
-    if !is_installed() {
-        return;
-    }
     let server = http_server();
     let target = |port: u16| json!({"URI": format!("127.0.0.1:{port}")});
     let service =
@@ -201,10 +189,8 @@ fn extensions_work_without_deprecated_fields() {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn no_sni_reaches_a_static_cluster_through_a_gateway() {
-    if !is_installed() {
-        return;
-    }
     let server = server();
     let versions =
         ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions();
@@ -217,8 +203,7 @@ fn no_sni_reaches_a_static_cluster_through_a_gateway() {
         gateway.shows("/ready", "LIVE");
         for name in ["local_agent", "self_admin"] {
             gateway.shows("/clusters", name);
-            let mut tcp =
-                crate::cluster::servers::eventually("it listens", || TcpStream::connect(gateway.public.address));
+            let mut tcp = crate::support::eventually("it listens", || TcpStream::connect(gateway.public.address));
             tcp.set_read_timeout(Some(PROMPTLY)).unwrap();
             ClientConnection::new(Arc::clone(&config), name.try_into().unwrap()).unwrap().write_tls(&mut tcp).unwrap();
             assert_eq!(tcp.read(&mut [0]).unwrap_or(0), 0, "{name} responds through the {kind}");

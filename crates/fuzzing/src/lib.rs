@@ -2,6 +2,8 @@
 //!
 //! `fuzz/fuzz_targets` runs them under libFuzzer. `tests/it` runs them on every toolchain, with the corpora in `fuzz/corpus`
 //! and with truncated, changed and randomly mutated copies of these inputs.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
+
 mod acl_rules; // ACL rules
 #[cfg(feature = "agent")]
 mod agent; // requests of the HTTP API, and files of the agent

@@ -7,7 +7,7 @@ use super::{
     machine::{Machine, Subject, address},
     seal::Layers,
 };
-use crate::fuzzing::pieces::pieces;
+use crate::pieces::pieces;
 
 /// Input: layers around the message, the seed of the split, then the message.
 ///

@@ -8,7 +8,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_tests::golden::server::binary;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -55,7 +54,7 @@ impl Agent {
 
     fn start(name: &str, flags: &[&str]) -> Self {
         let data = TempDir::new().unwrap();
-        let mut child = Command::new(binary().expect("the binary is built"))
+        let mut child = Command::new(crate::binary())
             .args(["agent", "--node", name, "--data-dir"])
             .arg(data.path())
             .args(COMMON_FLAGS.split_whitespace())

@@ -1,6 +1,6 @@
 //! Prints the seed corpora of gossip, Raft and outside programs: a target, a file name and the content in hex on each line. `cargo xtask fuzz --seeds`
 //! writes them to `fuzz/corpus`.
-use proconsul_testkit::fuzzing::{Seed, gossip_seeds, outside_seeds, raft_seeds};
+use proconsul_fuzzing::{Seed, gossip_seeds, outside_seeds, raft_seeds};
 
 fn main() {
     for Seed { target, name, input } in gossip_seeds().into_iter().chain(raft_seeds()).chain(outside_seeds()) {

@@ -15,7 +15,7 @@ use std::{
 };
 
 use fastrand::Rng;
-use proconsul_testkit::fuzzing::{TARGETS, Target};
+use proconsul_fuzzing::{TARGETS, Target};
 
 use crate::{corpus, structures};
 

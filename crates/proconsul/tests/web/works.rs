@@ -23,8 +23,9 @@ fn click(page: &mut Page<'_>, what: &str) {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_call_is_seen_counted_and_a_connection_is_ended() {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let server = Server::start();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let mut page = browser.page();
@@ -83,8 +84,9 @@ fn a_call_is_seen_counted_and_a_connection_is_ended() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_refusal_is_shown_with_its_reason_and_an_ordinary_end_when_it_is_asked_for() {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let server = Server::start();
     let mut stray = std::net::TcpStream::connect(&server.rpc).expect("it listens");
     stray.write_all(b"SSH-2.0-OpenSSH_9.6\r\n").expect("written");
@@ -105,8 +107,9 @@ fn a_refusal_is_shown_with_its_reason_and_an_ordinary_end_when_it_is_asked_for()
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn updates_stop_when_they_are_paused_and_go_on_after_that() {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let server = Server::start();
     let mut page = browser.page();
     page.open(&server.page);
@@ -125,8 +128,9 @@ pub(crate) const HOSTILE: &str =
     "<img src=x onerror=\"document.title='taken'\">\u{202e}</td><script>document.title='taken'</script>";
 
 #[test]
+#[ignore = "needs Chromium"]
 fn what_peers_are_called_is_text_whatever_it_looks_like() {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let server = Server::start();
     let mut page = browser.page();
     page.before_all(&events_of(&hostile_snapshot()));
@@ -146,8 +150,9 @@ fn what_peers_are_called_is_text_whatever_it_looks_like() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn the_policy_keeps_out_what_would_be_brought_in() {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let server = Server::start();
     let mut page = browser.page();
     page.open(&server.page);
@@ -198,8 +203,9 @@ fn events_of(snapshot: &Value) -> String {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn the_leader_shows_its_indexes_and_the_follower_that_lags() {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let leader = Server::clustered(&["--node", "one", "--hcl", "autopilot { cleanup_dead_servers = false }"]);
     let replica = Server::clustered(&["--node", "two", "--read-replica", "--retry-join", &leader.gossip]);
     let mut page = browser.page();
@@ -215,9 +221,10 @@ fn the_leader_shows_its_indexes_and_the_follower_that_lags() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn with_acls_the_page_shows_nothing_until_it_is_given_a_token() {
     const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let acl =
         format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#);
     let server = Server::start_with(&["--dev", "--node", "guarded", "--hcl", &acl], None);

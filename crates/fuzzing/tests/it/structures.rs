@@ -1,8 +1,8 @@
 //! Checks every structure with truncated and changed copies of the recorded encodings.
 use std::{fs, panic, path::Path};
 
+use proconsul_fuzzing::structure;
 use proconsul_structs::registry;
-use proconsul_testkit::fuzzing::structure;
 use proconsul_types::quick_set;
 
 /// Approximate number of truncated copies of a recording, and of changed copies for each replacement byte.

@@ -6,9 +6,9 @@ use proconsul_tls::{PeerCertificate, Pool, Usage};
 use rustls_pki_types::{CertificateDer, UnixTime};
 
 /// CA that Consul created. Its private key is not available, so [`SIGNED`] are its only certificates.
-const CA: &str = include_str!("../../../tls/tests/golden/ca.pem");
+const CA: &str = include_str!("../../tls/tests/golden/ca.pem");
 const SIGNED: [&str; 2] =
-    [include_str!("../../../tls/tests/golden/server.pem"), include_str!("../../../tls/tests/golden/client.pem")];
+    [include_str!("../../tls/tests/golden/server.pem"), include_str!("../../tls/tests/golden/client.pem")];
 
 static POOL: LazyLock<Pool> = LazyLock::new(|| Pool::from_pem(CA.as_bytes()).expect("a CA"));
 

@@ -27,7 +27,7 @@ impl Setting {
 }
 
 fn use_every_page(has_acls: bool, is_client: bool) {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let acl = if has_acls { DENY } else { "acl { enabled = false }" };
     let server = Agent::server("one", &["--bootstrap", "--hcl", acl]);
     server.await_response("/v1/catalog/nodes", "\"one\"");
@@ -67,21 +67,25 @@ fn use_every_page(has_acls: bool, is_client: bool) {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn every_page_works_on_a_server() {
     use_every_page(false, false);
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn every_page_works_on_a_server_with_acls() {
     use_every_page(true, false);
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn every_page_works_on_a_client() {
     use_every_page(false, true);
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn every_page_works_on_a_client_with_acls() {
     use_every_page(true, true);
 }

@@ -39,8 +39,9 @@ pub(crate) const OVERFLOWING: &str = "(() => {
 })()";
 
 #[test]
+#[ignore = "needs Chromium"]
 fn the_page_fits_and_can_be_read_at_every_width_light_and_dark() {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let server = Server::clustered(&[]);
     let mut page = browser.page();
     page.open(&server.page);
@@ -59,8 +60,9 @@ fn the_page_fits_and_can_be_read_at_every_width_light_and_dark() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn everything_that_can_be_used_has_a_name() {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let server = Server::start();
     let mut peer = std::net::TcpStream::connect(&server.rpc).expect("it listens");
     // Without a first byte, the server would close the connection before a busy browser has shown it.

@@ -25,8 +25,9 @@ fn unnamed_controls(user: &mut User<'_>) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn hostile_text_stays_text_and_every_page_fits_has_contrast_and_names_its_controls() {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let server = Agent::alone("one", &["--hcl", DENY]);
     catalog::register(&server);
     let long = format!("{HOSTILE}\u{1b}[31m{}", "x".repeat(3000));
@@ -86,9 +87,10 @@ fn hostile_text_stays_text_and_every_page_fits_has_contrast_and_names_its_contro
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn links_search_datacenters_and_long_lists_work_under_another_content_path() {
     const NODES: usize = 1280;
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let dashboard = r#"ui_config { dashboard_url_templates { service = "https://example.invalid/{{Datacenter}}/{{Service.Name}}" } }"#;
     let server = Agent::alone("one", &["--ui-content-path", "/a/b", "--hcl", dashboard]);
     let _other = Agent::alone("far", &["--datacenter", "dc2", "--retry-join-wan", &server.wan_gossip]);
@@ -132,8 +134,9 @@ fn links_search_datacenters_and_long_lists_work_under_another_content_path() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_lost_leader_and_a_lost_agent_give_a_message_and_keep_the_data() {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = Browser::start();
     let server = Agent::server("one", &["--bootstrap-expect", "2"]);
     let other = Agent::server("two", &["--bootstrap-expect", "2", "--retry-join", &server.gossip]);
     server.await_response("/v1/catalog/nodes", "\"two\"");

@@ -71,19 +71,14 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// Creates a context, and starts a browser if none runs. If none is installed, prints a note and returns `None`.
-    pub(crate) fn start() -> Option<Self> {
-        let Some(program) = installed() else {
-            let required = env::var_os("PROCONSUL_REQUIRE_BROWSER").is_some_and(|value| value != "0");
-            assert!(!required, "no browser, and PROCONSUL_REQUIRE_BROWSER is set: install Debian's package chromium");
-            eprintln!("skipped: no browser is installed (Debian's package chromium, or name one in PROCONSUL_BROWSER)");
-            return None;
-        };
+    /// Creates a context, and starts a browser if none runs.
+    pub(crate) fn start() -> Self {
+        let program = installed().expect("Chromium is installed, or PROCONSUL_BROWSER names a browser");
         let (inbox, from) = mpsc::channel();
         let process = Process::shared(&program);
         let mut browser = Self { process, context: Value::Null, inbox, from, events: VecDeque::new() };
         browser.context = browser.call(None, "Target.createBrowserContext", json!({}))["browserContextId"].take();
-        Some(browser)
+        browser
     }
 
     /// Opens an empty page.

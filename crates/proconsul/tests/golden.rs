@@ -1,5 +1,6 @@
 //! Replays recorded cases against the proconsul binary. Every case must have the recorded outcome, or the outcome that
 //! `tests/golden/DEVIATIONS.md` states.
+#![cfg(target_os = "linux")] // Some variants call from 127.0.0.9.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 use std::{net::SocketAddr, thread};
 
@@ -9,13 +10,15 @@ use proconsul_tests::golden::{
     case::{VARIANTS, golden_dir, load, project_golden_dir},
     lists::{Deviation, load_deviations},
     needs::{Needs, Served},
-    server::{served_names, start_server},
+    server::{binary_or, served_names, start_server},
 };
+
+const BUILT: &str = env!("CARGO_BIN_EXE_proconsul");
 
 /// Minimum number of cases that run. Raise it with new cases; never lower it, as fewer cases mean lost coverage.
 const CASES_RUN_AT_LEAST: usize = 549;
 
-/// Maximum number of cases that need a second try. One or two depend on the load of the machine; more are a race in the server.
+/// Maximum number of cases that need a second try for their timing. More mean that the server is slow at times.
 const SECOND_TRIES_AT_MOST: usize = 5;
 
 /// Variants whose configuration proconsul supports.
@@ -57,7 +60,7 @@ fn lanes(cases: Vec<Case>) -> Vec<Vec<Case>> {
 
 fn run_lane(cases: &[Case], served: &Served, needs: &Needs, deviations: &[Deviation]) -> Result<Report> {
     let variant = &cases.first().context("a lane has cases")?.variant;
-    let server = start_server(&golden_dir().join("variants").join(variant).with_extension("hcl"))?;
+    let server = start_server(&binary_or(BUILT)?, &golden_dir().join("variants").join(variant).with_extension("hcl"))?;
     let suite = Suite { target: &server.target, served, needs, deviations, strict: true };
     let report = suite.run(cases, |line| {
         if line.verdict.is_bad() || line.second_try {
@@ -78,8 +81,11 @@ fn recorded_cases_come_out_as_recorded() {
 fn replay_all() -> Result<()> {
     let dir = golden_dir();
     let needs = Needs::from_recordings(&dir)?;
-    let served =
-        Served::listed(served_names()?.into_iter().chain(UNLISTED.map(str::to_owned)), &target_to_be(), VARIANTS_RUN);
+    let served = Served::listed(
+        served_names(&binary_or(BUILT)?)?.into_iter().chain(UNLISTED.map(str::to_owned)),
+        &target_to_be(),
+        VARIANTS_RUN,
+    );
     let deviations = load_deviations(&project_golden_dir().join("DEVIATIONS.md"))?;
     let all: Vec<Vec<Case>> = VARIANTS.iter().map(|variant| load(&dir, variant)).collect::<Result<_>>()?;
     check_needs(&all, &needs, &served)?;

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_testkit::fuzzing::TARGETS;
+use proconsul_fuzzing::TARGETS;
 use proconsul_types::quick_set;
 
 fn corpus() -> PathBuf {

@@ -6,7 +6,6 @@ use std::{
     thread,
 };
 
-use proconsul_tests::golden::server::binary;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -39,7 +38,7 @@ impl Server {
     }
 
     pub(crate) fn start_with(more: &[&str], data: Option<TempDir>) -> Self {
-        let mut child = Command::new(binary().expect("the binary is built"))
+        let mut child = Command::new(crate::binary())
             .args([
                 "server",
                 "--server-port",
