@@ -7,8 +7,8 @@ use serde_json::Value;
 use crate::{run::succeed, supported::OldestRust};
 
 /// The demonstration, and the RPC crates that have no TLS by default. They bring `mux` and `router` without TLS.
-const RPC_CRATES: &str = "budget compact connections convert decode demo grpc-server http2 layers members methods \
-    msgpack netrpc proto proto-public rpc stream structs trace types yamux";
+const RPC_CRATES: &str = "budget compact connections convert decode demo flow grpc-server http2 layers members \
+    methods msgpack netrpc proto proto-public rpc stream structs trace types yamux";
 
 /// The server's crates without C. The server is a program for Unix.
 const SERVER_CRATES: &str =

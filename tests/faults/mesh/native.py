@@ -28,7 +28,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def main(options: NativeOptions) -> int:
     if not options.tests:
         build("--tests", "--workspace", "--example", "billing", folder="crates/mesh")
-    is_passed = passes(options, ["--test-threads=3"], PROCONSUL_MESH_SCENARIO="1")
+    # The test of a dead host needs root, and the gate runs it.
+    is_passed = passes(options, ["--test-threads=3", "--skip=dead_host::"], PROCONSUL_MESH_SCENARIO="1")
     return verdict(is_passed, "the end-to-end tests of proconsul-mesh pass")
 
 
