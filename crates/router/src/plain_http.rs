@@ -76,6 +76,7 @@ impl HttpChannel {
         let to = Destination::Datacenter(&self.datacenter);
         let mut call = RoutedCall::new(router, &router.policy, to, &outgoing, &SendOptions::default());
         call.driver.send_within = timeout.map(|timeout| timeout.saturating_sub(waited));
+        call.fails_with_split = true;
         call.route_by(&exchange.request.parts);
         let result = call.run(&exchange).await;
         exchange.request.body.settle();

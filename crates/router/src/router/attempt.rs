@@ -197,7 +197,7 @@ impl<'c> Attempt<'c> {
     /// Waits out the pause after the server's failed dial. A dial that has failed during this round of the call stands for its own dial.
     async fn wait_for_dial(&self) -> Result<(), Cause> {
         if let Some(pause) = self.dial_pause() {
-            if self.call.driver.rules.fails_fast() {
+            if self.call.driver.rules.fails_fast() || self.call.is_final_in_split(&pause.cause) {
                 return self.prefer_untried().and(Err(pause.cause));
             }
             let is_of_this_round = self.call.driver.attempts().round_began < pause.since;

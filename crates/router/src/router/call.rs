@@ -66,6 +66,8 @@ pub(crate) struct RoutedCall<'c> {
     pub(crate) is_ordered: bool,
     /// The call is a ping or a check of one server.
     pub(crate) is_probe: bool,
+    /// The call does not wait for the servers of a split that [keeps its share](crate::Split::keeping_share).
+    pub(crate) fails_with_split: bool,
 }
 
 impl<'c> RoutedCall<'c> {
@@ -106,6 +108,7 @@ impl<'c> RoutedCall<'c> {
             stays: is_sticky && waits,
             is_ordered: !is_repeatable && policy.rules().keeps_write_order(),
             is_probe: false,
+            fails_with_split: false,
         };
         if has_choice && !waits && !request.method.is_empty() {
             call.driver.rules.timeout = call.within_route_timeout(timeout);
@@ -183,6 +186,13 @@ impl<'c> RoutedCall<'c> {
         {
             reporter.call_finished(&status, now.saturating_duration_since(self.driver.began));
         }
+    }
+
+    /// Returns true if this failure ends the call as soon as its split has no untried server.
+    pub(crate) fn is_final_in_split(&self, cause: &Cause) -> bool {
+        self.fails_with_split
+            && matches!(cause, Cause::Dial(_))
+            && self.router.directory.lock().error_of_split(self.split()).is_some()
     }
 
     fn split(&self) -> Option<usize> {
@@ -354,6 +364,9 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
             _ => Remaining::Tried,
         };
         drop(directory);
+        if remaining == Remaining::Tried && self.0.is_final_in_split(&failure.cause) {
+            return Remaining::Nothing;
+        }
         // Peers repeat a read after the text of a lost connection. If each attempt would wait, they are told that the datacenter is down.
         let is_harmless = driver.rules.is_repeatable || failure.cause.is_unsent();
         if remaining == Remaining::Nothing && !failure.cause.is_refused_or_closed() && is_harmless {
