@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"google.golang.org/grpc"
 )
 
 // An echoFunc makes one call on its connection.
@@ -54,6 +56,7 @@ func followCommands(system system, address string, inFlight, size int) {
 		payload[position] = byte(position % 251)
 	}
 	var clients []echoFunc
+	var dialed []*grpc.ClientConn
 	var latencies []time.Duration
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		command, argument, _ := strings.Cut(lines.Text(), " ")
@@ -67,6 +70,14 @@ func followCommands(system system, address string, inFlight, size int) {
 				}
 				clients = append(clients, echo)
 			}
+			fmt.Println(number)
+		case "dial":
+			for range number {
+				dialed = append(dialed, must(dialGRPC(address)))
+			}
+			fmt.Println(number)
+		case "request", "reply", "download", "upload":
+			runTransfers(dialed, inFlight, command, number)
 			fmt.Println(number)
 		case "run":
 			latencies = run(clients, inFlight, time.Duration(number)*time.Millisecond, payload)
@@ -107,8 +118,12 @@ func run(clients []echoFunc, inFlight int, length time.Duration, payload []byte)
 }
 
 func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+func check(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	return value
 }

@@ -1,17 +1,12 @@
 //! Draws the CPU of the shop's calls in clear, as a part of the peer's at its best.
-use echo_peers::{message::Message, shop::Job};
-
 use crate::{
-    System,
-    measure::{Cell, Results},
-    report::value_of,
+    measure::Results,
+    report::{GRPC, NETRPC, Rivals, cpu_ratio, headline_label},
 };
 
-/// Each of our RPC systems, with its peer at its defaults and tuned, and the colour of its bars.
-const COMPARISONS: [(&str, System, [System; 2], &str); 2] = [
-    ("gRPC ÷ tonic", System::ProconsulGrpc, [System::TonicDefault, System::Tonic], "#2a6fbb"),
-    ("net/rpc ÷ tarpc", System::ProconsulRpc, [System::TarpcDefault, System::Tarpc], "#d9822b"),
-];
+/// The legend, the systems and the colour of each kind of bar.
+const COMPARISONS: [(&str, Rivals, &str); 2] =
+    [("gRPC ÷ tonic", GRPC, "#2a6fbb"), ("net/rpc ÷ tarpc", NETRPC, "#d9822b")];
 /// Pixels from the left edge to the bars, and the length of a bar whose ratio is 1.
 const LEFT: f64 = 260.0;
 const UNIT: f64 = 260.0;
@@ -19,7 +14,7 @@ const ROW: usize = 40;
 const TOP: usize = 56;
 
 pub fn draw(results: &Results) -> String {
-    let rows: Vec<_> = results.cells.iter().filter_map(|cell| Some((label(cell)?, cell))).collect();
+    let rows: Vec<_> = results.cells.iter().filter_map(|cell| Some((headline_label(cell)?, cell))).collect();
     let (bottom, peer) = (TOP + ROW * rows.len(), LEFT + UNIT);
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"840\" height=\"{}\" font-family=\"sans-serif\" font-size=\"13\">\n\
@@ -34,14 +29,11 @@ pub fn draw(results: &Results) -> String {
     for (row, (label, _)) in rows.iter().enumerate() {
         svg += &format!("<text x=\"10\" y=\"{}\">{label}</text>\n", TOP + ROW * row + 20);
     }
-    for (place, (name, ours, peers, colour)) in COMPARISONS.into_iter().enumerate() {
+    for (place, (name, rivals, colour)) in COMPARISONS.into_iter().enumerate() {
         svg += &format!("<text x=\"{}\" y=\"42\" fill=\"{colour}\">■ {name}</text>\n", LEFT + 120.0 * place as f64);
         for (row, (_, cell)) in rows.iter().enumerate() {
-            let cpu = |system| value_of(&cell.figures, system).map(|figures| figures.both);
-            let Some((ours, best)) = cpu(ours).zip(peers.into_iter().filter_map(cpu).reduce(f64::min)) else {
-                continue;
-            };
-            let (ratio, y) = (ours / best, TOP + ROW * row + 16 * place);
+            let Some(ratio) = cpu_ratio(cell, rivals) else { continue };
+            let y = TOP + ROW * row + 16 * place;
             svg += &format!(
                 "<rect x=\"{LEFT}\" y=\"{y}\" width=\"{:.0}\" height=\"14\" fill=\"{colour}\"/>\
                  <text x=\"{:.0}\" y=\"{}\">{ratio:.2}</text>\n",
@@ -52,17 +44,4 @@ pub fn draw(results: &Results) -> String {
         }
     }
     svg + "</svg>\n"
-}
-
-fn label(cell: &Cell) -> Option<String> {
-    let job = match cell.case.message {
-        _ if cell.case.has_tls => return None,
-        Message::Shop(Job::Order) => "an order",
-        Message::Shop(Job::Orders) => "a reply of 200 orders",
-        Message::Shop(Job::Upload) => "a request of 1 MiB",
-        Message::Shop(Job::SharedUpload) => "1 MiB with shared_bytes",
-        Message::Shop(Job::Chain) => "through a second service",
-        _ => return None,
-    };
-    Some(format!("{job}, {} in flight", cell.case.shape.in_flight))
 }

@@ -2,10 +2,12 @@
 mod bad_days; // three servers, of which one fails
 mod chart; // the headline figures as a picture
 mod count; // instructions under callgrind
+mod distance; // round trips on a long link
 mod measure; // starts servers and clients, and reads their CPU time and memory
 mod mesh; // proconsul-mesh beside tonic behind sidecars
-mod report; // tables
+mod report; // the results as tables
 mod systems; // the echo service in each Rust system
+mod table; // Markdown, and its place in the docs
 
 use std::{fmt, io, net::SocketAddr, path::PathBuf, time::Duration};
 
@@ -25,13 +27,13 @@ struct Options {
     /// Systems to measure. The default is all.
     #[arg(long, value_delimiter = ',', default_values_t = System::value_variants().to_vec(), hide_default_value = true)]
     systems: Vec<System>,
-    /// For the shop: order, orders, upload, shared-upload, chain, compute or beside. For the echo: sizes of a byte string, `record` for a
-    /// structure of 1 KiB, or `stream` for replies of 100 bytes.
+    /// For the shop: order, quiet, orders, upload, shared-upload, chain, compute or beside. For the echo: sizes of a
+    /// byte string, `record` for a structure of 1 KiB, or `stream` for replies of 100 bytes.
     #[arg(
         long,
         alias = "bytes",
         value_delimiter = ',',
-        default_value = "order,orders,upload,shared-upload,chain,compute,beside,100,record,65536,stream"
+        default_value = "order,quiet,orders,upload,shared-upload,chain,compute,beside,100,record,65536,stream"
     )]
     messages: Vec<Message>,
     /// Whether the connections use mTLS.
@@ -40,7 +42,7 @@ struct Options {
     /// Instead of timing, counts the instructions of this many calls. It needs valgrind.
     #[arg(long, value_name = "CALLS")]
     count: Option<usize>,
-    /// After timing the shop, also counts the instructions of this many calls, and prints them beside the CPU. It needs valgrind.
+    /// After timing the shop, also counts the instructions of this many calls without TLS. It needs valgrind.
     #[arg(long, value_name = "CALLS", conflicts_with = "count")]
     instructions: Option<usize>,
     /// Connections x calls in flight on each, for the echo. Each job of the shop has its own.
@@ -58,16 +60,21 @@ struct Options {
     /// Also draws the CPU of the shop into this SVG file.
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
+    /// Also replaces the measured tables in README.md and docs/performance.md of this checkout.
+    #[arg(long, value_name = "FOLDER", conflicts_with = "count")]
+    write: Option<PathBuf>,
     #[command(subcommand)]
     role: Option<Role>,
 }
 
-/// The benchmark of bad days, or a process that a benchmark starts.
+/// A further benchmark, or a process that a benchmark starts.
 /// The Go program has the same arguments and commands. Each exits when its input closes.
 #[derive(Subcommand)]
 enum Role {
     /// Measures failed calls and p99 while one of three servers is slow, frozen, killed, restarted, or fails every call at once.
     BadDays,
+    /// Counts the round trips of small calls and large transfers on a long link.
+    Distance,
     /// Measures the gRPC echo on proconsul-mesh, and on tonic behind two Envoy sidecars.
     Mesh(mesh::Options),
     /// As `server`, in the mesh.
@@ -93,6 +100,7 @@ enum Role {
     Server { system: System, in_flight: usize },
     /// Prints the number of calls for the commands `connect CONNECTIONS` and `run MILLISECONDS`, and a latency of the last run,
     /// in ns, for `percentile PERCENT`. The Rust clients also follow `calls NUMBER` and `mark`.
+    /// `dial CONNECTIONS` connects without a call, and `request`, `reply`, `download` and `upload` transfer `BYTES`.
     #[command(hide = true)]
     Client {
         system: System,
@@ -120,7 +128,7 @@ impl Options {
 }
 
 /// A row of the tables.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 struct Case {
     message: Message,
     shape: Shape,
@@ -162,13 +170,14 @@ fn main() -> Result<()> {
             Some(calls) => count::print(&options, calls)?,
             None => {
                 let results = measure::all(&options)?;
-                report::print(&results);
+                table::publish(report::tables(&results), options.write.as_deref())?;
                 if let Some(file) = &options.chart {
                     std::fs::write(file, chart::draw(&results))?;
                 }
             }
         },
         Some(Role::BadDays) => bad_days::measure()?,
+        Some(Role::Distance) => table::publish(vec![distance::measure(&options.systems)?], options.write.as_deref())?,
         Some(Role::Mesh(options)) => mesh::measure(&options)?,
         Some(Role::MeshServer) => mesh::serve()?,
         Some(Role::MeshClient(load)) => mesh::load(load)?,

@@ -13,18 +13,24 @@ use anyhow::{Context, Result, ensure};
 use echo_peers::{
     message::Message,
     net::{DEFAULTS_VARIABLE, PEM_VARIABLES},
-    shop,
+    shop::{self, Job},
 };
 use proconsul_tls::create::{self, CaRequest, CertRequest, Kind};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
-use crate::{Case, Options, Shape, System};
+use crate::{
+    Case, Options, Shape, System,
+    report::{GRPC, NETRPC},
+};
 
 /// Longest wait for a process's response, on top of the length of a round.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Rounds after which the processes are replaced, so that no figure depends on the memory layout of one process.
 const ROUNDS_PER_PROCESS: usize = 4;
+
+/// A round of the quiet service is this many times as long as others, because it has few calls.
+const QUIET_ROUND_FACTOR: u64 = 5;
 
 /// Connections that are open before memory is first read, so that the costs of a process's start are not counted.
 const WARM_CONNECTIONS: usize = 100;
@@ -57,6 +63,8 @@ pub struct Figures {
     pub p50: f64,
     pub p99: f64,
     pub calls_per_second: f64,
+    /// Times that a thread of the client or the server has slept and woken, for each call.
+    pub wake_ups: f64,
 }
 
 /// Resident bytes for each idle connection.
@@ -83,9 +91,7 @@ pub fn all(options: &Options) -> Result<Results> {
         eprintln!("{} idle connections", options.idle);
         let without_own_client =
             [System::RawTcp, System::Pajamax, System::ProconsulGrpcServer, System::ProconsulBridge];
-        for &system in
-            options.systems.iter().filter(|system| !without_own_client.contains(system) && !system.has_defaults())
-        {
+        for &system in options.systems.iter().filter(|system| !without_own_client.contains(system)) {
             results.memory.push(idle_memory(system, options.idle)?);
         }
     }
@@ -101,6 +107,8 @@ fn cell(options: &Options, case: Case) -> Result<Cell> {
         pair.round(options.millis)?;
         Ok(pair)
     };
+    let is_quiet = case.message == Message::Shop(Job::Quiet);
+    let millis = if is_quiet { options.millis * QUIET_ROUND_FACTOR } else { options.millis };
     let mut pairs = Vec::new();
     let mut rounds = vec![Vec::new(); systems.len()];
     for round in 0..options.rounds {
@@ -108,15 +116,15 @@ fn cell(options: &Options, case: Case) -> Result<Cell> {
             pairs = systems.iter().map(start).collect::<Result<_>>()?;
         }
         for (pair, rounds) in pairs.iter_mut().zip(&mut rounds) {
-            rounds.push(pair.round(options.millis)?);
+            rounds.push(pair.round(millis)?);
         }
     }
     drop(pairs);
     let mut instructions = Vec::new();
     if let (Some(calls), Message::Shop(job)) = (options.instructions, case.message)
-        && !job.computes()
+        && !(job.computes() || is_quiet || case.has_tls)
     {
-        for &system in systems.iter().filter(|system| crate::report::RIVALS.as_flattened().contains(system)) {
+        for &system in systems.iter().filter(|system| GRPC.contains(system) || NETRPC.contains(system)) {
             instructions.push((system, crate::count::of(system, case, calls)?.iter().sum::<u64>() as f64));
         }
     }
@@ -140,6 +148,7 @@ fn medians(rounds: &[Figures]) -> Figures {
         p50: median(|round| round.p50),
         p99: median(|round| round.p99),
         calls_per_second: median(|round| round.calls_per_second),
+        wake_ups: median(|round| round.wake_ups),
     }
 }
 
@@ -185,15 +194,21 @@ impl Pair {
     }
 
     fn round(&mut self, millis: u64) -> Result<Figures> {
+        let wake_ups_before = self.wake_ups()?;
         let before = self.cpu_nanos()?;
         let began = Instant::now();
         let calls = self.client.command(&format!("run {millis}"), Duration::from_millis(millis))?;
         let calls_per_second = calls as f64 / began.elapsed().as_secs_f64();
         let after = self.cpu_nanos()?;
+        let wake_ups = (self.wake_ups()? - wake_ups_before) / calls as f64;
         let [client, server] = [0, 1].map(|side| (after[side] - before[side]) / 1000.0 / calls as f64);
         let p50 = self.client.command("percentile 50", Duration::ZERO)? as f64 / 1000.0;
         let p99 = self.client.command("percentile 99", Duration::ZERO)? as f64 / 1000.0;
-        Ok(Figures { client, server, both: client + server, p50, p99, calls_per_second })
+        Ok(Figures { client, server, both: client + server, p50, p99, calls_per_second, wake_ups })
+    }
+
+    fn wake_ups(&self) -> Result<f64> {
+        Ok(self.client.wake_ups()? + self.server.wake_ups()?)
     }
 
     fn cpu_nanos(&self) -> Result<[f64; 2]> {
@@ -220,7 +235,7 @@ impl Process {
         Self::spawn(program(system, gogc)?, system, role, arguments)
     }
 
-    fn spawn(mut command: Command, system: System, role: &str, arguments: &[String]) -> Result<Self> {
+    pub fn spawn(mut command: Command, system: System, role: &str, arguments: &[String]) -> Result<Self> {
         Self::launch(command.args([role, &system.to_string()]).args(arguments), format!("the {role} of {system}"))
     }
 
@@ -255,13 +270,22 @@ impl Process {
 
     /// Returns the user and system time of all threads. `stat` has the same sum, but only in steps of 10 ms.
     pub fn cpu_nanos(&self) -> Result<f64> {
+        self.sum_of_threads("schedstat", "")
+    }
+
+    fn wake_ups(&self) -> Result<f64> {
+        self.sum_of_threads("status", "\nvoluntary_ctxt_switches:")
+    }
+
+    /// Adds up the number that follows `label` in a file of each thread.
+    fn sum_of_threads(&self, file: &str, label: &str) -> Result<f64> {
         let threads = fs::read_dir(format!("/proc/{}/task", self.child.id()))?;
-        threads.map(|thread| first_number(&fs::read_to_string(thread?.path().join("schedstat"))?)).sum()
+        threads.map(|thread| number_after(label, &fs::read_to_string(thread?.path().join(file))?)).sum()
     }
 
     pub fn resident_bytes(&self) -> Result<f64> {
         let summary = fs::read_to_string(format!("/proc/{}/smaps_rollup", self.child.id()))?;
-        Ok(first_number(summary.split_once("\nRss:").context("no resident memory")?.1)? * 1024.0)
+        Ok(number_after("\nRss:", &summary)? * 1024.0)
     }
 }
 
@@ -273,11 +297,12 @@ impl Drop for Process {
     }
 }
 
-fn first_number(text: &str) -> Result<f64> {
+fn number_after(label: &str, text: &str) -> Result<f64> {
+    let (_, text) = text.split_once(label).with_context(|| format!("/proc has no {label:?}"))?;
     Ok(text.split_whitespace().next().context("no number")?.parse()?)
 }
 
-fn program(system: System, gogc: &str) -> Result<Command> {
+pub fn program(system: System, gogc: &str) -> Result<Command> {
     let mut command = Command::new(if system.is_go() { go_program()? } else { env::current_exe()? });
     command.env("GOGC", gogc);
     Ok(command)

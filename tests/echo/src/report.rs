@@ -1,121 +1,153 @@
-//! Prints the results as Markdown.
+//! Makes tables of the results. A ratio to tonic or tarpc divides by the better of that peer's two configurations.
+use clap::ValueEnum;
 use echo_peers::{message::Message, shop::Job};
 
 use crate::{
     System::{self, *},
     measure::{Cell, Figures, Results},
+    table::Table,
 };
 
-/// Each RPC system of proconsul, and the tuned peer that its instructions are compared with.
-pub const RIVALS: [[System; 2]; 2] = [[ProconsulGrpc, Tonic], [ProconsulRpc, Tarpc]];
+/// An RPC system of proconsul, its peer with the defaults, and that peer tuned.
+pub type Rivals = [System; 3];
 
-pub fn print(results: &Results) {
-    println!("In parentheses: the first figure of the row, divided by this one.\n");
-    let table = |title, systems, is_row: fn(Message) -> bool, figure: fn(&Figures) -> f64| {
-        let row = |cell: &Cell| {
-            (cell.case.to_string(), cell.figures.iter().map(|(system, all)| (*system, figure(all))).collect())
-        };
-        print_comparison(
-            title,
-            systems,
-            results.cells.iter().filter(|cell| is_row(cell.case.message)).map(row).collect(),
-        );
+pub const GRPC: Rivals = [ProconsulGrpc, TonicDefault, Tonic];
+pub const NETRPC: Rivals = [ProconsulRpc, TarpcDefault, Tarpc];
+
+/// A label, and a figure for each system that was measured.
+type Row = (String, Vec<(System, f64)>);
+
+pub fn tables(Results { cells, memory }: &Results) -> Vec<Table> {
+    let rows = |is_row: fn(Message) -> bool, figure: fn(&Figures) -> f64| -> Vec<Row> {
+        let cells = cells.iter().filter(|cell| is_row(cell.case.message));
+        cells.map(|cell| (cell.case.to_string(), select(cell, figure))).collect()
     };
-    let both = |figures: &Figures| figures.both;
-    let rate = |figures: &Figures| figures.calls_per_second;
     let is_shop = |message| matches!(message, Message::Shop(job) if !job.computes());
-    let computes = |message| message == Message::Shop(Job::Compute);
     let is_echo = |message| !matches!(message, Message::Shop(_));
-    let (grpc, netrpc) = (&[ProconsulGrpc, TonicDefault, Tonic][..], &[ProconsulRpc, TarpcDefault, Tarpc][..]);
-    table("the shop on gRPC: CPU for each call, µs", grpc, is_shop, both);
-    table("the shop on net/rpc: CPU for each call, µs", netrpc, is_shop, both);
-    RIVALS.into_iter().for_each(|rivals| print_instructions(&results.cells, rivals));
-    let is_beside = |message| message == Message::Shop(Job::Beside);
-    table("gRPC: p99 of an order beside a handler that computes, µs", grpc, is_beside, |figures| figures.p99);
-    table("net/rpc: p99 of an order beside a handler that computes, µs", netrpc, is_beside, |figures| figures.p99);
-    table("the shop on gRPC: calls a second", grpc, computes, rate);
-    table("the shop on net/rpc: calls a second", netrpc, computes, rate);
-    table(
-        "the shop through the bridge: CPU of the client, µs",
-        &[ProconsulBridge, ProconsulGrpc, Tonic],
-        is_shop,
-        |figures| figures.client,
-    );
-    table("net/rpc: CPU for each call, µs", &[ProconsulRpc, Tarpc, VoloThrift, Tonic, GoNetrpc, RawTcp], is_echo, both);
-    table("gRPC: CPU for each call, µs", &[ProconsulGrpc, Tonic, GrpcGo], is_echo, both);
-    table("server's CPU under tonic's client, µs", &[ProconsulGrpcServer, Pajamax, Tonic], is_echo, |figures| {
-        figures.server
-    });
-
-    let memory = |title, systems| {
-        let server = results.memory.iter().map(|row| (row.system, row.server / 1000.0)).collect();
-        let client = results.memory.iter().map(|row| (row.system, row.client / 1000.0)).collect();
-        print_comparison(title, systems, vec![("server".into(), server), ("client".into(), client)]);
-    };
-    memory("net/rpc: an idle connection, kB", &[ProconsulRpc, Tarpc, VoloThrift, GoNetrpc]);
-    memory("gRPC: an idle connection, kB", &[ProconsulGrpc, Tonic, GrpcGo]);
-
-    print_pairs("CPU of client/server, µs", &results.cells, |figures| [figures.client, figures.server]);
-    print_pairs("latency, p50/p99, µs", &results.cells, |figures| [figures.p50, figures.p99]);
+    let (shop, echo) = (rows(is_shop, |all| all.both), rows(is_echo, |all| all.both));
+    let (clients, servers) = (rows(is_shop, |all| all.client), rows(is_echo, |all| all.server));
+    let wake_ups = rows(|message| message == Message::Shop(Job::Quiet), |all| all.wake_ups);
+    let beside = rows(|message| message == Message::Shop(Job::Beside), |all| all.p99 / 1000.0);
+    let rates = rows(|message| message == Message::Shop(Job::Compute), |all| all.calls_per_second);
+    let thousands = |cell: &Cell| cell.instructions.iter().map(|&(system, count)| (system, count / 1000.0)).collect();
+    let instructions: Vec<Row> = cells.iter().map(|cell| (cell.case.to_string(), thousands(cell))).collect();
+    let memory: [Row; 2] = [
+        ("server".into(), memory.iter().map(|row| (row.system, row.server / 1000.0)).collect()),
+        ("client".into(), memory.iter().map(|row| (row.system, row.client / 1000.0)).collect()),
+    ];
+    vec![
+        headline(cells),
+        with_rivals("the shop on gRPC: CPU for each call, µs", GRPC, &shop, f64::min),
+        with_rivals("the shop on net/rpc: CPU for each call, µs", NETRPC, &shop, f64::min),
+        with_rivals("gRPC: thousands of instructions", GRPC, &instructions, f64::min),
+        with_rivals("net/rpc: thousands of instructions", NETRPC, &instructions, f64::min),
+        with_rivals("gRPC: wake-ups for each call", GRPC, &wake_ups, f64::min),
+        with_rivals("net/rpc: wake-ups for each call", NETRPC, &wake_ups, f64::min),
+        with_rivals("gRPC: p99 beside a handler that computes, ms", GRPC, &beside, f64::min),
+        with_rivals("net/rpc: p99 beside a handler that computes, ms", NETRPC, &beside, f64::min),
+        with_rivals("the shop on gRPC: calls a second", GRPC, &rates, f64::max),
+        with_rivals("the shop on net/rpc: calls a second", NETRPC, &rates, f64::max),
+        with_peers("the bridge: CPU of the client, µs", &[ProconsulBridge, ProconsulGrpc, Tonic], &clients),
+        with_peers(
+            "net/rpc: CPU for each call, µs",
+            &[ProconsulRpc, Tarpc, VoloThrift, Tonic, GoNetrpc, RawTcp],
+            &echo,
+        ),
+        with_peers("gRPC: CPU for each call, µs", &[ProconsulGrpc, Tonic, GrpcGo], &echo),
+        with_peers("server's CPU under tonic's client, µs", &[ProconsulGrpcServer, Pajamax, Tonic], &servers),
+        with_peers("net/rpc: an idle connection, kB", &[ProconsulRpc, Tarpc, VoloThrift, GoNetrpc], &memory),
+        with_peers("gRPC: an idle connection, kB", &[ProconsulGrpc, Tonic, GrpcGo], &memory),
+        pairs("CPU of client/server, µs", cells, |all| [all.client, all.server]),
+        pairs("latency, p50/p99, µs", cells, |all| [all.p50, all.p99]),
+    ]
 }
 
-/// Prints instructions beside CPU, for the rows that have both.
-fn print_instructions(cells: &[Cell], [ours, peer]: [System; 2]) {
-    let compared = |ours: f64, peer: f64| format!("{} | {} | {:.2}", number(ours), number(peer), ours / peer);
-    let row = |cell: &Cell| {
-        let cpu = |system| Some(value_of(&cell.figures, system)?.both);
-        let thousands = |system| Some(value_of(&cell.instructions, system)? / 1000.0);
-        let (cpu, counts) = (compared(cpu(ours)?, cpu(peer)?), compared(thousands(ours)?, thousands(peer)?));
-        Some(format!("| {} | {cpu} | {counts} |\n", cell.case))
+/// Returns proconsul's CPU as a part of the peer's.
+pub fn cpu_ratio(cell: &Cell, rivals: Rivals) -> Option<f64> {
+    ratio(&select(cell, |all| all.both), rivals, f64::min)
+}
+
+/// Returns the label of a case that has a row in the README's table and chart.
+pub fn headline_label(cell: &Cell) -> Option<String> {
+    let job = match cell.case.message {
+        _ if cell.case.has_tls => return None,
+        Message::Shop(Job::Quiet) => return Some("a small record every 10 ms".to_owned()),
+        Message::Shop(Job::Order) => "a small record",
+        Message::Shop(Job::Orders) => "a reply of 200 records",
+        Message::Shop(Job::Upload) => "a request of 1 MiB",
+        Message::Shop(Job::SharedUpload) => "1 MiB with shared_bytes",
+        Message::Shop(Job::Chain) => "a chain of two calls",
+        _ => return None,
     };
-    let rows: String = cells.iter().filter_map(row).collect();
-    if !rows.is_empty() {
-        println!("| the shop on {ours} | CPU, µs | {peer} | ratio | thousands of instructions | {peer} | ratio |");
-        println!("|---|{}\n{rows}", "--:|".repeat(6));
+    Some(format!("{job}, {} in flight", cell.case.shape.in_flight))
+}
+
+/// Returns the README's table.
+fn headline(cells: &[Cell]) -> Table {
+    let columns = ["gRPC ÷ tonic", "with mTLS", "service traits ÷ tarpc", "with mTLS"];
+    let mut table = Table::new("CPU for each call", columns.map(String::from).into());
+    for clear in cells {
+        let Some(label) = headline_label(clear) else { continue };
+        let encrypted = cells.iter().find(|cell| cell.case == crate::Case { has_tls: true, ..clear.case });
+        let ratios = |rivals| [cpu_ratio(clear, rivals), encrypted.and_then(|cell| cpu_ratio(cell, rivals))];
+        table.push(&label, [GRPC, NETRPC].into_iter().flat_map(ratios).map(ratio_text).collect());
     }
+    table
 }
 
-/// A label, and a value for each system that was measured.
-type Row<T> = (String, Vec<(System, T)>);
+/// Returns a table with both configurations of one peer. `better` chooses the figure to divide by.
+fn with_rivals(title: &'static str, rivals: Rivals, rows: &[Row], better: fn(f64, f64) -> f64) -> Table {
+    let [_, _, peer] = rivals;
+    let columns = vec!["proconsul".into(), format!("{peer}, defaults"), format!("{peer}, tuned"), "ratio".into()];
+    let mut table = Table::new(title, columns);
+    for (label, figures) in rows {
+        let texts = rivals.map(|system| value_of(figures, system).copied().map(number).unwrap_or_default());
+        table.push(label, texts.into_iter().chain([ratio_text(ratio(figures, rivals, better))]).collect());
+    }
+    table
+}
 
-pub fn value_of<T>(values: &[(System, T)], wanted: System) -> Option<&T> {
+/// Returns a table of costs with one column for each system, and the first system's ratios in parentheses.
+fn with_peers(title: &'static str, systems: &[System], rows: &[Row]) -> Table {
+    let mut table = Table::new(title, systems.iter().map(System::to_string).collect());
+    for (label, figures) in rows {
+        let Some(&ours) = value_of(figures, systems[0]) else { continue };
+        let text = |&peer| best(figures, peer, f64::min).map(|cost| format!("{} ({:.2})", number(cost), ours / cost));
+        let peers = systems[1..].iter().map(text).map(Option::unwrap_or_default);
+        table.push(label, [number(ours)].into_iter().chain(peers).collect());
+    }
+    table
+}
+
+fn pairs(title: &'static str, cells: &[Cell], pair: fn(&Figures) -> [f64; 2]) -> Table {
+    let systems = System::value_variants();
+    let mut table = Table::new(title, systems.iter().map(System::to_string).collect());
+    for cell in cells {
+        let text = |&system| value_of(&cell.figures, system).map(|all| pair(all).map(number).join("/"));
+        table.push(&cell.case.to_string(), systems.iter().map(text).map(Option::unwrap_or_default).collect());
+    }
+    table
+}
+
+fn select(cell: &Cell, figure: fn(&Figures) -> f64) -> Vec<(System, f64)> {
+    cell.figures.iter().map(|(system, all)| (*system, figure(all))).collect()
+}
+
+fn ratio(figures: &[(System, f64)], [ours, _, peer]: Rivals, better: fn(f64, f64) -> f64) -> Option<f64> {
+    Some(value_of(figures, ours)? / best(figures, peer, better)?)
+}
+
+/// Returns the best figure among the configurations of a peer.
+fn best(figures: &[(System, f64)], peer: System, better: fn(f64, f64) -> f64) -> Option<f64> {
+    figures.iter().filter(|(system, _)| system.tuned() == peer).map(|&(_, figure)| figure).reduce(better)
+}
+
+fn value_of<T>(values: &[(System, T)], wanted: System) -> Option<&T> {
     values.iter().find(|(system, _)| *system == wanted).map(|(_, value)| value)
 }
 
-/// Prints the rows in which the first system was measured, with its ratio to each other system.
-fn print_comparison(title: &str, systems: &[System], rows: Vec<Row<f64>>) {
-    let compare = |(label, figures): Row<f64>| {
-        let first = *value_of(&figures, systems[0])?;
-        let text = |(system, figure): (System, f64)| {
-            let ratio = if system == systems[0] { String::new() } else { format!(" ({:.2})", first / figure) };
-            (system, number(figure) + &ratio)
-        };
-        Some((label, figures.into_iter().map(text).collect()))
-    };
-    print_table(title, systems, rows.into_iter().filter_map(compare).collect());
-}
-
-fn print_pairs(title: &str, cells: &[Cell], pair: fn(&Figures) -> [f64; 2]) {
-    let text = |(system, figures): &(System, Figures)| (*system, pair(figures).map(number).join("/"));
-    let rows = cells.iter().map(|cell| (cell.case.to_string(), cell.figures.iter().map(text).collect()));
-    print_table(title, clap::ValueEnum::value_variants(), rows.collect());
-}
-
-/// Prints a table without its empty columns.
-fn print_table(title: &str, systems: &[System], rows: Vec<Row<String>>) {
-    if rows.is_empty() {
-        return;
-    }
-    let is_measured = |system: &System| rows.iter().any(|(_, texts)| value_of(texts, *system).is_some());
-    let columns: Vec<System> = systems.iter().copied().filter(is_measured).collect();
-    let names: Vec<String> = columns.iter().map(System::to_string).collect();
-    println!("| {title} | {} |\n|---|{}", names.join(" | "), "--:|".repeat(columns.len()));
-    for (label, texts) in &rows {
-        let texts: Vec<&str> =
-            columns.iter().map(|system| value_of(texts, *system).map_or("", String::as_str)).collect();
-        println!("| {label} | {} |", texts.join(" | "));
-    }
-    println!();
+fn ratio_text(ratio: Option<f64>) -> String {
+    ratio.map(|ratio| format!("{ratio:.2}")).unwrap_or_default()
 }
 
 /// Formats a figure with about three digits.

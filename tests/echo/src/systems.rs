@@ -51,16 +51,25 @@ impl System {
     }
 
     pub fn has_defaults(self) -> bool {
-        matches!(self, Self::TonicDefault | Self::TarpcDefault)
+        self != self.tuned()
+    }
+
+    /// Returns the tuned configuration of a peer that has two, or else this system.
+    pub fn tuned(self) -> Self {
+        match self {
+            Self::TonicDefault => Self::Tonic,
+            Self::TarpcDefault => Self::Tarpc,
+            other => other,
+        }
     }
 
     pub fn runs(self, Case { message, shape, has_tls }: Case) -> bool {
         match (self, message) {
-            (Self::ProconsulRpc | Self::ProconsulGrpc | Self::Tonic, _) => true,
-            (Self::Tarpc | Self::TarpcDefault | Self::TonicDefault | Self::ProconsulBridge, Message::Shop(_)) => true,
-            (Self::TarpcDefault | Self::TonicDefault | Self::ProconsulBridge, _) | (_, Message::Shop(_)) => false,
+            (Self::ProconsulRpc | Self::ProconsulGrpc | Self::Tonic | Self::TonicDefault, _) => true,
+            (Self::Tarpc | Self::TarpcDefault | Self::ProconsulBridge, Message::Shop(_)) => true,
+            (Self::ProconsulBridge, _) | (_, Message::Shop(_)) => false,
             (_, Message::Stream) => false,
-            (Self::Tarpc, _) | (Self::RawTcp, Message::Bytes(_)) => true,
+            (Self::Tarpc | Self::TarpcDefault, _) | (Self::RawTcp, Message::Bytes(_)) => true,
             (Self::VoloThrift, _) | (Self::GoNetrpc | Self::GrpcGo, Message::Bytes(_)) => !has_tls,
             (Self::Pajamax | Self::ProconsulGrpcServer, Message::Bytes(bytes)) => {
                 !has_tls && bytes * shape.in_flight <= with_pajamax::IN_FLIGHT_BYTES_MAX

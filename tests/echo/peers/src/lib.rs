@@ -4,6 +4,7 @@ pub mod message; // what is sent
 pub mod net; // sockets and mTLS
 pub mod raw_tcp;
 pub mod shop; // a service as applications write it
+pub mod transfer; // many bytes in one direction
 pub mod with_pajamax;
 pub mod with_tarpc;
 pub mod with_tonic;

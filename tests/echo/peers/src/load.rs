@@ -7,15 +7,20 @@ use std::{
 
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
+use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{runtime::Runtime, task::JoinSet};
 
 use crate::{
     message::{Message, Record, STREAM_ITEMS},
     shop::{Basket, Job},
+    transfer,
 };
 
 /// Pause before each order of [`Job::Beside`]. Without it, thousands of quick orders would hide a stalled one from the percentiles.
 const ORDER_PAUSE: Duration = Duration::from_millis(1);
+
+/// Pause before each order of [`Job::Quiet`].
+const QUIET_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, clap::Args)]
 pub struct Load {
@@ -38,6 +43,21 @@ pub trait EchoClient: Clone + Send + 'static {
 
     /// Reads a stream that repeats the payload, and returns the sum of the items' lengths.
     fn repeat(&mut self, _: Bytes) -> impl Future<Output = Result<usize>> + Send {
+        async { bail!("this system has no streams") }
+    }
+
+    /// Returns the server's [`transfer::reply_to`] the request.
+    fn fetch(&mut self, _: Bytes) -> impl Future<Output = Result<Bytes>> + Send {
+        async { bail!("this system has no transfers") }
+    }
+
+    /// Reads the [`transfer::chunks`] that the request asks for, and returns the sum of their lengths.
+    fn download(&mut self, _: Bytes) -> impl Future<Output = Result<usize>> + Send {
+        async { bail!("this system has no streams") }
+    }
+
+    /// Sends this many bytes as [`transfer::chunks`], and returns the server's [`transfer::receipt`].
+    fn upload(&mut self, _: usize) -> impl Future<Output = Result<Bytes>> + Send {
         async { bail!("this system has no streams") }
     }
 
@@ -79,11 +99,26 @@ pub fn follow_commands<C: EchoClient>(load: Load, batch: usize) -> Result<()> {
                 all.select_nth_unstable(rank).1.as_nanos() as usize
             }
             "mark" => mark(),
-            _ => bail!("unknown command"),
+            "dial" => {
+                for _ in 0..number {
+                    clients.push(runtime.block_on(C::connect(load))?);
+                }
+                number
+            }
+            _ => {
+                let callers = clients.iter().flat_map(|client| vec![client.clone(); load.in_flight]);
+                let calls = callers.map(|client| transfer::run(client, command.to_owned(), number).boxed());
+                run_all(&runtime, calls.collect())?;
+                number
+            }
         };
         println!("{response}");
     }
     Ok(())
+}
+
+fn run_all(runtime: &Runtime, calls: Vec<BoxFuture<'static, Result<()>>>) -> Result<()> {
+    runtime.block_on(async { JoinSet::from_iter(calls).join_all().await.into_iter().collect() })
 }
 
 /// Under callgrind, a call of this function ends one profile and begins the next.
@@ -159,6 +194,10 @@ async fn call_until<C: EchoClient>(
     let mut record = None;
     let mut began = Instant::now();
     loop {
+        if message == Message::Shop(Job::Quiet) {
+            tokio::time::sleep(QUIET_PAUSE).await;
+            began = Instant::now();
+        }
         match message {
             Message::Bytes(_) => {
                 ensure!(client.echo(payload.clone()).await?.len() == payload.len(), "the reply has another length");

@@ -27,10 +27,10 @@ pub const SERVER_NAME: &str = "server.dc1.consul";
 /// The environment variables that hold the fields of [`Pem`]. A process that has them uses mTLS.
 pub const PEM_VARIABLES: [&str; 3] = ["ECHO_CA", "ECHO_CERTIFICATE", "ECHO_KEY"];
 
-/// A process with this environment variable leaves tonic and tarpc at their default settings.
+/// A process with this environment variable leaves its system at the default settings.
 pub const DEFAULTS_VARIABLE: &str = "ECHO_PEER_DEFAULTS";
 
-/// True if the peer in this process runs with the settings at which it is fastest.
+/// True if the system in this process runs with the settings at which it is fastest.
 pub fn is_tuned() -> bool {
     env::var_os(DEFAULTS_VARIABLE).is_none()
 }

@@ -55,6 +55,8 @@ pub enum Job {
     SharedUpload = 5,
     /// A handler that computes for 50 ms. The figures describe the orders that a second caller places beside it.
     Beside = 6,
+    /// An order after a pause of 10 ms, in which all threads fall asleep.
+    Quiet = 7,
 }
 
 /// The request and the reply of every job.
@@ -96,7 +98,7 @@ impl Job {
         match self {
             Self::Order => &[1, 32],
             Self::Orders | Self::Upload | Self::SharedUpload | Self::Chain => &[8],
-            Self::Beside => &[1],
+            Self::Beside | Self::Quiet => &[1],
             Self::Compute => &[16],
         }
     }
@@ -158,7 +160,7 @@ pub async fn handle(
 ) -> Result<Basket> {
     ask_database().await?;
     match basket.job() {
-        Job::Order => {}
+        Job::Order | Job::Quiet => {}
         Job::Orders => basket.orders = (0..LISTED_ORDERS).map(Order::sample).collect(),
         Job::Upload | Job::SharedUpload => {
             ensure!(std::mem::take(&mut basket.attachment).len() == ATTACHMENT_BYTES, "the upload is cut")

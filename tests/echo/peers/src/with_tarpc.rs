@@ -18,12 +18,14 @@ use crate::{
     message::Record,
     net::{self, Io},
     shop::{self, Basket},
+    transfer,
 };
 
 #[tarpc::service]
 pub trait Echo {
     async fn mirror(payload: Bytes) -> Bytes;
     async fn record(record: Record) -> Record;
+    async fn sized(request: Bytes) -> Bytes;
     async fn order(token: String, request_id: String, basket: Basket) -> Result<Basket, String>;
 }
 
@@ -37,6 +39,10 @@ impl Echo for Mirror {
 
     async fn record(self, _: Context, record: Record) -> Record {
         record
+    }
+
+    async fn sized(self, _: Context, request: Bytes) -> Bytes {
+        transfer::reply_to(&request)
     }
 
     async fn order(self, _: Context, token: String, request_id: String, basket: Basket) -> Result<Basket, String> {
@@ -90,6 +96,10 @@ impl crate::load::EchoClient for EchoClient {
 
     async fn echo_record(&mut self, record: Record) -> Result<Record> {
         Ok(self.record(context::current(), record).await?)
+    }
+
+    async fn fetch(&mut self, request: Bytes) -> Result<Bytes> {
+        Ok(self.sized(context::current(), request).await?)
     }
 
     async fn place(&mut self, basket: Basket) -> Result<Basket> {

@@ -16,14 +16,14 @@ use futures_util::{
 };
 use tokio::runtime::Runtime;
 use tonic::{
-    Request, Response, Status,
+    Request, Response, Status, Streaming,
     body::Body,
     client::GrpcService,
     codegen::{
         self, BoxFuture, Service, StdError,
         http::{self, uri::PathAndQuery},
     },
-    server::{Grpc, NamedService, ServerStreamingService, UnaryService},
+    server::{ClientStreamingService, Grpc, NamedService, ServerStreamingService, UnaryService},
     transport::{
         Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig, server::TcpIncoming,
     },
@@ -35,17 +35,23 @@ use crate::{
     message::{Record, STREAM_ITEMS},
     net::{ANY_PORT, Pem, SERVER_NAME, is_tuned},
     shop::{Basket, is_served},
+    transfer,
 };
 
 pub const PATH: &str = "/echo.Echo/Echo";
 const RECORD_PATH: &str = "/echo.Echo/Record";
 const REPEAT_PATH: &str = "/echo.Echo/Repeat";
+const FETCH_PATH: &str = "/echo.Echo/Fetch";
+const DOWNLOAD_PATH: &str = "/echo.Echo/Download";
+const UPLOAD_PATH: &str = "/echo.Echo/Upload";
 
 /// Large enough that flow control never holds a call back.
 const WINDOW_BYTES: u32 = 16 << 20;
 
 /// Large enough for a message in one frame.
 const FRAME_BYTES: u32 = 1 << 20;
+
+type BytesCodec = ProstCodec<Bytes, Bytes>;
 
 struct Mirror;
 
@@ -68,6 +74,37 @@ impl ServerStreamingService<Bytes> for Mirror {
     }
 }
 
+struct Transfers;
+
+impl UnaryService<Bytes> for Transfers {
+    type Response = Bytes;
+    type Future = Ready<Result<Response<Bytes>, Status>>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        ready(Ok(Response::new(transfer::reply_to(request.get_ref()))))
+    }
+}
+
+impl ServerStreamingService<Bytes> for Transfers {
+    type Response = Bytes;
+    type ResponseStream = BoxStream<'static, Result<Bytes, Status>>;
+    type Future = Ready<Result<Response<Self::ResponseStream>, Status>>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        let chunks = transfer::chunks(transfer::count_in(request.get_ref()));
+        ready(Ok(Response::new(stream::iter(chunks).map(Ok).boxed())))
+    }
+}
+
+impl ClientStreamingService<Bytes> for Transfers {
+    type Response = Bytes;
+    type Future = BoxFuture<Response<Bytes>, Status>;
+
+    fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
+        Box::pin(async { Ok(Response::new(transfer::receipt(count_bytes(request.into_inner()).await?))) })
+    }
+}
+
 #[derive(Clone)]
 pub struct EchoServer;
 
@@ -86,14 +123,19 @@ impl Service<http::Request<Body>> for EchoServer {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         match request.uri().path() {
-            PATH => {
-                Box::pin(async { Ok(Grpc::new(ProstCodec::<Bytes, Bytes>::default()).unary(Mirror, request).await) })
-            }
+            PATH => Box::pin(async { Ok(Grpc::new(BytesCodec::default()).unary(Mirror, request).await) }),
             RECORD_PATH => {
                 Box::pin(async { Ok(Grpc::new(ProstCodec::<Record, Record>::default()).unary(Mirror, request).await) })
             }
             REPEAT_PATH => {
                 Box::pin(async { Ok(Grpc::new(ProstCodec::default()).server_streaming(Mirror, request).await) })
+            }
+            FETCH_PATH => Box::pin(async { Ok(Grpc::new(BytesCodec::default()).unary(Transfers, request).await) }),
+            DOWNLOAD_PATH => {
+                Box::pin(async { Ok(Grpc::new(BytesCodec::default()).server_streaming(Transfers, request).await) })
+            }
+            UPLOAD_PATH => {
+                Box::pin(async { Ok(Grpc::new(BytesCodec::default()).client_streaming(Transfers, request).await) })
             }
             _ => Box::pin(ready(Ok(Status::unimplemented("").into_http()))),
         }
@@ -177,6 +219,13 @@ impl<T: Transport> Client<T> {
         self.0.ready().await.map_err(|error| anyhow!(Into::<StdError>::into(error)))
     }
 
+    async fn read_stream(&mut self, path: &'static str, request: Bytes) -> Result<usize> {
+        self.ready().await?;
+        let path = PathAndQuery::from_static(path);
+        let items = self.0.server_streaming(Request::new(request), path, BytesCodec::default()).await?;
+        Ok(count_bytes(items.into_inner()).await?)
+    }
+
     async fn unary<M: prost::Message + Default + 'static>(&mut self, path: &'static str, message: M) -> Result<M> {
         self.ready().await?;
         let path = PathAndQuery::from_static(path);
@@ -203,15 +252,31 @@ impl<T: Transport> EchoClient for Client<T> {
         shop::place(self, basket)
     }
 
-    async fn repeat(&mut self, payload: Bytes) -> Result<usize> {
-        self.ready().await?;
-        let path = PathAndQuery::from_static(REPEAT_PATH);
-        let codec = ProstCodec::<Bytes, Bytes>::default();
-        let mut items = self.0.server_streaming(Request::new(payload), path, codec).await?.into_inner();
-        let mut bytes = 0;
-        while let Some(item) = items.message().await? {
-            bytes += item.len();
-        }
-        Ok(bytes)
+    fn repeat(&mut self, payload: Bytes) -> impl Future<Output = Result<usize>> + Send {
+        self.read_stream(REPEAT_PATH, payload)
     }
+
+    fn fetch(&mut self, request: Bytes) -> impl Future<Output = Result<Bytes>> + Send {
+        self.unary(FETCH_PATH, request)
+    }
+
+    fn download(&mut self, request: Bytes) -> impl Future<Output = Result<usize>> + Send {
+        self.read_stream(DOWNLOAD_PATH, request)
+    }
+
+    async fn upload(&mut self, bytes: usize) -> Result<Bytes> {
+        self.ready().await?;
+        let request = Request::new(stream::iter(transfer::chunks(bytes)));
+        let path = PathAndQuery::from_static(UPLOAD_PATH);
+        Ok(self.0.client_streaming(request, path, BytesCodec::default()).await?.into_inner())
+    }
+}
+
+/// Returns the sum of the items' lengths.
+async fn count_bytes(mut items: Streaming<Bytes>) -> Result<usize, Status> {
+    let mut bytes = 0;
+    while let Some(item) = items.message().await? {
+        bytes += item.len();
+    }
+    Ok(bytes)
 }

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use echo_peers::{
     load::{self, Load},
     message::{Message, Record, STREAM_ITEMS},
-    net::{ANY_PORT, Pem},
+    net::{ANY_PORT, Pem, is_tuned},
     shop::{Basket, TOKEN},
+    transfer,
 };
 use proconsul_rpc::{Certificates, ClientBuilder, Server, ServerBuilder, Streaming};
 
@@ -24,6 +25,9 @@ trait Typed {
     #[rpc(repeatable)]
     async fn record(&self, record: Record) -> proconsul_rpc::Result<Record>;
     async fn repeat(&self, payload: Bytes) -> proconsul_rpc::Result<Streaming<Bytes>>;
+    async fn fetch(&self, request: Bytes) -> proconsul_rpc::Result<Bytes>;
+    async fn download(&self, request: Bytes) -> proconsul_rpc::Result<Streaming<Bytes>>;
+    async fn upload(&self, chunks: Streaming<Bytes>) -> proconsul_rpc::Result<Bytes>;
 }
 
 struct Mirror;
@@ -42,6 +46,18 @@ impl Typed for Mirror {
     async fn repeat(&self, payload: Bytes) -> proconsul_rpc::Result<Streaming<Bytes>> {
         Ok(Streaming::of(repeat_n(payload, STREAM_ITEMS)))
     }
+
+    async fn fetch(&self, request: Bytes) -> proconsul_rpc::Result<Bytes> {
+        Ok(transfer::reply_to(&request))
+    }
+
+    async fn download(&self, request: Bytes) -> proconsul_rpc::Result<Streaming<Bytes>> {
+        Ok(Streaming::of(transfer::chunks(transfer::count_in(&request))))
+    }
+
+    async fn upload(&self, chunks: Streaming<Bytes>) -> proconsul_rpc::Result<Bytes> {
+        Ok(transfer::receipt(count_bytes(chunks).await?))
+    }
 }
 
 fn certificates() -> Option<Certificates> {
@@ -52,7 +68,8 @@ pub fn server() -> ServerBuilder {
     if echo_peers::shop::is_served() {
         return shop::server();
     }
-    Server::builder().service(EchoServer::new(Mirror)).service(TypedServer::new(Mirror)).inline("Echo").inline("Typed")
+    let server = Server::builder().service(EchoServer::new(Mirror)).service(TypedServer::new(Mirror));
+    if is_tuned() { server.inline("Echo").inline("Typed") } else { server }
 }
 
 pub async fn serve(builder: ServerBuilder) -> Result<SocketAddr> {
@@ -98,11 +115,27 @@ impl load::EchoClient for Client {
     }
 
     async fn repeat(&mut self, payload: Bytes) -> Result<usize> {
-        let mut items = self.typed.repeat(payload).await?;
-        let mut bytes = 0;
-        while let Some(item) = items.message().await? {
-            bytes += item.len();
-        }
-        Ok(bytes)
+        Ok(count_bytes(self.typed.repeat(payload).await?).await?)
     }
+
+    async fn fetch(&mut self, request: Bytes) -> Result<Bytes> {
+        Ok(self.typed.fetch(request).await?)
+    }
+
+    async fn download(&mut self, request: Bytes) -> Result<usize> {
+        Ok(count_bytes(self.typed.download(request).await?).await?)
+    }
+
+    async fn upload(&mut self, bytes: usize) -> Result<Bytes> {
+        Ok(self.typed.upload(Streaming::of(transfer::chunks(bytes))).await?)
+    }
+}
+
+/// Returns the sum of the items' lengths.
+async fn count_bytes<E: Send + 'static>(mut items: Streaming<Bytes, E>) -> Result<usize, E> {
+    let mut bytes = 0;
+    while let Some(item) = items.message().await? {
+        bytes += item.len();
+    }
+    Ok(bytes)
 }

@@ -3,14 +3,18 @@
 use std::net::SocketAddr;
 
 use anyhow::Result;
-use echo_peers::with_tonic::{EchoServer, Transport, shop};
+use echo_peers::{
+    net::is_tuned,
+    with_tonic::{EchoServer, Transport, shop},
+};
 use proconsul_rpc::{Channel, Server, ServerBuilder};
 
 pub fn server() -> ServerBuilder {
     if echo_peers::shop::is_served() {
         return Server::builder().grpc(shop::service::<Proconsul>());
     }
-    Server::builder().grpc(EchoServer).inline("echo.Echo")
+    let server = Server::builder().grpc(EchoServer);
+    if is_tuned() { server.inline("echo.Echo") } else { server }
 }
 
 #[derive(Clone)]
