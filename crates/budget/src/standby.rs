@@ -8,11 +8,14 @@
 //!    can steal it. A handler wakes a connection whenever it reads an upload, sends an item, drops a stream or makes a call.
 //!
 //! Waking a second worker each time would cost more than a short call does. So the fast path only leaves a note for the standby thread,
-//! which looks at its notes after [`TICK`]. For the first case it spawns an empty task: the worker that wakes up for that task then
-//! waits for sockets. For the second case it moves the connection to a substitute task, as [`spawn`] describes.
+//! which checks its notes within [`TICK`]. For the first case it spawns an empty task, unless all workers are idle by
+//! then: the worker that wakes up for that task then waits for sockets. For the second case it moves the connection to
+//! a substitute task, as [`spawn`] describes.
 //!
-//! The thread sleeps without a timer while it has no notes. Consul's handlers never block, so an agent does not [`start`] it.
+//! The thread sleeps without a timer once the notes stop. Consul's handlers never block, so an agent does not [`start`]
+//! it.
 mod movable; // a future that a substitute task can take over
+mod schedule; // when the thread checks its notes
 mod turn; // a lone call's task polls its connection
 
 use std::{
@@ -20,19 +23,26 @@ use std::{
     mem::take,
     sync::{
         Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{
+            AtomicBool,
+            Ordering::{Relaxed, SeqCst},
+            fence,
+        },
     },
     thread,
-    time::Duration,
+    time::Instant,
 };
 
 use tokio::{runtime::Handle, task::JoinHandle};
 
-use self::movable::Movable;
-pub use self::turn::{HeldTurn, offer_turn};
-
-/// Time between two checks. A task is overdue at the second check that finds it waiting, so it waits for at most twice this time.
-pub const TICK: Duration = Duration::from_millis(5);
+use self::{
+    movable::Movable,
+    schedule::{Found, Schedule},
+};
+pub use self::{
+    schedule::TICK,
+    turn::{HeldTurn, offer_turn},
+};
 
 /// Set once the thread runs. Each substitute task calls the function.
 static ON_TAKEOVER: OnceLock<fn()> = OnceLock::new();
@@ -81,12 +91,17 @@ pub fn spawn(connection: impl Future<Output = ()> + Send + 'static) -> JoinHandl
     }
 }
 
+/// Returns true if the standby thread watches the connections that are [spawned](spawn) on the current runtime.
+pub fn is_watching() -> bool {
+    watched_runtime().is_some()
+}
+
 /// Tells the standby thread that handlers are being polled. Clones share one flag.
 #[derive(Clone, Debug, Default)]
 pub struct PollFlag(Arc<AtomicBool>);
 
 impl PollFlag {
-    /// Makes sure that an idle worker is woken within [`TICK`]. That usually costs one load.
+    /// Makes sure that an idle worker is woken if this one is still busy after [`TICK`]. That usually costs one load.
     #[inline]
     pub fn raise(&self) {
         if !self.0.load(Relaxed) {
@@ -122,25 +137,45 @@ fn leave(note: Note) {
 }
 
 fn run() {
-    let mut due: Vec<Note> = Vec::new();
+    let (mut notes, mut runtimes) = (Vec::new(), Vec::new());
     loop {
-        if due.is_empty() {
-            wait_for_notes();
-        }
-        thread::sleep(TICK);
-        due.append(&mut lock(&NOTES).list);
-        let mut runtimes: Vec<Handle> = Vec::new();
-        due.retain(|note| {
-            let (runtime, stays) = note.check();
-            if runtimes.iter().all(|known| known.id() != runtime.id()) {
-                runtimes.push(runtime.clone());
-            }
-            stays
-        });
-        for runtime in runtimes {
-            runtime.spawn(async {});
+        let idle_since = Instant::now();
+        wait_for_notes();
+        let schedule = Schedule::after(idle_since.elapsed());
+        let mut next = Some(TICK);
+        while let Some(pause) = next {
+            thread::sleep(pause);
+            notes.append(&mut lock(&NOTES).list);
+            next = schedule.pause(check(&mut notes, &mut runtimes));
         }
     }
+}
+
+/// Keeps only the notes that need another check, and wakes a worker of each of their runtimes that is busy. `runtimes`
+/// is an empty buffer.
+fn check(notes: &mut Vec<Note>, runtimes: &mut Vec<Handle>) -> Found {
+    if notes.is_empty() {
+        return Found::NoNotes;
+    }
+    notes.retain(|note| {
+        let (runtime, stays) = note.check();
+        if runtimes.iter().all(|known| known.id() != runtime.id()) {
+            runtimes.push(runtime.clone());
+        }
+        stays
+    });
+    // The flags are lowered before the workers are looked at, so a handler that begins after the look leaves a new note.
+    fence(SeqCst);
+    for runtime in runtimes.drain(..).filter(has_busy_worker) {
+        runtime.spawn(async {});
+    }
+    if notes.is_empty() { Found::Settled } else { Found::WaitingTask }
+}
+
+/// Returns false if all workers are parked. One of them then waits for the sockets.
+fn has_busy_worker(runtime: &Handle) -> bool {
+    let metrics = runtime.metrics();
+    (0..metrics.num_workers()).any(|worker| metrics.worker_park_unpark_count(worker).is_multiple_of(2))
 }
 
 fn wait_for_notes() {

@@ -2,6 +2,7 @@ use std::{
     future::{pending, poll_fn},
     sync::mpsc,
     task::Poll,
+    time::Duration,
 };
 
 use tokio::{
@@ -54,7 +55,7 @@ fn a_substitute_serves_while_the_worker_blocks_and_then_ends() {
         }
         (call, connection.id())
     });
-    let began = std::time::Instant::now();
+    let began = Instant::now();
     while call() != owner || runtime.metrics().num_alive_tasks() > 1 {
         assert!(began.elapsed() < PATIENCE, "the owner has not taken the future back");
         thread::sleep(TICK);
@@ -142,6 +143,22 @@ fn timers_fire_beside_a_blocking_handler_while_the_blocking_pool_is_full() {
             fired.recv_timeout(PATIENCE).unwrap();
         }
     });
+}
+
+#[test]
+fn a_check_wakes_no_worker_of_an_idle_runtime() {
+    let (runtime, began) = (runtime(2), Instant::now());
+    while has_busy_worker(runtime.handle()) {
+        assert!(began.elapsed() < PATIENCE, "the workers have not parked");
+        thread::sleep(TICK);
+    }
+    let metrics = runtime.metrics();
+    // A spawned task is either still queued, or a worker has woken for it.
+    let counts = || (metrics.global_queue_depth(), [0, 1].map(|worker| metrics.worker_park_unpark_count(worker)));
+    let before = counts();
+    let mut notes = vec![Note::Polled(PollFlag::default(), runtime.handle().clone())];
+    assert_eq!(check(&mut notes, &mut Vec::new()), Found::Settled);
+    assert_eq!(counts(), before);
 }
 
 /// Spawns a connection that reports the task of each poll. Returns its waker once it waits, and the reports.

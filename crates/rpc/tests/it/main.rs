@@ -36,4 +36,5 @@ mod tls; // certificates, and protocols of the user's own
 mod typed_services; // `typed_error` for a whole service
 mod values; // a value arrives as it was sent
 mod versions; // old and new programs together
+mod wake_ups; // the threads that a call after a pause wakes
 mod watches; // blocking queries

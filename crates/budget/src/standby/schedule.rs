@@ -1,0 +1,70 @@
+//! Decides when the standby thread checks its notes.
+//!
+//! A thread that sleeps until the next note wakes twice for it: once to set its timer, and once for the check. So while
+//! notes follow each other closely, the thread keeps ticking, as the monitor thread of Go's runtime does.
+use std::time::Duration;
+
+/// The longest time from a note to its first check.
+pub const TICK: Duration = Duration::from_millis(10);
+
+/// Time after which a task that was found waiting is checked again. It is overdue if it still waits then.
+const GRACE: Duration = Duration::from_millis(3);
+
+/// The result of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Found {
+    NoNotes,
+    /// There were notes, and none of them needs another check.
+    Settled,
+    WaitingTask,
+}
+
+pub(super) struct Schedule {
+    is_traffic_steady: bool,
+}
+
+impl Schedule {
+    /// Begins a series of checks, after the thread has waited for a note for the time `idle`.
+    pub(super) fn after(idle: Duration) -> Self {
+        Self { is_traffic_steady: idle < TICK }
+    }
+
+    /// Returns the time until the next check, or `None` if the thread should wait for a note.
+    pub(super) fn pause(&self, found: Found) -> Option<Duration> {
+        match found {
+            Found::NoNotes => None,
+            Found::Settled => self.is_traffic_steady.then_some(TICK),
+            Found::WaitingTask => Some(GRACE),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how often the thread wakes for 100 short calls at this interval.
+    fn wake_ups(interval: Duration) -> u32 {
+        let mut calls = (1..=100).map(|call| interval * call).peekable();
+        let (mut now, mut count) = (Duration::ZERO, 0);
+        while let Some(&first) = calls.peek() {
+            let schedule = Schedule::after(first - now);
+            (now, count) = (first, count + 1);
+            let mut next = Some(TICK);
+            while let Some(pause) = next {
+                (now, count) = (now + pause, count + 1);
+                let notes = std::iter::from_fn(|| calls.next_if(|call| *call <= now)).count();
+                next = schedule.pause(if notes == 0 { Found::NoNotes } else { Found::Settled });
+            }
+        }
+        count
+    }
+
+    #[test]
+    fn steady_calls_cost_one_wake_up_for_each_tick_and_rare_calls_two_each() {
+        for (millis, most) in [(1, 12), (5, 52), (10, 105), (11, 120), (15, 170), (20, 200), (1000, 200)] {
+            let count = wake_ups(Duration::from_millis(millis));
+            assert!(count <= most, "{count} wake-ups with {millis} ms between calls");
+        }
+    }
+}
