@@ -17,7 +17,7 @@ use serde::{
     de::{Error, Visitor, value::BorrowedStrDeserializer},
 };
 
-pub(crate) use self::passes::{Check, Decoded, read};
+pub(crate) use self::passes::{Check, Decoded, read, read_plain};
 use self::{
     access::{ByteList, Elements, Entries, KnownFields},
     key::Key,
@@ -61,11 +61,8 @@ impl<T: TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128>> Integer for
 
 impl<'de> Decoder<'de> {
     #[inline]
-    fn new(input: Input<'de>, hints: Hints) -> Result<Self> {
-        let mut budget = input.budget;
-        let reader = Reader::new(input.value, input.table, &mut budget)?;
-        let (seen, has_asked) = Default::default();
-        Ok(Self {
+    fn new(input: Input<'de>, (reader, budget): (Reader<'de>, Budget), hints: Hints) -> Self {
+        Self {
             input,
             reader,
             budget,
@@ -74,9 +71,9 @@ impl<'de> Decoder<'de> {
             map_at: 0,
             repeat_from: None,
             hints,
-            seen,
-            has_asked,
-        })
+            seen: Seen::default(),
+            has_asked: Cell::new(false),
+        }
     }
 
     #[inline]

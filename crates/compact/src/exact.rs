@@ -21,7 +21,7 @@ use crate::{
     Budget, DecodeError, ENVELOPE_BYTES, Gaps, Offers, Outcome,
     appendix::{self, Alternative, Opened, Status},
     compare::{Arrival, compare, content_hashes, hash},
-    de::{Check, Decoded, read},
+    de::{Check, Decoded, read, read_plain},
     error::Cause,
     marker as m,
     reader::Head,
@@ -91,10 +91,21 @@ fn keep_needed<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: usize)
 #[inline]
 pub fn decode_verified<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Result<T, DecodeError> {
     let message = Opened::of(message)?;
-    if message.alternatives.is_empty() || message.status == Status::Settled {
-        return read(&message, &message.alternatives, budget, &by_result()).result;
+    if message.alternatives.is_empty() {
+        return read_plain(&message, budget, &by_result());
     }
-    choose(&message, budget).decoded.result
+    decode_with_alternatives(&message, budget)
+}
+
+#[inline(never)]
+fn decode_with_alternatives<T: DeserializeOwned + Serialize>(
+    message: &Opened<'_>,
+    budget: Budget,
+) -> Result<T, DecodeError> {
+    if message.status == Status::Settled {
+        return read(message, &message.alternatives, budget, &by_result()).result;
+    }
+    choose(message, budget).decoded.result
 }
 
 /// Decodes a message. Prefer [`decode_verified`] for a type that has `Serialize`.

@@ -101,6 +101,7 @@ struct Encoder<'o> {
 }
 
 impl<'o> Encoder<'o> {
+    #[inline]
     fn begin(out: &'o mut Vec<u8>, gaps: Option<&'o mut Gaps>) -> Self {
         let start = out.len();
         out.extend_from_slice(&[0; ENVELOPE_BYTES]);
@@ -108,7 +109,7 @@ impl<'o> Encoder<'o> {
         Self {
             out,
             start,
-            shapes: Shapes::borrow(),
+            shapes: Shapes::default(),
             depth: 0,
             current: "",
             needs_dialect,
@@ -118,21 +119,22 @@ impl<'o> Encoder<'o> {
         }
     }
 
-    fn finish(self, result: Result) -> Result<Outcome> {
-        let Self { out, start, shapes, needs_dialect, mut two_forms, mut gaps, .. } = self;
+    fn finish(&mut self, result: Result) -> Result<Outcome> {
+        let Self { out, shapes, needs_dialect, two_forms, gaps, .. } = self;
+        let (out, start) = (&mut **out, self.start);
         // Alternatives are chosen by decoding the message, which has to be whole for that.
         if let Some(gaps) = gaps.take_if(|_| two_forms.has_alternatives() || needs_dialect.get() || result.is_err()) {
             std::mem::take(gaps).fill(out, |position, bytes| two_forms.shift(position, bytes.cast_signed()));
         }
         let value_bytes = out.len() - start - ENVELOPE_BYTES;
-        shapes.give_back(out);
+        shapes.finish(out);
         if needs_dialect.get() {
             out.truncate(start);
             return Ok(Outcome::NeedsDialect);
         }
         let result = result.and_then(|()| two_forms.append_to(out, start)).and_then(|()| {
             let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;
-            let envelope = envelope(value_bytes + gaps.map_or(0, |gaps| gaps.bytes()), table_bytes)?;
+            let envelope = envelope(value_bytes + gaps.as_deref().map_or(0, Gaps::bytes), table_bytes)?;
             out[start..][..ENVELOPE_BYTES].copy_from_slice(&envelope);
             Ok(())
         });

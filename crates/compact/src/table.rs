@@ -43,7 +43,7 @@ struct Row {
     is_equal: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Rows {
     list: Vec<Row>,
     /// A copy of the table, or nothing if the table is not worth remembering.
@@ -58,7 +58,12 @@ pub(crate) struct Table<'de> {
 
 impl<'de> Table<'de> {
     /// Charges `budget` alike, whether the table is remembered or not.
+    #[inline]
     pub(crate) fn read(encoded: &'de [u8], budget: &mut Budget) -> Result<Self, DecodeError> {
+        if encoded.is_empty() { Ok(Self { encoded, rows: Rows::default() }) } else { Self::with_rows(encoded, budget) }
+    }
+
+    fn with_rows(encoded: &'de [u8], budget: &mut Budget) -> Result<Self, DecodeError> {
         if let Some(rows) = recall(encoded) {
             budget.charge(size_of_val(&rows.list[..]))?;
             return Ok(Self { encoded, rows });
@@ -95,9 +100,9 @@ impl<'de> Table<'de> {
 
     /// Ends the use of the table, which the thread then remembers.
     #[inline]
-    pub(crate) fn give_back(self) {
+    pub(crate) fn give_back(&mut self) {
         if !self.rows.key.is_empty() {
-            remember(self.rows);
+            remember(std::mem::take(&mut self.rows));
         }
     }
 }

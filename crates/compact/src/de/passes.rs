@@ -16,7 +16,7 @@ use crate::{
     appendix::{Alternative, Opened, Substitution},
     compare::compare,
     error::{Cause, Refusals},
-    reader::PRECISE_NUMBER,
+    reader::{PRECISE_NUMBER, Reader},
     ser::{Reencode, Tuples},
 };
 
@@ -111,6 +111,12 @@ impl Seen {
         if self.refusals.bytes > 0 { &[] } else { &self.blobs }
     }
 
+    /// Returns true if a successful first pass may have given a wrong value.
+    #[inline]
+    fn needs_check(&self) -> bool {
+        !self.is_certain() || self.has_unknown_number
+    }
+
     #[inline]
     fn is_certain(&self) -> bool {
         self.keys.is_empty() && self.certain_bytes().len() == self.bytes.len()
@@ -125,6 +131,14 @@ pub(super) struct Input<'de> {
     /// The parts of `value` that have their binary representation, in order.
     pub(super) binary: &'de [Substitution],
     pub(super) budget: Budget,
+}
+
+impl<'de> Input<'de> {
+    /// Reads the table. Returns a reader of the value, and the rest of the budget.
+    #[inline]
+    fn open(mut self) -> Result<(Reader<'de>, Budget)> {
+        Ok((Reader::new(self.value, self.table, &mut self.budget)?, self.budget))
+    }
 }
 
 pub(crate) struct Decoded<T> {
@@ -152,7 +166,7 @@ pub(crate) fn read<T: DeserializeOwned>(
     let (value, binary) = substituted.as_ref().map_or((message.value, &[][..]), |(value, binary)| (value, binary));
     let input = Input { value, table: message.table, binary, budget };
     let mut pass = Pass::run(input, Hints::default());
-    if pass.result.is_err() || !pass.seen.is_certain() || pass.seen.has_unknown_number {
+    if pass.result.is_err() || pass.seen.needs_check() {
         pass = Passes { message, input, check }.after(pass);
     }
     Decoded {
@@ -165,6 +179,29 @@ pub(crate) fn read<T: DeserializeOwned>(
     }
 }
 
+/// Returns only the result of [`read`] without alternatives. The other findings would cost more than a small value does.
+#[inline]
+pub(crate) fn read_plain<T: DeserializeOwned>(message: &Opened<'_>, budget: Budget, check: &Check<'_, T>) -> Result<T> {
+    let input = Input { value: message.value, table: message.table, binary: &[], budget };
+    let mut decoder = Decoder::new(input, input.open()?, Hints::default());
+    let result = decoder.pass();
+    if result.is_ok() && !decoder.seen.needs_check() {
+        return result;
+    }
+    Passes { message, input, check }.after(Pass { result, hints: decoder.hints, seen: decoder.seen }).result
+}
+
+impl Decoder<'_> {
+    /// Decodes the value, and completes what has been [`Seen`].
+    #[inline]
+    fn pass<T: DeserializeOwned>(&mut self) -> Result<T> {
+        let (result, refusals) = Refusals::during(|| self.whole());
+        self.reader.shapes.give_back();
+        (self.seen.refusals, self.seen.has_asked) = (refusals, self.has_asked.get());
+        result
+    }
+}
+
 struct Pass<T> {
     result: Result<T>,
     hints: Hints,
@@ -173,12 +210,11 @@ struct Pass<T> {
 
 impl<T: DeserializeOwned> Pass<T> {
     fn run(input: Input<'_>, hints: Hints) -> Self {
-        match Decoder::new(input, hints) {
-            Ok(mut decoder) => {
-                let (result, refusals) = Refusals::during(|| decoder.whole());
-                decoder.reader.shapes.give_back();
-                let seen = Seen { has_asked: decoder.has_asked.get(), refusals, ..decoder.seen };
-                Self { result, hints: decoder.hints, seen }
+        match input.open() {
+            Ok(opened) => {
+                let mut decoder = Decoder::new(input, opened, hints);
+                let result = decoder.pass();
+                Self { result, hints: decoder.hints, seen: decoder.seen }
             }
             Err(error) => Self { result: Err(error), hints: Hints::default(), seen: Seen::default() },
         }

@@ -47,6 +47,8 @@ impl Links {
     }
 }
 
+/// It is empty until the first field of a message, which borrows the thread's tree.
+#[derive(Default)]
 pub(super) struct Shapes {
     nodes: Vec<Links>,
     /// The shapes of the current message, by their numbers.
@@ -55,13 +57,20 @@ pub(super) struct Shapes {
 
 impl Shapes {
     /// Takes the thread's tree. A `Serialize` that encodes another message meanwhile gets a new one.
-    pub(super) fn borrow() -> Self {
+    fn borrow() -> Self {
         let new = || Self { nodes: vec![Links::new("", Node::ROOT, Node::ROOT)], used: Vec::new() };
         KEPT.try_with(Cell::take).ok().flatten().unwrap_or_else(new)
     }
 
     /// Appends the table of the current message, and leaves the tree to the thread.
-    pub(super) fn give_back(mut self, out: &mut Vec<u8>) {
+    #[inline]
+    pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
+        if !self.nodes.is_empty() {
+            std::mem::take(self).give_back(out);
+        }
+    }
+
+    fn give_back(mut self, out: &mut Vec<u8>) {
         for Node(node) in self.used.drain(..) {
             out.extend_from_slice(&self.nodes[node].row);
             self.nodes[node].number = None;
@@ -74,13 +83,19 @@ impl Shapes {
     /// Returns the list of `parent`'s names and then `name`.
     #[inline]
     pub(super) fn then(&mut self, parent: Node, name: &'static str) -> Node {
-        let Links { child, child_name, .. } = self.nodes[parent.0];
-        if child_name.is_some_and(|known| ptr::eq(known, name)) { child } else { self.find(parent, name) }
+        match self.nodes.get(parent.0) {
+            Some(links) if links.child_name.is_some_and(|known| ptr::eq(known, name)) => links.child,
+            _ => self.find(parent, name),
+        }
     }
 
     /// Finds or adds a child, and makes it the first one.
     #[inline(never)]
     fn find(&mut self, parent: Node, name: &'static str) -> Node {
+        if self.nodes.is_empty() {
+            *self = Self::borrow();
+            return self.then(parent, name);
+        }
         let first = self.nodes[parent.0].child;
         let (mut before, mut found) = (first, self.nodes[first.0].sibling);
         while found != Node::ROOT && !ptr::eq(self.nodes[found.0].name, name) {

@@ -41,6 +41,9 @@ impl TwoForms {
     /// Appends the appendix of the message that begins at `start`.
     #[inline]
     pub(super) fn append_to(&self, out: &mut Vec<u8>, start: usize) -> Result {
+        if !self.has_alternatives() {
+            return Ok(());
+        }
         let value = start + ENVELOPE_BYTES;
         let alternatives = self.places.iter().map(|(place, binary, lacks_readable)| Alternative {
             place: place.start - value..place.end - value,
