@@ -33,7 +33,7 @@ pub(crate) enum Reply {
     NetRpc(Bytes),
     Watched(Subscription),
     /// The lock only keeps a [`Response`] `Sync`.
-    Items(parking_lot::Mutex<crate::method::Items>),
+    Items(parking_lot::Mutex<Box<crate::method::Items>>),
     #[cfg(feature = "grpc")]
     Grpc(Box<http::Response<tonic::body::Body>>),
 }

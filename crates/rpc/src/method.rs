@@ -22,7 +22,7 @@ pub use self::{
 };
 pub(crate) use self::{
     handler::{Failure, Invocation},
-    replies::Items,
+    replies::{Items, PollFrame},
 };
 use crate::{
     Context, Result, Watched,

@@ -68,7 +68,7 @@ impl Head {
     }
 
     #[cold]
-    fn undecodable(&self, error: &BoxError) -> Failure {
+    pub(super) fn undecodable(&self, error: &BoxError) -> Failure {
         Failure::unknown(format!("the reply of {} cannot be decoded: {error}", self.method))
     }
 

@@ -1,7 +1,7 @@
 //! The client's side of a call with streams.
 use std::{
     fmt,
-    future::pending,
+    future::{pending, poll_fn},
     panic::AssertUnwindSafe,
     pin::{Pin, pin},
     task::{Context, Poll, ready},
@@ -26,11 +26,14 @@ use super::{
 };
 use crate::{
     Message, Result, Streaming,
-    codec::{Codec, MESSAGE_BYTES},
+    codec::{Codec, Limit, MESSAGE_BYTES},
     error::{DeadlinePassed, Failure, FromFailure},
     error_texts,
     method::{Returns, Signature},
-    stream::frames::{Frame, Frames, OPENED},
+    stream::{
+        frames::{Frame, Frames, OPENED},
+        turns::Turns,
+    },
 };
 
 /// A stream whose server has responded without an error.
@@ -210,19 +213,26 @@ impl Replies {
 
     #[inline]
     fn poll_next<R: Message, E: FromFailure>(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<R, E>>> {
-        let budget = ready!(coop::poll_proceed(cx));
-        let reply = match self
-            .frames
-            .as_mut()
-            .and_then(|frames| frames.buffered_item(|item| self.head.decode(item, self.message_bytes_max)))
-        {
-            Some(reply) => Some(reply),
-            None => ready!(self.poll_item(cx)).transpose().map(|item| {
-                let item = item?;
-                proconsul_compact::lending(&item, || self.head.decode(&item, self.message_bytes_max))
-            }),
+        let (codec, limit) = (self.head.codec, Limit::Reply(self.message_bytes_max));
+        let buffered =
+            self.frames.as_mut().and_then(|frames| frames.buffered_item(|item| codec.decode_message(item, limit)));
+        let reply = match buffered {
+            Some(Ok(reply)) => {
+                self.report(OpenCall::received);
+                return Poll::Ready(Some(Ok(reply)));
+            }
+            Some(Err(error)) => Some(Err(self.head.undecodable(&error))),
+            None => {
+                // As on a socket, each read counts towards tokio's budget for the task, and not each item.
+                let budget = ready!(coop::poll_proceed(cx));
+                let item = ready!(self.poll_item(cx));
+                budget.made_progress();
+                item.transpose().map(|item| {
+                    let item = item?;
+                    proconsul_compact::lending(&item, || self.head.decode(&item, self.message_bytes_max))
+                })
+            }
         };
-        budget.made_progress();
         match &reply {
             Some(Ok(_)) => self.report(OpenCall::received),
             Some(Err(_)) => self.uploading = None,
@@ -315,9 +325,20 @@ async fn send_requests(
     max: usize,
 ) -> WriteHalf<RpcStream> {
     let sending = async {
-        let mut turns = crate::stream::turns::Turns::new();
-        while let Some(request) = turns.next(|cx| requests.poll_next_unpin(cx)).await.transpose()? {
+        let mut turns = Turns::new();
+        loop {
+            let next = poll_fn(|cx| {
+                let next = requests.poll_next_unpin(cx);
+                if next.is_pending() {
+                    turns.producer_waits();
+                }
+                next
+            });
+            let Some(request) = next.await.transpose()? else { break };
             Frame::item(request, max)?.write(&mut writer).await?;
+            if turns.is_due_after_item() {
+                turns.give_way().await;
+            }
             tokio::task::consume_budget().await;
         }
         Result::<_>::Ok(Frame::End)

@@ -5,14 +5,19 @@
 //! end, an error or the deadline. After a complete end the stream stays open for as long as somebody holds the requests.
 use std::{
     fmt,
-    future::{pending, ready},
+    future::{pending, poll_fn, ready},
     panic::AssertUnwindSafe,
-    pin::pin,
+    pin::{Pin, pin},
     sync::{Arc, OnceLock},
+    task::Poll,
 };
 
 use bytes::{Bytes, BytesMut};
-use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, poll_immediate},
+    stream,
+};
 use parking_lot::Mutex;
 use proconsul_layers::{CallTimer, MethodMetrics, RequestMemory};
 use proconsul_netrpc::{Answer, Fault, Park, Parked, ReplyTo, server::Duplex};
@@ -20,7 +25,7 @@ use proconsul_router::Code;
 use proconsul_types::{MethodRow, Rejected};
 use tokio::{
     io::AsyncWriteExt,
-    sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, futures::Notified, oneshot, watch},
     time::{Instant, sleep_until},
 };
 
@@ -33,13 +38,17 @@ use crate::{
     codec::{Codec, Limit},
     error_texts,
     layers::{FOREIGN_RESPONSE, Reply},
-    method::Failure,
+    method::{Failure, Items, PollFrame},
     stream::{
         ServerStops,
         frames::{Frame, Frames, OPENED},
+        turns::Turns,
     },
     task::OwnedTask,
 };
+
+/// Capacity up to which a stream keeps the buffer of its frames while its producer waits.
+const IDLE_FRAME_BYTES_MAX: usize = 1024;
 
 /// What the streams of one connection share.
 pub(super) struct Allowance {
@@ -320,21 +329,53 @@ impl Writer {
         };
         match reply {
             Reply::NetRpc(reply) => self.write(Frame::item(reply, max).map_err(error_texts::aborted)?).await,
-            Reply::Items(batches) => {
-                let mut batches = batches.into_inner().take_until(failed);
-                while let Some(frames) = batches.try_next().await? {
-                    self.write_batch(&frames).await;
-                }
+            Reply::Items(items) => {
+                let Items { poll_frame, scope } = &mut *items.into_inner();
+                scope.around(pin!(self.write_items(&mut **poll_frame, link, failed))).await?;
             }
             _ => return Err(error_texts::aborted(FOREIGN_RESPONSE).into()),
         }
         Ok(())
     }
 
-    async fn write_batch(&mut self, frames: &[u8]) {
-        self.is_within_frame = true;
-        let _never_fails = self.duplex.write_all(frames).await;
-        self.is_within_frame = false;
+    /// Gives each item to the connection before it asks for the next, because that poll may compute for a long time.
+    /// The connection gathers what it has got into one write.
+    async fn write_items(
+        &mut self,
+        poll_frame: &mut PollFrame,
+        link: &Link,
+        mut failed: Pin<&mut Notified<'_>>,
+    ) -> Result<(), Failure> {
+        let (mut frame, mut turns) = (Vec::new(), Turns::new());
+        loop {
+            let next = poll_fn(|cx| {
+                if link.failure.get().is_some() {
+                    return Poll::Ready(None);
+                }
+                frame.clear();
+                let next = poll_frame(cx, &mut frame);
+                if next.is_ready() {
+                    return next;
+                }
+                turns.producer_waits();
+                if frame.capacity() > IDLE_FRAME_BYTES_MAX {
+                    frame = Vec::new();
+                }
+                failed.poll_unpin(cx).map(|()| None)
+            });
+            let Some(encoded) = next.await else { return Ok(()) };
+            encoded?;
+            let written = poll_immediate(self.duplex.write(&frame)).await.and_then(Result::ok).unwrap_or(0);
+            if written < frame.len() {
+                self.is_within_frame = true;
+                let _never_fails = self.duplex.write_all(&frame[written..]).await;
+                self.is_within_frame = false;
+                turns.waited_for_room();
+            }
+            if turns.is_due_after_item() {
+                turns.give_way().await;
+            }
+        }
     }
 
     async fn write(&mut self, frame: Frame) {
