@@ -143,6 +143,7 @@ impl AsyncRead for Duplex {
 }
 
 impl AsyncWrite for Duplex {
+    #[inline]
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let mut pipe = self.pipe.lock();
         let room = OUTPUT_BYTES_MAX - pipe.output.len();
@@ -151,8 +152,8 @@ impl AsyncWrite for Duplex {
             return Poll::Pending;
         }
         let length = bytes.len().min(room);
-        if length >= OUTPUT_BYTES_MAX / 4 {
-            // More usually follows a large write, and each step of growth would copy the output.
+        if pipe.output.len() + length >= OUTPUT_BYTES_MAX / 8 {
+            // More usually follows a large write or a burst, and each step of growth would copy the output.
             pipe.output.reserve(room);
         }
         pipe.output.extend_from_slice(&bytes[..length]);
