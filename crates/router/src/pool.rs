@@ -285,10 +285,9 @@ impl Inner {
         let (tell, told) = oneshot::channel();
         let dial = Dial { began: now(), result: told.shared() };
         let must_answer = table.begin(to, dial.clone()) || this.greets;
-        let greeting_time = must_answer.then_some(this.options.connect_timeout);
         let (this, to) = (Arc::clone(this), Arc::clone(to));
         proconsul_budget::standby::spawn(async move {
-            let dialled = this.dial(&to, greeting_time, place).await;
+            let dialled = this.dial(&to, must_answer, place).await;
             let told = this.table.lock().end(&to, dialled);
             // Everybody may have stopped waiting.
             let _ = tell.send(told);
@@ -296,9 +295,9 @@ impl Inner {
         Ok(dial)
     }
 
-    async fn dial(&self, to: &Peer, greeting_time: Option<Duration>, place: OwnedSemaphorePermit) -> Dialled {
+    async fn dial(&self, to: &Peer, must_answer: bool, place: OwnedSemaphorePermit) -> Dialled {
         let session = self.within(to, self.connect.connect(to)).await?;
-        if let Some(greeting_time) = greeting_time {
+        if must_answer {
             let began = Instant::now();
             let greeting = async {
                 match session.as_rpc_session() {
@@ -307,7 +306,7 @@ impl Inner {
                 }
             };
             let failed = |why: &dyn fmt::Display| no_greeting(self.name_of(to), "yamux", Some(why));
-            match timeout(greeting_time, greeting).await {
+            match timeout(self.options.connect_timeout, greeting).await {
                 Ok(Ok(()) | Err(Cause::Answered(_))) => {}
                 Err(_) if self.greets => return Err(no_greeting(self.name_of(to), "yamux", None)),
                 Ok(Err(Cause::Frozen(_))) | Err(_) => return Err(late(to, began.elapsed())),

@@ -158,6 +158,11 @@ impl<'p> Driver<'p> {
         self.began.checked_add(self.send_within?)
     }
 
+    /// Returns true if several attempts of the call are in flight.
+    pub(crate) fn is_hedging(&self) -> bool {
+        self.attempts.get().is_some_and(|attempts| attempts.lock().in_flight > 1)
+    }
+
     async fn retry_and_hedge<'a, P: Picker>(
         &'a self,
         picker: &'a P,

@@ -91,7 +91,7 @@ impl<'c> Attempt<'c> {
             reporter.attempt_started(call.method);
         }
         let [has_dialled, has_waited, has_ended] = Default::default();
-        let is_hedge = call.driver.attempts.get().is_some_and(|attempts| attempts.lock().in_flight > 1);
+        let is_hedge = call.driver.is_hedging();
         Self { call, pick, deadline, is_hedge, stage: Mutex::new(Stage::Starting), has_dialled, has_waited, has_ended }
     }
 
@@ -115,7 +115,7 @@ impl<'c> Attempt<'c> {
 
     /// Returns true if another attempt of the call is in flight.
     pub(crate) fn has_rival(&self) -> bool {
-        self.call.driver.attempts.get().is_some_and(|attempts| attempts.lock().in_flight > 1)
+        self.call.driver.is_hedging()
     }
 
     pub(crate) async fn run<E: Exchange>(&self, exchange: &E) -> Result<E::Output, FailedAttempt> {
