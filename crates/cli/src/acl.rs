@@ -18,7 +18,8 @@ mod token; // acl token and acl bootstrap
 
 use anyhow::Result;
 use clap::Subcommand;
-use tokio::runtime;
+
+use crate::api::block_on;
 
 pub(crate) use text_output::go_time;
 
@@ -52,7 +53,7 @@ pub(crate) enum Command {
 }
 
 pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
-    runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    block_on(async {
         let output = match command {
             Command::Bootstrap(arguments) => Box::pin(token::bootstrap(arguments)).await,
             Command::Explain(arguments) => Box::pin(explain::run(arguments)).await,

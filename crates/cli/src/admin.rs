@@ -5,23 +5,22 @@ mod lists; // tables of conns, streams and slow
 mod proxies; // proconsul proxies
 mod top; // proconsul top
 
-use std::{future::Future, time::Duration};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use proconsul_admin::{
     client::ClientError,
     view::{ConnView, ResetView, SlowView, StreamView},
 };
 use serde_json::json;
-use tokio::runtime;
 
 pub(crate) use self::proxies::{ProxiesArguments, proxies};
 use self::{
     listener::{AdminListener, TOKEN_HINT},
     lists::{PeerFilter, conn_cells, reset_cells, slow_cells, stream_cells},
 };
-use crate::print;
+use crate::{api::block_on, print};
 
 /// Arguments of `proconsul conns`.
 #[derive(Debug, Args)]
@@ -137,7 +136,7 @@ pub(crate) fn slow(arguments: &ListArguments, json: bool) -> Result<()> {
 pub(crate) fn top(arguments: &TopArguments, json: bool) -> Result<()> {
     let client = arguments.listener.client()?;
     let watch = top::Watch { interval: arguments.interval.max(top::INTERVAL_MIN), count: arguments.count };
-    run(async {
+    block_on(async {
         if json {
             top::json_lines(&client, &watch).await
         } else if print::is_terminal() {
@@ -157,7 +156,7 @@ impl ListArguments {
 
 fn end(listener: &AdminListener, kill: &KillArguments, json: bool) -> Result<()> {
     let client = listener.client()?;
-    let killed = run(async { client.kill(kill.id, None).await.map_err(explain) })?;
+    let killed = block_on(async { client.kill(kill.id, None).await.map_err(explain) })?;
     if !killed {
         bail!("there is no connection {} (`proconsul conns` lists them)", kill.id);
     }
@@ -171,11 +170,7 @@ fn end(listener: &AdminListener, kill: &KillArguments, json: bool) -> Result<()>
 
 pub(crate) fn get<T: serde::de::DeserializeOwned>(listener: &AdminListener, path: &str) -> Result<T> {
     let client = listener.client()?;
-    run(async { client.get(path).await.map_err(explain) })
-}
-
-fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    runtime::Builder::new_current_thread().enable_all().build().context("failed to start the runtime")?.block_on(work)
+    block_on(async { client.get(path).await.map_err(explain) })
 }
 
 /// Error of a request to the admin listener, with advice.

@@ -5,6 +5,8 @@ pub(crate) mod methods; // net/rpc methods as requests of the HTTP API
 mod request; // requests, responses and errors
 pub(crate) mod shaped; // JSON of the API, by the shapes of the structures
 
+use std::pin::Pin;
+
 use anyhow::{Context, Result};
 
 pub(crate) use {
@@ -19,6 +21,14 @@ pub(crate) use {
 
 /// Runs a command to its end on a new runtime.
 pub(crate) fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
+    let mut result = None;
+    run_on_new_runtime(Box::pin(async { result = Some(command.await) }))?;
+    result.context("the command has ended without a result")?
+}
+
+/// The part of [`block_on`] that is not generic, so that tokio's scheduler is compiled once for all commands.
+fn run_on_new_runtime(command: Pin<Box<dyn Future<Output = ()> + '_>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("failed to start the runtime")?.block_on(command)
+    runtime.context("failed to start the runtime")?.block_on(command);
+    Ok(())
 }

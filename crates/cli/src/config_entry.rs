@@ -17,9 +17,9 @@ use proconsul_structs::{
     raft::RaftIndex,
 };
 use serde_json::json;
-use tokio::runtime;
 
 use crate::{
+    api::block_on,
     config::parse_entry,
     input::file_or_stdin,
     number::whole,
@@ -118,7 +118,7 @@ fn kind(word: &str) -> Result<ConfigEntryKind> {
 }
 
 pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
-    let output = runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    let output = block_on(async {
         match command {
             Command::Write(arguments) => write(arguments).await,
             Command::Read(arguments) => read(arguments).await,

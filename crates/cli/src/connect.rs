@@ -15,7 +15,6 @@ use proconsul_structs::{
     methods::connect_ca::{ConfigurationGet, ConfigurationSet},
 };
 use serde_json::{Value, json};
-use tokio::runtime;
 
 use crate::{
     api::block_on,
@@ -66,10 +65,9 @@ pub(crate) struct SetConfig {
 }
 
 pub(crate) fn run(command: &Ca, json: bool) -> Result<()> {
-    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let output = match command {
-        Ca::GetConfig(remote) => runtime.block_on(get_config(remote))?,
-        Ca::SetConfig(flags) => runtime.block_on(set_config(flags))?,
+        Ca::GetConfig(remote) => block_on(get_config(remote))?,
+        Ca::SetConfig(flags) => block_on(set_config(flags))?,
     };
     output.print(json);
     Ok(())

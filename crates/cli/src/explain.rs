@@ -11,9 +11,11 @@ use proconsul_structs::{
     discovery_chain::DiscoveryChainRequest,
     methods::{config_entry::List, discovery_chain::Get},
 };
-use tokio::runtime;
 
-use crate::operator::{Output, Remote};
+use crate::{
+    api::block_on,
+    operator::{Output, Remote},
+};
 use entries::{Entries, KINDS};
 
 #[derive(Debug, Subcommand)]
@@ -43,7 +45,7 @@ pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
         Command::Chain(arguments) => arguments,
         Command::Proxy(arguments) => return proxy::run(arguments, json),
     };
-    runtime::Builder::new_current_thread().enable_all().build()?.block_on(chain(arguments))?.print(json);
+    block_on(chain(arguments))?.print(json);
     Ok(())
 }
 

@@ -21,9 +21,9 @@ use proconsul_structs::{
     methods::intention as methods,
 };
 use serde_json::json;
-use tokio::runtime;
 
 use crate::{
+    api::block_on,
     config_entry::display,
     input::file_or_stdin,
     operator::{Output, Remote},
@@ -33,7 +33,7 @@ const EXIT_DENIED: i32 = 1;
 const EXIT_NO_INTENTIONS: i32 = 2;
 
 pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
-    runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    block_on(async {
         match command {
             Command::Create(arguments) => create(arguments, json).await,
             Command::Delete(arguments) => delete(arguments, json).await.context("deleting the intention"),

@@ -9,9 +9,8 @@ mod remote; // typed calls to one server
 
 use anyhow::Result;
 use serde_json::Value;
-use tokio::runtime;
 
-use crate::print;
+use crate::{api::block_on, print};
 use arguments::{Autopilot, Raft, ServerCommand};
 
 pub(crate) use {
@@ -34,7 +33,7 @@ impl Output {
 }
 
 pub(crate) fn run(command: &ServerCommand, json: bool) -> Result<()> {
-    runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    block_on(async {
         let output = match command {
             ServerCommand::Raft(Raft::ListPeers(remote)) => raft::list_peers(remote).await,
             ServerCommand::Raft(Raft::RemovePeer(arguments)) => raft::remove_peer(arguments).await,

@@ -14,11 +14,10 @@ use proconsul_proto::pbpeering::{
 };
 use proconsul_state::PeeringFacts;
 use serde_json::json;
-use tokio::runtime;
 use tonic::metadata::MetadataValue;
 
 use crate::{
-    api::{Fields, Request},
+    api::{Fields, Request, block_on},
     input,
     operator::{Output, Remote},
     snapshot::Format,
@@ -33,7 +32,7 @@ const CALLS: &str = "calls about peerings";
 const REPLY_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) fn run(command: &Command, json: bool) -> Result<()> {
-    runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    block_on(async {
         let (output, shown) = match command {
             Command::GenerateToken { peer, meta, server_external_addresses, shown } => {
                 (generate_token(peer, meta, server_external_addresses).await?, Some(shown))

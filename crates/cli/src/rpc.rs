@@ -15,7 +15,8 @@ mod via; // TLS flags, and the transport to a server
 mod watch; // rpc call --watch
 
 use anyhow::Result;
-use tokio::runtime;
+
+use crate::api::block_on;
 
 pub(crate) use arguments::{Command, secret};
 pub(crate) use exchange::{NoAnswer, Session};
@@ -23,19 +24,18 @@ pub(crate) use grpc::{Refused, status_error};
 pub(crate) use via::{TlsArguments, dial_help};
 
 pub(crate) fn run(command: Command, json: bool) -> Result<()> {
-    let runtime = || runtime::Builder::new_current_thread().enable_all().build();
     match command {
         Command::List(arguments) => match &arguments.source.server {
-            Some(server) => runtime()?.block_on(own::list(server, &arguments, json)),
+            Some(server) => block_on(own::list(server, &arguments, json)),
             None => {
                 list::run(&arguments, json);
                 Ok(())
             }
         },
         Command::Describe(arguments) => match &arguments.source.server {
-            Some(server) => runtime()?.block_on(own::describe(server, &arguments, json)),
+            Some(server) => block_on(own::describe(server, &arguments, json)),
             None => describe::run(&arguments, json),
         },
-        Command::Call(arguments) => runtime()?.block_on(call::run(&arguments, json)),
+        Command::Call(arguments) => block_on(call::run(&arguments, json)),
     }
 }
