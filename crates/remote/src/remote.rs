@@ -45,7 +45,7 @@ impl Remote {
     /// Returns the dialler of a client agent of this datacenter. Without `tls`, connections are in clear.
     pub fn tcp(datacenter: &str, tls: Option<Tls>) -> TcpConnect {
         let options = RpcSessionOptions { idle_streams_max: CLIENT_IDLE_STREAMS_MAX, ..RpcSessionOptions::default() };
-        TcpConnect::new(datacenter, tls).with_session_options(options)
+        TcpConnect::new(datacenter, tls).with_session_options(options).with_ordered_writes()
     }
 
     /// Returns the typed entry for the agent, the HTTP API, DNS and xDS.

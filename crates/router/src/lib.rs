@@ -68,8 +68,8 @@ pub use picker::{Balance, Balancer, Candidate, Order, Priority, Split, key_of};
 pub use policy::Policy;
 #[cfg(feature = "driver")]
 pub use pool::{
-    Call, Connect, ConnectByName, Opened, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session, SessionView,
-    TcpConnect, TimeLimits, call_alone, waits_for_news,
+    Call, Connect, ConnectByName, Opened, Pool, PoolOptions, Retransmissions, RpcSession, RpcSessionOptions, Session,
+    SessionView, TcpConnect, TimeLimits, call_alone, waits_for_news,
 };
 #[cfg(feature = "tls")]
 pub use pool::{Gateways, dial_through, dial_through_from};

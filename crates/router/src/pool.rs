@@ -7,6 +7,7 @@ mod gateways; // connections through mesh gateways
 mod opened; // connections outside of sessions
 mod options; // settings and bounds
 mod progress; // what a transport reports during an attempt
+mod retransmissions; // stops the late delivery of writes that were given up
 mod rpc_stream; // streams that outlive their attempt
 mod session; // session over yamux and net/rpc
 pub(crate) mod spans; // the span of an attempt
@@ -34,6 +35,7 @@ use proconsul_mux::{
 };
 use proconsul_trace::Span;
 use proconsul_yamux::OpenError;
+pub use retransmissions::Retransmissions;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions, call_alone};
 use table::{Dial, Dialled, Pooled, Table};
 pub use tcp::TcpConnect;
@@ -197,6 +199,11 @@ impl Pool {
         let place = self.0.table.lock().connection(&to.datacenter, &self.0.options)?;
         let io = self.0.within(to, self.0.connect.open(to, route)).await?;
         Ok(Opened { server: Arc::clone(to), io, _place: place })
+    }
+
+    /// See [`Connect::retransmissions`].
+    pub fn retransmissions(&self) -> Option<&Retransmissions> {
+        self.0.connect.retransmissions()
     }
 
     /// Forgets a server, which has left. Its session closes after the last call on it.

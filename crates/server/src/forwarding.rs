@@ -32,7 +32,7 @@ use proconsul_client::{Options, is_repeatable, lifetime};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
 use proconsul_raft::Raft;
-use proconsul_router::{Destination, engine::RetryBudget, waits_for_news};
+use proconsul_router::{Destination, Retransmissions, engine::RetryBudget, waits_for_news};
 use proconsul_services::{
     Failure, ForwardTarget, Leadership,
     acl::{OpenUse, Resolver},
@@ -62,6 +62,11 @@ pub(crate) trait Servers: Send + Sync {
     /// Makes a call without an effect on the connection for writes. Resolves when the server responds, or refuses or closes that
     /// connection. It never resolves if a dial goes unanswered.
     fn probe<'a>(&'a self, datacenter: &'a str, address: SocketAddr) -> BoxFuture<'a, ()>;
+
+    /// Returns the limits on the retransmissions of all connections that carry writes.
+    fn retransmissions(&self) -> Vec<&Retransmissions> {
+        Vec::new()
+    }
 }
 
 /// Reason why a forwarded call has no reply.

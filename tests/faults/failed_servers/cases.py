@@ -17,6 +17,8 @@ from faults.lab.relay import YAMUX
 Finding: TypeAlias = tuple[bool, str]
 
 _ROUND_TRIP_SECONDS = 0.01
+_RETRANSMISSION_GAP_SECONDS = 0.04
+"""TCP retransmits one segment, and the cancellation behind it only a round trip later."""
 _FORGIVING_SECONDS = 12
 """The other servers refuse an agent while it is steered. After this time it has found them working again."""
 _QUICK_RAFT = {"raft_multiplier": 1}
@@ -68,6 +70,34 @@ def given_up_write_at_a_cut_off_follower(bed: Bed) -> Finding:
         pool.submit(_outcome, agent, "PUT", "kv/other", "x")
         time.sleep(15)
     return _stays(leader, read_back.result(), seconds=12)  # TCP retransmits 26 to 29 s after the write.
+
+
+def given_up_write_at_a_lost_follower(bed: Bed) -> Finding:
+    """Gossip loses the agent's follower, which moves the agent. TCP must not deliver the write when it returns."""
+    agent, follower, (leader, *_) = _agent_at_a_follower(bed, gossip_lan=_QUICK_GOSSIP)
+    delay_on_loopback(f"from {follower.ip} ipproto tcp sport {PORTS['server']}", _RETRANSMISSION_GAP_SECONDS)
+    time.sleep(_FORGIVING_SECONDS)
+    agent.http("PUT", "kv/config", "first")
+    began = time.monotonic()
+    with follower.deaf_to(agent):
+        with follower.unplugged():
+            _give_up_a_write(agent)
+            read_back = _overwrite(agent, leader, timeout=2)
+        follower.insist("PUT", "kv/other", "x")  # From here on it would forward the write at once.
+    return _stays(leader, read_back, seconds=time.monotonic() - began + 3)  # TCP doubles its pauses.
+
+
+def given_up_write_at_a_former_leader(bed: Bed) -> Finding:
+    """A follower's packets to its leader are lost, and another server takes over before the link heals."""
+    leader, follower, successor = leader_first(bed.servers(performance=_STEADY_RAFT))
+    successor_id = successor.call("GET", "agent/self")["Config"]["NodeID"]
+    delay_on_loopback(f"from {leader.ip} ipproto tcp sport {PORTS['server']}", _RETRANSMISSION_GAP_SECONDS)
+    follower.insist("PUT", "kv/config", "first")
+    with leader.deaf_to(follower):
+        _give_up_a_write(follower)
+        leader.insist("POST", f"operator/raft/transfer-leader?id={successor_id}")
+        read_back = _overwrite(follower, successor, timeout=1)
+    return _stays(successor, read_back, seconds=8)
 
 
 def deaf_server(bed: Bed) -> Finding:
@@ -344,6 +374,8 @@ CASES: dict[str, Callable[[Bed], Finding]] = {
         deaf_leader,
         given_up_write,
         given_up_write_at_a_cut_off_follower,
+        given_up_write_at_a_lost_follower,
+        given_up_write_at_a_former_leader,
         reused_address,
         isolated_agent,
         server_without_new_tokens,

@@ -1,10 +1,12 @@
 //! Client side of the port: dials a route on a proconsul or Consul server.
 mod dialler; // dials a route of a `Port`
+mod user_timeout; // limits the retransmissions of a connection in use
 
 use std::{
     fmt, io,
     net::{IpAddr, SocketAddr},
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -19,7 +21,8 @@ use tokio::{
 #[cfg(feature = "tls")]
 use tokio_rustls::rustls::{CommonState, Error as TlsError, pki_types::CertificateDer};
 
-pub use self::dialler::Dialler;
+use self::user_timeout::SecondDescriptor;
+pub use self::{dialler::Dialler, user_timeout::UserTimeout};
 #[cfg(feature = "tls")]
 use super::{tls, tls_stream::ClientTlsStream};
 use crate::{Route, preamble};
@@ -47,6 +50,7 @@ pub enum Via {
 pub struct Dialled {
     io: Io,
     peer: SocketAddr,
+    second_descriptor: Option<Arc<SecondDescriptor>>,
 }
 
 #[derive(Debug)]
@@ -265,9 +269,9 @@ async fn connect(
     }
     #[cfg(feature = "tls")]
     if let Some(handshake) = plan.handshake {
-        return Ok(Dialled { io: handshake.perform(tcp, step).await?, peer });
+        return Ok(Dialled { io: handshake.perform(tcp, step).await?, peer, second_descriptor: None });
     }
-    Ok(Dialled { io: Io::Plain(tcp), peer })
+    Ok(Dialled { io: Io::Plain(tcp), peer, second_descriptor: None })
 }
 
 #[cfg(feature = "tls")]
@@ -343,19 +347,19 @@ impl Dialled {
         self.peer
     }
 
-    /// Lets the kernel drop the connection, with its undelivered bytes, once sent data has been unacknowledged for
-    /// `limit`. This is Linux's `TCP_USER_TIMEOUT`, which gRPC sets too (gRFC A18).
+    /// Returns a handle that limits the retransmissions of this connection, also after it was moved to its task. The
+    /// first call takes a second file descriptor, and its `after_close` is the limit once the connection is dropped.
     ///
     /// # Errors
-    /// The kernel has rejected the option.
-    #[cfg(target_os = "linux")]
-    pub fn set_user_timeout(&mut self, limit: Duration) -> io::Result<()> {
-        let set = |socket: &TcpStream| socket2::SockRef::from(socket).set_tcp_user_timeout(Some(limit));
-        match &mut self.io {
-            Io::Plain(socket) => set(socket),
+    /// The process has no file descriptor left.
+    pub fn user_timeout(&mut self, after_close: Duration) -> io::Result<UserTimeout> {
+        let descriptor = match (self.second_descriptor.take(), &mut self.io) {
+            (Some(descriptor), _) => descriptor,
+            (None, Io::Plain(socket)) => SecondDescriptor::of(socket, after_close)?,
             #[cfg(feature = "tls")]
-            Io::Tls(io) => set(io.socket_mut()),
-        }
+            (None, Io::Tls(io)) => SecondDescriptor::of(io.socket_mut(), after_close)?,
+        };
+        Ok(self.second_descriptor.insert(descriptor).user_timeout())
     }
 }
 

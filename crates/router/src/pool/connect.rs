@@ -11,7 +11,7 @@ use proconsul_netrpc::{
 };
 use proconsul_types::WireText;
 
-use crate::{Cause, Io, Peer, RpcSession};
+use crate::{Cause, Io, Peer, Retransmissions, RpcSession};
 
 /// Makes connections to servers. [`TcpConnect`](crate::TcpConnect) is the usual one; simulations have their own.
 pub trait Connect: Send + Sync + 'static {
@@ -20,6 +20,11 @@ pub trait Connect: Send + Sync + 'static {
 
     /// Connects to a server on a route of its port, which has been announced when this returns.
     fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>>;
+
+    /// Returns the limits on the retransmissions of these connections, if they keep writes in order.
+    fn retransmissions(&self) -> Option<&Retransmissions> {
+        None
+    }
 }
 
 /// A session with one server: many calls at a time. It closes when its last handle is dropped.

@@ -19,6 +19,7 @@ use proconsul_types::Secret;
 use super::gateways::{Gateways, NO_TLS, dial_through_from, failed, unusable};
 use super::{
     connect::{Connect, Session},
+    retransmissions::Retransmissions,
     session::{RpcSession, RpcSessionOptions},
 };
 use crate::{DIAL_TIMEOUT, Io, Peer};
@@ -36,6 +37,7 @@ pub struct TcpConnect {
     options: RpcSessionOptions,
     local_ping_timeout: Duration,
     local_user_timeout: Option<Duration>,
+    retransmissions: Option<Retransmissions>,
     token: Option<Arc<Secret>>,
 }
 
@@ -51,6 +53,7 @@ impl TcpConnect {
             options: RpcSessionOptions::default(),
             local_ping_timeout: Duration::ZERO,
             local_user_timeout: None,
+            retransmissions: None,
             token: None,
         }
     }
@@ -85,11 +88,19 @@ impl TcpConnect {
         self
     }
 
+    /// Stops retransmitting a write that was given up, once its connection is closed or later writes go to another
+    /// server. A router with the policy of Consul's agents or servers reports those writes. Each connection for calls
+    /// then takes two file descriptors. It has an effect only on Linux.
+    #[must_use]
+    pub fn with_ordered_writes(self) -> Self {
+        Self { retransmissions: Some(Retransmissions::default()), ..self }
+    }
+
     /// Drops a connection for calls within the own datacenter once sent data has been unacknowledged for `timeout`, so
-    /// that no request arrives later than that. It has an effect only on Linux.
+    /// that no request arrives later than that. It implies [`with_ordered_writes`](Self::with_ordered_writes).
     #[must_use]
     pub fn with_local_user_timeout(self, timeout: Duration) -> Self {
-        Self { local_user_timeout: Some(timeout), ..self }
+        Self { local_user_timeout: Some(timeout), ..self.with_ordered_writes() }
     }
 
     /// See [`RpcSession::with_token`].
@@ -104,14 +115,12 @@ impl TcpConnect {
         RpcSessionOptions { ping_timeout, ..self.options.clone() }
     }
 
-    #[cfg_attr(not(target_os = "linux"), allow(unused, reason = "only Linux has this socket option"))]
     fn limit_delivery(&self, mut dialled: Dialled, to: &Peer, route: Route) -> Dialled {
         // The timeout also ends a transfer whose reader pauses, as the reader of a snapshot may.
-        let applies = to.datacenter == self.datacenter && !matches!(route, Route::Raft | Route::Snapshot);
-        let timeout = self.local_user_timeout.filter(|_| applies);
-        #[cfg(target_os = "linux")]
-        if let Some(Err(error)) = timeout.map(|timeout| dialled.set_user_timeout(timeout)) {
-            tracing::debug!(server = %to, %error, "TCP_USER_TIMEOUT could not be set");
+        let carries_calls = !matches!(route, Route::Raft | Route::Snapshot);
+        if let Some(retransmissions) = self.retransmissions.as_ref().filter(|_| carries_calls) {
+            let usual_limit = self.local_user_timeout.filter(|_| to.datacenter == self.datacenter);
+            retransmissions.follow(&mut dialled, to, usual_limit);
         }
         dialled
     }
@@ -159,6 +168,10 @@ impl Connect for TcpConnect {
 
     fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
         Box::pin(async move { Ok(Box::new(self.dial(to, route).await?) as Box<dyn Io>) })
+    }
+
+    fn retransmissions(&self) -> Option<&Retransmissions> {
+        self.retransmissions.as_ref()
     }
 }
 

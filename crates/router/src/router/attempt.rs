@@ -399,6 +399,11 @@ impl Progress for Attempt<'_> {
         if liveness.is_some_and(|liveness| liveness.standing() != Standing::Responsive) {
             self.steer_away()?;
         }
+        if self.call.is_ordered
+            && let Some(retransmissions) = self.pool().retransmissions()
+        {
+            retransmissions.writes_go_to(&self.server().datacenter, self.server().address);
+        }
         *self.stage.lock() = Stage::Sent(liveness.cloned());
         Ok(())
     }

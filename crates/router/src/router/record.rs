@@ -135,6 +135,9 @@ impl Attempt<'_> {
         if self.call.is_ordered {
             let connection = self.liveness().map(|liveness| liveness.lifetime());
             self.call.router.directory.lock().write_given_up(&self.pick, connection, now);
+            if let Some(retransmissions) = self.pool().retransmissions() {
+                retransmissions.write_given_up(&self.server().datacenter, self.server().address);
+            }
             metrics::counter!(metric::ROUTER_GIVEN_UP_WRITES.name).increment(1);
             let (server, method) = (self.server(), self.call.method);
             tracing::debug!(%server, method, "a sent write was given up, so the next writes stay with its server");

@@ -16,7 +16,9 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_admin::view::{ConnState, ConnView, TlsView};
 use proconsul_mux::{Route, driver::dial::DialError, row_of};
-use proconsul_router::{Call, Cause, Connect, Io, Peer, RequestExtras, RpcSession, Session, TcpConnect};
+use proconsul_router::{
+    Call, Cause, Connect, Io, Peer, RequestExtras, Retransmissions, RpcSession, Session, TcpConnect,
+};
 use proconsul_tls::Tls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -101,6 +103,10 @@ impl Connect for Tracker {
             let inner = self.connect.open(to, route).await?;
             Ok(Box::new(Counted { inner, link: self.add(to, route) }) as Box<dyn Io>)
         })
+    }
+
+    fn retransmissions(&self) -> Option<&Retransmissions> {
+        self.connect.retransmissions()
     }
 }
 

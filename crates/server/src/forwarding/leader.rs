@@ -4,6 +4,7 @@
 mod channels; // gRPC connections to the leader
 mod grpc; // attempts of a gRPC call
 mod netrpc; // attempts of a net/rpc call
+mod write_order; // writes that were given up before an election
 
 use std::{future::pending, net::SocketAddr, time::Duration};
 
@@ -20,6 +21,7 @@ use proconsul_types::WireText;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::grpc::GrpcToLeader;
+use self::write_order::WriteInTransit;
 use super::Forwarder;
 use crate::cluster::LeaderLoss;
 
@@ -204,11 +206,18 @@ impl<T: LeaderTransport> Picker for LeaderCall<'_, T> {
                 .handle_here()
                 .await
                 .map_or_else(|| unsent(Failure::NOT_LEADER), |handled| (handled, None)),
-            Ok(address) => tokio::select! {
-                biased;
-                sent = self.transport.send(*address) => sent,
-                never = self.follow_leadership(*address, driver) => never,
-            },
+            Ok(address) => {
+                let write = (!self.call.is_repeatable).then(|| WriteInTransit::new(self.forwarder, *address));
+                let (outcome, cause) = tokio::select! {
+                    biased;
+                    sent = self.transport.send(*address) => sent,
+                    never = self.follow_leadership(*address, driver) => never,
+                };
+                if let (Some(write), None) = (write, &cause) {
+                    write.succeeded();
+                }
+                (outcome, cause)
+            }
             Err(unknown) => unsent(unknown.clone()),
         };
         let Some(cause) = cause else { return Ok(outcome) };

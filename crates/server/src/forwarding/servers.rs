@@ -9,7 +9,8 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_router::{
-    Call, Cause, Destination, LEADER_CHECK, NoRoute, Outgoing, Peer, Pool, RouteError, Router, TcpConnect,
+    Call, Cause, Destination, LEADER_CHECK, NoRoute, Outgoing, Peer, Pool, Retransmissions, RouteError, Router,
+    TcpConnect,
 };
 use proconsul_tls::Tls;
 
@@ -58,6 +59,11 @@ impl OtherServers {
 }
 
 impl Servers for OtherServers {
+    fn retransmissions(&self) -> Vec<&Retransmissions> {
+        // gRPC's connections to the leader are the router's.
+        [&self.writes, self.router.pool()].into_iter().filter_map(Pool::retransmissions).collect()
+    }
+
     fn probe<'a>(&'a self, datacenter: &'a str, address: SocketAddr) -> BoxFuture<'a, ()> {
         let Call { method, body, .. } = LEADER_CHECK;
         Box::pin(async move {

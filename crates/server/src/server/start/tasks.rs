@@ -65,7 +65,7 @@ pub(super) async fn start_leading(
 /// so that a failed start leaves no task behind.
 pub(super) fn start_background(basis: &Basis, backend: &Backend, leading: Leading) -> Vec<JoinHandle<()>> {
     let (supervisor, context, write_pool) = (&basis.supervisor, &backend.services.context, backend.write_pool.clone());
-    vec![
+    let mut tasks = vec![
         leading.task,
         supervisor.spawn("ACL cache", Arc::clone(&backend.services.acl).run(Arc::clone(context))),
         supervisor.spawn("connection pool", async move { write_pool.run().await }),
@@ -74,5 +74,9 @@ pub(super) fn start_background(basis: &Basis, backend: &Backend, leading: Leadin
         supervisor.spawn("slow calls", methods::remove_expired(Arc::clone(&backend.slow))),
         supervisor.spawn("mesh certificates", leading.mesh_tls),
         supervisor.spawn("certificate files", files::watch(basis.tls.clone(), files::EVERY)),
-    ]
+    ];
+    if let Some(forwarder) = backend.forwarder.clone() {
+        tasks.push(supervisor.spawn("leader changes", async move { forwarder.follow_leaders().await }));
+    }
+    tasks
 }

@@ -1,0 +1,129 @@
+//! Stops TCP from delivering a write that was given up, once later writes take another path.
+//!
+//! Gossip or an election can move the writes to another server while such a write is still in the kernel's send buffer.
+//! When the link healed, TCP would retransmit it, and it would undo the later writes. Closing the connection would fail
+//! its other calls at a server that has only paused. A short user timeout ends it only if its packets are being lost.
+use std::{
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use proconsul_mux::driver::dial::{Dialled, UserTimeout};
+
+use crate::{Peer, liveness::now};
+
+/// User timeout of a connection that is closed, or that later writes overtake. It allows for one lost packet.
+const OVERTAKEN_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Time after which a write that was given up has arrived, or the keepalive has closed its connection.
+const IN_TRANSIT_MAX: Duration = Duration::from_secs(60);
+
+/// Limits the retransmissions of the connections that carry a caller's writes. See
+/// [`TcpConnect::with_ordered_writes`](crate::TcpConnect::with_ordered_writes).
+#[derive(Debug, Default)]
+pub struct Retransmissions(Mutex<Vec<Connection>>);
+
+#[derive(Debug)]
+struct Connection {
+    datacenter: Arc<str>,
+    server: SocketAddr,
+    timeout: UserTimeout,
+    usual_limit: Option<Duration>,
+    writes: Writes,
+}
+
+/// What has become of the writes on one connection.
+#[derive(Debug, Default)]
+struct Writes {
+    given_up_at: Option<Instant>,
+    go_elsewhere: bool,
+    is_overtaken: bool,
+}
+
+impl Writes {
+    /// Updates `is_overtaken`, and returns true if it has changed.
+    fn update(&mut self, now: Instant) -> bool {
+        let is_in_transit = self.given_up_at.is_some_and(|at| now.saturating_duration_since(at) < IN_TRANSIT_MAX);
+        let was_overtaken = std::mem::replace(&mut self.is_overtaken, is_in_transit && self.go_elsewhere);
+        was_overtaken != self.is_overtaken
+    }
+}
+
+impl Retransmissions {
+    /// Records that nobody waits any longer for a write that was sent to this server.
+    pub fn write_given_up(&self, datacenter: &str, server: SocketAddr) {
+        self.change(datacenter, |connection| {
+            if connection.server == server {
+                connection.writes.given_up_at = Some(now());
+            }
+        });
+    }
+
+    /// Records that the writes for a datacenter go to this server from now on.
+    pub fn writes_go_to(&self, datacenter: &str, server: SocketAddr) {
+        self.change(datacenter, |connection| connection.writes.go_elsewhere = connection.server != server);
+    }
+
+    /// Follows a new connection until it is closed. The pool's quotas bound their number.
+    pub(super) fn follow(&self, dialled: &mut Dialled, to: &Peer, usual_limit: Option<Duration>) {
+        let timeout = match dialled.user_timeout(OVERTAKEN_TIMEOUT) {
+            Ok(timeout) => timeout,
+            Err(error) => {
+                tracing::warn!(server = %to, %error, "the retransmissions of a connection cannot be limited");
+                return;
+            }
+        };
+        let datacenter = Arc::clone(&to.datacenter);
+        let connection = Connection { datacenter, server: to.address, timeout, usual_limit, writes: Writes::default() };
+        connection.set_limit();
+        let mut connections = self.0.lock();
+        connections.retain(|connection| !connection.timeout.is_closed());
+        connections.push(connection);
+    }
+
+    fn change(&self, datacenter: &str, change: impl Fn(&mut Connection)) {
+        let now = now();
+        for connection in self.0.lock().iter_mut().filter(|connection| &*connection.datacenter == datacenter) {
+            change(connection);
+            if connection.writes.update(now) {
+                let (server, is_overtaken) = (connection.server, connection.writes.is_overtaken);
+                tracing::debug!(%server, is_overtaken, "the user timeout changes for a write that was given up");
+                connection.set_limit();
+            }
+        }
+    }
+}
+
+impl Connection {
+    fn set_limit(&self) {
+        let limit = if self.writes.is_overtaken { Some(OVERTAKEN_TIMEOUT) } else { self.usual_limit };
+        if let Err(error) = self.timeout.set(limit) {
+            tracing::debug!(server = %self.server, %error, "TCP_USER_TIMEOUT could not be set");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_recent_write_that_was_given_up_is_overtaken() {
+        let start = now();
+        let mut writes = Writes::default();
+        // Each row has: whether a write was given up, whether writes go elsewhere, the age, and the expected result.
+        for (is_given_up, go_elsewhere, age, [has_changed, is_overtaken]) in [
+            (false, true, Duration::ZERO, [false, false]),
+            (true, false, Duration::ZERO, [false, false]),
+            (true, true, Duration::ZERO, [true, true]),
+            (true, true, IN_TRANSIT_MAX / 2, [false, true]),
+            (true, false, IN_TRANSIT_MAX / 2, [true, false]),
+            (true, true, IN_TRANSIT_MAX, [false, false]),
+        ] {
+            writes = Writes { given_up_at: is_given_up.then_some(start), go_elsewhere, ..writes };
+            assert_eq!([writes.update(start + age), writes.is_overtaken], [has_changed, is_overtaken], "{writes:?}");
+        }
+    }
+}
