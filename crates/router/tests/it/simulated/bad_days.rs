@@ -27,6 +27,7 @@ impl Run {
     }
 
     fn agent_with(configure: fn(Directory) -> Directory) -> Self {
+        proconsul_testkit::ensure_seeded();
         let network = Run::new(0, None, false).network;
         let directory = configure(Directory::new("dc1", "own", Order::Balanced, 1));
         let router = Router::with_policy(directory, network.clone(), RouterOptions::default(), Policy::CONSUL_AGENT);
