@@ -1,8 +1,8 @@
 """Histories in which a client agent has to leave a server, or a call has to outlast an election.
 
 They hold with Consul as `--binary`, unless its keepalive happens to expire during a pause. The exceptions are
-`peerings-at-a-paused-leader` and `grpc-writes-at-a-paused-leader`, where Consul's calls wait for that keepalive, and the
-writes that are given up at a lost follower or a former leader, which Consul delivers late.
+`peerings-at-a-paused-leader` and `grpc-writes-at-a-paused-leader`, where Consul's calls wait for that keepalive, and
+the writes that are given up at a lost follower or a former leader, which Consul delivers late.
 """
 
 import argparse
