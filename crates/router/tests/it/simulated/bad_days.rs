@@ -286,7 +286,13 @@ async fn an_agent_changes_its_server_after_every_error_but_a_tokens_own_limit() 
 
 #[tokio::test(start_paused = true)]
 async fn an_agent_whose_server_is_limited_soon_finds_the_servers_that_have_returned_from_an_outage() {
-    let run = Run::agent();
+    for seed in 0..40 {
+        proconsul_testkit::seed(seed);
+        limit_the_only_server_that_is_known_to_work(Run::agent()).await;
+    }
+}
+
+async fn limit_the_only_server_that_is_known_to_work(run: Run) {
     let set_all = |condition| (0..NODES.len()).for_each(|node| run.network.world().set(address(0, node), condition));
     set_all(Condition::Down);
     for _ in 0..10 {
@@ -298,7 +304,13 @@ async fn an_agent_whose_server_is_limited_soon_finds_the_servers_that_have_retur
 
     with_machine(&run.network, address(0, 0), |machine| machine.refusal = Some(WireText::RATE_LIMITED));
     set_all(Condition::Up);
-    run.succeeds("dc1", None, SEC * 4).await.unwrap();
+    // The others are back in use within 4 s. The refused call may have begun its fourth pause just before, which ends
+    // within the hold time.
+    let later_call = async {
+        sleep(SEC * 3).await;
+        run.succeeds("dc1", None, SEC).await
+    };
+    tokio::try_join!(run.succeeds("dc1", None, RouterOptions::default().hold), later_call).unwrap();
 }
 
 #[tokio::test(start_paused = true)]
