@@ -43,6 +43,7 @@ pub struct ReceiveWindows {
 
 /// The progress of a stream's reader. All sizes are in bytes.
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub struct Progress {
     /// The stream's identifier.
     pub stream: u32,
