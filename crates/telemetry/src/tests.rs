@@ -218,7 +218,7 @@ fn what_a_server_emits_stands_in_the_table() {
         !seen.contains(name)
             && !routers.contains(name)
             // An application emits these, and the tests of `proconsul-mesh` check them.
-            && !name.starts_with("mesh.native.")
+            && !["mesh.native.", "http.client.", "http.server."].iter().any(|prefix| name.starts_with(prefix))
             && !own_services.iter().any(|prefix| name.starts_with(prefix))
             // Only a failing disk causes this one.
             && *name != metric::DATA_DIR_WRITE_FAILED.name
