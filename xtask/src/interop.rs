@@ -305,7 +305,7 @@ fn our_side(peers: &Peers) -> Result<()> {
     );
     let started = Instant::now();
     let status = logged(&mut servers::cargo())
-        // All packages, so that their features are those of `cargo test --workspace` and nothing is compiled again.
+        // All packages, so that they have the features of `cargo test --workspace` and nothing is compiled again.
         .args(["test", "--quiet", "--workspace", "--test", "interop", "--test", "it"])
         .args(["--", "--nocapture", "--include-ignored", GO_TEST_SUFFIX])
         .env(servers::GO_SERVER_VAR, &peers.server)

@@ -47,7 +47,7 @@ pub struct RouteAction {
     pub group: usize,
     /// The length of the path's matched prefix, and its replacement. A greater length stands for the whole path.
     pub prefix_rewrite: Option<(usize, String)>,
-    /// Header changes, which follow those of the split.
+    /// Header changes, which are applied after the split's.
     pub headers: SplitHeaders,
     /// Limits the wait for a server, and the time from the end of the request to the end of the response.
     pub request_timeout: Option<Duration>,

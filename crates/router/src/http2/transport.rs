@@ -242,7 +242,7 @@ impl GrpcRequest {
     }
 }
 
-/// Applies the header changes of the attempt's split, and then those of its route, as Envoy does.
+/// Applies the header changes of the attempt's split, and then its route's, as Envoy does.
 pub(crate) fn change_response(progress: &dyn Progress, headers: &mut HeaderMap) {
     for changes in progress.split_headers().into_iter().chain(progress.route().map(|route| &route.headers)) {
         changes.response.apply(headers);
