@@ -26,6 +26,7 @@ pub use self::bodies::ResponseBody;
 use self::{bodies::RequestBody, measured::Measurement};
 use crate::{
     Error, Mesh,
+    lookup::Routing,
     upstreams::{NONE_LISTED, service_of},
 };
 
@@ -140,8 +141,9 @@ impl HttpClient {
         let is_http2 = upstream.routing.borrow().is_http2 || request.version() == Version::HTTP_2;
         set_target(&mut request, is_http2)
             .map_err(|error| Error::Setting(format!("the request's host is invalid: {error}")))?;
-        set_length(&mut request);
-        upstream.http.send(request, self.timeout, began.elapsed()).await.map_err(|error| error_of(service, &error))
+        set_framing(&mut request);
+        let result = upstream.http.send(request, self.timeout, began.elapsed()).await;
+        result.map_err(|error| error_of(service, &upstream.routing.borrow(), &error))
     }
 }
 
@@ -161,19 +163,28 @@ fn set_target(request: &mut Request<AnyBody>, is_http2: bool) -> Result<(), http
     Ok(())
 }
 
-/// Announces the length of a body that knows it (RFC 9110, 8.6).
-fn set_length(request: &mut Request<AnyBody>) {
-    let expects_body = [Method::POST, Method::PUT, Method::PATCH].contains(request.method());
-    if let Some(length) = request.body().size_hint().exact().filter(|length| *length > 0 || expects_body)
-        && !request.headers().contains_key(TRANSFER_ENCODING)
-    {
-        request.headers_mut().entry(CONTENT_LENGTH).or_insert(length.into());
+/// Announces the length of a body that knows it (RFC 9110, 8.6). Any other body is chunked in HTTP/1, where hyper would
+/// otherwise drop it from a GET.
+fn set_framing(request: &mut Request<AnyBody>) {
+    if [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| request.headers().contains_key(name)) {
+        return;
     }
+    let expects_body = [Method::POST, Method::PUT, Method::PATCH].contains(request.method());
+    let has_chunks = request.version() == Version::HTTP_11 && request.method() != Method::CONNECT;
+    let (name, value) = match request.body().size_hint().exact() {
+        Some(length) if length > 0 || expects_body => (CONTENT_LENGTH, length.into()),
+        None if has_chunks => (TRANSFER_ENCODING, HeaderValue::from_static("chunked")),
+        _ => return,
+    };
+    request.headers_mut().insert(name, value);
 }
 
-fn error_of(service: &str, error: &SendError) -> Error {
+fn error_of(service: &str, routing: &Routing, error: &SendError) -> Error {
     let service = service.to_owned();
     let cause = match (&error.cause, &error.server) {
+        (Cause::NoRoute(_), _) if routing.endpoints().next().is_some() => {
+            format!("{NONE_LISTED} where the service-router or service-splitter sends this request")
+        }
         (Cause::NoRoute(_), _) => NONE_LISTED.to_owned(),
         (cause @ Cause::Dial(_), _) | (cause, None) => ErrorChain(cause).to_string(),
         (Cause::TimedOut(_), Some(server)) => format!("{}: no connection within the timeout", server.address),

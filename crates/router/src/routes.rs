@@ -49,7 +49,7 @@ pub struct RouteAction {
     pub prefix_rewrite: Option<(usize, String)>,
     /// Header changes, which are applied after the split's.
     pub headers: SplitHeaders,
-    /// Limits the wait for a server, and the time from the end of the request to the end of the response.
+    /// Limits the wait for a server, a stall of the upload, and the time from the request's end to the response's end.
     pub request_timeout: Option<Duration>,
     /// Limits the time in which neither the request nor the response makes progress.
     pub idle_timeout: Option<Duration>,

@@ -1,4 +1,5 @@
 //! The HTTP client and channels under routers, timeouts and failures.
+mod bodies; // the framing of a request's body
 #[cfg(target_os = "linux")]
 mod dead_host; // dropped packets, in a network namespace
 mod http2; // shared connections, and what goes over the wire

@@ -130,7 +130,9 @@ impl ResponseTimer {
             for (limit, since, text) in [
                 (self.callers_timeout, stalled, "the request's body was not read for"),
                 (self.callers_timeout, ended.filter(|_| !self.has_head), "no response in"),
-                (self.request_timeout, ended, "no complete response within the service's RequestTimeout of"),
+                // A sidecar's buffers would take megabytes of the upload, and its timeout would then begin.
+                (self.request_timeout, stalled, "the request's body was not read within the RequestTimeout of"),
+                (self.request_timeout, ended, "no complete response within the RequestTimeout of"),
                 (self.idle_timeout, Some(latest), "no data within the route's IdleTimeout of"),
             ] {
                 let Some(limit) = limit else { continue };

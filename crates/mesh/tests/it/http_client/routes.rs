@@ -57,7 +57,7 @@ async fn a_route_rewrites_the_prefix_and_changes_headers_after_its_split() {
         }
         // The default route has no instance, and does not borrow one.
         let result = world.shop.http_client().timeout(Duration::from_millis(100)).request(get("/")).await;
-        assert!(matches!(result, Err(Error::Unreachable { .. })), "{result:?}");
+        assert!(matches!(&result, Err(Error::Unreachable { cause, .. }) if cause.contains("router")), "{result:?}");
     }
 }
 

@@ -97,6 +97,20 @@ async fn the_chains_timeouts_end_responses_and_their_bodies() {
 }
 
 #[tokio::test]
+async fn the_chains_timeout_ends_an_upload_that_is_not_read() {
+    for protocol in PROTOCOLS {
+        let world = World::start(protocol).await;
+        let _billing = world.serve("billing", application()).await;
+        world.datacenter.entry("service-resolver", "billing", json!({"RequestTimeout": "300ms"})).await;
+        until("the upload times out", async || {
+            let result = soon(world.shop.http_client().request(post("/hang", pieces(stream::repeat(50_000))))).await;
+            matches!(result, Err(Error::NoResponse { is_timeout: true, cause, .. }) if cause.contains("was not read"))
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn a_resolvers_timeout_applies_to_netrpc_calls_but_not_to_watches() {
     let world = World::start("grpc").await;
     let _billing = world.serve("billing", server("a")).await;
