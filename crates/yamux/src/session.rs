@@ -81,8 +81,10 @@ pub struct Session<T> {
     windows: ReceiveWindows,
     /// Received bytes of all streams that have not been consumed. The sum saturates, far beyond the windows' budget.
     unread_bytes: u32,
-    /// See [`set_congested`](Self::set_congested).
-    is_congested: bool,
+    /// See [`defer_large_writes`](Self::defer_large_writes).
+    defers_large_writes: bool,
+    /// A backlog may have window left, and then waits for [`send_deferred`](Self::send_deferred).
+    has_deferred: bool,
     over: Option<SessionError>,
     /// Bytes in all streams' backlogs.
     backlog_bytes: usize,
@@ -121,7 +123,8 @@ impl<T> Session<T> {
             pacing: None,
             windows: ReceiveWindows::default(),
             unread_bytes: 0,
-            is_congested: false,
+            defers_large_writes: false,
+            has_deferred: false,
             over: None,
             backlog_bytes: 0,
             body: Body::default(),

@@ -199,15 +199,15 @@ impl Calls {
 
     /// Advances one response that waited for its turn to send, one woken call and one new call, so that no kind starves another.
     pub(super) fn step(&mut self, session: &mut Session) {
+        // On a narrow link, the sender's frame fills the output again in every step.
+        let has_room = !session.is_congested();
         if let Some(stream) = session.next_sender() {
             self.resume(stream, false, session);
         }
         if let Some(stream) = self.runnable.pop_front() {
             self.resume(stream, true, session);
         }
-        if !session.is_congested()
-            && let Some(request) = session.next_request()
-        {
+        if has_room && let Some(request) = session.next_request() {
             self.start(request, session);
         }
     }

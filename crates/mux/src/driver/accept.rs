@@ -27,6 +27,11 @@ const BACKLOG: i32 = 1024;
 /// Interval of TCP keepalive probes. It is Go's default, so that half-open connections end as with Consul.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
+/// Bytes that the kernel holds beyond those in flight. After a fast transfer it would hold megabytes, and a small call
+/// could not overtake them when the link narrows.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
 /// Peers without an address, as on a Unix socket, cannot be told apart. Together they have the limit of this many clients.
 const CLIENTS_WITHOUT_ADDRESS: usize = 100;
 
@@ -74,7 +79,7 @@ impl Listener {
     }
 }
 
-/// Turns on `TCP_NODELAY` and, unless it is on already, TCP's keepalive.
+/// Turns on `TCP_NODELAY` and, unless they are set already, TCP's keepalive and Linux's `TCP_NOTSENT_LOWAT`.
 ///
 /// # Errors
 /// An error of the operating system.
@@ -82,6 +87,11 @@ pub fn configure_tcp<'s>(socket: impl Into<SockRef<'s>>) -> io::Result<()> {
     let socket = socket.into();
     if !socket.keepalive()? {
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
+    }
+    // Some sandboxes do not have the option.
+    #[cfg(target_os = "linux")]
+    if socket.tcp_notsent_lowat().is_ok_and(|bytes| bytes == 0) {
+        socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
     }
     socket.set_tcp_nodelay(true)
 }
@@ -238,5 +248,25 @@ impl ClientSlot {
 impl Drop for ClientSlot {
     fn drop(&mut self) {
         self.counts.lock().release(self.client);
+    }
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn connections_inherit_a_limit_on_unsent_bytes_and_the_users_limit_stays() {
+        for (configured, expected) in [(0, UNSENT_BYTES_MAX), (1 << 20, 1 << 20)] {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            SockRef::from(&listener).set_tcp_notsent_lowat(configured).unwrap();
+            configure_tcp(&listener).unwrap();
+            let _client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let (accepted, _) = listener.accept().unwrap();
+            assert_eq!(SockRef::from(&accepted).tcp_notsent_lowat().unwrap(), expected);
+        }
     }
 }

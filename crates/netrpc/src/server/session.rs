@@ -73,8 +73,6 @@ pub struct SessionServer<IO, S, F> {
     promised: usize,
     /// The server's memory has been told of receive windows that have grown.
     has_growth: bool,
-    /// Responses may be [deferred].
-    has_deferred: bool,
     backlog_check: BacklogCheck,
     /// Streams with buffered requests that wait until the socket accepts the output, for the next turn, or for the
     /// lookahead. First in, first out.
@@ -137,6 +135,7 @@ impl<S> Server<S> {
     {
         let turn = Turn::new(self.clone(), connection);
         let mut session = Session::new(Side::Server, Arc::clone(&self.limits.yamux), super::now());
+        session.defer_large_writes();
         if turn.has_own_services() {
             session.support_extension();
         }
@@ -150,7 +149,6 @@ impl<S> Server<S> {
             piped: 0,
             promised: 0,
             has_growth: false,
-            has_deferred: false,
             backlog_check: BacklogCheck::default(),
             blocked_on_peer: VecDeque::new(),
             paced: VecDeque::new(),
@@ -259,7 +257,7 @@ where
         if self.turn.has_own_services() {
             self.gather.count(pending.saturating_sub(left), self.turn.calls.len().saturating_sub(left));
         }
-        self.send_deferred(now, cx);
+        self.send_deferred(now, cx)?;
         self.serve_large_pending(now, cx);
         self.make_room_for_held_reads(now);
         self.settle_memory(now, cx);
@@ -300,7 +298,6 @@ where
     /// Writes the responses that have become ready since the last turn.
     fn take_answers(&mut self, now: Instant, cx: &mut Context<'_>) {
         for (number, delivery) in self.turn.connection.take_answers() {
-            self.defer_if_congested();
             let errors = self.turn.errors;
             if let Some((key, answered)) = self.turn.deliver(&mut self.session, number, delivery)
                 && !self.pump(key, &[])
@@ -309,12 +306,10 @@ where
             }
         }
         while let Poll::Ready((to, received_ms, result)) = self.turn.calls.poll_ready(cx) {
-            self.defer_if_congested();
             let errors = self.turn.errors;
             let answered = self.turn.settle(&mut self.session, to, received_ms, result);
             self.note(to.stream, answered, self.turn.errors - errors, now, cx);
         }
-        self.session.set_congested(false);
     }
 
     /// Records the outcome of a stream's pending call, and serves the requests behind it.
@@ -587,7 +582,7 @@ where
         let memory = self.backlog_check.0;
         let next =
             [slow, unsent, memory, self.session.poll_timeout(), self.waiting_until(now), self.go_away.deadline()];
-        if self.timer.poll(next.into_iter().flatten().min(), cx) {
+        if self.timer.poll(next.into_iter().flatten().min(), cx) || self.can_send_deferred() {
             cx.waker().wake_by_ref();
         }
         Poll::Pending

@@ -161,7 +161,8 @@ impl SharedArrivals {
     }
 }
 
-/// Enables `TCP_NODELAY`. It also enables TCP keepalive, unless you have configured that on the listener.
+/// Enables `TCP_NODELAY`. It also enables TCP keepalive and Linux's `TCP_NOTSENT_LOWAT`, unless you have configured
+/// them on the listener.
 impl From<TcpListener> for Listener {
     fn from(listener: TcpListener) -> Self {
         if let Err(error) = configure_tcp(&listener) {

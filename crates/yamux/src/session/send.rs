@@ -114,20 +114,29 @@ impl<T> Session<T> {
         }
     }
 
-    /// While this is set, a write puts at most an initial window into the output, however much the peer has granted.
+    /// From now on, a write puts at most an initial window into the output, however much the peer has granted.
     /// The rest waits in the stream's backlog for [`send_deferred`](Self::send_deferred).
     #[doc(hidden)]
-    pub fn set_congested(&mut self, is_congested: bool) {
-        self.is_congested = is_congested;
+    pub fn defer_large_writes(&mut self) {
+        self.defers_large_writes = true;
     }
 
-    /// Sends the oldest backlog for which its stream has window, and returns that stream.
+    /// Returns false if [`send_deferred`](Self::send_deferred) certainly has nothing to send.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_deferred(&self) -> bool {
+        self.has_deferred
+    }
+
+    /// Sends one frame of the backlog that has window and has waited longest, and returns its stream.
     #[doc(hidden)]
     pub fn send_deferred(&mut self) -> Option<StreamKey> {
         let with_window = self.streams.iter().filter(|(_, stream)| stream.send.available() > 0);
         let deferred =
             with_window.filter_map(|(slot, stream)| Some((stream.backlog.as_ref()?.moved, key_of(slot, stream))));
-        let (_, key) = deferred.min_by_key(|(moved, _)| *moved)?;
+        let oldest = deferred.min_by_key(|(moved, _)| *moved);
+        self.has_deferred = oldest.is_some();
+        let (_, key) = oldest?;
         if self.drain_backlog(key) {
             self.remove(key);
         }
@@ -135,7 +144,7 @@ impl<T> Session<T> {
     }
 
     fn frame_length(&self, length: usize) -> usize {
-        if self.is_congested { length.min(INITIAL_WINDOW_BYTES as usize) } else { length }
+        if self.defers_large_writes { length.min(INITIAL_WINDOW_BYTES as usize) } else { length }
     }
 
     /// Frames the bytes that fit into the window, unless there is a backlog. Returns their number.
@@ -166,6 +175,8 @@ impl<T> Session<T> {
         let now = self.clock;
         let Some(entry) = self.stream_mut(stream) else { return Written::Closed };
         push(entry.backlog.get_or_insert_with(|| Box::new(Backlog::new(now))));
+        let has_window = entry.send.available() > 0;
+        self.has_deferred |= has_window;
         self.backlog_bytes += count;
         Written::Backlogged
     }
@@ -183,10 +194,10 @@ impl<T> Session<T> {
     /// Frames as much of the backlog as the window allows, then FIN if the stream was finished. Returns true if both sides are
     /// closed then; the caller frees the stream.
     pub(super) fn drain_backlog(&mut self, stream: StreamKey) -> bool {
-        let now = self.clock;
+        let (now, frame_bytes_max) = (self.clock, self.frame_length(usize::MAX));
         let Some(entry) = self.stream_mut(stream) else { return false };
         let Some(mut backlog) = entry.backlog.take() else { return false };
-        let (id, count) = (entry.id, entry.send.take(backlog.len()));
+        let (id, count) = (entry.id, entry.send.take(backlog.len().min(frame_bytes_max)));
         if count > 0 {
             self.output.extend_from_slice(&data_header(id, count).encode());
             backlog.pop_into(count, &mut self.output);
@@ -197,6 +208,8 @@ impl<T> Session<T> {
         let Some(entry) = self.stream_mut(stream) else { return false };
         if !is_done {
             entry.backlog = Some(backlog);
+            let has_window = entry.send.available() > 0;
+            self.has_deferred |= has_window;
             return false;
         }
         entry.finishing && self.send_fin(stream)

@@ -210,6 +210,42 @@ async fn on_a_narrow_link_a_small_call_waits_for_no_more_than_an_initial_window(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_small_call_overtakes_a_large_reply_after_the_link_has_narrowed() {
+    for system in SYSTEMS {
+        let rig = used(system).await;
+        rig.down.bytes_per_second.store(500 * KIB, SeqCst);
+        rig.down.pushes_back.store(true, SeqCst);
+        rig.down.carried.store(0, SeqCst);
+        let small_call = async {
+            sleep(ROUND_TRIP).await;
+            rig.round_trips(Reply(1)).await;
+            rig.down.carried.load(SeqCst)
+        };
+        let (_, ahead) = tokio::join!(rig.round_trips(Reply(3 * MIB)), small_call);
+        assert!(ahead < MIB, "{system:?}: {ahead} bytes came first");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_call_finishes_beside_a_stream_that_fills_the_link() {
+    for system in SYSTEMS {
+        let rig = used(system).await;
+        for (direction, stream, call) in
+            [(&rig.down, Download(16 * MIB), Reply(MIB)), (&rig.up, Upload(16 * MIB), Request(MIB))]
+        {
+            direction.bytes_per_second.store(4 * MIB, SeqCst);
+            direction.pushes_back.store(true, SeqCst);
+            let calling = async {
+                sleep(ROUND_TRIP * 3).await;
+                3.0 + rig.round_trips(call).await
+            };
+            let (stream_end, call_end) = tokio::join!(rig.round_trips(stream), calling);
+            assert!(call_end < stream_end * 0.75, "{system:?}, {call:?}: {call_end} of {stream_end}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_remembered_window_adds_no_frames_to_small_calls() {
     for system in SYSTEMS {
         let mut sent = Vec::new();

@@ -1,8 +1,8 @@
-//! Defers large responses while the socket is full.
+//! Sends large responses in frames of 256 KiB, as fast as the socket takes them.
 //!
-//! A client on a long link grants each call megabytes of window. If a thousand blocking queries return at once, their
-//! responses must not all be copied into the output. In the backlogs they can share their bytes, and count towards the
-//! [limits on unread responses](super::pressure).
+//! A client on a long link grants each call megabytes of window. If such a response went into the output whole, every
+//! other call would wait behind it when the link narrows. So its rest is *deferred* to the stream's backlog. There, the
+//! responses of blocking queries also share their bytes, and count towards the [limits](super::pressure).
 use std::{future::Future, task::Context, time::Instant};
 
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -10,8 +10,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::SessionServer;
 use crate::{
     Answer, Fault,
-    server::{OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, RpcService},
+    server::{End, RpcService},
 };
+
+/// Number of deferred frames in one turn, after which the task reads requests and yields to other connections.
+const FRAMES_PER_TURN: usize = 4;
 
 impl<IO, S, F> SessionServer<IO, S, F>
 where
@@ -19,27 +22,26 @@ where
     S: RpcService<F>,
     F: Future<Output = Result<Answer, Fault>> + Unpin,
 {
-    /// Is called before the response of a pending call is written.
+    /// A frame waits until the socket has taken the one before it. It does not wait for an empty output, which a busy
+    /// connection may never have.
     #[inline]
-    pub(super) fn defer_if_congested(&mut self) {
-        if self.unsent.len() + self.session.output_len() >= OUTPUT_BYTES_STOP_READING {
-            self.session.set_congested(true);
-            self.has_deferred = true;
-        }
-    }
-
     pub(super) fn can_send_deferred(&self) -> bool {
-        self.has_deferred && self.unsent.len() + self.session.output_len() < OUTPUT_BYTES_STOP_SERVING
+        self.session.has_deferred() && self.unsent.has_passed_mark()
     }
 
-    /// Sends deferred responses until the output is full again.
+    /// Sends deferred frames until the socket is full or the turn is over.
     #[inline]
-    pub(super) fn send_deferred(&mut self, now: Instant, cx: &mut Context<'_>) {
-        while self.can_send_deferred() {
-            match self.session.send_deferred() {
-                Some(key) => self.writable(key, now, cx),
-                None => self.has_deferred = false,
-            }
+    pub(super) fn send_deferred(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<(), End> {
+        let mut frames = 0;
+        while frames < FRAMES_PER_TURN
+            && self.can_send_deferred()
+            && let Some(key) = self.session.send_deferred()
+        {
+            frames += 1;
+            self.writable(key, now, cx);
+            self.flush(now, cx)?;
+            self.unsent.mark();
         }
+        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! Moves bytes between a session's streams and the calls that have [taken them over](crate::server::Duplex).
 use std::future::Future;
 
-use proconsul_yamux::StreamKey;
+use proconsul_yamux::{INITIAL_WINDOW_BYTES, StreamKey};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::SessionServer;
@@ -37,7 +37,8 @@ where
     fn pump_pipe(&mut self, key: StreamKey, input: &[u8]) -> Option<()> {
         let is_behind = self.is_behind();
         let window = self.session.send_window(key) as usize;
-        let room = if is_behind { 0 } else { window.min(self.session.paced_room()) };
+        // A larger write would be deferred, and its ping would overtake it.
+        let room = if is_behind { 0 } else { window.min(self.session.paced_room()).min(INITIAL_WINDOW_BYTES as usize) };
         let entry = self.session.get_mut(key)?;
         let number = entry.stream.pending()?;
         let pipe = self.turn.calls.pipe(number)?;

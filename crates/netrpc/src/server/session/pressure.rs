@@ -3,13 +3,14 @@
 //!
 //! All streams of a session share one TCP connection and one task, so a single stream must neither exhaust the server's
 //! memory nor stall the other streams. A *turn* is one poll of that task. A stream's *backlog* is the part of its
-//! responses that does not fit into its yamux window, and stays in memory until the client reads.
+//! responses that does not fit into its yamux window or is [deferred](super::deferred), and stays in memory
+//! until the client reads.
 //!
 //! | condition | reaction | until |
 //! |---|---|---|
 //! | a stream has a backlog | its next requests are buffered | the client opens that stream's window |
 //! | 1 MiB waits for the socket | streams with requests join `blocked_on_peer` | the socket accepts the output |
-//! | 2 MiB wait for the socket | the session stops reading, and pending calls send only 256 KiB of their responses | the socket accepts the output |
+//! | 2 MiB wait for the socket | the session stops reading | the socket accepts the output |
 //! | 1 MiB of large responses in this turn | calls that may have one join `large_pending` | the next turn |
 //! | backlogs reach [`BACKLOG_BYTES_STOP_SERVING`] | the same, and abandoned streams are reset | the backlogs shrink |
 //! | the server's memory is full, and the backlogs are large | streams with requests join `blocked_on_peer`, and abandoned streams are reset | either shrinks |
@@ -121,9 +122,6 @@ where
     /// Returns when the task must wake to serve the queued streams. Returns `None` if nothing is queued, or if the
     /// peer is behind, in which case the socket or the next check of memory wakes the task.
     pub(super) fn waiting_until(&self, now: Instant) -> Option<Instant> {
-        if self.can_send_deferred() {
-            return Some(now);
-        }
         if self.is_behind() {
             return None;
         }

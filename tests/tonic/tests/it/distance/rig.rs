@@ -4,7 +4,7 @@ use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
 };
@@ -51,8 +51,10 @@ pub(super) enum Transfer {
 /// One direction of the link.
 #[derive(Default)]
 pub(super) struct Direction {
-    /// 0 is no limit. The link's buffer takes all that is sent.
+    /// 0 is no limit.
     pub(super) bytes_per_second: AtomicUsize,
+    /// The sender is held to that rate, as by TCP. Otherwise the link's buffer takes all that is sent.
+    pub(super) pushes_back: AtomicBool,
     pub(super) carried: AtomicUsize,
 }
 
@@ -162,6 +164,9 @@ async fn carry(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin
             free_at = free_at.max(Instant::now()) + Duration::from_micros(micros.unwrap_or(0));
             direction.carried.fetch_add(count, SeqCst);
             _ = sender.send((free_at + ROUND_TRIP / 2, buffer[..count].to_vec())).await;
+            if direction.pushes_back.load(SeqCst) {
+                sleep_until(free_at).await;
+            }
         }
     };
     let deliver = async move {
