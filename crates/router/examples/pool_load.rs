@@ -12,7 +12,6 @@ use std::{
 };
 
 use proconsul_router::{Area, Destination, Directory, Order, Outgoing, Router, RouterOptions, ServerMeta, TcpConnect};
-use rustix::time::{ClockId, clock_gettime};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -71,7 +70,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     sleep_until(begin).await;
     let cpu = cpu_time();
     sleep_until(answers.end).await;
-    let cpu = cpu_time().saturating_sub(cpu);
+    let cpu = cpu_time().zip(cpu).map(|(after, before)| after.saturating_sub(before));
 
     let mut all = Tally::default();
     for caller in callers {
@@ -90,7 +89,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             "failures": all.failures,
             "p50_us": all.took.get(calls / 2),
             "p99_us": all.took.get(calls * 99 / 100),
-            "cpu_us_per_call": cpu.as_secs_f64() * 1e6 / calls.max(1) as f64,
+            "cpu_us_per_call": cpu.map(|cpu| cpu.as_secs_f64() * 1e6 / calls.max(1) as f64),
             "gap_ms": answers.longest_gap().as_secs_f64() * 1e3,
             "slowest_ms": all.slowest.as_secs_f64() * 1e3,
             "last_second": all.tail,
@@ -163,6 +162,13 @@ impl Answers {
 }
 
 /// CPU time of this process so far.
-fn cpu_time() -> Duration {
-    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
+#[cfg(unix)]
+fn cpu_time() -> Option<Duration> {
+    rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime).try_into().ok()
+}
+
+/// Other systems lack that clock, and the figure is printed as `null`.
+#[cfg(not(unix))]
+fn cpu_time() -> Option<Duration> {
+    None
 }
