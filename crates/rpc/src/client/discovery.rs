@@ -2,7 +2,7 @@
 use std::{
     cmp::Reverse,
     collections::BTreeSet,
-    hash::{BuildHasher, Hash, RandomState},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
     io,
     net::SocketAddr,
     sync::Arc,
@@ -198,12 +198,15 @@ pub(super) fn unweighted(addresses: Vec<SocketAddr>) -> Vec<(SocketAddr, u32)> {
 ///
 /// This is priority sampling: a server's priority is its weight divided by a random fraction. A chosen server that is lighter than the
 /// first priority which was left out also stands for those that were left out, and gets that priority as its weight.
-pub(super) fn subset<S: Clone + Ord + Hash>(mut list: Vec<(S, u32)>, of_client: &RandomState) -> Vec<(S, u32)> {
+///
+/// The client's `seed` is drawn for its first long list, from the generator that also seeds its balancer.
+pub(super) fn subset<S: Clone + Ord + Hash>(mut list: Vec<(S, u32)>, seed: &mut Option<u64>) -> Vec<(S, u32)> {
     let mut known = BTreeSet::new();
     list.retain(|(address, _)| known.insert(address.clone()));
     if list.len() > SERVERS_MAX {
+        let seed = *seed.get_or_insert_with(|| fastrand::u64(..));
         let priority = |(address, weight): &(S, u32)| {
-            let random = of_client.hash_one(address);
+            let random = BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, address));
             ((u128::from(*weight) << 64) / u128::from(random.max(1)), !random)
         };
         list.sort_by_cached_key(|server| Reverse(priority(server)));

@@ -1,5 +1,5 @@
 //! The settings that decide where a client's calls go, and when they are made again.
-use std::{hash::RandomState, net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::{Stream, StreamExt};
 use proconsul_router::{Balance, Balancer, FinalStatus, Split};
@@ -35,10 +35,10 @@ impl ClientBuilder {
         self,
         lists: impl Stream<Item = Vec<Split<(SocketAddr, Option<Arc<str>>)>>> + Send + 'static,
     ) -> Self {
-        let of_client = RandomState::new();
+        let mut seed = None;
         let lists = lists.map(move |mut splits| {
             for priority in splits.iter_mut().flat_map(|split| &mut split.priorities) {
-                priority.servers = subset(std::mem::take(&mut priority.servers), &of_client);
+                priority.servers = subset(std::mem::take(&mut priority.servers), &mut seed);
             }
             splits
         });

@@ -161,6 +161,7 @@ async fn all_calls_follow_the_weights_of_the_latest_list() {
 
 #[tokio::test(start_paused = true)]
 async fn clients_use_different_parts_of_a_very_long_list() {
+    proconsul_testkit::ensure_seeded();
     let servers = async || {
         let list = (0..300).map(|number| (address(number), 1)).collect();
         let client = Client::builder().discover_weighted(stream::iter([list])).build().await.unwrap();
@@ -168,6 +169,12 @@ async fn clients_use_different_parts_of_a_very_long_list() {
     };
     let first = servers().await;
     assert!(first.len() == 256 && first != servers().await);
+
+    let with_seed = async |seed| {
+        proconsul_testkit::seed(seed);
+        servers().await
+    };
+    assert_eq!(with_seed(1).await, with_seed(1).await, "a seeded test gets the same part in each run");
 }
 
 #[tokio::test(start_paused = true)]

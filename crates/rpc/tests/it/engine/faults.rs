@@ -28,10 +28,8 @@ async fn a_faulty_server_gets_few_calls_among_misses_and_all_its_calls_after_its
             ask_many(&client, system, 150, 6, mostly_misses).await;
             let counts = stores.take_counts();
             assert!(counts[2] <= 18, "{defect:?}, {system:?}, {balance:?}: {counts:?}");
-            // By its random choices, the balancer may give a hanging server fewer than the six calls that eject it.
             let is_ejected = remark_of(&client, 2).is_some_and(|remark| remark.contains("far more faults"));
-            assert_eq!(is_ejected, counts[2] >= 6, "{defect:?}, {system:?}, {balance:?}: {counts:?}");
-            assert!(is_ejected || (defect, balance) == (Defect::Hangs, Balance::LatencyAndLoad), "{counts:?}");
+            assert!(is_ejected && counts[2] >= 6, "{defect:?}, {system:?}, {balance:?}: {counts:?}");
             assert_eq!(remark_of(&client, 0), None);
 
             stores.set(2, Defect::None);
