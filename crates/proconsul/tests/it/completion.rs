@@ -1,5 +1,5 @@
 //! `proconsul completion`: words that shells offer.
-use std::{fs, process::Command};
+use std::{fs, path::Path, process::Command};
 
 use proconsul_structs::METHODS;
 
@@ -19,10 +19,7 @@ fn every_script_has_every_method() {
 }
 
 /// Completions that bash offers for the last of these words.
-fn offered(words: &[&str]) -> Vec<String> {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("proconsul.bash");
-    fs::write(&file, out(&run(&["completion", "bash"]))).expect("a file");
+fn offered(file: &Path, words: &[&str]) -> Vec<String> {
     let last = words.len() - 1;
     let before = words.get(last.wrapping_sub(1)).copied().unwrap_or_default();
     let quoted = words.iter().map(|word| format!("'{word}'")).collect::<Vec<_>>().join(" ");
@@ -38,6 +35,9 @@ fn offered(words: &[&str]) -> Vec<String> {
 
 #[test]
 fn bash_offers_commands_flags_and_methods() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("proconsul.bash");
+    fs::write(&file, out(&run(&["completion", "bash"]))).expect("a file");
     for (words, meant) in [
         (&["proconsul", "rpc", "de"][..], &["describe"][..]),
         (&["proconsul", "rpc", "call", "KVS.L"], &["KVS.List", "KVS.ListKeys"]),
@@ -45,7 +45,7 @@ fn bash_offers_commands_flags_and_methods() {
         (&["proconsul", "rpc", "call", "KVS.Get", "--wat"], &["--watch"]),
         (&["proconsul", "completion", "z"], &["zsh"]),
     ] {
-        let offered = offered(words);
+        let offered = offered(&file, words);
         assert_eq!(offered, meant, "{words:?}");
     }
 }

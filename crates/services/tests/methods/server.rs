@@ -50,6 +50,8 @@ struct ImmediateLog {
 
 impl Log for ImmediateLog {
     fn append(&self, entry: Entry) -> Appended {
+        // A test may have replaced the state with a later snapshot.
+        self.index.fetch_max(self.store.snapshot().index, SeqCst);
         let index = self.index.fetch_add(1, SeqCst) + 1;
         let outcome: Result<Outcome, Fault> = Ok(self.store.apply(index, &entry).outcome);
         if self.slow {

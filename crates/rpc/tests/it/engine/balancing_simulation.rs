@@ -361,15 +361,19 @@ fn streams_with_late_headers_do_not_make_a_responding_server_look_slow() {
     assert_eq!([9709, 15993].map(|seed| run(seed, None)), [Ok(()), Ok(())]);
 }
 
+/// The search for each bug begins at the seed that found it last time, and goes on through all others. If a change
+/// makes this test slow, copy the seeds that it prints into the table.
 #[test]
 fn each_check_finds_its_deliberate_bug() {
-    for (bug, invariant) in [
-        (Bug::BlamesMisses, Invariant::ErrorsEarnNoMoreThanRoundRobin),
-        (Bug::IgnoresFaults, Invariant::FaultyServerSoonGetsFewCalls),
-        (Bug::FlattensSplits, Invariant::SplitGetsItsShare),
-        (Bug::FlattensPriorities, Invariant::PriorityGetsItsShare),
-        (Bug::DenialsAreFaults, Invariant::EachCallReachesOneServer),
+    for (bug, invariant, first) in [
+        (Bug::BlamesMisses, Invariant::ErrorsEarnNoMoreThanRoundRobin, 10),
+        (Bug::IgnoresFaults, Invariant::FaultyServerSoonGetsFewCalls, 2),
+        (Bug::FlattensSplits, Invariant::SplitGetsItsShare, 0),
+        (Bug::FlattensPriorities, Invariant::PriorityGetsItsShare, 9),
+        (Bug::DenialsAreFaults, Invariant::EachCallReachesOneServer, 11),
     ] {
-        assert!((0..SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|(broken, _)| broken == invariant)), "{bug:?}");
+        let finds = |seed: &u64| run(*seed, Some(bug)).is_err_and(|(broken, _)| broken == invariant);
+        let seed = (first..SEEDS).chain(0..first).find(finds).unwrap_or_else(|| panic!("{bug:?} passes"));
+        println!("{bug:?} breaks {invariant:?} with seed {seed}");
     }
 }

@@ -522,23 +522,27 @@ fn a_call_at_its_limit_reports_the_handlers_status_and_not_a_lost_connection() {
     assert_eq!([10926, 15918].map(|seed| run(seed, None)), [Ok(()), Ok(())]);
 }
 
+/// The search for each bug begins at the seed that found it last time, and goes on through all others. If a change
+/// makes this test slow, copy the seeds that it prints into the table.
 #[test]
 fn each_check_finds_its_deliberate_bug() {
-    for (bug, invariant) in [
-        (Bug::TrustsErrorTexts, Invariant::NotRunMeansNoHandlerRan),
-        (Bug::RepeatsWrites, Invariant::WriteRunsAtMostOnce),
-        (Bug::FixedTimeout, Invariant::SlowServerGetsOneRun),
-        (Bug::NoFailover, Invariant::RepeatableCallFindsHealthyServer),
-        (Bug::IgnoresLists, Invariant::GoneServerGetsNoCall),
-        (Bug::RetriesWithoutBudget, Invariant::RetriesStayWithinBudget),
-        (Bug::WatchStopsAtError, Invariant::WatchEndsOnCurrentValue),
-        (Bug::DetachesCalls, Invariant::HandlersGoWithTheirCaller),
-        (Bug::TakesErrorForEnd, Invariant::CutStreamNeverLooksComplete),
-        (Bug::BalancesStaleReads, Invariant::ReadsDoNotGoBack),
-        (Bug::IgnoresErrors, Invariant::FailingServerGetsFewCalls),
-        (Bug::IgnoresErrors, Invariant::StickyCallsLeaveOnlyHungServer),
-        (Bug::IgnoresMaxAttempts, Invariant::AttemptsStayWithinLimit),
+    for (bug, invariant, first) in [
+        (Bug::TrustsErrorTexts, Invariant::NotRunMeansNoHandlerRan, 10),
+        (Bug::RepeatsWrites, Invariant::WriteRunsAtMostOnce, 8),
+        (Bug::FixedTimeout, Invariant::SlowServerGetsOneRun, 29),
+        (Bug::NoFailover, Invariant::RepeatableCallFindsHealthyServer, 110),
+        (Bug::IgnoresLists, Invariant::GoneServerGetsNoCall, 2),
+        (Bug::RetriesWithoutBudget, Invariant::RetriesStayWithinBudget, 0),
+        (Bug::WatchStopsAtError, Invariant::WatchEndsOnCurrentValue, 52),
+        (Bug::DetachesCalls, Invariant::HandlersGoWithTheirCaller, 5),
+        (Bug::TakesErrorForEnd, Invariant::CutStreamNeverLooksComplete, 12),
+        (Bug::BalancesStaleReads, Invariant::ReadsDoNotGoBack, 13),
+        (Bug::IgnoresErrors, Invariant::FailingServerGetsFewCalls, 27),
+        (Bug::IgnoresErrors, Invariant::StickyCallsLeaveOnlyHungServer, 31),
+        (Bug::IgnoresMaxAttempts, Invariant::AttemptsStayWithinLimit, 214),
     ] {
-        assert!((0..SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|(broken, _)| broken == invariant)), "{bug:?}");
+        let finds = |seed: &u64| run(*seed, Some(bug)).is_err_and(|(broken, _)| broken == invariant);
+        let seed = (first..SEEDS).chain(0..first).find(finds).unwrap_or_else(|| panic!("{bug:?} passes"));
+        println!("{bug:?} breaks {invariant:?} with seed {seed}");
     }
 }

@@ -2,6 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proconsul_services::{Features, acl, connect};
+use proconsul_state::Snapshot;
 use proconsul_structs::{
     METHODS, Token,
     json::{Form, from_wire, to_wire},
@@ -44,16 +45,23 @@ struct Fixture {
     secrets: BTreeMap<String, Value>,
 }
 
+/// Starts a server with default deny on this state.
+async fn start(recording: &Recording, state: Snapshot) -> Server {
+    let mut features = Features::default();
+    (features.acl.enabled, features.acl.default_allow) = (true, false);
+    features.acl.tokens.initial_management = Token::new("root");
+    features.connect.ca_config.reveal_mut().insert("cluster_id".into(), recording.cluster_id.as_str().into());
+    let server = Server::with_features(features);
+    server.store().replace(state);
+    acl::initialize(server.services()).await.unwrap();
+    connect::initialize(server.services()).await.unwrap();
+    server
+}
+
 impl Fixture {
     async fn new(recording: &Recording) -> Self {
-        let (mut features, root) = (Features::default(), json!("root"));
-        (features.acl.enabled, features.acl.default_allow) = (true, false);
-        features.acl.tokens.initial_management = Token::new("root");
-        features.connect.ca_config.reveal_mut().insert("cluster_id".into(), recording.cluster_id.as_str().into());
-        let mut fixture =
-            Self { server: Server::with_features(features), ids: BTreeMap::new(), secrets: BTreeMap::new() };
-        acl::initialize(fixture.server.services()).await.unwrap();
-        connect::initialize(fixture.server.services()).await.unwrap();
+        let (server, root) = (start(recording, Snapshot::default()).await, json!("root"));
+        let mut fixture = Self { server, ids: BTreeMap::new(), secrets: BTreeMap::new() };
         for (name, rules) in &recording.tokens {
             fixture.call("ACL.PolicySet", &json!({"Policy": {"Name": name, "Rules": rules}}), &root).await.unwrap();
             let token = fixture.call("ACL.TokenSet", &json!({"ACLToken": {"Policies": [{"Name": name}]}}), &root).await;
@@ -92,6 +100,7 @@ fn recording() -> Recording {
 async fn each_call_serves_the_tokens_that_consul_serves() {
     let (recording, mut wrong) = (recording(), Vec::new());
     let mut fixture = Fixture::new(&recording).await;
+    let after_setup = Snapshot::clone(&fixture.server.store().snapshot());
     for RecordedCall { method, request, shows, served } in &recording.calls {
         for name in recording.tokens.keys() {
             let before = fixture.index();
@@ -101,7 +110,7 @@ async fn each_call_serves_the_tokens_that_consul_serves() {
             }
             if fixture.index() != before {
                 assert!(answer.is_ok(), "{method} {request} by {name} is refused, but has changed the store");
-                fixture = Fixture::new(&recording).await;
+                fixture.server = start(&recording, after_setup.clone()).await;
             }
         }
     }
