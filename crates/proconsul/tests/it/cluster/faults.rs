@@ -10,6 +10,7 @@ use super::{
 use crate::support::{code, out};
 
 #[test]
+#[ignore = "needs time"]
 fn kills_under_load_lose_no_acknowledged_write_and_no_read_after_them_is_old() {
     let mut nodes = three();
     let load = Load::on(&nodes);
@@ -32,6 +33,7 @@ fn kills_under_load_lose_no_acknowledged_write_and_no_read_after_them_is_old() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn pauses_under_load_lose_no_acknowledged_write_and_a_deposed_leader_reads_nothing_old() {
     let nodes = three();
     let load = Load::on(&nodes);

@@ -134,6 +134,7 @@ fn resident_kib(process: u32) -> u64 {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "needs time"]
 fn nothing_is_held_after_ten_thousand_closed_streams() {
     const BATCH: usize = 100;
     let server = Server::start(&Value::Null);

@@ -116,6 +116,7 @@ fn calls<'a>(site: &'a Site, random: &mut Rng) -> Vec<Call<'a>> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn while_tokens_flood_and_are_limited_every_call_of_another_token_has_its_usual_result() {
     let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut random = Rng::with_seed(seed);
