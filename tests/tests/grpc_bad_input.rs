@@ -340,7 +340,6 @@ async fn messages_that_are_never_finished_are_refused_the_stillest_first() {
         let mut client = client.clone();
         let request = request.body(Either::Left(body)).expect("a request");
         calls.push(tokio::spawn(async move { client.send_request(request).await }));
-        tokio::time::sleep(Duration::from_millis(20)).await; // so that one is the stillest
     }
     // Hundreds of megabytes go before it, which takes its time on a busy machine.
     let refusal = tokio::time::timeout(REFUSAL_MAX, futures_util::future::select_all(calls)).await;

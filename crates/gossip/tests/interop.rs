@@ -9,11 +9,10 @@ use std::time::Duration;
 use proconsul_gossip::{
     Config, Event, KeyOperation, Keyring, MemberChange, Pool, PoolOptions, QueryOptions, SerfConfig, Status, Tags,
 };
+use proconsul_testkit::{PATIENCE, ReservedPort, until};
 use serde_json::json;
 use serfpeer::GoMember;
 use tokio::{sync::mpsc::Receiver, time::timeout};
-
-const LIMIT: Duration = Duration::from_secs(20);
 
 /// A member of ours with the intervals of the Go members.
 async fn start(name: &str, keys: &[[u8; 32]]) -> (Pool, Receiver<Event>) {
@@ -59,7 +58,7 @@ async fn wait_for<T>(events: &mut Receiver<Event>, mut fits: impl FnMut(Event) -
             }
         }
     };
-    timeout(LIMIT, next).await.expect("the event comes")
+    timeout(PATIENCE, next).await.expect("the event comes")
 }
 
 async fn wait_for_member(events: &mut Receiver<Event>, change: MemberChange, name: &str) -> proconsul_gossip::Member {
@@ -177,9 +176,13 @@ async fn keys_rotate_whoever_asks_for_it_with_go_peers() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Go"]
 async fn a_leave_a_failure_and_a_return_are_told_apart_with_go_peers() {
-    let mut go = GoMember::start("go", &[]);
+    // Members bind TCP first and UDP on the same number, so the reservations keep the other tests off both.
+    let reserved = [ReservedPort::new(), ReservedPort::new()];
+    let [port, go_port] = reserved.each_ref().map(|port| port.address.port());
+    let start_go = || GoMember::start("go", &["-port", &go_port.to_string()]);
+    let mut go = start_go();
     let (first, _first_events) = start("first", &[]).await;
-    let (second, mut events) = start("second", &[]).await;
+    let (second, mut events) = start_at("second", &[], port).await;
     for member in [&first, &second] {
         member.join(std::slice::from_ref(&go.address), false).await.expect("it listens");
     }
@@ -188,7 +191,6 @@ async fn a_leave_a_failure_and_a_return_are_told_apart_with_go_peers() {
     with_go(|| go.wait_for_member("member-leave", "first"));
     wait_for_member(&mut events, MemberChange::Left, "first").await;
 
-    let port = second.address().port();
     second.shut_down();
     drop((second, events));
     with_go(|| go.wait_for_member("member-failed", "second"));
@@ -196,11 +198,9 @@ async fn a_leave_a_failure_and_a_return_are_told_apart_with_go_peers() {
     again.join(std::slice::from_ref(&go.address), false).await.expect("it listens");
     with_go(|| go.wait_for_member("member-join", "second"));
 
-    let address = go.address.clone();
     drop(go);
     wait_for_member(&mut events, MemberChange::Failed, "go").await;
-    let port = address.rsplit_once(':').expect("IP:PORT").1;
-    let _back = GoMember::start("go", &["-port", port]);
+    let _back = start_go();
     // The member that is there tries the failed one again by itself.
     wait_for_member(&mut events, MemberChange::Joined, "go").await;
     again.force_leave("first", true);
@@ -216,12 +216,8 @@ async fn a_partition_heals_and_lost_packets_alone_are_none_with_go_peers() {
     with_go(|| go.wait_for_member("member-join", "rust"));
 
     with_go(|| go.run(json!({ "mute": { "drop": true } })));
-    let lossy = async {
-        while !ours.why("go").iter().any(|reason| reason.starts_with("UDP is lost, TCP is answered")) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(LIMIT, lossy).await.expect("the cause is found");
+    let is_lossy = async || ours.why("go").iter().any(|reason| reason.starts_with("UDP is lost, TCP is answered"));
+    until("the cause is found", is_lossy).await;
     assert_eq!(ours.member("go").map(|member| member.status), Some(Status::Alive));
 
     with_go(|| go.run(json!({ "mute_all": { "drop": true } })));

@@ -145,7 +145,7 @@ pub(super) const STEPS: &[Step] = &[
     // The tests that call testkit's `report_time`, one at a time. The lints have usually finished by now.
     run(
         "timed",
-        "cargo test --workspace --locked --quiet --test it --test vanishing --test tls_strain -- --test-threads=1 stop:: pressure:: parked_queries_ slow_handshakes",
+        "cargo test --workspace --locked --quiet --lib --test it --test vanishing --test tls_strain -- --test-threads=1 stop:: pressure:: parked_queries_ slow_handshakes descriptors:: _no_backtracking long_chains_ long_texts_ long_files_",
     )
     .with(&[("PROCONSUL_TIMED", "1")])
     .full(),

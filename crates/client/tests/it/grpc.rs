@@ -93,11 +93,17 @@ async fn a_cluster_is_found_by_the_list_that_data_planes_get() {
 async fn a_stream_ends_with_its_deadline() {
     let server = start(Settings::default()).await;
     let outer = channel(server.grpc_address().expect("it has one"), GrpcPort::Plain);
-    let mut request = Request::new(WatchServersRequest::default());
-    request.set_timeout(Duration::from_secs(2));
-    let watch = ServerDiscoveryServiceClient::new(outer).watch_servers(request).await;
-    let mut servers = watch.expect("it begins").into_inner();
-    promptly("a list", servers.message()).await.expect("no failure");
+    let mut servers = proconsul_testkit::until("a list arrives before the deadline", async || {
+        let mut request = Request::new(WatchServersRequest::default());
+        request.set_timeout(Duration::from_secs(2));
+        let first = async {
+            let mut servers =
+                ServerDiscoveryServiceClient::new(outer.clone()).watch_servers(request).await?.into_inner();
+            servers.message().await.map(|_| servers)
+        };
+        first.await.inspect_err(|late| assert_eq!(late.code(), Code::DeadlineExceeded, "{late:?}"))
+    })
+    .await;
     let late = promptly("the deadline", servers.message()).await.expect_err("it is over");
     assert_eq!(late.code(), Code::DeadlineExceeded, "{late:?}");
 }

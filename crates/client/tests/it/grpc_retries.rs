@@ -120,14 +120,18 @@ async fn a_server_that_wants_no_other_attempt_gets_none() {
 
 #[tokio::test]
 async fn a_deadline_is_for_all_attempts() {
-    let pushback = ("grpc-retry-pushback-ms".parse().expect("a name"), "60000".parse().expect("a value"));
-    let (address, server) = start(&[Code::ResourceExhausted], HeaderMap::from_iter([pushback])).await;
-    let mut request = tonic::Request::new(QueryRequest::default());
-    request.set_timeout(Duration::from_millis(300));
-    let late = DnsServiceClient::new(channel(address)).query(request).await.expect_err("too late");
-    assert_eq!(late.code(), Code::DeadlineExceeded);
-    assert!(!proconsul_client::grpc::is_answer(&late));
-    assert_eq!(server.attempts.load(SeqCst), 1);
+    // On a busy machine, the deadline may pass before the first attempt has arrived.
+    let attempts = proconsul_testkit::until("a call reaches the server", async || {
+        let pushback = ("grpc-retry-pushback-ms".parse().expect("a name"), "60000".parse().expect("a value"));
+        let (address, server) = start(&[Code::ResourceExhausted], HeaderMap::from_iter([pushback])).await;
+        let mut request = tonic::Request::new(QueryRequest::default());
+        request.set_timeout(Duration::from_millis(300));
+        let late = DnsServiceClient::new(channel(address)).query(request).await.expect_err("too late");
+        assert_eq!(late.code(), Code::DeadlineExceeded);
+        assert!(!proconsul_client::grpc::is_answer(&late));
+        Some(server.attempts.load(SeqCst)).filter(|attempts| *attempts > 0)
+    });
+    assert_eq!(attempts.await, 1);
 }
 
 #[tokio::test]

@@ -108,7 +108,8 @@ fn name(reading: &Reading<Vec<ServiceName>>) -> String {
 async fn all_views_move_to_the_next_server_when_theirs_fails() {
     let fakes: BTreeMap<_, _> = ["one", "two"].map(|name| (name, Fake::new(name))).into();
     let cluster = Cluster(Arc::new(fakes));
-    let ports = ServerPorts::new(["one", "two"], cluster.clone(), ServerPorts::options());
+    let ports =
+        ServerPorts::new(["one", "two"], cluster.clone(), GrpcOptions { random: || 0, ..ServerPorts::options() });
     let views: Views<ServiceNames> = Views::new(ports, ViewOptions::default());
     let view = views.get(&ServiceNames::default()).expect("a view");
     let other = views.get(&ServiceNames { datacenter: "dc1".into(), ..ServiceNames::default() }).expect("a view");

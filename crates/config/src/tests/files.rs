@@ -80,7 +80,8 @@ fn long_files_are_refused_or_read_in_bounded_time() {
             let began = std::time::Instant::now();
             assert!(load_texts(&[(name, &text)]).is_err());
             // A few seconds in a debug build on a slow machine; quadratic time would exceed the limit by far.
-            assert!(began.elapsed() < Duration::from_secs(60), "{:?} {name}", &text[..20]);
+            let what = format!("{:?} in {name}", &text[..20]);
+            proconsul_testkit::report_time(&what, began.elapsed(), Duration::from_secs(60));
         }
     }
 }

@@ -15,7 +15,7 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tower::ServiceExt;
 
 use crate::{
-    datacenter::{Datacenter, exchange, is_scenario, response_head, soon, until},
+    datacenter::{Datacenter, PATIENCE, exchange, is_scenario, response_head, soon, until},
     service::{ANY_PORT, Echo, OWN_BYTE, OpenStreams, ProbeClient, RawCaller, grpc_caller, serve, server},
 };
 
@@ -236,12 +236,14 @@ async fn a_denial_in_a_restored_snapshot_is_enforced_before_the_blocking_query_e
     let instance = serve(&datacenter.join("billing").await, "a").await;
     let shop = RawCaller::new(&datacenter, Some("shop")).await;
     snapshot("save").await;
-    datacenter.shop_to("billing", "allow").await;
-    until("shop is allowed", async || shop.status(instance.address(), "GET /", &[]).await == Some(200)).await;
-
-    snapshot("restore").await;
-    let restored = Instant::now();
-    until("shop is denied", async || shop.status(instance.address(), "GET /", &[]).await == Some(403)).await;
-    // It takes less than a second. The query waits for 60 s.
-    assert!(restored.elapsed() < Duration::from_secs(40));
+    // A blocking query waits for 60 s. If each denial waited for its end, the rounds would count as a hang.
+    soon(async {
+        for _ in 0..=PATIENCE.as_secs() / 60 {
+            datacenter.shop_to("billing", "allow").await;
+            until("shop is allowed", async || shop.status(instance.address(), "GET /", &[]).await == Some(200)).await;
+            snapshot("restore").await;
+            until("shop is denied", async || shop.status(instance.address(), "GET /", &[]).await == Some(403)).await;
+        }
+    })
+    .await;
 }

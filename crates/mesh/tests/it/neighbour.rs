@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use crate::{
-    datacenter::{Datacenter, IS_CONSUL, ROOT, until},
+    datacenter::{Datacenter, IS_CONSUL, ROOT, soon, until},
     service::{ANY_PORT, labels, serve, server},
 };
 
@@ -61,24 +61,23 @@ async fn equal_watches_are_shared_and_200_upstreams_take_few_connections() {
     }
     assert!(connections() <= 56, "{}", connections());
 
-    // The last client has no blocking query of its own, and its periodic read comes only after 60 s.
+    // The last client has no blocking query of its own, and its periodic read comes only after 60 s. If each change
+    // waited for that read, the four changes would count as a hang.
     let last = clients.last().unwrap();
-    let follows = async |expected: &str| {
-        let changed = std::time::Instant::now();
-        until(expected, async || labels(last, 2).await == expected).await;
-        println!("{expected} after {:?}", changed.elapsed());
-        assert!(changed.elapsed() < Duration::from_secs(40), "{expected}");
-    };
+    let follows = async |expected: &str| until(expected, async || labels(last, 2).await == expected).await;
     let mesh = datacenter.join("service-199").await;
-    let a = serve(&mesh, "a").await;
-    follows("aa").await;
-    let _b = serve(&mesh, "b").await;
-    follows("ab").await;
-    a.server().health().set_service_status("", ServingStatus::NotServing).await;
-    follows("bb").await;
-    let _c = serve(&datacenter.join("ledger").await, "c").await;
-    datacenter.entry("service-resolver", "service-199", json!({"Redirect": {"Service": "ledger"}})).await;
-    follows("cc").await;
+    soon(async {
+        let a = serve(&mesh, "a").await;
+        follows("aa").await;
+        let _b = serve(&mesh, "b").await;
+        follows("ab").await;
+        a.server().health().set_service_status("", ServingStatus::NotServing).await;
+        follows("bb").await;
+        let _c = serve(&datacenter.join("ledger").await, "c").await;
+        datacenter.entry("service-resolver", "service-199", json!({"Redirect": {"Service": "ledger"}})).await;
+        follows("cc").await;
+    })
+    .await;
 
     drop((clients, shop));
     until("the watches end with their readers", async || connections() == 0).await;

@@ -1,5 +1,5 @@
 //! Descriptions of connections.
-use std::time::Duration;
+use std::time::Instant;
 
 use proconsul_netrpc::{
     client::{CallError, Client},
@@ -13,6 +13,7 @@ use crate::common::{connection, server, until};
 
 #[tokio::test]
 async fn a_session_tells_its_streams_and_what_they_wait_for() {
+    let began = Instant::now();
     let (server, bench) = server(Limits::default());
     let (here, there) = duplex(64 * 1024);
     let served = connection();
@@ -46,7 +47,8 @@ async fn a_session_tells_its_streams_and_what_they_wait_for() {
     for (id, method, state) in [(3, "Test.Wait", CallState::Running), (5, "Test.Park", CallState::Parked)] {
         let call = stream(id).current.expect("a call in hand");
         assert_eq!((call.method, call.seq, call.state), (method, RequestSeq(1), state));
-        assert!(call.age < Duration::from_secs(60), "{:?}", call.age);
+        // Ages are differences of whole milliseconds.
+        assert!(call.age.as_millis() <= began.elapsed().as_millis() + 1, "{:?}", call.age);
         assert!(told.oldest().is_some_and(|oldest| oldest.age >= call.age));
     }
     assert!(stream(7).receiving && !stream(1).receiving, "{told:#?}");

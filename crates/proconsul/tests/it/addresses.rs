@@ -8,17 +8,12 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::support::{PROMPTLY, Running, code, err, out, run};
+use crate::support::{PROMPTLY, Refusing, Running, code, err, out, run, run_dev};
 
 #[test]
 fn others_are_told_the_advertised_address() {
-    let server = Running::start(&[
-        "server",
-        "-dev",
-        "-json",
-        "-server-port=0",
+    let server = Running::dev_with(&[
         "-grpc-port=0",
-        "-grpc-tls-port=-1",
         "-admin-port=-1",
         "-advertise",
         "127.0.0.9",
@@ -48,7 +43,7 @@ fn others_are_told_the_advertised_address() {
     let grpc = server.announced["listening"]["grpc"].as_str().expect("it is there");
     let first = |wan: &str| {
         let method = "hashicorp.consul.serverdiscovery.ServerDiscoveryService.WatchServers";
-        out(&run(&["rpc", "call", method, "-d", wan, "--json", "--grpc", grpc, "--timeout", "2s"]))
+        out(&run(&["rpc", "call", method, "-d", wan, "--json", "--grpc", grpc, "--count", "1"]))
     };
     assert!(first("{}").contains("127.0.0.9"));
     assert!(first(r#"{"wan":true}"#).contains("127.0.0.1"));
@@ -61,10 +56,7 @@ fn files_and_directories_are_merged_in_the_order_of_the_command_line() {
     fs::create_dir(&directory).expect("a folder");
     fs::write(&file, "node_name = \"file\"\n").expect("a file");
     fs::write(directory.join("a.hcl"), "node_name = \"directory\"\n").expect("a file");
-    let named = |paths: [&str; 4]| {
-        let all = ["server", "-dev", "-json", "-server-port=0", "-grpc-port=-1", "-grpc-tls-port=-1", "-admin-port=-1"];
-        Running::start(&[&all[..], &paths].concat()).announced["node"].clone()
-    };
+    let named = |paths: [&str; 4]| Running::dev_with(&paths).announced["node"].clone();
     let (file, directory) = (file.display().to_string(), directory.display().to_string());
     assert_eq!(named(["-config-dir", &directory, "-config-file", &file]), "file");
     assert_eq!(named(["-config-file", &file, "-config-dir", &directory]), "directory");
@@ -80,6 +72,8 @@ fn grpc_in_tls_is_served_without_a_certificate_and_says_so() {
         "--dev",
         "--json",
         "--server-port=0",
+        "--serf-lan-port=0",
+        "--serf-wan-port=0",
         "--grpc-tls-port=0",
         "--admin-port=-1",
         "--config-file",
@@ -88,9 +82,12 @@ fn grpc_in_tls_is_served_without_a_certificate_and_says_so() {
     assert!(server.announced["listening"]["grpc"].is_null(), "0 in a file is off");
     let address = server.announced["listening"]["grpc_tls"].as_str().expect("it is there").to_owned();
     assert!(server.logged("ports.grpc_tls has no certificate").contains("WARN"));
+    let no_grpc = Refusing::new();
     let output = run(&[
         "doctor",
         &server.address.to_string(),
+        "--grpc",
+        &no_grpc.address,
         "--grpc-tls",
         &address,
         "--serf-lan-port",
@@ -111,7 +108,7 @@ fn an_address_that_cannot_be_is_told_with_the_flag() {
         ("-advertise", "0.0.0.0", "--advertise: advertise_addr cannot be 0.0.0.0 or ::"),
         ("-datacenter", "a b", "--datacenter: datacenter is \"a b\""),
     ] {
-        let output = run(&["server", "-dev", "-server-port=0", "-grpc-port=-1", "-admin-port=-1", flag, value]);
+        let output = run_dev(&["-admin-port=-1", flag, value]);
         assert_eq!(code(&output), Some(1), "{flag}");
         assert!(err(&output).contains(expected), "{}", err(&output));
     }
@@ -123,17 +120,7 @@ fn grpc_is_served_at_every_address_and_socket_that_is_named() {
     let folder = tempfile::tempdir().expect("a folder");
     let socket = folder.path().join("grpc.sock");
     let fragment = format!("addresses {{ grpc = \"127.0.0.1 unix://{} 127.0.0.8\" }}", socket.display());
-    let mut server = Running::start(&[
-        "server",
-        "--dev",
-        "--json",
-        "--server-port=0",
-        "--grpc-port=0",
-        "--grpc-tls-port=-1",
-        "--admin-port=-1",
-        "--hcl",
-        &fragment,
-    ]);
+    let mut server = Running::dev_with(&["--grpc-port=0", "--admin-port=-1", "--hcl", &fragment]);
     let grpc = server.announced["listening"]["grpc"].as_str().expect("it is there").to_owned();
     let port = grpc.strip_prefix("127.0.0.1:").expect("the first address");
     speaks_http2(TcpStream::connect(&grpc).expect("it listens"));

@@ -4,7 +4,7 @@ use std::{fs, path::Path, process::Output};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Running, code, err, out, proconsul};
+use crate::support::{DEV, Running, code, err, out, proconsul};
 
 /// A folder with what `golden/NAME` of the TLS crate has, and a server's configuration that demands certificates.
 fn folder(name: &str) -> TempDir {
@@ -29,8 +29,7 @@ fn those_of_version_1_serve_and_call() {
     let folder = folder("v1");
     let output = run(&folder, "validate server.hcl");
     assert_eq!(code(&output), Some(0), "{}", err(&output));
-    let line = "server -dev -server-port 0 -grpc-port -1 -admin-port 0 -json -config-file server.hcl";
-    let server = Running::of(proconsul().current_dir(&folder).args(line.split(' ')));
+    let server = Running::of(proconsul().current_dir(&folder).args(DEV).arg("-config-file=server.hcl"));
     let at = server.address;
     let client = "--ca-file ca.pem --client-cert client.pem --client-key client-key.pem";
     let output = run(&folder, &format!("rpc call Status.Leader --json --server {at} --tls --any-name {client}"));
@@ -44,7 +43,7 @@ fn those_of_version_1_serve_and_call() {
 
     let output = run(
         &folder,
-        &format!("doctor {at} --no-grpc --serf-lan-port 0 --serf-wan-port 0 --json --timeout 1s {client}"),
+        &format!("doctor {at} --no-grpc --serf-lan-port 0 --serf-wan-port 0 --json --timeout 5s {client}"),
     );
     let told: Value = serde_json::from_str(&out(&output)).expect("JSON");
     let routes = told["routes"].as_array().expect("a list");

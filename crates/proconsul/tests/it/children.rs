@@ -27,7 +27,7 @@ fn children_get_the_original_file_limit_and_fail_as_without_it() {
     fs::write(folder.path().join("node.json"), config.to_string()).unwrap();
     let mut command = Command::new("sh");
     command.args(["-c", r#"ulimit -Sn 200 && exec "$0" "$@""#, BINARY]).args(DEV);
-    let node = Running::of(command.args(["--grpc-tls-port=-1", "--config-file=node.json"]).current_dir(&folder));
+    let node = Running::of(command.arg("--config-file=node.json").current_dir(&folder));
     let address = node.announced["listening"]["http"].as_str().unwrap().parse().unwrap();
 
     let start = Instant::now();

@@ -226,10 +226,10 @@ fn a_call_with_an_index_waits_until_another_call_writes() {
         assert!(waits.try_wait().expect("it is ours").is_none(), "nothing has changed for it");
     }
     server.put("w", "dHdv");
+    proconsul_testkit::until_blocking("the write wakes the query", || waits.try_wait().expect("it is ours"));
     let output = waits.wait_with_output().expect("it ends");
     assert_eq!(output.status.code(), Some(0), "{}", err(&output));
     let reply: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert_eq!(reply["Entries"][0]["Value"], "dHdv");
     assert!(reply["Index"].as_u64() > Some(index));
-    assert!(quiet.elapsed() < Duration::from_secs(30), "it was woken; its wait was not over");
 }

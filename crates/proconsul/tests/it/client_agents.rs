@@ -44,7 +44,7 @@ impl Folder {
 
     fn server(&self, name: &str, config: &Value) -> Node {
         fs::write(self.0.path().join("server.json"), config.to_string()).unwrap();
-        Node(Running::of(self.command(&DEV).args(["--grpc-tls-port=-1", "--config-file=server.json", "--node", name])))
+        Node(Running::of(self.command(&DEV).args(["--config-file=server.json", "--node", name])))
     }
 
     fn client_command(&self, config: &Value) -> Command {

@@ -7,8 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proconsul_testkit::report_time;
+
 use crate::support::{
-    BINARY, DEV, Running,
+    BINARY, DEV, Running, http,
     raw::{dial, read, request},
 };
 
@@ -20,6 +22,9 @@ const CONNECTIONS: usize = 300;
 
 /// Time for which the server is observed.
 const WATCHED: Duration = Duration::from_secs(2);
+
+/// Shortest pause of the server after it has failed to accept a connection.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(5);
 
 /// A server of this configuration that may have no more than [`DESCRIPTORS`].
 fn with_few_descriptors(configuration: &str) -> Running {
@@ -36,6 +41,7 @@ fn with_few_descriptors(configuration: &str) -> Running {
 fn running_out_of_descriptors_is_sat_out() {
     // Without the limit for each address, which would apply first.
     let server = with_few_descriptors("limits { rpc_max_conns_per_client = 0 }\n");
+    let flooded = Instant::now();
     let ping = request("Status.Ping", &[]);
     let mut clients: Vec<_> = (0..CONNECTIONS)
         .map(|_| {
@@ -54,9 +60,7 @@ fn running_out_of_descriptors_is_sat_out() {
         assert_eq!(read(&mut clients[0], answer).len(), answer, "those who have a place are served");
         thread::sleep(Duration::from_millis(50));
     }
-    let spent = cpu(server.id()) - before;
-    println!("{spent:?} of CPU in {WATCHED:?}");
-    assert!(spent < WATCHED / 5, "it spins: {spent:?} of CPU in {WATCHED:?}");
+    report_time("the server's work", cpu(server.id()) - before, WATCHED / 5);
     assert!(server.log_lines().len() <= 5, "it says so once a minute");
 
     // Half go, and the others are served.
@@ -68,6 +72,7 @@ fn running_out_of_descriptors_is_sat_out() {
     }
     assert_eq!(served, CONNECTIONS - CONNECTIONS / 2, "all who waited were served once there was room");
     server.reply("Status.Ping", "{}");
+    assert_paused_after_each_failure(&server, flooded);
 }
 
 /// Time limit of a handshake, and so the time for which a stalled client holds a descriptor.
@@ -87,15 +92,26 @@ fn handshakes_that_stand_still_give_their_descriptors_back() {
         assert!(read(tcp, 1).is_empty(), "nothing is said to who stands still");
     }
     let (took, spent) = (start.elapsed(), cpu(server.id()) - before);
-    println!("{spent:?} of CPU in {took:?}");
     assert!(
         took >= HANDSHAKE * (CONNECTIONS / DESCRIPTORS) as u32,
         "they held descriptors, so it was in turns: {took:?}"
     );
-    assert!(spent < took / 5, "it spins: {spent:?} of CPU in {took:?}");
+    report_time("the server's work", spent, took / 5);
     let lines = server.log_lines();
     assert!(lines.len() <= 5, "it says so once a minute: {lines:#?}");
     server.reply("Status.Ping", "{}");
+    assert_paused_after_each_failure(&server, start);
+}
+
+/// A server that spins fails to accept far more often than its pauses allow. A slow machine only lowers the count.
+fn assert_paused_after_each_failure(server: &Running, since: Instant) {
+    let admin = server.admin().parse().expect("an address");
+    let metrics = http::request(admin, "GET", "/metrics", &[], b"").expect("a response");
+    let text = metrics.text();
+    let count = text.lines().find_map(|line| line.strip_prefix("consul_rpc_accept_failed "));
+    let failures: u32 = count.expect("failures are counted").parse().expect("a number");
+    let time = since.elapsed();
+    assert!(failures > 0 && ACCEPT_PAUSE * (failures - 1) <= time, "{failures} failed accepts in {time:?}");
 }
 
 /// The CPU time that a process has used, by the kernel's count of hundredths of a second.

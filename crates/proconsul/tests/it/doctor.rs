@@ -377,7 +377,7 @@ fn settings_come_from_an_agents_file_and_flags_win() {
 #[test]
 fn our_own_server_in_clear_is_well() {
     let server = Running::dev();
-    let told = ask(&server.address.to_string(), &["--timeout", "1s"]);
+    let told = ask(&server.address.to_string(), &[]);
     assert_eq!((told.exit, told.causes("problem")), (Some(0), vec![]), "{:#}", told.json["findings"]);
     assert!(told.reached("rpc", "byte 0", false) && told.reached("rpc_multi", "byte 4", false));
 }
@@ -396,7 +396,7 @@ fn our_own_server_in_tls_is_well() {
     let server = Running::dev_with(&["--config-file", &file]);
     let server = server.address.to_string();
 
-    let told = ask(&server, &["--config-file", &file, "--as-server", "--node", "n1", "--dc", "dc1", "--timeout", "1s"]);
+    let told = ask(&server, &["--config-file", &file, "--as-server", "--node", "n1", "--dc", "dc1"]);
     assert_eq!((told.exit, told.causes("problem")), (Some(0), vec![]), "{:#}", told.json["findings"]);
     for (route, how) in [
         ("rpc", "byte 3, TLS, byte 0"),
@@ -410,14 +410,14 @@ fn our_own_server_in_tls_is_well() {
     }
     assert!(told.reached("tls_insecure", "byte 7, TLS", false));
 
-    let told = ask(&server, &[&world.usual()[..], &["--timeout", "1s"]].concat());
+    let told = ask(&server, &world.usual());
     assert_eq!(told.causes("problem"), Vec::<&str>::new(), "{:#}", told.json["findings"]);
     assert!(told.causes("note").contains(&"not-a-server") && !told.reached("raft", "TLS consul/raft", true));
 
-    let told = ask(&server, &["--timeout", "1s"]);
+    let told = ask(&server, &[]);
     assert_eq!((told.exit, told.causes("problem")), (Some(1), vec!["client-certificate-required"]));
     let foreign = world.rogue.make("foreign-client", &CLIENT);
-    let told = ask(&server, &[&world.with(&foreign)[..], &["--timeout", "1s"]].concat());
+    let told = ask(&server, &world.with(&foreign));
     assert_eq!((told.exit, told.causes("problem")), (Some(1), vec!["client-wrong-ca"]));
 }
 

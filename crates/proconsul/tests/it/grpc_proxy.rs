@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_testkit::ReservedPort;
+use proconsul_testkit::{ReservedPort, until_blocking};
 use rustls::ServerConfig;
 use tempfile::TempDir;
 
@@ -80,14 +80,7 @@ impl Proxy {
     }
 
     fn ended(&mut self) -> ExitStatus {
-        let start = Instant::now();
-        loop {
-            if let Some(status) = self.child.try_wait().expect("it is ours") {
-                return status;
-            }
-            assert!(start.elapsed() < PROMPTLY, "it has not ended");
-            thread::sleep(Duration::from_millis(2));
-        }
+        until_blocking("the proxy exits", || self.child.try_wait().expect("it is ours"))
     }
 }
 
@@ -268,8 +261,16 @@ fn servers_are_tried_in_order_and_the_one_that_answered_is_kept() {
     })
     .to_string();
     let answers = plain("third ").to_string();
-    let proxy = Proxy::start(&[&nobody.address, &first_asked, &answers, &refuses]);
-    assert_eq!(proxy.says("a"), "third a end");
+    // The proxy waits this long for a refusal, and then takes the server for a silent one that has accepted.
+    const REFUSAL_WAIT: Duration = Duration::from_millis(250);
+    let (proxy, reply) = until_blocking("a refusal that comes in time", || {
+        tried.store(0, Ordering::Relaxed);
+        let proxy = Proxy::start(&[&nobody.address, &first_asked, &answers, &refuses]);
+        let began = Instant::now();
+        let reply = proxy.says("a");
+        (!reply.is_empty() || began.elapsed() < REFUSAL_WAIT).then_some((proxy, reply))
+    });
+    assert_eq!(reply, "third a end");
     let told = proxy.logged("skipped a server");
     assert!(told.contains(&nobody.address) && told.contains("connecting"), "{told}");
     let told = proxy.logged("skipped a server");
@@ -346,35 +347,48 @@ fn one_that_tries_again_and_again_does_not_fill_the_log() {
     assert_eq!(lines.len(), 1, "{lines:?}");
 }
 
+/// Stops a proxy whose server keeps sending for twice the idle time. Returns false if the machine stalled for so long
+/// that the proxy was right to close the connection.
+fn busy_connection_outlasts(signal: &str) -> bool {
+    const IDLE_TIME: Duration = Duration::from_millis(500);
+    const GRACE: Duration = Duration::from_secs(5);
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let target = listener.local_addr().expect("it is bound").to_string();
+    let port = ReservedPort::new();
+    let mut proxy = Proxy::start(&["--listen", &port.address.to_string(), &target]);
+    let mut client = proxy.connect();
+    let (mut server, _) = listener.accept().expect("the proxy comes");
+    server.read_exact(&mut [0]).expect("the type byte");
+    let mut is_relayed = || server.write_all(b"w").and_then(|()| client.read_exact(&mut [0])).is_ok();
+    assert!(is_relayed());
+
+    let signalled = Instant::now();
+    proxy.signal(signal);
+    proxy.logged("stopping");
+    let mut last_sent = signalled;
+    for _ in 0..20 {
+        thread::sleep(IDLE_TIME / 10);
+        let now = Instant::now();
+        if !is_relayed() {
+            let may_close = last_sent.elapsed() >= IDLE_TIME || signalled.elapsed() >= GRACE;
+            assert!(may_close, "{signal} closed a busy connection");
+            return false;
+        }
+        last_sent = now;
+    }
+    drop(server);
+    assert_eq!(client.read(&mut [0]).expect("an end"), 0, "{signal}");
+    assert_eq!(proxy.ended().code(), Some(0), "{signal}");
+    assert!(TcpStream::connect(proxy.address).is_err(), "nothing listens any more");
+    true
+}
+
 #[test]
 fn a_stop_lets_what_is_busy_end_and_closes_what_is_at_rest() {
-    const WORDS: usize = 20;
-    // Sends for a second, with pauses far shorter than the proxy's idle time.
-    let talks = listen(|mut tcp| {
-        let mut byte = [0];
-        let _byte = tcp.read(&mut byte);
-        for _ in 0..WORDS {
-            if tcp.write_all(b"w").is_err() {
-                return;
-            }
-            thread::sleep(Duration::from_millis(50));
-        }
-        close(tcp);
-    });
     for signal in ["INT", "TERM"] {
-        let port = ReservedPort::new();
-        let mut proxy = Proxy::start(&["--listen", &port.address.to_string(), &talks.to_string()]);
-        let mut busy = proxy.connect();
-        let mut byte = [0];
-        busy.read_exact(&mut byte).expect("the first word");
-        proxy.signal(signal);
-        proxy.logged("stopping");
-        let mut rest = Vec::new();
-        busy.read_to_end(&mut rest).expect("all of it, and an end");
-        assert_eq!(rest.len(), WORDS - 1, "{signal}");
-        assert_eq!(proxy.ended().code(), Some(0), "{signal}");
-        assert!(TcpStream::connect(proxy.address).is_err(), "nothing listens any more");
+        until_blocking("a run without a stall", || busy_connection_outlasts(signal));
 
+        let mut byte = [0];
         let mut proxy = Proxy::start(&[&plain("w").to_string()]);
         let mut at_rest = proxy.connect();
         at_rest.read_exact(&mut byte).expect("the first word");

@@ -40,7 +40,7 @@ impl Node {
     }
 
     fn server() -> Self {
-        Self::start("server", &[&DEV[..], &["--grpc-tls-port=-1"]].concat(), json!({}))
+        Self::start("server", &DEV, json!({}))
     }
 
     fn client(&self) -> Self {

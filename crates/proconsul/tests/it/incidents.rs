@@ -44,6 +44,7 @@ fn audit_block() -> String {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_slow_write_is_one_trace_through_agent_follower_and_leader_that_shows_the_slow_hop() {
     let [call, curl, ..] = page_commands();
     let collector = Collector::start();

@@ -3,7 +3,7 @@ use std::{fs, net::TcpStream, thread, time::Duration};
 
 use tempfile::TempDir;
 
-use crate::support::{PROMPTLY, Running, code, err, proconsul};
+use crate::support::{DEV, PROMPTLY, Running, code, err, proconsul};
 
 fn write(folder: &TempDir, mode: &str, read_rate: f64) {
     let text = format!(
@@ -13,9 +13,8 @@ fn write(folder: &TempDir, mode: &str, read_rate: f64) {
 }
 
 fn server(folder: &TempDir) -> Running {
-    let line = "server -dev -server-port 0 -grpc-port -1 -admin-port -1 -json -config-file limits.hcl -log-level \
-                info,proconsul_layers=debug";
-    Running::of(proconsul().current_dir(folder).args(line.split_whitespace()))
+    let flags = ["-config-file=limits.hcl", "-log-level=info,proconsul_layers=debug"];
+    Running::of(proconsul().current_dir(folder).args(DEV).args(flags))
 }
 
 /// Counts reads that are answered until one is refused, `at_most` in all.

@@ -27,6 +27,7 @@ fn the_tours_key_is_written_a_query_parks_and_wakes() {
     server.put("other", "eA=="); // a write beside it wakes nobody
     assert!(waiting.try_wait().unwrap().is_none(), "it waits");
     server.reply(&change[3], &change[5]);
+    proconsul_testkit::until_blocking("the change wakes the query", || waiting.try_wait().unwrap());
     let woken: serde_json::Value = serde_json::from_slice(&waiting.wait_with_output().unwrap().stdout).unwrap();
     let changed: serde_json::Value = serde_json::from_str(&change[5]).unwrap();
     assert_eq!(woken["Entries"][0]["Value"], changed["DirEnt"]["Value"]);

@@ -29,7 +29,7 @@ impl Folder {
     fn start(&self) -> Node {
         let mut command = proconsul();
         command.current_dir(&self.0).args(DEV.iter().filter(|argument| **argument != "--dev"));
-        command.args(["--node=alone", "--grpc-tls-port=-1", "--data-dir=data", "--config-file=config.json"]);
+        command.args(["--node=alone", "--data-dir=data", "--config-file=config.json"]);
         let node = Node(Running::of(&mut command));
         node.wait_for("status/leader", |leader| leader.as_str().is_some_and(|leader| !leader.is_empty()));
         node

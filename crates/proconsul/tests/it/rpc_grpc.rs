@@ -16,8 +16,7 @@ const SUBSCRIBE: &str = "subscribe.StateChangeSubscription.Subscribe";
 
 /// With a gRPC port, whose address is returned.
 fn start() -> (Running, String) {
-    let server =
-        Running::start(&["server", "--dev", "--server-port", "0", "--grpc-port", "0", "--admin-port", "0", "--json"]);
+    let server = Running::dev_with(&["--grpc-port", "0"]);
     let grpc = server.announced["listening"]["grpc"].as_str().expect("it says where").to_owned();
     (server, grpc)
 }

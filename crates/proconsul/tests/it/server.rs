@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::support::{BINARY, PROMPTLY, Running, code, err, out, proconsul, run};
+use crate::support::{BINARY, DEV, PROMPTLY, Running, code, err, out, proconsul, run, run_dev};
 
 #[test]
 fn a_program_is_told_where_it_listens() {
@@ -22,27 +22,7 @@ fn a_program_is_told_where_it_listens() {
 #[cfg(target_os = "linux")]
 #[test]
 fn flags_win_over_what_they_stand_for() {
-    let server = Running::start(&[
-        "server",
-        "--dev",
-        "--serf-lan-port",
-        "0",
-        "--serf-wan-port",
-        "0",
-        "--server-port",
-        "0",
-        "--json",
-        "--node",
-        "n1",
-        "--datacenter",
-        "dc9",
-        "--bind",
-        "127.0.0.3",
-        "--grpc-port",
-        "-1",
-        "--admin-port",
-        "0",
-    ]);
+    let server = Running::dev_with(&["--node", "n1", "--datacenter", "dc9", "--bind", "127.0.0.3"]);
     assert_eq!((server.announced["node"].as_str(), server.announced["datacenter"].as_str()), (Some("n1"), Some("dc9")));
     assert_eq!(server.address.ip().to_string(), "127.0.0.3");
     assert_eq!(server.reply("Catalog.ListDatacenters", "{}"), serde_json::json!(["dc9"]));
@@ -56,6 +36,8 @@ fn a_person_is_shown_three_commands_that_work() {
             "--dev",
             "--server-port",
             "0",
+            "--grpc-tls-port",
+            "-1",
             "--grpc-port",
             "-1",
             "--admin-port",
@@ -102,7 +84,7 @@ fn a_person_is_shown_three_commands_that_work() {
 fn a_port_that_is_taken_is_named() {
     let server = Running::dev();
     let port = server.address.port().to_string();
-    let output = run(&["server", "--dev", "--server-port", &port]);
+    let output = run_dev(&["--server-port", &port, "--http-port=0", "--dns-port=0"]);
     assert_eq!(code(&output), Some(1), "{}", err(&output));
     let said = err(&output);
     assert!(said.contains(&server.address.to_string()) && said.contains("ports.server"), "{said}");
@@ -127,23 +109,7 @@ fn every_recorded_variant_starts() {
     assert!(variants.len() >= 9, "{variants:?}");
     for variant in variants {
         let mut command = proconsul();
-        command
-            .args([
-                "server",
-                "--dev",
-                "--server-port",
-                "0",
-                "--grpc-port",
-                "-1",
-                "--serf-lan-port",
-                "0",
-                "--serf-wan-port",
-                "0",
-                "--json",
-                "--config-file",
-            ])
-            .arg(&variant);
-        command.args(["--admin-port", "0"]);
+        command.args(DEV).arg("--config-file").arg(&variant);
         let server = Running::of(command.current_dir(&golden)); // it names its certificates relative to here
         assert!(server.announced["node"].as_str().is_some_and(|node| node.starts_with("probe-srv")), "{variant:?}");
         let mut ping = server.calling("Status.Ping", "{}");
@@ -163,7 +129,7 @@ fn a_configuration_that_nobody_would_understand_does_not_start() {
     let file = folder.path().join("a.hcl");
     fs::write(&file, "nod_name = \"n\"\n").expect("a file");
     let path = file.display().to_string();
-    let output = run(&["server", "--dev", "--server-port", "0", "--grpc-port", "-1", "--config-file", &path]);
+    let output = run_dev(&["--config-file", &path]);
     assert_eq!(code(&output), Some(1), "{}", err(&output));
     assert!(err(&output).contains("nod_name") && err(&output).contains("node_name"), "{}", err(&output));
 }
@@ -172,41 +138,27 @@ fn a_configuration_that_nobody_would_understand_does_not_start() {
 fn the_admin_listener_is_where_it_is_asked_to_be() {
     let folder = tempfile::tempdir().expect("a folder");
     let data = folder.path().join("made/data");
-    let of = |arguments: &[&str]| {
-        let all = [&["server", "--dev", "--server-port", "0", "--grpc-port", "-1", "--json"], arguments].concat();
-        Running::start(&all)
-    };
     let path = data.display().to_string();
-    let both = of(&["--admin-port", "0", "--data-dir", &path]);
+    let both = Running::dev_with(&["--admin-port", "0", "--data-dir", &path]);
     assert!(both.admin().starts_with("127.0.0.1:"));
     assert_eq!(both.announced["listening"]["admin_socket"], format!("{path}/admin.sock"));
     assert_eq!(both.token().len(), 32);
     let mode = fs::metadata(&data).expect("it was made").permissions().mode();
     assert_eq!(mode & 0o777, 0o700);
 
-    let none = of(&["-admin-port", "-1"]);
+    let none = Running::dev_with(&["-admin-port", "-1"]);
     assert_eq!(none.announced["listening"]["admin"], serde_json::Value::Null);
     assert_eq!(none.announced["admin_token"], serde_json::Value::Null, "nobody needs it");
 
     let port = both.admin().rsplit(':').next().expect("a port").to_owned();
-    let output = run(&["server", "--dev", "--server-port", "0", "--grpc-port", "-1", "--admin-port", &port]);
+    let output = run_dev(&["--admin-port", &port]);
     assert_eq!(code(&output), Some(1), "one that is asked for must be free");
     assert!(err(&output).contains(&port), "{}", err(&output));
 }
 
 #[test]
 fn the_token_is_printed_once_and_never_logged() {
-    let mut server = Running::start(&[
-        "server",
-        "--dev",
-        "--server-port",
-        "0",
-        "--admin-port",
-        "0",
-        "--json",
-        "--log-level",
-        "trace",
-    ]);
+    let mut server = Running::dev_with(&["--log-level", "trace"]);
     let token = server.token().to_owned();
     let admin = server.admin().to_owned();
     let killed = run(&["conns", "kill", "999999", "--admin", &admin, "--token", &token]);

@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Refusing, Running, code, err, out, run};
+use crate::support::{Refusing, Running, code, err, out, run, run_dev};
 
 const RICH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/snapshots/rich.snap");
 const OTHER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/released/0.1.1/state.snap");
@@ -88,20 +88,7 @@ fn what_fails_says_why_and_leaves_nothing() {
         assert_eq!(code(&broken), Some(1), "{}", err(&broken));
         assert!(err(&broken).contains("s.snap"), "{}", err(&broken));
     }
-    let never = run(&[
-        "server",
-        "--dev",
-        "--server-port",
-        "0",
-        "--grpc-port",
-        "-1",
-        "--serf-lan-port",
-        "0",
-        "--serf-wan-port",
-        "0",
-        "--restore",
-        &name,
-    ]);
+    let never = run_dev(&["--restore", &name]);
     assert_eq!(code(&never), Some(1), "{}", out(&never));
     assert!(err(&never).contains("cannot be restored"), "{}", err(&never));
 }

@@ -49,7 +49,8 @@ fn deliver(server: &Running, bytes: &[u8]) -> TcpStream {
 fn either_signal_ends_it_in_order() {
     for signal in ["INT", "TERM"] {
         let port = ReservedPort::new();
-        let mut server = Running::dev_with(&["--server-port", &port.address.port().to_string()]);
+        let number = port.address.port().to_string();
+        let mut server = Running::dev_with(&["--server-port", &number, "--http-port=0", "--dns-port=0"]);
         let began = Instant::now();
         server.signal(signal);
         assert_exits_before_its_grace_ends(&mut server, began);

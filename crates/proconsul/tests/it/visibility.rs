@@ -23,6 +23,8 @@ impl Server {
                 "0",
                 "--server-port",
                 "0",
+                "--grpc-tls-port",
+                "-1",
                 "--grpc-port",
                 "-1",
                 "--admin-port",

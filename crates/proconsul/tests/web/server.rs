@@ -43,6 +43,8 @@ impl Server {
                 "server",
                 "--server-port",
                 "0",
+                "--grpc-tls-port",
+                "-1",
                 "--grpc-port",
                 "-1",
                 "--admin-port",

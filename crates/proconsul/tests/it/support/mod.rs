@@ -14,7 +14,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proconsul_testkit::PATIENCE;
 pub(crate) use proconsul_testkit::{ReservedPort, until_blocking as eventually};
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use serde_json::Value;
 
 pub(crate) mod http;
@@ -27,12 +29,14 @@ pub(crate) const PROMPTLY: Duration = Duration::from_secs(20);
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_proconsul");
 
 /// Arguments of a server in development mode on ports of its own, which prints JSON.
-pub(crate) const DEV: [&str; 13] = [
+pub(crate) const DEV: [&str; 15] = [
     "server",
     "--dev",
     "--server-port",
     "0",
     "--grpc-port",
+    "-1",
+    "--grpc-tls-port",
     "-1",
     "--admin-port",
     "0",
@@ -42,6 +46,9 @@ pub(crate) const DEV: [&str; 13] = [
     "0",
     "--json",
 ];
+
+/// Ports that an agent binds by default. They belong to the developer's own agent, and tests would race for them.
+const DEFAULT_PORTS: [u16; 8] = [8300, 8301, 8302, 8310, 8500, 8502, 8503, 8600];
 
 /// A command to be completed with arguments.
 pub(crate) fn proconsul() -> Command {
@@ -66,6 +73,12 @@ pub(crate) fn proconsul() -> Command {
 /// Runs to the end.
 pub(crate) fn run(arguments: &[&str]) -> Output {
     proconsul().args(arguments).output().expect("the binary runs")
+}
+
+/// Runs a server in development mode that is expected to fail, and to report its error as text.
+pub(crate) fn run_dev(arguments: &[&str]) -> Output {
+    let common = DEV.iter().filter(|argument| **argument != "--json");
+    proconsul().args(common).args(arguments).output().expect("the binary runs")
 }
 
 /// Calls `work` for every item, on `threads` threads. Items start in their order, and the results come in any order.
@@ -146,7 +159,7 @@ impl Running {
     /// A cluster of one with this data directory, on ports of its own.
     pub(crate) fn keeping(data: &Path) -> Self {
         let arguments = DEV.iter().filter(|argument| **argument != "--dev");
-        Self::of(proconsul().args(arguments).args(["--node", "alone", "--grpc-tls-port", "-1", "--data-dir"]).arg(data))
+        Self::of(proconsul().args(arguments).args(["--node", "alone", "--data-dir"]).arg(data))
     }
 
     /// Address of its TCP admin listener.
@@ -170,14 +183,20 @@ impl Running {
         let mut child = command.spawn().expect("the command starts");
         let printed = lines(child.stdout.take().expect("asked for above"));
         let log = lines(child.stderr.take().expect("asked for above"));
-        let Ok(line) = printed.recv_timeout(PROMPTLY) else {
+        let Ok(line) = printed.recv_timeout(PATIENCE) else {
             let _ended = child.kill();
             panic!("it says nothing; its log: {:?}", log.iter().collect::<Vec<_>>());
         };
         let announced: Value = serde_json::from_str(&line).expect("the first line is JSON");
         let address = ["rpc", "serf_lan"].iter().find_map(|port| announced["listening"][port].as_str());
         let address = address.expect("it says where it listens");
-        Self { address: address.parse().expect("an address"), announced, child, log }
+        let running = Self { address: address.parse().expect("an address"), announced, child, log };
+        for (name, address) in running.announced["listening"].as_object().expect("a map") {
+            let address = address.as_str().and_then(|text| text.parse::<SocketAddr>().ok());
+            let is_default = address.is_some_and(|address| DEFAULT_PORTS.contains(&address.port()));
+            assert!(!is_default, "{name} listens on its default port: set it to 0 or -1 in {command:?}");
+        }
+        running
     }
 
     /// Its process's number.
@@ -185,10 +204,14 @@ impl Running {
         self.child.id()
     }
 
-    /// Sends it a signal, by the name that kill(1) knows.
+    /// Sends it a signal, by the name that kill(1) knows. After `STOP`, it waits until all threads have stopped.
     pub(crate) fn signal(&self, name: &str) {
         let status = Command::new("kill").args(["-s", name, &self.id().to_string()]).status();
         assert!(status.expect("kill(1) is there").success());
+        if name == "STOP" {
+            // The other threads keep serving until the thread that has the signal gets a core.
+            waitid(WaitId::Pid(Pid::from_child(&self.child)), WaitIdOptions::STOPPED).expect("it is running");
+        }
     }
 
     /// Waits for its end, for `within` at most.
@@ -252,7 +275,7 @@ impl Running {
 
     /// Starts a query for a key that waits for a change after `index`, and sees it wait. `waiting` queries wait already.
     pub(crate) fn park(&self, key: &str, index: u64) -> Child {
-        let data = serde_json::json!({"Key": key, "MinQueryIndex": index, "MaxQueryTime": "60s"});
+        let data = serde_json::json!({"Key": key, "MinQueryIndex": index, "MaxQueryTime": "10m"});
         self.calling("KVS.Get", &data.to_string())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

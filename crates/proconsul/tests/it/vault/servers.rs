@@ -132,7 +132,7 @@ impl Agent {
         for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("VAULT_")) {
             command.env_remove(name);
         }
-        command.args(DEV).args(["--grpc-tls-port=-1", "--log-level=debug", "--config-file", &file]);
+        command.args(DEV).args(["--log-level=debug", "--config-file", &file]);
         Self(Running::of(&mut command))
     }
 

@@ -7,7 +7,6 @@ use proconsul_server::AdminAt;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::{Instant, timeout},
 };
 
 use crate::support::{Certs, leader, promptly, single, start, until};
@@ -46,9 +45,7 @@ async fn handshakes_and_admin_connections_end_with_the_server_and_not_with_its_g
     begins.write_all(b"GET / HTTP/1.1\r\nHo").await.expect("written");
     until("all to be there", async || registry.len() == 4).await;
 
-    let start = Instant::now();
-    timeout(GRACE, server.stop(GRACE)).await.expect("it stops");
-    assert!(start.elapsed() < Duration::from_secs(60), "{:?}", start.elapsed());
+    promptly("the stop", server.stop(GRACE)).await;
     assert!(registry.is_empty());
     let stopped = registry.reasons().iter().find(|(reason, _)| *reason == Reason::Stopped).map(|(_, count)| *count);
     assert_eq!(stopped, Some(4));
