@@ -1,7 +1,7 @@
 use std::{collections::BTreeSet, sync::Arc, thread, time::Duration};
 
 use metrics::{CounterFn, GaugeFn, HistogramFn, Key, Recorder, with_local_recorder};
-use proconsul_layers::RequestMemory;
+use proconsul_layers::{RequestMemory, WindowGrowth};
 use proconsul_netrpc::client::{CallError, Client};
 use proconsul_server::{Config, GossipConfig, LimitMode, PortAt, RequestRates, Server};
 use proconsul_types::metric::{self, Kind};
@@ -158,6 +158,9 @@ fn what_a_server_emits_stands_in_the_table() {
     let mut charge = Arc::new(RequestMemory::new(8 << 20)).charge();
     with_local_recorder(&memory, || charge.set((3 << 20) + 5));
     assert!(memory.dump().contains("rpc.request_memory 3145728\n"), "{}", memory.dump());
+    let mut growth = WindowGrowth::new(&Arc::new(RequestMemory::new(8 << 20)));
+    with_local_recorder(&memory, || [5000, 3000].map(|bytes| growth.set(bytes)));
+    assert!(memory.dump().contains("rpc.window_growth 3000\n"), "{}", memory.dump());
     let mut seen = BTreeSet::new();
     for (key, series) in memory.all() {
         let row = metric::find(key.name()).unwrap_or_else(|| panic!("{} has no row in METRICS", key.name()));

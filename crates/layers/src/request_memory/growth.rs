@@ -1,6 +1,8 @@
 //! The share of receive windows that have grown in a server's memory.
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
+use proconsul_types::metric;
+
 use super::RequestMemory;
 
 /// The bytes by which one connection's receive windows have grown. They count until this is dropped.
@@ -31,7 +33,8 @@ impl WindowGrowth {
         // The sum wraps, so adding the wrapped difference also subtracts.
         let change = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
         if change != 0 {
-            self.server.growth.fetch_add(change, Relaxed);
+            let total = self.server.growth.fetch_add(change, Relaxed).wrapping_add(change);
+            metrics::gauge!(metric::RPC_WINDOW_GROWTH.name).set(total as f64);
         }
     }
 }

@@ -426,6 +426,8 @@ metrics! {
         "times that a connection of `proconsul-rpc` moved to another task because a busy worker thread did not run it";
     RPC_STREAM_RESET = "rpc.stream.reset", Counter, Count, ["cause"],
         "streams reset so that the rest of their session can continue: `unread` responses, `unfinished` requests";
+    RPC_WINDOW_GROWTH = "rpc.window_growth", Gauge, Count, [],
+        "bytes by which the receive windows of a server of `proconsul-rpc` have grown for long links";
     RUNTIME_ALLOC_BYTES = "runtime.alloc_bytes", Gauge, Count, [],
         "bytes of memory in use";
     RUNTIME_NUM_GOROUTINES = "runtime.num_goroutines", Gauge, Count, [],
