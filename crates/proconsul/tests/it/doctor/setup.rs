@@ -1,6 +1,7 @@
 //! Certificates for the tests, and runs of `proconsul doctor`.
 use std::{sync::Arc, thread};
 
+use proconsul_testkit::until_blocking;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -126,7 +127,14 @@ pub(crate) fn check(cases: &[Case<'_>], exit: i32) {
     thread::scope(|scope| {
         for case in cases {
             scope.spawn(move || {
-                let told = ask(&case.server, &case.arguments);
+                // On a busy machine, a short timeout may end a probe that the mock was about to answer.
+                let is_hurried = case.arguments.contains(&"--timeout");
+                let told = until_blocking(case.name, || {
+                    let told = ask(&case.server, &case.arguments);
+                    let is_late = |cause: &&str| *cause != case.cause && cause.contains("silent");
+                    let was_late = is_hurried && told.causes("problem").iter().any(is_late);
+                    (!was_late).then_some(told)
+                });
                 assert_eq!(told.causes("problem"), [case.cause], "{}: {:#}", case.name, told.json["findings"]);
                 let text = told.text(case.cause);
                 assert!(text.contains(case.words), "{}: {text}", case.name);
