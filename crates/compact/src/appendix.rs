@@ -18,7 +18,7 @@ use crate::{
     DecodeError, ENVELOPE_BYTES,
     error::Cause,
     marker as m,
-    message::{self, be_length, envelope},
+    message::{self, be_length, write_envelope},
     reader::Head,
     ser::put::{self, Counted},
 };
@@ -155,7 +155,6 @@ pub(crate) fn write<'a>(
 /// Writes the envelope of the message that `out` has from `start` on.
 #[inline]
 pub(crate) fn seal(out: &mut [u8], start: usize, value_bytes: usize) -> Result<(), EncodeError> {
-    let envelope = envelope(value_bytes, out.len() - start - ENVELOPE_BYTES - value_bytes)?;
-    out[start..][..ENVELOPE_BYTES].copy_from_slice(&envelope);
-    Ok(())
+    let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;
+    write_envelope(&mut out[start..], value_bytes, table_bytes)
 }

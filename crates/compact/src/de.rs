@@ -13,7 +13,7 @@ use std::{any::type_name, cell::Cell};
 
 use proconsul_msgpack::DEPTH_MAX;
 use serde::{
-    Deserialize, Deserializer,
+    Deserializer,
     de::{Error, Visitor, value::BorrowedStrDeserializer},
 };
 
@@ -22,7 +22,7 @@ use self::{
     access::{ByteList, Elements, Entries, KnownFields},
     key::Key,
     number::widened,
-    passes::{Hints, Input, Seen},
+    passes::{Hints, Input, KeyForm, Seen},
 };
 pub use self::{
     budget::{Budget, ELEMENT_BYTES},
@@ -34,6 +34,7 @@ use crate::{
     error::{Cause, UNFIT},
     marker as m,
     reader::{Head, PRECISE_NUMBER, RAW_JSON, Reader},
+    table::Table,
 };
 
 type Result<T> = std::result::Result<T, DecodeError>;
@@ -49,8 +50,11 @@ struct Decoder<'de> {
     map_at: usize,
     /// The rest of the value from the last key on, if its entry is to be read twice.
     repeat_from: Option<&'de [u8]>,
-    hints: Hints,
-    seen: Seen,
+    hints: &'de Hints,
+    /// [`Hints::key_form`], except within an entry that is being repeated.
+    key_form: KeyForm,
+    /// `None` while there is nothing to note, as for most messages.
+    seen: Option<Box<Seen>>,
     has_asked: Cell<bool>,
 }
 
@@ -60,20 +64,26 @@ trait Integer: TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128> {}
 impl<T: TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128>> Integer for T {}
 
 impl<'de> Decoder<'de> {
+    /// Returns a decoder that has not read the table yet.
     #[inline]
-    fn new(input: Input<'de>, (reader, budget): (Reader<'de>, Budget), hints: Hints) -> Self {
+    fn new(input: Input<'de>, hints: &'de Hints) -> Self {
         Self {
             input,
-            reader,
-            budget,
+            reader: Reader { rest: input.value, shapes: Table::default() },
+            budget: input.budget,
             depth: 0,
             key_at: usize::MAX,
             map_at: 0,
             repeat_from: None,
             hints,
-            seen: Seen::default(),
+            key_form: hints.key_form,
+            seen: None,
             has_asked: Cell::new(false),
         }
+    }
+
+    fn seen(&mut self) -> &mut Seen {
+        self.seen.get_or_insert_default()
     }
 
     #[inline]
@@ -93,18 +103,6 @@ impl<'de> Decoder<'de> {
         let earlier = &self.input.binary[..self.input.binary.partition_point(|it| it.place.end <= position)];
         let offset = earlier.last().map_or(position, |it| position - it.place.end + it.original_end);
         offers.is_none_or(|offers| offers.binary_search(&offset).is_ok()).then_some(offset)
-    }
-
-    fn whole<T: Deserialize<'de>>(&mut self) -> Result<T> {
-        let result = T::deserialize(&mut *self);
-        // A type may have turned the budget's error into a text, or into a default value.
-        if self.budget.is_exceeded() {
-            return Err(Cause::TooLarge.into());
-        }
-        match self.reader.rest.len() {
-            more @ 1.. if result.is_ok() => Err(Cause::Trailing(more).into()),
-            _ => result,
-        }
     }
 
     #[inline]
@@ -230,7 +228,7 @@ impl<'de> Decoder<'de> {
             let result = visitor.visit_map(&mut known);
             match result {
                 Ok(_) => all_read(known.left)?,
-                Err(_) if known.names.len() == fields.len() => known.decoder.seen.refuses_map = Some(identity()),
+                Err(_) if known.names.len() == fields.len() => known.decoder.seen().refuses_map = Some(identity()),
                 Err(_) => {}
             }
             result
@@ -332,7 +330,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
                 let Some(offset) = self.offered(position, self.hints.offers.bytes.as_deref()) else {
                     return self.byte_list(bytes, visitor);
                 };
-                self.seen.note_bytes(offset, bytes);
+                self.seen().note_bytes(offset, bytes);
                 if self.hints.unfit.binary_search(&offset).is_ok() {
                     visitor.visit_char(UNFIT)
                 } else if self.hints.spoils_utf8 && str::from_utf8(bytes).is_ok() {
@@ -381,7 +379,14 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         self.deserialize_str(visitor)
     }
 
+    #[inline]
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if let [m::BYTES8, length, rest @ ..] = self.reader.rest
+            && let Some((bytes, rest)) = rest.split_at_checked(usize::from(*length))
+        {
+            self.reader.rest = rest;
+            return visitor.visit_borrowed_bytes(bytes);
+        }
         if self.is_at_scalar_key() {
             return visitor.visit_bytes(self.key_as_text()?.as_bytes());
         }

@@ -128,14 +128,23 @@ pub(crate) struct Refusals {
 }
 
 thread_local! {
-    static REFUSALS: Cell<Refusals> = Cell::default();
+    static REFUSALS: Cell<Option<Refusals>> = const { Cell::new(None) };
 }
 
 impl Refusals {
+    /// Takes the refusals that this thread has noted, if there are any.
     #[inline]
-    pub(crate) fn during<T>(decode: impl FnOnce() -> T) -> (T, Self) {
-        let outer = REFUSALS.take();
-        (decode(), REFUSALS.replace(outer))
+    pub(crate) fn take() -> Option<Self> {
+        REFUSALS.with(|noted| noted.get().inspect(|_| noted.set(None)))
+    }
+
+    /// Makes these the refusals that this thread has noted.
+    pub(crate) fn store(self) {
+        REFUSALS.set(Some(self));
+    }
+
+    fn so_far() -> Self {
+        REFUSALS.get().unwrap_or_default()
     }
 }
 
@@ -154,7 +163,7 @@ impl From<Cause> for DecodeError {
 impl serde::de::Error for DecodeError {
     #[cold]
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        let mut noted = REFUSALS.get();
+        let mut noted = Refusals::so_far();
         match found {
             Unexpected::Bytes(_) => noted.bytes += 1,
             Unexpected::Signed(0..) => noted.signed = true,
@@ -165,30 +174,30 @@ impl serde::de::Error for DecodeError {
             Unexpected::Char(UNFIT) => noted.unfit_for_other = true,
             _ => {}
         }
-        REFUSALS.set(noted);
+        noted.store();
         Self::custom(format_args!("invalid type: {found}, expected {expected}"))
     }
 
     #[cold]
     fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        let mut noted = REFUSALS.get();
+        let mut noted = Refusals::so_far();
         noted.repeated_key |= found == Unexpected::Map;
         noted.not_utf8 += usize::from(matches!(found, Unexpected::Bytes(_)) && is_json_form(expected));
-        REFUSALS.set(noted);
+        noted.store();
         Self::custom(format_args!("invalid value: {found}, expected {expected}"))
     }
 
     #[cold]
     fn duplicate_field(field: &'static str) -> Self {
-        REFUSALS.set(Refusals { repeated_key: true, ..REFUSALS.get() });
+        Refusals { repeated_key: true, ..Refusals::so_far() }.store();
         Self::custom(format_args!("duplicate field `{field}`"))
     }
 
     #[cold]
     fn custom<T: Display>(message: T) -> Self {
         let mut text = message.to_string();
-        let noted = REFUSALS.get();
-        REFUSALS.set(Refusals { count: noted.count.wrapping_add(1), trace: hash((noted.trace, &text)), ..noted });
+        let noted = Refusals::so_far();
+        Refusals { count: noted.count.wrapping_add(1), trace: hash((noted.trace, &text)), ..noted }.store();
         if WIDE_IN_BUFFER.iter().any(|part| text.contains(part)) {
             text += " (serde has no 128-bit numbers under `tag`, `untagged` and `flatten`: add `content`, or send the number as text)";
         }

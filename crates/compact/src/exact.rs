@@ -58,9 +58,8 @@ pub fn encode_with_gaps<T: Serialize + DeserializeOwned>(
     value: &(impl Serialize + ?Sized),
 ) -> Result<Outcome, EncodeError> {
     let start = out.len();
-    let outcome = crate::ser::encode(out, gaps, value)?;
-    // A message with gaps is shorter than its envelope says, and does not open. It has no alternatives.
-    if Opened::of(&out[start..]).is_ok_and(|message| !message.alternatives.is_empty()) {
+    let (outcome, has_alternatives) = crate::ser::encode(out, gaps, value)?;
+    if has_alternatives {
         keep_needed::<T>(out, start).inspect_err(|_| out.truncate(start))?;
     }
     Ok(outcome)

@@ -51,12 +51,14 @@ pub fn number_field(message: &[u8], name: &str) -> Option<u64> {
     if let Head::Uint(number) = Head::read(&mut field).ok()? { Some(number) } else { None }
 }
 
+/// Overwrites the first [`ENVELOPE_BYTES`] of `message` with its envelope.
 #[inline]
-pub(crate) fn envelope(value_bytes: usize, table_bytes: usize) -> Result<[u8; ENVELOPE_BYTES], EncodeError> {
-    let mut envelope = [EXTENSION32, 0, 0, 0, 0, TYPE, 0, 0, 0, 0];
+pub(crate) fn write_envelope(message: &mut [u8], value_bytes: usize, table_bytes: usize) -> Result<(), EncodeError> {
+    let envelope = &mut message[..ENVELOPE_BYTES];
+    (envelope[0], envelope[5]) = (EXTENSION32, TYPE);
     envelope[1..5].copy_from_slice(&be_length(ENVELOPE_BYTES - EXTENSION_HEAD_BYTES + value_bytes + table_bytes)?);
     envelope[6..].copy_from_slice(&be_length(value_bytes)?);
-    Ok(envelope)
+    Ok(())
 }
 
 #[inline]

@@ -20,7 +20,7 @@ use crate::{
     ENVELOPE_BYTES, Gaps,
     error::BoxedError,
     marker as m,
-    message::{be_length, envelope},
+    message::{be_length, write_envelope},
     shared,
 };
 
@@ -43,18 +43,20 @@ pub enum Outcome {
 /// # Errors
 /// The value is nested deeper than a decoder allows, is longer than 4 GiB, or its `Serialize` fails.
 pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<Outcome, EncodeError> {
-    encode(out, None, value)
+    encode(out, None, value).map(|(outcome, _)| outcome)
 }
 
 /// As [`encode_into`]. With `gaps`, which must be empty, lent byte strings are left out unless the message has alternatives.
+/// Also returns whether the value has alternatives.
+#[inline]
 pub(crate) fn encode<T: Serialize + ?Sized>(
     out: &mut Vec<u8>,
     gaps: Option<&mut Gaps>,
     value: &T,
-) -> Result<Outcome, EncodeError> {
+) -> Result<(Outcome, bool), EncodeError> {
     let mut encoder = Encoder::begin(out, gaps);
     let result = encoder.value(value);
-    Ok(encoder.finish(result)?)
+    Ok((encoder.finish(result)?, encoder.two_forms.has_alternatives()))
 }
 
 /// How an encoder writes the head of a tuple.
@@ -119,13 +121,13 @@ impl<'o> Encoder<'o> {
         }
     }
 
+    #[inline]
     fn finish(&mut self, result: Result) -> Result<Outcome> {
+        if self.gaps.is_some() && (self.two_forms.has_alternatives() || self.needs_dialect.get() || result.is_err()) {
+            self.fill_gaps();
+        }
         let Self { out, shapes, needs_dialect, two_forms, gaps, .. } = self;
         let (out, start) = (&mut **out, self.start);
-        // Alternatives are chosen by decoding the message, which has to be whole for that.
-        if let Some(gaps) = gaps.take_if(|_| two_forms.has_alternatives() || needs_dialect.get() || result.is_err()) {
-            std::mem::take(gaps).fill(out, |position, bytes| two_forms.shift(position, bytes.cast_signed()));
-        }
         let value_bytes = out.len() - start - ENVELOPE_BYTES;
         shapes.finish(out);
         if needs_dialect.get() {
@@ -134,11 +136,17 @@ impl<'o> Encoder<'o> {
         }
         let result = result.and_then(|()| two_forms.append_to(out, start)).and_then(|()| {
             let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;
-            let envelope = envelope(value_bytes + gaps.as_deref().map_or(0, Gaps::bytes), table_bytes)?;
-            out[start..][..ENVELOPE_BYTES].copy_from_slice(&envelope);
-            Ok(())
+            Ok(write_envelope(&mut out[start..], value_bytes + gaps.as_deref().map_or(0, Gaps::bytes), table_bytes)?)
         });
         result.map(|()| Outcome::Written).inspect_err(|_| out.truncate(start))
+    }
+
+    /// Makes the message whole, because alternatives are chosen by decoding it.
+    #[cold]
+    fn fill_gaps(&mut self) {
+        if let Some(gaps) = self.gaps.take() {
+            std::mem::take(gaps).fill(self.out, |position, bytes| self.two_forms.shift(position, bytes.cast_signed()));
+        }
     }
 
     /// Writes a value, and writes it again if it has two representations.

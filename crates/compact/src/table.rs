@@ -50,7 +50,7 @@ struct Rows {
     key: Box<[u8]>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Table<'de> {
     encoded: &'de [u8],
     rows: Rows,

@@ -133,7 +133,7 @@ impl<'a, 'de> Entries<'a, 'de> {
     #[cold]
     fn repeat(&mut self, start: Option<&'de [u8]>) {
         self.is_repeating = start.is_some();
-        self.decoder.hints.key_form = if self.is_repeating { KeyForm::AsSent } else { KeyForm::Twice };
+        self.decoder.key_form = if self.is_repeating { KeyForm::AsSent } else { KeyForm::Twice };
         if let Some(start) = start {
             self.decoder.reader.rest = start;
             self.left += 1;

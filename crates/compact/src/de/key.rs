@@ -55,8 +55,9 @@ impl Decoder<'_> {
         let Some(offset) = self.offered(self.position(), self.hints.offers.keys.as_deref()) else {
             return self.key_as_text().map(Key::Text);
         };
-        self.seen.keys.push(offset);
-        self.seen.maps.push(self.map_at);
+        let map = self.map_at;
+        self.seen().keys.push(offset);
+        self.seen().maps.push(map);
         if self.hints.unfit.binary_search(&offset).is_ok() {
             return self.reader.skip(1).map(|()| Key::Unfit);
         }
@@ -64,10 +65,10 @@ impl Decoder<'_> {
             Head::Uint(number) => u16::try_from(number).ok(),
             _ => None,
         };
-        match (self.hints.key_form, small) {
+        match (self.key_form, small) {
             (KeyForm::U32, Some(small)) => return self.reader.skip(1).map(|()| Key::U32(small.into())),
             (KeyForm::Twice, Some(_)) => self.repeat_from = Some(self.reader.rest),
-            (KeyForm::AsSent, Some(_)) => self.seen.has_small_key = true,
+            (KeyForm::AsSent, Some(_)) => self.seen().has_small_key = true,
             (_, None) => {}
         }
         Ok(Key::Unread)

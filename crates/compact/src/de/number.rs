@@ -48,7 +48,7 @@ impl<'de> Decoder<'de> {
             _ => {
                 let is_known = Cell::new(false);
                 let result = visitor.visit_map(PreciseNumber(Some(Digits { digits, is_known: &is_known })));
-                self.seen.has_unknown_number |= !is_known.get();
+                self.seen().has_unknown_number |= !is_known.get();
                 result
             }
         }

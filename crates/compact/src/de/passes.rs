@@ -16,8 +16,9 @@ use crate::{
     appendix::{Alternative, Opened, Substitution},
     compare::compare,
     error::{Cause, Refusals},
-    reader::{PRECISE_NUMBER, Reader},
+    reader::PRECISE_NUMBER,
     ser::{Reencode, Tuples},
+    table::Table,
 };
 
 /// Length up to which a byte string that is no text may be taken for an ID or a hash.
@@ -51,7 +52,7 @@ pub struct Offers {
 pub(super) type StructVisitor = (usize, &'static str);
 
 /// What earlier passes have shown.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Hints {
     pub(super) offers: Offers,
     pub(super) key_form: KeyForm,
@@ -67,10 +68,20 @@ pub(super) struct Hints {
     pub(super) by_position: Vec<StructVisitor>,
 }
 
+/// The hints of a first pass.
+static NO_HINTS: Hints = Hints {
+    offers: Offers { bytes: None, keys: None, direct: Vec::new() },
+    key_form: KeyForm::AsSent,
+    unfit: Vec::new(),
+    spoils_utf8: false,
+    rounds_numbers: false,
+    prefers_unsigned: false,
+    by_position: Vec::new(),
+};
+
 /// How a key is offered. A *small* key is one that could be the position of a field or a variant.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyForm {
-    #[default]
     AsSent,
     /// A small key's entry comes twice. A map accepts that, and a struct or an enum refuses it.
     Twice,
@@ -133,14 +144,6 @@ pub(super) struct Input<'de> {
     pub(super) budget: Budget,
 }
 
-impl<'de> Input<'de> {
-    /// Reads the table. Returns a reader of the value, and the rest of the budget.
-    #[inline]
-    fn open(mut self) -> Result<(Reader<'de>, Budget)> {
-        Ok((Reader::new(self.value, self.table, &mut self.budget)?, self.budget))
-    }
-}
-
 pub(crate) struct Decoded<T> {
     pub(crate) result: Result<T>,
     /// The type has asked whether the format is human-readable.
@@ -165,7 +168,7 @@ pub(crate) fn read<T: DeserializeOwned>(
     let substituted = (!chosen.is_empty()).then(|| message.substituted(chosen));
     let (value, binary) = substituted.as_ref().map_or((message.value, &[][..]), |(value, binary)| (value, binary));
     let input = Input { value, table: message.table, binary, budget };
-    let mut pass = Pass::run(input, Hints::default());
+    let mut pass = Pass::run(input, NO_HINTS.clone());
     if pass.result.is_err() || pass.seen.needs_check() {
         pass = Passes { message, input, check }.after(pass);
     }
@@ -183,22 +186,44 @@ pub(crate) fn read<T: DeserializeOwned>(
 #[inline]
 pub(crate) fn read_plain<T: DeserializeOwned>(message: &Opened<'_>, budget: Budget, check: &Check<'_, T>) -> Result<T> {
     let input = Input { value: message.value, table: message.table, binary: &[], budget };
-    let mut decoder = Decoder::new(input, input.open()?, Hints::default());
-    let result = decoder.pass();
-    if result.is_ok() && !decoder.seen.needs_check() {
-        return result;
+    let mut decoder = Decoder::new(input, &NO_HINTS);
+    let mut result = decoder.pass();
+    if result.is_err() || decoder.seen.as_deref().is_some_and(Seen::needs_check) {
+        let first = Pass { result, hints: NO_HINTS.clone(), seen: decoder.take_seen() };
+        result = Passes { message, input: decoder.input, check }.after(first).result;
     }
-    Passes { message, input, check }.after(Pass { result, hints: decoder.hints, seen: decoder.seen }).result
+    result
 }
 
 impl Decoder<'_> {
-    /// Decodes the value, and completes what has been [`Seen`].
-    #[inline]
+    /// Reads the table, and decodes the whole value.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn pass<T: DeserializeOwned>(&mut self) -> Result<T> {
-        let (result, refusals) = Refusals::during(|| self.whole());
+        if !self.input.table.is_empty() {
+            self.reader.shapes = Table::read(self.input.table, &mut self.budget)?;
+        }
+        // A `Deserialize` may decode another message, whose refusals must not mix with these.
+        let outer = Refusals::take();
+        let result = T::deserialize(&mut *self);
+        if let Some(refusals) = Refusals::take() {
+            self.seen().refusals = refusals;
+        }
+        if let Some(outer) = outer {
+            outer.store();
+        }
         self.reader.shapes.give_back();
-        (self.seen.refusals, self.seen.has_asked) = (refusals, self.has_asked.get());
-        result
+        // A type may have turned the budget's error into a text, or into a default value.
+        if self.budget.is_exceeded() {
+            return Err(Cause::TooLarge.into());
+        }
+        match self.reader.rest.len() {
+            more @ 1.. if result.is_ok() => Err(Cause::Trailing(more).into()),
+            _ => result,
+        }
+    }
+
+    fn take_seen(&mut self) -> Seen {
+        Seen { has_asked: self.has_asked.get(), ..self.seen.take().map_or_else(Seen::default, |seen| *seen) }
     }
 }
 
@@ -210,14 +235,9 @@ struct Pass<T> {
 
 impl<T: DeserializeOwned> Pass<T> {
     fn run(input: Input<'_>, hints: Hints) -> Self {
-        match input.open() {
-            Ok(opened) => {
-                let mut decoder = Decoder::new(input, opened, hints);
-                let result = decoder.pass();
-                Self { result, hints: decoder.hints, seen: decoder.seen }
-            }
-            Err(error) => Self { result: Err(error), hints: Hints::default(), seen: Seen::default() },
-        }
+        let mut decoder = Decoder::new(input, &hints);
+        let (result, seen) = (decoder.pass(), decoder.take_seen());
+        Self { result, hints, seen }
     }
 
     fn is_too_large(&self) -> bool {
