@@ -40,6 +40,7 @@ pub struct SlowCall {
 pub struct SlowCalls {
     /// Threshold: calls that took no longer than this are not kept.
     threshold_ns: AtomicU64,
+    /// The slowest call is the first.
     kept: Mutex<Vec<SlowCall>>,
 }
 
@@ -56,12 +57,10 @@ impl SlowCalls {
     fn keep(&self, call: SlowCall) {
         let mut kept = self.kept.lock();
         forget(&mut kept, call.ended);
-        if kept.len() < SLOW_CALLS_MAX {
-            kept.push(call);
-        } else if let Some(fastest) = kept.iter_mut().min_by_key(|kept| kept.took)
-            && fastest.took < call.took
-        {
-            *fastest = call;
+        let place = kept.partition_point(|kept| kept.took >= call.took);
+        if place < SLOW_CALLS_MAX {
+            kept.truncate(SLOW_CALLS_MAX - 1);
+            kept.insert(place, call);
         }
         self.set_threshold(&kept);
     }
@@ -77,21 +76,19 @@ impl SlowCalls {
     pub fn list(&self, now: Instant) -> Vec<SlowCall> {
         self.remove_expired(now);
         // A call that came after `remove_expired` belongs to the list.
-        let mut calls = self.kept.lock().clone();
-        calls.sort_unstable_by_key(|call| std::cmp::Reverse(call.took));
-        calls
+        self.kept.lock().clone()
     }
 
     /// Sets the threshold. Must be called with `kept` locked.
     fn set_threshold(&self, kept: &[SlowCall]) {
-        let full = kept.len() >= SLOW_CALLS_MAX;
-        let fastest = kept.iter().map(|call| nanos(call.took)).min().filter(|_| full);
-        self.threshold_ns.store(fastest.unwrap_or(0), Relaxed);
+        self.threshold_ns.store(kept.get(SLOW_CALLS_MAX - 1).map_or(0, |fastest| nanos(fastest.took)), Relaxed);
     }
 }
 
 fn forget(kept: &mut Vec<SlowCall>, now: Instant) {
-    kept.retain(|call| now.saturating_duration_since(call.ended) < SLOW_CALLS_WINDOW);
+    if let Some(expiry) = now.checked_sub(SLOW_CALLS_WINDOW) {
+        kept.retain(|call| call.ended > expiry);
+    }
 }
 
 /// Nanoseconds of a duration; wraps after 584 years.
