@@ -73,7 +73,7 @@ impl SharedAlarm {
     /// Returns an alarm that rings within `wait_max` of `now`, and no later than the deadline. Must be called within a tokio runtime.
     pub fn new(now: Instant, wait_max: Duration, deadline: Option<Instant>) -> Self {
         let runtime = Handle::current().id();
-        let latest = deadline.map_or(now + wait_max, |end| end.min(now + wait_max));
+        let latest = deadline.into_iter().fold(now + wait_max, Instant::min);
         let fits = |alarm: &Alarm| alarm.runtime == runtime && now < alarm.due && alarm.due <= latest;
         let alarm = LATEST.with_borrow_mut(|latest| match latest {
             Some(alarm) if fits(alarm) => Arc::clone(alarm),

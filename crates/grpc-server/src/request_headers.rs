@@ -1,7 +1,8 @@
 //! Headers of a request, checked in grpc-go's order and refused with its texts.
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderName, Method, StatusCode, Version, header, request::Parts};
+use http::{HeaderMap, Method, StatusCode, Version, header, request::Parts};
+use proconsul_http2::fields;
 use proconsul_types::GoQuoted;
 use tonic::{Code, Status, body::Body};
 
@@ -33,7 +34,7 @@ pub(crate) fn read(parts: &Parts, rules: &Rules) -> Result<Option<Duration>, Box
         let text = format!("invalid gRPC request content-type {}", GoQuoted(&String::from_utf8_lossy(content_type)));
         return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, text);
     }
-    let timeout = match parts.headers.get(const { HeaderName::from_static("grpc-timeout") }) {
+    let timeout = match fields::find(&parts.headers, "grpc-timeout") {
         None => None,
         Some(value) => match timeout::decode(&String::from_utf8_lossy(value.as_bytes())) {
             Ok(timeout) => Some(timeout),
@@ -82,7 +83,10 @@ fn is_grpc(content_type: &[u8]) -> bool {
 
 /// Splits a path into service and method, as grpc-go does. `None`: either part is missing.
 pub(crate) fn split_path(path: &str) -> Option<(&str, &str)> {
-    path.strip_prefix('/').unwrap_or(path).rsplit_once('/')
+    let path = path.strip_prefix('/').unwrap_or(path);
+    // A method's name is short, so this costs less than `rsplit_once`.
+    let slash = path.bytes().rposition(|byte| byte == b'/')?;
+    Some((&path[..slash], &path[slash + 1..]))
 }
 
 #[cfg(test)]

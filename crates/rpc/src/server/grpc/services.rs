@@ -38,7 +38,8 @@ impl ListenerServices {
 }
 
 fn service_of(path: &str) -> &str {
-    path.strip_prefix('/').unwrap_or(path).rsplit_once('/').map_or("", |(service, _)| service)
+    let path = path.strip_prefix('/').unwrap_or(path);
+    &path[..path.bytes().rposition(|byte| byte == b'/').unwrap_or(0)]
 }
 
 fn unknown(path: &str) -> Response<Body> {
