@@ -141,6 +141,7 @@ impl Codec {
         self.encode_declared(out, value)
     }
 
+    #[inline(never)]
     fn encode_declared(self, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), EncodeError> {
         match self.declared() {
             #[cfg(feature = "standard-msgpack")]
@@ -274,6 +275,7 @@ impl Codec {
             .map_err(|error| if error.is_too_large() { limit.exceeded() } else { error.into() })
     }
 
+    #[inline(never)]
     fn decode_declared<T: DeserializeOwned>(self, bytes: &[u8], limit: Limit) -> Result<T> {
         let decode = || expanding_up_to(limit.memory_bytes(), || proconsul_msgpack::from_slice(bytes));
         let decoded = match (self.declared(), limit) {

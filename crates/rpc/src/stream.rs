@@ -161,11 +161,11 @@ impl<T, E> Stream for Streaming<T, E> {
     #[inline]
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Some(items) = self.0.get_mut() else { return Poll::Ready(None) };
-        let item = ready!(items.as_mut().poll_next(cx));
-        if !matches!(item, Some(Ok(_))) {
+        let polled = items.as_mut().poll_next(cx);
+        if let Poll::Ready(None | Some(Err(_))) = polled {
             *self.0.get_mut() = None;
         }
-        Poll::Ready(item)
+        polled
     }
 }
 

@@ -114,6 +114,27 @@ impl Duplex {
         self.announce(&mut pipe);
     }
 
+    /// Writes as many bytes as there is room for, without waiting, and returns their number.
+    #[doc(hidden)]
+    #[inline]
+    pub fn try_write(&self, bytes: &[u8]) -> usize {
+        self.append(&mut self.pipe.lock(), bytes)
+    }
+
+    #[inline]
+    fn append(&self, pipe: &mut Pipe, bytes: &[u8]) -> usize {
+        let room = OUTPUT_BYTES_MAX - pipe.output.len();
+        let length = bytes.len().min(room);
+        if pipe.output.len() + length >= OUTPUT_BYTES_MAX / 8 {
+            // More usually follows a large write or a burst, and each step of growth would copy the output.
+            pipe.output.reserve(room);
+        }
+        pipe.output.extend_from_slice(&bytes[..length]);
+        self.announce(pipe);
+        length
+    }
+
+    #[inline]
     fn announce(&self, pipe: &mut Pipe) {
         if !std::mem::replace(&mut pipe.is_announced, true) {
             self.to.deliver(Delivery::Progress);
@@ -146,19 +167,11 @@ impl AsyncWrite for Duplex {
     #[inline]
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let mut pipe = self.pipe.lock();
-        let room = OUTPUT_BYTES_MAX - pipe.output.len();
-        if room == 0 {
+        if pipe.output.len() == OUTPUT_BYTES_MAX {
             pipe.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let length = bytes.len().min(room);
-        if pipe.output.len() + length >= OUTPUT_BYTES_MAX / 8 {
-            // More usually follows a large write or a burst, and each step of growth would copy the output.
-            pipe.output.reserve(room);
-        }
-        pipe.output.extend_from_slice(&bytes[..length]);
-        self.announce(&mut pipe);
-        Poll::Ready(Ok(length))
+        Poll::Ready(Ok(self.append(&mut pipe, bytes)))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -60,10 +60,13 @@ impl Responder {
     /// Appends a value.
     #[inline]
     pub(super) fn encode(self, out: &mut Vec<u8>, value: &impl Message, bytes_max: usize) -> Result<(), Fault> {
-        self.codec.encode_message(out, value, bytes_max).map_err(|error| {
-            tracing::error!(method = self.method, %error, "a reply cannot be encoded");
-            Fault::unencodable(&error)
-        })
+        self.codec.encode_message(out, value, bytes_max).map_err(|error| self.unencodable(&error))
+    }
+
+    #[cold]
+    fn unencodable(self, error: &EncodeError) -> Fault {
+        tracing::error!(method = self.method, %error, "a reply cannot be encoded");
+        Fault::unencodable(error)
     }
 }
 

@@ -13,11 +13,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use futures_util::{
-    FutureExt,
-    future::{BoxFuture, poll_immediate},
-    stream,
-};
+use futures_util::{FutureExt, future::BoxFuture, stream};
 use parking_lot::Mutex;
 use proconsul_layers::{CallTimer, MethodMetrics, RequestMemory};
 use proconsul_netrpc::{Answer, Fault, Park, Parked, ReplyTo, server::Duplex};
@@ -348,33 +344,40 @@ impl Writer {
     ) -> Result<(), Failure> {
         let (mut frame, mut turns) = (Vec::new(), Turns::new());
         loop {
-            let next = poll_fn(|cx| {
-                if link.failure.get().is_some() {
-                    return Poll::Ready(None);
+            // Ends with an item that the connection has not taken whole, or after which other tasks are due.
+            let burst = poll_fn(|cx| {
+                while link.failure.get().is_none() {
+                    frame.clear();
+                    match poll_frame(cx, &mut frame) {
+                        Poll::Ready(Some(Ok(()))) => {}
+                        Poll::Ready(Some(Err(failure))) => return Poll::Ready(Err(failure)),
+                        Poll::Ready(None) => break,
+                        Poll::Pending => {
+                            turns.producer_waits();
+                            if frame.capacity() > IDLE_FRAME_BYTES_MAX {
+                                frame = Vec::new();
+                            }
+                            return failed.poll_unpin(cx).map(|()| Ok(None));
+                        }
+                    }
+                    let written = self.duplex.try_write(&frame);
+                    if written < frame.len() || turns.is_due_after_item() {
+                        return Poll::Ready(Ok(Some(written)));
+                    }
                 }
-                frame.clear();
-                let next = poll_frame(cx, &mut frame);
-                if next.is_ready() {
-                    return next;
-                }
-                turns.producer_waits();
-                if frame.capacity() > IDLE_FRAME_BYTES_MAX {
-                    frame = Vec::new();
-                }
-                failed.poll_unpin(cx).map(|()| None)
+                Poll::Ready(Ok(None))
             });
-            let Some(encoded) = next.await else { return Ok(()) };
-            encoded?;
-            let written = poll_immediate(self.duplex.write(&frame)).await.and_then(Result::ok).unwrap_or(0);
+            let Some(written) = burst.await? else { return Ok(()) };
             if written < frame.len() {
                 self.is_within_frame = true;
                 let _never_fails = self.duplex.write_all(&frame[written..]).await;
                 self.is_within_frame = false;
                 turns.waited_for_room();
+                if !turns.is_due_after_item() {
+                    continue;
+                }
             }
-            if turns.is_due_after_item() {
-                turns.give_way().await;
-            }
+            turns.give_way().await;
         }
     }
 
