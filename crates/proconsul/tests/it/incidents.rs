@@ -48,7 +48,9 @@ fn audit_block() -> String {
 fn a_slow_write_is_one_trace_through_agent_follower_and_leader_that_shows_the_slow_hop() {
     let [call, curl, ..] = page_commands();
     let collector = Collector::start();
-    let site = Site::start(&audit_block(), &collector.variables());
+    // Without a token, the agent's own calls would be denied, and each denial would move it to the other server.
+    let hcl = format!("{}\nacl {{ tokens {{ agent = \"{MANAGEMENT}\" }} }}", audit_block());
+    let site = Site::start(&hcl, &collector.variables());
     site.create_token(ACCESSOR, SECRET);
     let (follower, leader) = site.with_a_follower_in_the_path(&collector);
 
