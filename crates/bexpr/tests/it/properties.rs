@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use crate::sample::{Sample, samples};
 
-/// Goal of speed, far above the need of any text within the bounds and far below that of backtracking.
+/// Time limit in timed runs. Parsing in linear time stays far below it, and backtracking would far exceed it.
 const LINEAR_TIME: Duration = Duration::from_secs(20);
 
 fn compile(text: &str) -> Result<Filter<Sample>, FilterError> {
