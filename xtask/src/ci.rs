@@ -30,7 +30,7 @@ Installs the tools that the steps need, runs the steps in order, and says how lo
 others, at the lowest priority and in target/lints. A step that fails ends the run once the step beside it is finished.
 The reports of failed tests are repeated at the end.
 
-  --full         run the full tier too, and not only the gate
+  --full         run the full tier too. Its step all-cases takes the place of the gate's step tests
   --no-install   use the tools that are on the PATH. Otherwise .ci/install puts missing ones into target/, or installs them by apt
 ";
 
@@ -82,7 +82,8 @@ fn select(args: &[String]) -> Result<Vec<&'static Step>> {
         _ => bail!("{others:?}: no such arguments\n\n{}", usage()),
     };
     let tier = tier.max(STEPS[first].tier);
-    Ok(STEPS[first..].iter().filter(|step| step.tier <= tier).collect())
+    let in_tier = || STEPS[first..].iter().filter(|step| step.tier <= tier);
+    Ok(in_tier().filter(|step| !in_tier().any(|other| other.replaces == Some(step.name))).collect())
 }
 
 /// Lists the tools of these steps, each once.
@@ -209,8 +210,16 @@ mod tests {
         let has = |line: &str, name: &str| selected(line).iter().any(|step| step.name == name);
         assert!(has("", "tests") && has("", "clippy") && !has("", "oldest"));
         assert!(!tools(&selected("")).contains("oldest_rust") && tools(&selected("--full")).contains("oldest_rust"));
-        assert_eq!(selected("--full --no-install").len(), STEPS.len());
         assert!(has("--from seeds", "fuzz") && !has("--from tests", "fuzz") && !has("--from tests", "fmt"));
+    }
+
+    #[test]
+    fn the_full_tier_leaves_out_only_the_quick_set_of_the_tests() {
+        let full = select(&["--full".to_owned(), NO_INSTALL.to_owned()]).unwrap();
+        let names = STEPS.iter().map(|step| step.name);
+        assert_eq!(names.filter(|name| full.iter().all(|step| step.name != *name)).collect::<Vec<_>>(), ["tests"]);
+        let command_of = |name| STEPS[position(name).unwrap()].what;
+        assert_eq!(command_of("all-cases"), command_of("tests"));
     }
 
     #[test]

@@ -22,6 +22,8 @@ pub(super) struct Step {
     pub(super) needs: &'static str,
     /// It only computes, and uses the processor time that the other steps leave idle, such as while a test waits for an election.
     pub(super) is_lint: bool,
+    /// A step whose checks are all part of this one. A run that has this step leaves that one out.
+    pub(super) replaces: Option<&'static str>,
 }
 
 pub(super) enum How {
@@ -33,6 +35,9 @@ pub(super) enum How {
 
 /// The programs that the ignored tests need. Some also need root. `tidy/ignored_tests.rs` lists the allowed reasons.
 const TEST_TOOLS: &str = "python_msgpack manual_tools envoy moto vault browser tini openssl script";
+
+/// Every test but those with Go peers, which the step `interop` builds and runs.
+const ALL_TESTS: &str = "cargo test --workspace --locked --no-fail-fast -- --include-ignored --skip _with_go_peers";
 
 /// The quick checks come first, so that a run fails early.
 pub(super) const STEPS: &[Step] = &[
@@ -65,14 +70,13 @@ pub(super) const STEPS: &[Step] = &[
     run("echo", "cargo clippy --locked --manifest-path tests/echo/Cargo.toml -- -D warnings").lint(),
     run("lint-libs", "cargo clippy --locked --all-targets --manifest-path tests/libraries/Cargo.toml -- -D warnings").needs("protoc").lint(),
     ours("echo-go", "gofmt and go vet in tests/echo/go", || faults::lint_go("tests/echo/go")).needs("go").lint(),
-    // The step `interop` builds the Go peers, and runs their tests.
-    run("tests", "cargo test --workspace --locked --no-fail-fast -- --include-ignored --skip _with_go_peers")
-        .needs(TEST_TOOLS),
+    run("tests", ALL_TESTS).needs(TEST_TOOLS),
+    run("all-cases", ALL_TESTS).with(&[("PROCONSUL_ALL_CASES", "1")]).needs(TEST_TOOLS).full().replaces("tests"),
     run("values", "cargo test --locked --manifest-path tests/values/Cargo.toml"),
     ours("scenarios", "cargo xtask faults kill and partition, on the debug binary", faults::run_short_scenarios)
         .needs("go manual_tools"),
     ours("interop", "cargo xtask interop --require-go", || interop::run(&["--require-go".to_owned()])).needs("go"),
-    // The full tier begins here.
+    // Only the full tier has the remaining steps.
     ours("oldest", "cargo check with the oldest Rust, for the supported crates", supported::check_oldest)
         .needs("oldest_rust")
         .lint()
@@ -94,14 +98,6 @@ pub(super) const STEPS: &[Step] = &[
         .lint()
         .full(),
     ours("package", "cargo xtask package", || package::run(&[])).needs("oldest_rust").lint().full(),
-    // `--tests` does not build the example `billing`, whose test has no further cases.
-    run(
-        "all-cases",
-        "cargo test --workspace --locked --no-fail-fast --tests -- --include-ignored --skip _with_go_peers --skip billing_serves_shop",
-    )
-    .with(&[("PROCONSUL_ALL_CASES", "1")])
-    .needs(TEST_TOOLS)
-    .full(),
     // `cargo test` simulates only a quick set of seeds.
     run(
         "seeds",
@@ -155,7 +151,7 @@ pub(super) const STEPS: &[Step] = &[
 ];
 
 const fn run(name: &'static str, what: &'static str) -> Step {
-    Step { name, what, how: How::Command(&[]), tier: Tier::Gate, needs: "", is_lint: false }
+    Step { name, what, how: How::Command(&[]), tier: Tier::Gate, needs: "", is_lint: false, replaces: None }
 }
 
 const fn ours(name: &'static str, what: &'static str, function: fn() -> Result<()>) -> Step {
@@ -169,6 +165,10 @@ impl Step {
 
     const fn needs(self, needs: &'static str) -> Self {
         Self { needs, ..self }
+    }
+
+    const fn replaces(self, name: &'static str) -> Self {
+        Self { replaces: Some(name), ..self }
     }
 
     const fn lint(self) -> Self {
