@@ -53,27 +53,46 @@ struct Client<'c> {
     key: &'c [u8],
     datacenter: Option<&'c str>,
     timeout: Duration,
+    /// Whether the port answers over TCP.
+    expects_answer: bool,
 }
 
-const PLAIN: Client<'static> = Client { key: &[], datacenter: None, timeout: LONG };
+const PLAIN: Client<'static> = Client { key: &[], datacenter: None, timeout: LONG, expects_answer: true };
 
 impl Client<'_> {
     /// Findings about a port, once as one that a flag names, once as a default.
     async fn find(&self, pool: Pool, address: SocketAddr) -> [Vec<Finding>; 2] {
-        let tester = Tester {
+        let mut tester = Tester {
             ports: [pool, pool].map(|pool| PortToTest { pool, port: address.port(), given: true }),
             probe: Probe::new("", keyring(self.key)),
             key_given: !self.key.is_empty(),
             lists_members: self.datacenter.is_some(),
             timeout: self.timeout,
         };
-        let given = tester.test_all(address.ip()).await.remove(0);
+        // One time limit covers the probes that get no answer and those that do. It grows until the machine is fast enough for the latter.
+        let given = loop {
+            let facts = tester.test_all(address.ip()).await.remove(0);
+            if !self.was_cut_short(&facts) || tester.timeout >= LONG {
+                break facts;
+            }
+            tester.timeout *= 4;
+        };
         let default = GossipFacts { given: false, ..given.clone() };
         let expected = expected(self.datacenter);
         [given, default].map(|port| {
             let facts = Facts { gossip: vec![port], ..Facts::default() };
             findings(&View { facts: &facts, expected: &expected, readings: Vec::new() })
         })
+    }
+
+    /// Whether the time ran out on a step over TCP that the test expects to succeed.
+    fn was_cut_short(&self, facts: &GossipFacts) -> bool {
+        match facts.tcp {
+            Heard::Unconnected(Unconnected::Late) => true,
+            Heard::Silent => self.expects_answer,
+            Heard::Reply(Reply::Ack) => self.datacenter.is_some() && facts.datacenters.is_empty(),
+            _ => false,
+        }
     }
 
     /// Checks the only finding: a problem if a flag names the port, and of severity `unasked` if none does.
@@ -142,7 +161,7 @@ async fn without_udp(member: SocketAddr) -> (SocketAddr, UdpSocket) {
 async fn lost_packets_are_told_from_a_member_that_is_gone() {
     let member = member(&[]).await;
     let (address, _silent) = without_udp(member.address()).await;
-    let client = Client { timeout: Duration::from_secs(2), ..PLAIN };
+    let client = Client { timeout: SHORT, ..PLAIN };
     client.check(address, Cause::GossipNoUdp, Severity::Warning, "let UDP through").await;
     let [wan, _] = client.find(Pool::Wan, address).await;
     assert!(wan[0].change.contains("mesh gateways"), "{wan:?}");
@@ -178,7 +197,7 @@ async fn program(greeting: &'static [u8], closes: bool) -> SocketAddr {
 
 #[tokio::test]
 async fn a_program_that_is_no_member_is_told() {
-    let silent = Client { timeout: SHORT, ..PLAIN };
+    let silent = Client { timeout: SHORT, expects_answer: false, ..PLAIN };
     for (client, greeting, closes, words) in [
         (&PLAIN, &b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], true, "another protocol: HTTP/1"),
         (&PLAIN, b"SSH-2.0-OpenSSH_9.2\r\n", false, "another protocol: SSH"),
