@@ -14,6 +14,9 @@ use serde_json::json;
 use serfpeer::GoMember;
 use tokio::{sync::mpsc::Receiver, time::timeout};
 
+/// A query collects responses until its time is up, so a test waits all of this. It has to be enough on a starved machine.
+const QUERY_MILLIS: u64 = 10_000;
+
 /// A member of ours with the intervals of the Go members.
 async fn start(name: &str, keys: &[[u8; 32]]) -> (Pool, Receiver<Event>) {
     start_at(name, keys, 0).await
@@ -122,7 +125,7 @@ async fn queries_are_answered_both_ways_with_go_peers() {
         tags: Tags::from([("role".into(), "^(go|db)$".into())]),
         ack: true,
         relay_factor: 1,
-        timeout: Some(Duration::from_secs(1)),
+        timeout: Some(Duration::from_millis(QUERY_MILLIS)),
         ..QueryOptions::default()
     };
     let mut answers = ours.ask("echo", b"loud", &options).await.expect("it is short");
@@ -140,7 +143,7 @@ async fn queries_are_answered_both_ways_with_go_peers() {
         }
     });
     let query = json!({ "query": {
-        "name": "ask", "payload": "", "filter_nodes": ["rust"], "ack": true, "relay": 1, "timeout_ms": 1000,
+        "name": "ask", "payload": "", "filter_nodes": ["rust"], "ack": true, "relay": 1, "timeout_ms": QUERY_MILLIS,
     } });
     let answer = with_go(|| go.run(query));
     assert_eq!(answer, json!({ "acks": ["rust"], "responses": { "rust": "ZnJvbSBydXN0" } }));

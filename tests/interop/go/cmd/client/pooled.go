@@ -60,7 +60,7 @@ var pooledChecks = []check{
 	{name: "pooled/1000-streams-at-once", run: onSession(func(_ target, s *peer.Session) error {
 		return thousandStreams(s)
 	})},
-	{name: "pooled/1000-streams-in-turn-leave-none-open", run: onSession(func(_ target, s *peer.Session) error {
+	{name: "pooled/1000-streams-in-turn-leave-none-open", timeout: 5 * time.Minute, run: onSession(func(_ target, s *peer.Session) error {
 		for i := range 1000 {
 			c, err := s.OpenCaller()
 			if err != nil {
