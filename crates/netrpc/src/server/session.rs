@@ -433,8 +433,11 @@ where
         // The entry is moved out while it is served, because serving borrows the whole session to write the response.
         let mut entry = std::mem::take(slot);
         self.held -= entry.stream.held();
-        // A new call is admitted by what the connection holds now, after the cancellations that came before it.
+        // A new call is admitted by what the connection holds now, after the cancellations that came before it. Neither its own bytes
+        // nor the window that was promised for them count, or a large request would be refused on a connection that has nothing else.
+        self.promised -= entry.promised as usize;
         self.charge_memory();
+        self.promised += entry.promised as usize;
         entry.uncredited = entry.uncredited.saturating_add(bytes.len() as u32);
         let unread = self.is_behind() || self.session.backlog_bytes(key) > 0;
         let after = if unread && entry.stream.held() + bytes.len() > 0 {

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, future::join_all, stream};
 use proconsul_rpc::{CallOptions, Client, Listener, Result, Server, ServerBuilder, Streaming, Watched};
 use proconsul_types::RequestSeq;
+use proconsul_yamux::{Config, Session, Side, StreamKey};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf},
     sync::{Semaphore, mpsc},
@@ -132,6 +133,44 @@ impl Rig {
     }
 }
 
+/// A client that sends its requests in pieces of the test's choice.
+struct Sender {
+    socket: DuplexStream,
+    session: Session<()>,
+    /// All frames that the server has sent.
+    received: Vec<u8>,
+}
+
+impl Sender {
+    async fn connect(rig: &Rig) -> Self {
+        let session = Session::new(Side::Client, Arc::new(Config::default()), Instant::now().into_std());
+        Self { socket: rig.connect(4).await, session, received: Vec::new() }
+    }
+
+    fn open(&mut self) -> StreamKey {
+        self.session.open(Instant::now().into_std(), ()).unwrap()
+    }
+
+    /// Sends the bytes, and returns the stream's window once the server is silent.
+    async fn send(&mut self, stream: StreamKey, bytes: &[u8]) -> usize {
+        self.session.write(stream, bytes);
+        self.socket.write_all(&std::mem::take(self.session.output_mut())).await.unwrap();
+        let known = self.received.len();
+        timeout(SECOND / 100, self.socket.read_to_end(&mut self.received)).await.unwrap_err();
+        let mut input = &self.received[known..];
+        while self.session.receive(&mut input, Instant::now().into_std()).unwrap().is_some() {}
+        self.session.send_window(stream) as usize
+    }
+}
+
+/// Encodes a call of `put` with a content of `length` bytes.
+fn put_request(length: usize) -> Vec<u8> {
+    let mut request = Vec::new();
+    proconsul_netrpc::write_request_header(&mut request, "Vault.Put", RequestSeq(1), None);
+    request.extend(proconsul_msgpack::to_vec(&Bytes::from(vec![0; length])).unwrap());
+    request
+}
+
 #[tokio::test(start_paused = true)]
 async fn senders_are_slowed_and_not_refused_while_their_requests_wait_in_the_layers() {
     let rig = Rig::new().await;
@@ -152,9 +191,7 @@ async fn senders_are_slowed_and_not_refused_while_their_requests_wait_in_the_lay
 
 #[tokio::test(start_paused = true)]
 async fn requests_that_do_not_move_are_refused_only_while_memory_is_tight() {
-    let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Vault.Put", RequestSeq(1), None);
-    request.extend(proconsul_msgpack::to_vec(&Bytes::from(vec![0; 3 * MIB])).unwrap());
+    let mut request = put_request(3 * MIB);
     request.pop();
     for type_byte in [0, 4] {
         let rig = Rig::new().await;
@@ -164,9 +201,8 @@ async fn requests_that_do_not_move_are_refused_only_while_memory_is_tight() {
             let mut io: Box<dyn proconsul_router::Io> = if type_byte == 0 {
                 Box::new(socket)
             } else {
-                let config = proconsul_yamux::Config::default();
-                let (control, _, driver) =
-                    proconsul_yamux::Connection::new(socket, proconsul_yamux::Side::Client, config);
+                let config = Config::default();
+                let (control, _, driver) = proconsul_yamux::Connection::new(socket, Side::Client, config);
                 tokio::spawn(driver);
                 Box::new(control.open().await.unwrap())
             };
@@ -235,11 +271,7 @@ async fn unread_responses_count_and_hold_up_only_their_connection() {
     let mut request = Vec::new();
     proconsul_netrpc::write_request_header(&mut request, "Vault.Get", RequestSeq(1), None);
     request.extend(proconsul_msgpack::to_vec(&(3 * MIB)).unwrap());
-    let (control, _, driver) = proconsul_yamux::Connection::new(
-        rig.connect(4).await,
-        proconsul_yamux::Side::Client,
-        proconsul_yamux::Config::default(),
-    );
+    let (control, _, driver) = proconsul_yamux::Connection::new(rig.connect(4).await, Side::Client, Config::default());
     tokio::spawn(driver);
     let mut unread = Vec::new();
     let mut answered = 0;
@@ -292,32 +324,44 @@ async fn waiting_handlers_and_watches_do_not_count() {
 
 #[tokio::test(start_paused = true)]
 async fn a_large_request_gets_its_window_at_once_while_that_fits_a_quarter_of_the_limit() {
-    use proconsul_yamux::{Config, Session, Side};
-
-    let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Vault.Put", RequestSeq(1), None);
-    request.extend(proconsul_msgpack::to_vec(&Bytes::from(vec![0; 3 * MIB])).unwrap());
+    let request = put_request(3 * MIB);
     let (beginning, rest) = request.split_at(200_000);
     let rig = Rig::new().await;
     rig.gate.close();
-    let mut socket = rig.connect(4).await;
-    let now = || Instant::now().into_std();
-    let mut session = Session::<()>::new(Side::Client, Arc::new(Config::default()), now());
-    // Sends the bytes, and returns the stream's window once the server is silent.
-    let mut send = async |session: &mut Session<()>, stream, bytes: &[u8]| {
-        session.write(stream, bytes);
-        socket.write_all(&std::mem::take(session.output_mut())).await.unwrap();
-        let mut input = Vec::new();
-        timeout(SECOND / 100, socket.read_to_end(&mut input)).await.unwrap_err();
-        let mut input = &input[..];
-        while session.receive(&mut input, now()).unwrap().is_some() {}
-        session.send_window(stream) as usize
-    };
-    let [first, second, third] = [(); 3].map(|()| session.open(now(), ()).unwrap());
-    assert!(send(&mut session, first, beginning).await >= rest.len());
-    assert!(send(&mut session, second, beginning).await <= MIB / 4, "the first window is charged");
-    assert!(send(&mut session, first, rest).await <= MIB / 4, "no extra window outlasts its request");
-    assert!(send(&mut session, third, beginning).await >= rest.len(), "a whole request returns its charge");
-    session.reset(third);
-    assert!(send(&mut session, first, beginning).await >= rest.len(), "a cancelled request returns its charge");
+    let mut sender = Sender::connect(&rig).await;
+    let [first, second, third] = [(); 3].map(|()| sender.open());
+    assert!(sender.send(first, beginning).await >= rest.len());
+    assert!(sender.send(second, beginning).await <= MIB / 4, "the first window is charged");
+    assert!(sender.send(first, rest).await <= MIB / 4, "no extra window outlasts its request");
+    assert!(sender.send(third, beginning).await >= rest.len(), "a whole request returns its charge");
+    sender.session.reset(third);
+    assert!(sender.send(first, beginning).await >= rest.len(), "a cancelled request returns its charge");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_is_not_refused_for_the_window_that_it_was_granted() {
+    let request = put_request(3 * MIB);
+    let rig = Rig::new().await;
+    let mut sender = Sender::connect(&rig).await;
+    let stream = sender.open();
+    assert!(sender.send(stream, &request[..200_000]).await > 2 * MIB);
+
+    // The first client fills the server. The others hold little, so they are admitted beyond the limit.
+    let mut puts = Vec::new();
+    for count in [200, 2, 2, 2] {
+        let vault = rig.client().await;
+        let put = |vault: VaultClient| tokio::spawn(async move { vault.put(vec![0; 100_000].into()).await });
+        puts.extend(std::iter::repeat_n(vault, count).map(put));
+        sleep(SECOND / 10).await;
+    }
+    let refused = puts.into_iter().find(tokio::task::JoinHandle::is_finished).expect("the server is full");
+    assert_not_run(refused.await.unwrap(), "request_memory_max");
+
+    sender.send(stream, &request[200_000..201_000]).await;
+    sender.send(stream, &request[201_000..]).await;
+    rig.gate.close();
+    sender.send(stream, &[]).await;
+    let reply = proconsul_msgpack::to_vec(&(3 * MIB)).unwrap();
+    let has_reply = sender.received.windows(reply.len()).any(|bytes| bytes == reply);
+    assert!(has_reply, "{}", sender.received.escape_ascii());
 }
