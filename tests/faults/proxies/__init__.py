@@ -11,12 +11,12 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from faults.build import build, executable
-from faults.lab import Checks
+from faults.lab import Checks, wait_for
 from faults.lab.processes import raise_priority
 from faults.lab.trials import side_by_side
 from faults.options import Options
 from faults.proxies.cases import CASES
-from faults.proxies.peers import Client, Libraries, Outcomes, Rig, failures
+from faults.proxies.peers import Client, Libraries, Order, Outcomes, Rig, failures
 from faults.proxies.plan import PATHS, RELOAD, RELOADS, ROWS, Path, is_worse
 from faults.proxies.programs import PROXIES, Proxy
 
@@ -24,6 +24,7 @@ _SIGHTINGS, _ROUNDS_MAX = 2, 3
 _LONG_ROWS = [row for row, order in ROWS.items() if order.pauses_seconds > 60]
 _BUSY_ROWS_MAX = 8
 _STAGGER_SECONDS = 0.5
+_WARM_UP_SECONDS_MAX = 300
 
 Cells = dict[Path, dict[str, Outcomes]]
 
@@ -94,6 +95,10 @@ def _measure(libraries: Libraries, plan: dict[Path, list[str]]) -> Cells:
     def measure(path: Path) -> dict[str, Outcomes]:
         with Rig(libraries, str(path).replace(" > ", "-").replace(" ", "")) as rig:
             client, server = rig.client(path.client), rig.server(path.server)
+            # A JVM loads its classes during its first call, which can take longer than a row may.
+            wait_for(
+                f"a first call of {path}", lambda: not failures(client.call(Order(), server)), _WARM_UP_SECONDS_MAX
+            )
             # The rows that take turns have a proxy of their own, whose connections and reloads disturb no long row.
             long, short = (PROXIES[path.proxy](rig, server, path.is_tuned) if path.proxy else None for _ in range(2))
             rows = plan[path]

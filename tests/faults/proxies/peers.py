@@ -27,7 +27,7 @@ from faults.lab.relay import background
 
 _FOREIGN = Path(__file__).parent / "foreign"
 _INSTALLED = Path(__file__).parents[3] / "target/faults/peers"
-_PATIENCE_SECONDS = 90
+_PATIENCE_SECONDS = 240
 """How much longer an order may take than its own pauses."""
 
 Outcomes: TypeAlias = Counter[str]

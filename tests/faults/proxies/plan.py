@@ -19,8 +19,9 @@ ROWS = {
     "large echo": Order("Chat", calls=4, messages=8, request_bytes=_MIB, reply_bytes=_MIB),
     # The client reads 50 kB/s for 70 s, while megabytes wait in every buffer on the way.
     "slow download": Order("Split", messages=2000, reply_bytes=10_000, slow_reads=350, read_gap_ms=200),
-    # The handler reads nothing for 70 s, while the client fills every window with small messages.
-    "slow upload": Order("Join", messages=3000, request_bytes=1000, send_gap_ms=2, delay_ms=70_000),
+    # The handler reads nothing for 2 min, while the client fills every window with small messages. A proxy's idle time
+    # begins only when the windows are full, so the pause has to exceed its timeout by far, even on a busy machine.
+    "slow upload": Order("Join", messages=3000, request_bytes=1000, send_gap_ms=2, delay_ms=_QUIET_MS),
     "quiet call": Order(delay_ms=_QUIET_MS),
     "quiet stream": Order("Chat", messages=2, send_gap_ms=_QUIET_MS),
     RELOAD: Order(callers=8, seconds=10, delay_ms=30, call_gap_ms=5),
