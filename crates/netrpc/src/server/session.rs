@@ -470,12 +470,13 @@ where
             self.forget_closed_streams();
             self.slow.push_back((since, key));
         }
-        let has_begun_request = entry.stream.is_in_first_window();
+        // A refusal repeats the request's number, so it has to wait for the end of the header.
+        let can_refuse = entry.stream.has_body_in_first_window();
         if let Some(slot) = self.session.get_mut(key) {
             *slot = entry;
         }
         match after {
-            After::Wait if has_begun_request => self.refuse_if_full(key),
+            After::Wait if can_refuse => self.refuse_if_full(key),
             After::Close => self.close(key),
             After::LargePending => self.queue_large(key),
             After::Wait | After::BlockedOnPeer | After::Pending(_) => {}

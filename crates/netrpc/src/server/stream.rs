@@ -89,9 +89,10 @@ impl Stream {
         self.since.map(|_| Unfinished { kind, arrived: self.held(), has_window })
     }
 
-    /// Returns true if a request has begun, and so little of it has arrived that it may not have needed a window update yet.
-    pub(super) fn is_in_first_window(&self) -> bool {
-        self.since.is_some() && self.held.len() <= proconsul_yamux::INITIAL_WINDOW_BYTES as usize
+    /// Returns true if a request's header is whole, and so little of its body has arrived that it may not have needed a window update yet.
+    pub(super) fn has_body_in_first_window(&self) -> bool {
+        let is_in_body = self.since.is_some() && self.intake.method_in_body().is_some();
+        is_in_body && self.held.len() <= proconsul_yamux::INITIAL_WINDOW_BYTES as usize
     }
 
     /// Lets the read timeout of the incomplete request begin again.

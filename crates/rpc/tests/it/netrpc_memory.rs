@@ -131,6 +131,20 @@ impl Rig {
         let builder = Client::builder().servers(["127.0.0.1:1"]).timeout(None).hold(Duration::ZERO);
         VaultClient::new(&builder.connect_with(open).build().await.unwrap())
     }
+
+    /// Takes the server beyond its limit, with calls that wait for the gate.
+    async fn fill(&self) {
+        // The first client fills the server. The others hold little, so they are admitted beyond the limit.
+        let mut puts = Vec::new();
+        for count in [200, 2, 2, 2] {
+            let vault = self.client().await;
+            let put = |vault: VaultClient| tokio::spawn(async move { vault.put(vec![0; 100_000].into()).await });
+            puts.extend(std::iter::repeat_n(vault, count).map(put));
+            sleep(SECOND / 10).await;
+        }
+        let refused = puts.into_iter().find(tokio::task::JoinHandle::is_finished).expect("the server is full");
+        assert_not_run(refused.await.unwrap(), "request_memory_max");
+    }
 }
 
 /// A client that sends its requests in pieces of the test's choice.
@@ -160,6 +174,11 @@ impl Sender {
         let mut input = &self.received[known..];
         while self.session.receive(&mut input, Instant::now().into_std()).unwrap().is_some() {}
         self.session.send_window(stream) as usize
+    }
+
+    fn assert_received(&self, expected: &[u8]) {
+        let has_arrived = self.received.windows(expected.len()).any(|bytes| bytes == expected);
+        assert!(has_arrived, "{}", self.received.escape_ascii());
     }
 }
 
@@ -345,23 +364,27 @@ async fn a_request_is_not_refused_for_the_window_that_it_was_granted() {
     let mut sender = Sender::connect(&rig).await;
     let stream = sender.open();
     assert!(sender.send(stream, &request[..200_000]).await > 2 * MIB);
-
-    // The first client fills the server. The others hold little, so they are admitted beyond the limit.
-    let mut puts = Vec::new();
-    for count in [200, 2, 2, 2] {
-        let vault = rig.client().await;
-        let put = |vault: VaultClient| tokio::spawn(async move { vault.put(vec![0; 100_000].into()).await });
-        puts.extend(std::iter::repeat_n(vault, count).map(put));
-        sleep(SECOND / 10).await;
-    }
-    let refused = puts.into_iter().find(tokio::task::JoinHandle::is_finished).expect("the server is full");
-    assert_not_run(refused.await.unwrap(), "request_memory_max");
-
+    rig.fill().await;
     sender.send(stream, &request[200_000..201_000]).await;
     sender.send(stream, &request[201_000..]).await;
     rig.gate.close();
     sender.send(stream, &[]).await;
-    let reply = proconsul_msgpack::to_vec(&(3 * MIB)).unwrap();
-    let has_reply = sender.received.windows(reply.len()).any(|bytes| bytes == reply);
-    assert!(has_reply, "{}", sender.received.escape_ascii());
+    sender.assert_received(&proconsul_msgpack::to_vec(&(3 * MIB)).unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_request_gets_its_error_wherever_its_first_frame_ends() {
+    let request = put_request(3 * MIB);
+    let rig = Rig::new().await;
+    let mut sender = Sender::connect(&rig).await;
+    let large = sender.open();
+    sender.send(large, &request[..200_000]).await;
+    rig.fill().await;
+    for cut in 1..=request.len() - 3 * MIB {
+        let stream = sender.open();
+        sender.received.clear();
+        sender.send(stream, &request[..cut]).await;
+        sender.send(stream, &request[cut..1000]).await;
+        sender.assert_received(b"request_memory_max");
+    }
 }
