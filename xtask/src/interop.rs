@@ -125,6 +125,7 @@ fn everything(go: &Go, peers: &Peers, binary: &Path, profile: Profile) -> Result
             structs::decoded_by_go(&peers.structs)?;
             heading("the benchmarks' own tests");
             let module = workspace_root().join("tests/interop/go");
+            go.test(&module, "./agentproc")?;
             go.test(&module, "./callgrind")?;
             go.test(&module, "./cmd/datacenter")?;
             if cfg!(all(target_os = "linux", target_arch = "x86_64")) {

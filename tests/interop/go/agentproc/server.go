@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -32,7 +31,11 @@ type Server struct {
 	env     []string
 	process *exec.Cmd
 	exited  chan struct{}
-	dir     string
+	// output has the end of the process's standard output, where Consul logs. It may be read once the process has exited.
+	output *tail
+	dir    string
+	// releasePorts may be called again.
+	releasePorts func()
 	// Addresses of its listeners.
 	HTTP, DNS, RPC, Gossip, GRPC string
 	// Token is sent with HTTP requests.
@@ -54,11 +57,16 @@ func Launch(binary, more string, flags ...string) *Server {
 
 // LaunchWith does the same as Launch, with further variables in the environment.
 func LaunchWith(env []string, binary, more string, flags ...string) *Server {
-	ports := freePorts(6)
+	web, dns, rpc, lan, wan, grpc := reservePort(), reservePort(), reservePort(), reservePort(), reservePort(), reservePort()
 	config := fmt.Sprintf(`ports { http = %d, dns = %d, server = %d, serf_lan = %d, serf_wan = %d, grpc = %d, grpc_tls = -1 }
-		disable_update_check = true, log_level = "error", limits { http_max_conns_per_client = 6000 }`, ports...)
-	address := func(i int) string { return fmt.Sprint("127.0.0.1:", ports[i]) }
-	s := &Server{env: env, dir: Must(os.MkdirTemp("", "bench")), HTTP: address(0), DNS: address(1), RPC: address(2), Gossip: address(3), GRPC: address(5)}
+		disable_update_check = true, log_level = "error", limits { http_max_conns_per_client = 6000 }`,
+		web.number, dns.number, rpc.number, lan.number, wan.number, grpc.number)
+	s := &Server{env: env, dir: Must(os.MkdirTemp("", "bench")), HTTP: web.address(), DNS: dns.address(), RPC: rpc.address(), Gossip: lan.address(), GRPC: grpc.address()}
+	s.releasePorts = sync.OnceFunc(func() {
+		for _, port := range []reservedPort{web, dns, rpc, lan, wan, grpc} {
+			port.release()
+		}
+	})
 	args := append([]string{"agent", "-bind", "127.0.0.1", "-data-dir", s.dir, "-hcl", config + "\n" + more}, flags...)
 	if at := slices.Index(args, "-server"); at >= 0 && lacksAgentCommand(binary) {
 		args[0] = "server"
@@ -74,35 +82,14 @@ func lacksAgentCommand(binary string) bool {
 	return strings.Contains(string(output), "unrecognized subcommand")
 }
 
-// handedOut has the ports that freePorts has returned. A server that is still starting has not bound its ports yet.
-var handedOut sync.Map
-
-// freePorts returns different ports that are free for both TCP and UDP.
-func freePorts(count int) (ports []any) {
-	for range 100 * count {
-		listener := Must(net.Listen("tcp", "127.0.0.1:0"))
-		defer listener.Close()
-		if socket, err := net.ListenPacket("udp", listener.Addr().String()); err == nil {
-			socket.Close()
-			port := listener.Addr().(*net.TCPAddr).Port
-			if _, isTaken := handedOut.LoadOrStore(port, nil); isTaken {
-				continue
-			}
-			if ports = append(ports, port); len(ports) == count {
-				return ports
-			}
-		}
-	}
-	panic("no port is free for both TCP and UDP")
-}
-
 func (s *Server) spawn(binary string, args []string) {
 	process, exited := exec.Command(binary, args...), make(chan struct{})
-	process.Stderr, process.SysProcAttr = os.Stderr, DiesWithParent()
+	s.output = new(tail)
+	process.Stdout, process.Stderr, process.SysProcAttr = s.output, os.Stderr, DiesWithParent()
 	process.Env = append(os.Environ(), s.env...)
 	s.started = time.Now()
 	if err := process.Start(); err != nil {
-		_ = os.RemoveAll(s.dir)
+		s.release()
 		panic(err)
 	}
 	s.process, s.exited = process, exited
@@ -111,6 +98,18 @@ func (s *Server) spawn(binary string, args []string) {
 		_ = process.Wait()
 		close(exited)
 	}()
+}
+
+// tailBytesMax is enough for the last few lines of a log.
+const tailBytesMax = 2048
+
+// tail keeps the last bytes that were written to it.
+type tail []byte
+
+func (t *tail) Write(text []byte) (int, error) {
+	*t = append(*t, text...)
+	*t = (*t)[max(len(*t)-tailBytesMax, 0):]
+	return len(text), nil
 }
 
 // Restart kills the process if it still runs, and starts it again on the same ports and data directory.
@@ -136,7 +135,7 @@ func (s *Server) Until(what string, holds func() bool) time.Duration {
 		select {
 		case <-s.exited:
 			s.Stop()
-			panic(s.process.Path + " has exited: " + s.process.ProcessState.String())
+			panic(fmt.Sprintf("%s has exited: %v. Its output ends with:\n%s", s.process.Path, s.process.ProcessState, *s.output))
 		case <-time.After(2 * time.Millisecond):
 		}
 	}
@@ -147,11 +146,16 @@ func (s *Server) Until(what string, holds func() bool) time.Duration {
 // Signal sends a signal to the process.
 func (s *Server) Signal(signal syscall.Signal) { Must(0, s.process.Process.Signal(signal)) }
 
-// Stop kills the process and removes its data directory. It may be called again.
+// Stop kills the process, releases its ports and removes its data directory. It may be called again.
 func (s *Server) Stop() {
 	s.kill()
-	_ = os.RemoveAll(s.dir)
+	s.release()
 	running.Delete(s)
+}
+
+func (s *Server) release() {
+	s.releasePorts()
+	_ = os.RemoveAll(s.dir)
 }
 
 func (s *Server) kill() {
