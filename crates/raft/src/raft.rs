@@ -28,7 +28,7 @@ impl Raft {
         connect: Arc<dyn Connect>,
         machine: Arc<dyn StateMachine>,
     ) -> Result<Self, StartError> {
-        Box::pin(Node::start(options, disk, connect, machine)).await.map(Self)
+        Node::start(options, disk, connect, machine).await.map(Self)
     }
 
     /// Answers another server's connection until it ends or this server stops. The caller vouches for the peer.

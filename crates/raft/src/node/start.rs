@@ -1,7 +1,7 @@
 //! Recovery of a server from its directory, and the start and end of its tasks.
 use std::{io, panic::AssertUnwindSafe, path::PathBuf, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::{
@@ -91,7 +91,19 @@ fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<Opened, StartError> {
 }
 
 impl Node {
-    pub(crate) async fn start(
+    /// The body of an `async fn` is compiled in the crate that polls it. The box makes that this crate, so openraft is instantiated
+    /// once, and not in every crate that starts a server.
+    #[inline(never)]
+    pub(crate) fn start(
+        options: Options,
+        disk: Arc<dyn Disk>,
+        connect: Arc<dyn Connect>,
+        machine: Arc<dyn StateMachine>,
+    ) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
+        Box::pin(Self::recover_and_spawn(options, disk, connect, machine))
+    }
+
+    async fn recover_and_spawn(
         options: Options,
         disk: Arc<dyn Disk>,
         connect: Arc<dyn Connect>,
