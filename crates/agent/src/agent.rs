@@ -10,6 +10,7 @@ use std::{
     time::{Instant, SystemTime},
 };
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_backend::SharedBackend;
 use proconsul_msgpack::GoStr;
@@ -91,6 +92,24 @@ impl Agent {
     /// # Errors
     /// A directory of `data_dir` cannot be listed.
     pub async fn start(settings: Settings, backend: SharedBackend, host: Arc<dyn Host>) -> Result<Self, LoadError> {
+        Self::start_boxed(settings, backend, host).await
+    }
+
+    /// Behind this box the agent's tasks are compiled in this crate, rather than in each crate that starts an agent.
+    #[inline(never)]
+    fn start_boxed(
+        settings: Settings,
+        backend: SharedBackend,
+        host: Arc<dyn Host>,
+    ) -> BoxFuture<'static, Result<Self, LoadError>> {
+        Box::pin(Self::load_and_spawn(settings, backend, host))
+    }
+
+    async fn load_and_spawn(
+        settings: Settings,
+        backend: SharedBackend,
+        host: Arc<dyn Host>,
+    ) -> Result<Self, LoadError> {
         let node = catalog_node(&*host, &settings);
         let registrations = Registrations::new(node.node.clone(), &settings);
         let local = LocalState::new(node, &settings, fastrand::Rng::new());
