@@ -1,5 +1,8 @@
 //! Makes outcomes comparable: absolute indexes, ids, times and addresses become placeholders that keep equality and order.
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use regex::{Captures, Regex};
 use serde_json::{Map, Value, json};
@@ -154,9 +157,9 @@ fn skip_name(message: &[u8], mut at: usize) -> Option<usize> {
 
 /// The rules for texts, with the ids seen so far in the case.
 struct Texts {
-    uuid: Regex,
+    uuid: Arc<Regex>,
     uuids: HashMap<String, usize>,
-    rules: Vec<(Regex, String)>,
+    rules: Vec<(Arc<Regex>, String)>,
 }
 
 impl Texts {
@@ -181,7 +184,6 @@ impl Texts {
         rules.push((r"\b(?:current modify index|reset index:) \d+".into(), "<IDX>".into()));
         let date = r"\b\d{4}-\d{2}-\d{2}[T ]\d{2}:\d{2}:\d{2}(?:\.\d+)?(?:Z|[+-]\d{2}:?\d{2}|(?: [+-]\d{4} [A-Z]+(?: m=[+-][\d.]+)?))?";
         rules.push((date.into(), "<TIME>".into()));
-        let compile = |pattern: &str| Regex::new(pattern).expect("the patterns are constants or escaped");
         Self {
             uuid: compile(r"\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b"),
             uuids: HashMap::new(),
@@ -207,6 +209,13 @@ impl Texts {
         });
         numbered.into_owned()
     }
+}
+
+/// Compiles each pattern once. Compiling a case's patterns takes longer than replaying most cases.
+fn compile(pattern: &str) -> Arc<Regex> {
+    static COMPILED: Mutex<BTreeMap<String, Arc<Regex>>> = Mutex::new(BTreeMap::new());
+    let new = || Arc::new(Regex::new(pattern).expect("the patterns are constants or escaped"));
+    Arc::clone(COMPILED.lock().unwrap_or_else(PoisonError::into_inner).entry(pattern.to_owned()).or_insert_with(new))
 }
 
 #[cfg(test)]
