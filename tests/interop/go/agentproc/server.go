@@ -135,7 +135,7 @@ func (s *Server) Until(what string, holds func() bool) time.Duration {
 		select {
 		case <-s.exited:
 			s.Stop()
-			panic(fmt.Sprintf("%s has exited: %v. Its output ends with:\n%s", s.process.Path, s.process.ProcessState, *s.output))
+			panic(s.ExitError().Error())
 		case <-time.After(2 * time.Millisecond):
 		}
 	}
@@ -199,6 +199,16 @@ func (s *Server) request(method, path, body string) (string, error) {
 
 // Exited is closed when the process has ended.
 func (s *Server) Exited() <-chan struct{} { return s.exited }
+
+// ExitError returns the exit status and the end of the output, or nil while the process runs.
+func (s *Server) ExitError() error {
+	select {
+	case <-s.exited:
+		return fmt.Errorf("%s has exited: %v. Its output ends with:\n%s", s.process.Path, s.process.ProcessState, *s.output)
+	default:
+		return nil
+	}
+}
 
 // PID returns the ID of the process.
 func (s *Server) PID() int { return s.process.Process.Pid }

@@ -94,8 +94,10 @@ func startCluster(ctx context.Context, binary string, raftMultiplier int, pingTi
 	c.pool = newPool(ctx, n, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}, 0)
 	peer.Through = &peer.Secure{Config: n.tls}
 	if _, err := c.insist(starting, putKey(globalKey, 0)); err != nil {
-		if errors.Is(starting.Err(), context.Canceled) {
-			return nil, errors.New("a server exited while it started; if another process took its port, run again")
+		for _, s := range c.servers {
+			if exit := s.ExitError(); exit != nil {
+				return nil, exit
+			}
 		}
 		return nil, fmt.Errorf("the servers do not accept a write: %w", err)
 	}
