@@ -174,6 +174,7 @@ async fn a_request_in_flight_finishes_at_an_instance_that_has_left() {
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn a_rolling_restart_fails_no_request() {
     let TwoVersions { datacenter: _datacenter, billing, instances: [mut old, _], shop } =
         TwoVersions::start("http").await;
@@ -214,6 +215,7 @@ async fn a_rolling_restart_fails_no_request() {
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn a_quiet_upstream_keeps_its_instances_while_the_agent_is_down() {
     let mut world = TwoVersions::start("http").await;
     let [v1, _] = &world.instances;

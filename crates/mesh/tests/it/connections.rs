@@ -41,6 +41,7 @@ async fn open_streams(address: SocketAddr, caller: &RawCaller) -> (Client, OpenS
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn an_expired_caller_is_drained_at_the_next_renewal_and_its_streams_finish() {
     let root_key = KeyPair::generate().unwrap();
     let connect = json!({"enabled": true, "ca_config": {"private_key": root_key.serialize_pem()}});

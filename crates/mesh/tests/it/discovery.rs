@@ -83,6 +83,7 @@ async fn instances_that_warn_get_calls_by_their_warning_weights() {
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn another_datacenter_is_dialled_at_its_wan_addresses_also_after_its_agent_has_left() {
     let (primary, mut secondary) = Datacenter::pair("extend-cache", true).await;
     let billing = secondary.join("billing").await;

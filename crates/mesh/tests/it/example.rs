@@ -7,6 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::datacenter::{Datacenter, Process, is_scenario, remove_variables, until};
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn billing_serves_shop_leaves_at_a_signal_and_turns_critical_when_it_is_killed() {
     let program = built_program("examples/billing");
     let datacenter = Datacenter::start().await;

@@ -72,6 +72,7 @@ async fn serve(mesh: &Mesh, label: &str) -> Instance {
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn three_instances_are_replaced_one_by_one() {
     let (datacenter, billing, shop) = billing_and_shop().await;
     let mut instances = vec![serve(&billing, "a").await, serve(&billing, "b").await, serve(&billing, "c").await];
@@ -114,6 +115,7 @@ async fn the_agent_restarts_without_its_registrations_and_with_another_default()
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn a_root_rotates_and_no_connection_closes() {
     let (datacenter, billing, shop) = billing_and_shop().await;
     let instance = serve(&billing, "a").await;

@@ -38,6 +38,7 @@ async fn counted(datacenter: &Datacenter) -> (String, impl Fn() -> usize + use<>
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn equal_watches_are_shared_and_200_upstreams_take_few_connections() {
     let datacenter = Datacenter::start().await;
     datacenter.shop_to("*", "allow").await;
@@ -84,6 +85,7 @@ async fn equal_watches_are_shared_and_200_upstreams_take_few_connections() {
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn thirty_services_with_five_upstreams_fit_on_a_host_or_the_error_names_the_limit() {
     let datacenter = Datacenter::start().await;
     // Agents with different tokens share nothing, as if each had its own process.

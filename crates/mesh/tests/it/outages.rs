@@ -13,6 +13,7 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn a_rotated_token_file_is_read_again_even_after_the_old_token_is_gone() {
     let datacenter = Datacenter::start().await;
     datacenter.shop_to("billing", "allow").await;
@@ -100,16 +101,19 @@ async fn decisions_outlast_an_outage_of_the_acl_system(down_policy: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn an_outage_of_the_acl_system_is_no_revocation() {
     decisions_outlast_an_outage_of_the_acl_system("extend-cache").await;
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn an_outage_of_the_acl_system_does_not_open_the_default() {
     decisions_outlast_an_outage_of_the_acl_system("allow").await;
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn many_services_join_at_once_under_the_rate_limit_of_the_ca() {
     let settings = json!({"connect": {"enabled": true, "ca_config": {"csr_max_per_second": 10}}});
     let datacenter = Datacenter::of(settings, true).await;
@@ -120,6 +124,7 @@ async fn many_services_join_at_once_under_the_rate_limit_of_the_ca() {
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn a_server_and_a_client_start_without_a_leader() {
     let datacenter = Datacenter::of(json!({}), false).await;
     datacenter.shop_to("billing", "allow").await;

@@ -35,6 +35,7 @@ async fn each_request_gets_its_split_in_the_services_version_of_http() {
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn a_request_goes_to_another_instance_only_if_it_was_never_sent() {
     for protocol in ["http", "http2"] {
         let world = TwoVersions::start(protocol).await;

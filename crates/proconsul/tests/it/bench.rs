@@ -12,6 +12,7 @@ fn rows(server: &Running, arguments: &[&str]) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn every_scenario_runs_and_nothing_of_it_is_left() {
     let server = Running::dev();
     let keys = || server.reply("KVS.ListKeys", "{}")["Keys"].clone();

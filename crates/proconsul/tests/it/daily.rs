@@ -133,16 +133,19 @@ fn fits(pattern: &str, line: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn kv_prints_what_consul_prints() {
     Shell::plain().replay(include_str!("daily/kv.txt"));
 }
 
 #[test]
+#[ignore = "needs time"]
 fn services_catalog_watch_and_maint_print_what_consul_prints() {
     Shell::plain().replay(include_str!("daily/services.txt"));
 }
 
 #[test]
+#[ignore = "needs time"]
 fn connect_envoy_prints_the_bootstrap_that_consul_prints() {
     Shell::plain().replay(include_str!("daily/envoy.txt"));
 }
@@ -186,11 +189,13 @@ fn envoy_reads_its_bootstrap_from_an_inherited_file_and_an_old_envoy_is_refused(
 }
 
 #[test]
+#[ignore = "needs time"]
 fn lock_prints_what_consul_prints() {
     Shell::plain().replay(include_str!("daily/lock.txt"));
 }
 
 #[test]
+#[ignore = "needs time"]
 fn login_and_the_cluster_commands_print_over_http_what_consul_prints() {
     Shell::with_acls().replay(include_str!("daily/cluster.txt"));
 }

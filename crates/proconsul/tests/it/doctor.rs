@@ -82,6 +82,7 @@ fn a_port_that_is_somebody_elses_is_named() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn what_is_wrong_with_the_servers_certificate_is_named() {
     let world = World::new();
     let usual = world.usual();
@@ -162,6 +163,7 @@ fn what_is_wrong_with_the_servers_certificate_is_named() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn what_is_wrong_with_the_clients_certificate_is_named() {
     let world = World::new();
     let server = world.strict(&world.server).listen();

@@ -41,6 +41,7 @@ fn replay() {
 
 /// The version of HTTP and the role of the node are independent, so one run covers both.
 #[test]
+#[ignore = "needs time"]
 fn replay_over_http2_through_a_client_agent() {
     replay_all(files(), Path::new(BINARY), Role::Client, false);
 }

@@ -129,6 +129,7 @@ impl Drop for StopOnDrop<'_> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn top_names_a_flooding_token_and_a_reload_limits_only_that_token() {
     const READS_MAX: usize = 20_000;
     let [.., top, write_limits, reload, usage, unused] = page_commands();

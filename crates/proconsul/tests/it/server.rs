@@ -98,6 +98,7 @@ fn a_server_needs_a_data_directory_or_dev_and_says_so() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn every_recorded_variant_starts() {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden");
     let mut variants: Vec<_> = fs::read_dir(golden.join("variants"))

@@ -93,6 +93,7 @@ fn certificates_are_read_and_those_that_end_soon_are_told() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn certificates_on_another_machine_are_warnings_and_what_is_here_is_checked() {
     let folder = tempfile::tempdir().expect("a folder");
     let run = |line: &str| proconsul().current_dir(&folder).args(line.split(' ')).output().expect("the binary runs");

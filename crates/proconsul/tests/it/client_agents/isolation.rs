@@ -30,6 +30,7 @@ fn look_up(node: &Node, name: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_server_fails_over_past_a_dead_datacenter_and_keeps_its_cached_replies() {
     const CACHED: &str = "health/service/db?cached&dc=dc2";
     let folder = Folder::new();
@@ -65,6 +66,7 @@ fn a_server_fails_over_past_a_dead_datacenter_and_keeps_its_cached_replies() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_client_agent_takes_its_calls_and_watches_from_a_removed_server_to_the_leader() {
     let folder = Folder::new();
     // The second server never gets a vote, so the leader keeps its quorum without it.

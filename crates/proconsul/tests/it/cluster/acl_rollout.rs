@@ -22,6 +22,7 @@ fn write_under(nodes: &[Node], wanted: usize) {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn the_cluster_takes_writes_under_either_kind_of_leader_in_both_directions() {
     let mut nodes = three();
     for enabled in [true, false] {

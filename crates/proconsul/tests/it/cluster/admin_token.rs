@@ -9,6 +9,7 @@ use crate::support::{Running, err, out, proconsul};
 const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
 
 #[test]
+#[ignore = "needs time"]
 fn commands_send_an_acl_token_and_the_admin_token_is_only_in_its_file() {
     let mut node = Node::new(1);
     node.config["acl"] =

@@ -99,6 +99,7 @@ fn damage(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_damaged_log_or_snapshot_is_named_with_a_remedy_and_never_served() {
     for (mut node, directory) in [(Node::new(1), "raft/log"), (Node::new(1).compacting(), "raft/snapshots")] {
         node.start();

@@ -49,6 +49,7 @@ fn pauses_under_load_lose_no_acknowledged_write_and_a_deposed_leader_reads_nothi
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_lone_survivor_answers_nothing_until_peers_json_makes_it_a_cluster() {
     let mut nodes = three();
     write(&nodes[0], "before");

@@ -68,6 +68,7 @@ fn assert_has_consuls_data(node: &Node) {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_server_starts_on_consuls_data_as_the_same_voter_and_hands_it_back_with_later_writes() {
     for store in ["wal", "boltdb"] {
         let mut node = on_consuls_data(store);

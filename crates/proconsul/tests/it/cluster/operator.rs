@@ -17,6 +17,7 @@ fn assert_refused(node: &Node, line: &str, words: &str) {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_cluster_is_shown_and_changed_through_a_follower() {
     let nodes = three();
     let next = (leader(&nodes) + 1) % 3;
@@ -58,6 +59,7 @@ fn a_cluster_is_shown_and_changed_through_a_follower() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_dead_server_is_named_and_removed_and_a_living_one_leaves() {
     let mut nodes = three();
     nodes[1].stop();

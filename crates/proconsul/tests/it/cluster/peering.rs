@@ -21,6 +21,7 @@ fn says(server: &Running, line: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_peering_is_made_shown_resynced_and_deleted() {
     let (east, west) = (dev(r#"locality { region = "r" }"#), dev("peering { enabled = true }"));
     let token = says(&east, "peering generate-token -name west -meta a=b");

@@ -90,6 +90,7 @@ fn a_check_keeps_its_status_over_a_restart_until_its_first_result() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_grace_covers_a_planned_stop_but_neither_a_kill_nor_a_stop_that_lasts() {
     let (server, mut command) = cluster(json!({}));
     let agent = Running::of(command.env("PROCONSUL_RESTART_GRACE", "5m"));

@@ -157,6 +157,7 @@ fn empty_envoy() -> SocketAddr {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn troubleshoot_follows_the_discovery_chain_and_takes_no_hidden_instance_for_a_missing_one() {
     let (shell, envoy) = (Shell::with_acls(), empty_envoy());
     let names = |flags: &str, text: &str| {

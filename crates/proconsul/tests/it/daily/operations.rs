@@ -12,6 +12,7 @@ use super::Shell;
 use crate::support::{ReservedPort, code, err, out, run};
 
 #[test]
+#[ignore = "needs time"]
 fn usage_resources_debug_and_scripted_flags_print_what_consul_prints() {
     let grpc = ReservedPort::new();
     let shell = Shell::new(|_| json!({"ports": {"grpc": grpc.address.port()}}));

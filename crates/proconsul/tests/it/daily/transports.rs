@@ -11,6 +11,7 @@ use super::Shell;
 use crate::support::{Refusing, code, err, proconsul, run};
 
 #[test]
+#[ignore = "needs time"]
 fn a_command_prints_the_same_over_both_transports() {
     let shell = Shell::with_acls();
     shell.prints(

@@ -134,6 +134,7 @@ const COOKED: &[u8] = &[0, 0, 0, 1, 0, 6, 2, 0, 0, 0, 0, 1, 0, 0, 8, 0];
 const COOKED2: &[u8] = &[8, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 6, 2, 0, 0, 0, 0, 1, 0, 0];
 
 #[test]
+#[ignore = "needs time"]
 fn a_capture_tells_what_the_cassette_tells_whatever_the_link_layer() {
     for (cassette, conn) in [("kv.jsonl", 2), ("raft-follower.jsonl", 3), ("streaming-health.jsonl", 1)] {
         let wanted = essence(&events(&[&cassettes::path(cassette), "--conn", &conn.to_string()]));

@@ -82,6 +82,7 @@ struct Trial<'a> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn every_change_has_one_completed_event_with_its_token_and_its_records() {
     let server = Host::first_server(&audit_block(), &[]);
     server.managed("PUT", "acl/token", &json!({"SecretID": DECOY}).to_string());

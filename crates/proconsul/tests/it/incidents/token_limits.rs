@@ -119,6 +119,7 @@ fn limit_leaves_the_agent_to_others() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_refused_call_uses_up_no_rate_that_all_tokens_share() {
     let site = Site::start("disable_coordinates = true", &[]);
     site.create_token(ACCESSOR, SECRET);

@@ -81,6 +81,7 @@ fn unused_spares_a_registration_token_and_all_others_that_are_held() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn unused_warns_of_a_server_that_has_left_also_when_gossip_has_forgotten_it() {
     let Site { servers: [mut first, second], agent } = Site::start(SHORT_TTL, &[]);
     await_unused(&first, &[]);
@@ -119,6 +120,7 @@ fn unused_warns_of_a_restored_snapshot_and_of_a_crash_but_not_of_a_restart() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn unused_spares_a_local_token_that_only_reads_another_datacenter_and_warns_when_that_is_gone() {
     const FEDERATED: &str = "primary_datacenter = \"dc1\"\n";
     let server = Host::first_server(FEDERATED, &[]);

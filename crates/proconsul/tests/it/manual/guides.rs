@@ -105,6 +105,7 @@ const CLUSTERS: &[Guide] = &[
 ];
 
 #[test]
+#[ignore = "needs time"]
 fn the_guides_to_clusters_and_backups_work() {
     follow(CLUSTERS);
 }

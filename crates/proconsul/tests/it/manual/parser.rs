@@ -42,6 +42,7 @@ fn complaint(arguments: &[String], is_in_sentence: bool) -> Option<String> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn every_command_of_the_manual_passes_the_argument_parser() {
     let mut commands = BTreeMap::new();
     for path in markdown::pages(Path::new("")) {

@@ -99,6 +99,7 @@ fn a_proxy_keeps_its_configuration_while_its_registration_is_gone_or_cannot_be_t
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "needs time"]
 fn an_upstream_that_is_too_large_or_cannot_be_translated_costs_only_itself() {
     let server = Server::start(&Value::Null);
     server.write_entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}));

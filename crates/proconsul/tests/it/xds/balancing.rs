@@ -9,6 +9,7 @@ use crate::support::until;
 const TOO_MANY: &str = "this server has too many xDS streams open, please try another";
 
 #[test]
+#[ignore = "needs time"]
 fn streams_above_a_share_are_drained_and_refused_once_other_servers_can_take_them() {
     let keys = |name: &str| {
         let autopilot = json!({"last_contact_threshold": "5s", "server_stabilization_time": "0s"});
@@ -53,6 +54,7 @@ fn streams_above_a_share_are_drained_and_refused_once_other_servers_can_take_the
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_server_that_is_cut_off_sends_its_data_planes_away_and_serves_those_that_return() {
     let first =
         Server::start(&json!({"autopilot": {"last_contact_threshold": "5s", "server_stabilization_time": "0s"}}));

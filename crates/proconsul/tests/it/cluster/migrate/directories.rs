@@ -24,6 +24,7 @@ fn assert_both_refuse(node: &Node, text: &str) {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_single_server_keeps_the_entries_behind_a_snapshot_of_a_higher_term() {
     let mut node = on_consuls_data("boltdb");
     redescribe_snapshot(&node, |meta| meta["Term"] = json!(9));

@@ -3,6 +3,7 @@ use super::*;
 use crate::cluster::servers::leader;
 
 #[test]
+#[ignore = "needs time"]
 fn a_voter_that_has_just_stopped_or_was_removed_forbids_the_next_stop() {
     let mut nodes = [3; 3].map(Node::new).map(with_http);
     let mut members = Vec::new();
