@@ -118,7 +118,10 @@ impl<T> Pipeline<T> {
         };
         let (term, previous, last) = (append.term, append.previous, append.last());
         let (entries, bytes) = (append.entries.len() as u64, append.entries.iter().map(Entry::size).sum());
-        let (stamp, request) = peer.append_request(term, previous, append.entries, append.commit)?;
+        // openraft builds a request before its backoff. A follower that has restarted meanwhile would take that old commit
+        // index as proof that it has caught up, so the index is read again now that the connection is open.
+        let commit = append.commit.max(peer.node.state().committed.index);
+        let (stamp, request) = peer.append_request(term, previous, append.entries, commit)?;
         connection.start_send(request)?;
         self.in_flight.push_back(InFlight { tag, previous, last, term, stamp, entries, bytes });
         if entries > 0 {

@@ -60,6 +60,12 @@ impl Peer {
         self.hang_up();
     }
 
+    /// Accepts connections again after an [`exit`](Self::exit), and forgets the earlier requests.
+    pub(crate) fn restart(&mut self) {
+        self.has_exited = false;
+        self.requests.clear();
+    }
+
     /// Closes its connections.
     pub(crate) fn hang_up(&mut self) {
         self.connections.drain(..).for_each(|connection| connection.abort());

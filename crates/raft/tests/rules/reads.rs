@@ -37,6 +37,36 @@ async fn a_restarted_follower_has_caught_up_only_with_all_that_is_committed() {
     assert!(lab.raft.last_contact().unwrap() >= TIMEOUT * 3);
 }
 
+/// A follower takes the first commit index that is not cut to the entries as proof that it has caught up.
+#[tokio::test(start_paused = true)]
+async fn a_restarted_follower_is_sent_no_commit_index_from_before_its_start() {
+    let lab = Lab::leader().await;
+    let writing = async {
+        loop {
+            lab.write("steady").await;
+        }
+    };
+    // The outages end at different moments of the leader's backoff.
+    let restarting = async {
+        for outage in (25..50).step_by(4).map(|ticks| TICK * ticks) {
+            lab.peers.get("b").exit();
+            sleep(outage).await;
+            let committed = lab.raft.progress().committed;
+            lab.peers.get("b").restart();
+            until(|| lab.peers.get("b").committed > committed).await;
+            for request in lab.peers.get("b").appends() {
+                let sent = request.leader_commit_index;
+                let is_cut = request.entries.last().is_some_and(|last| last.index == sent);
+                assert!(sent == 0 || is_cut || sent >= committed, "after {outage:?}: {sent} of {committed}");
+            }
+        }
+    };
+    tokio::select! {
+        () = writing => {}
+        () = restarting => {}
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_stood_still_knows_that_its_leader_is_overdue_before_its_timers_run() {
     let lab = Lab::follower(log(4), 3).await;
