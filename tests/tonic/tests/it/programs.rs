@@ -5,8 +5,7 @@
 //! what another call does. `from-tonic.md` lists the deliberate differences that a program can see: the status of a panic, and when a chat
 //! of a service trait opens.
 //!
-//! No run is repeated. tonic has a race of its own: it may cut the upload of a caller that has dropped its replies. So
-//! what a handler must receive follows from the program, and not from the run on tonic.
+//! No run is repeated. What a handler must receive follows from the program, and not from the run on tonic.
 //!
 //! Every fourth program overloads a server with a small limit on memory. Its handlers pause, stop polling, or call their own server. Every
 //! call that is admitted must still end as on tonic, and the server may refuse a call only while it is at its limit. A
@@ -51,7 +50,7 @@ fn every_program_has_the_results_that_it_has_on_tonic() {
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
 }
 
-/// The fault is tonic's own race, so the judge must report it whether or not the run on tonic has it too.
+/// The judge must report the fault whether or not the run on tonic has it too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_judge_reports_an_upload_that_is_cut() {
     let call = Call {

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, future::join_all};
+use futures_util::{StreamExt, future::join_all, stream};
 use tokio::{
     runtime::Builder,
     sync::oneshot,
@@ -171,9 +171,16 @@ async fn call(world: Arc<World>, stub: Stub, number: usize) -> End {
     let call = &world.program.calls[number];
     let sent = call.requests.len() - usize::from(world.cuts_uploads && call.requests.len() > 1);
     let requests = call.requests[..sent].iter().enumerate().map(|(place, bytes)| message(number, place, *bytes));
+    let (mut observing, stays_open) = (world.observed.subscribe(), call.keeps_upload_open() && !world.cuts_uploads);
+    let end = stream::once(async move {
+        if stays_open {
+            drop(observing.wait_for(|observed| observed[number].requests.is_some()).await);
+        }
+    });
+    let requests = stream::iter(Vec::from_iter(requests)).chain(end.filter_map(async |()| None));
     let mut received = Received::default();
     let opens_early = matches!(stub, Stub::ServiceTrait(_)) && call.kind == Kind::Chat;
-    let mut opened = stub.call(call.kind, requests.collect()).await;
+    let mut opened = stub.call_with(call.kind, requests).await;
     // A chat of a service trait opens when its handler waits for a request, and a gRPC call when its handler has returned. So a caller
     // that is not going to read waits for the first item, which shows how the handler has returned.
     if opens_early

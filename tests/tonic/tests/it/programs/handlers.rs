@@ -64,7 +64,7 @@ pub(super) struct Observed {
     pub(super) runs: usize,
     /// Parts of the handler that still exist: its future, its replies, and its task.
     pub(super) parts: usize,
-    /// The requests, if the handler has read them to their end.
+    /// The requests, if the handler has read them all.
     pub(super) requests: Option<Received>,
 }
 
@@ -224,6 +224,9 @@ impl World {
             };
             let Some(item) = item else { break };
             received.note(item, *number, &call.requests);
+            if call.keeps_upload_open() && received.intact + received.wrong == call.requests.len() {
+                break;
+            }
         }
         world.observed.send_modify(|observed| observed[*number].requests = Some(received));
     }

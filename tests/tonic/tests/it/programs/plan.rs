@@ -210,6 +210,14 @@ impl Call {
     pub(super) fn waits_for_others(&self) -> bool {
         matches!(self.work, Work::Blocks | Work::Loops) || self.reading == Reading::StopsPolling
     }
+
+    /// True if the caller keeps its stream of requests open until the handler has read them all.
+    ///
+    /// Once the replies are dropped, the end of the requests cancels a call whose response has not ended. tonic's client
+    /// then discards the requests that it has queued, so what arrives would depend on a race with the trailers.
+    pub(super) fn keeps_upload_open(&self) -> bool {
+        self.caller == Caller::DropsReplies && self.reading == Reading::InTask
+    }
 }
 
 impl Kind {
