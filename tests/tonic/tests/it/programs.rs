@@ -17,6 +17,7 @@ pub(crate) mod handlers; // what a handler does, and what it observes
 pub(crate) mod meter; // a server's refusals, and the memory that it holds
 pub(crate) mod plan; // a program, from its seed
 pub(crate) mod stacks; // the pairings of clients and servers
+mod uploads; // the end of an upload that outlives its replies
 
 use std::{env, ops::Range, sync::Arc, time::Duration};
 

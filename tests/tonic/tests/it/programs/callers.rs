@@ -171,6 +171,7 @@ async fn call(world: Arc<World>, stub: Stub, number: usize) -> End {
     let call = &world.program.calls[number];
     let sent = call.requests.len() - usize::from(world.cuts_uploads && call.requests.len() > 1);
     let requests = call.requests[..sent].iter().enumerate().map(|(place, bytes)| message(number, place, *bytes));
+    // The handler of an upload that is cut never has all requests, so it needs their end.
     let (mut observing, stays_open) = (world.observed.subscribe(), call.keeps_upload_open() && !world.cuts_uploads);
     let end = stream::once(async move {
         if stays_open {

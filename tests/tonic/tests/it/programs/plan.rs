@@ -214,7 +214,8 @@ impl Call {
     /// True if the caller keeps its stream of requests open until the handler has read them all.
     ///
     /// Once the replies are dropped, the end of the requests cancels a call whose response has not ended. tonic's client
-    /// then discards the requests that it has queued, so what arrives would depend on a race with the trailers.
+    /// then discards the requests that it has queued, so what arrives would depend on a race with the trailers. `uploads.rs`
+    /// checks the end of such an upload, with the trailers first.
     pub(super) fn keeps_upload_open(&self) -> bool {
         self.caller == Caller::DropsReplies && self.reading == Reading::InTask
     }
