@@ -1,6 +1,9 @@
 //! The workspace's own commands: `cargo xtask`. Start at [`COMMANDS`].
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "each text says why it cannot fail")]
 
+// The workspace has two versions of syn, and this program shares the older one with tonic-prost-build.
+extern crate syn2 as syn;
+
 mod affected; // the tests that a change can reach
 mod bench; // our server compared with Consul and with the Go floor server
 mod ci; // the steps of the build machine
