@@ -159,10 +159,12 @@ SCENARIOS: dict[str, list[Scenario]] = {
         Scenario("mesh-native-envoy", "mesh.native:envoy_judges", "15 min",
                  "200 seeds of entries, requests, failures and load, on proconsul-mesh and on Envoy", (ENVOY,)),
     ],
-    "proconsul-rpc among other people's gRPC, with tonic as the judge": [
+    "proconsul-rpc among other people's gRPC and on bad links, with tonic as the judge": [
         Scenario("proxies", "proxies", "4 min",
                  "through nginx, HAProxy and Envoy, and against grpcio and grpc-java",
                  (ROOT, NGINX, HAPROXY, ENVOY, JDK, MAVEN), _NONE, runs_servers=False),
+        Scenario("links", "links", "10 min",
+                 "on links with a rate, a bounded queue, loss, jitter and outages", (ROOT, IP, TUN)),
     ],
     "No permission is bypassed": [
         Scenario("rights", "permissions.writes", "10 s",

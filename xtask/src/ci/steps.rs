@@ -135,6 +135,7 @@ pub(super) const STEPS: &[Step] = &[
     ours("proxies", "cargo xtask faults proxies", || faults::run_on_debug_binary(&["proxies"]))
         .needs("envoy proxies java")
         .full(),
+    ours("links", "cargo xtask faults links", || faults::run_on_debug_binary(&["links"])).needs("manual_tools").full(),
     ours("mesh", "cargo xtask faults mesh-native-envoy", || faults::run_on_debug_binary(&["mesh-native-envoy"]))
         .needs("envoy")
         .full(),
