@@ -38,7 +38,7 @@ use self::{
     measured::{Measured, Series},
     memory::CallCharge,
     streams::{Allowance, StreamCall},
-    tasks::{CallTasks, RespondingTask, ServerTasks},
+    tasks::{ConnectionTasks, RespondingTask, ServerTasks},
 };
 use crate::{
     BuildError, Context, Incoming, Limits, MESSAGE_BYTES_MAX, Method, Next, Schema,
@@ -203,7 +203,7 @@ pub(super) struct Dispatch {
     /// Made at the connection's first stream.
     allowance: Option<Arc<Allowance>>,
     /// Made at the connection's first task.
-    tasks: Option<CallTasks>,
+    tasks: Option<ConnectionTasks>,
     memory: ConnectionMemory,
 }
 

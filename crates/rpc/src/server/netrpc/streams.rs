@@ -26,7 +26,7 @@ use tokio::{
 };
 
 use super::{
-    CallTasks, Settings,
+    ConnectionTasks, Settings,
     measured::{status_of, status_of_fault},
 };
 use crate::{
@@ -207,7 +207,7 @@ impl StreamCall {
     /// Starts the call's task, and waits until the stream is to open. `revoked` is ready when the caller loses its permission.
     pub(super) fn start<R: Future<Output = Denied> + Send + Unpin + 'static>(
         self,
-        tasks: &CallTasks,
+        tasks: &ConnectionTasks,
         metrics: Option<Arc<MethodMetrics>>,
         received: std::time::Instant,
         revoked: R,

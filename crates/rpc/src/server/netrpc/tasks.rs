@@ -21,8 +21,8 @@ pub(super) struct ServerTasks {
 }
 
 impl ServerTasks {
-    pub(super) fn for_connection(&self) -> CallTasks {
-        CallTasks(Arc::new(Shared { polled: self.polled.clone(), _running: self.running.subscribe() }))
+    pub(super) fn for_connection(&self) -> ConnectionTasks {
+        ConnectionTasks(Arc::new(Shared { polled: self.polled.clone(), _running: self.running.subscribe() }))
     }
 
     /// Waits until all connections that have had a task have ended, and those tasks have dropped their handlers.
@@ -33,7 +33,7 @@ impl ServerTasks {
 
 /// Starts the tasks of one connection's calls. They share one reference count, which no other connection touches.
 #[derive(Clone)]
-pub(super) struct CallTasks(Arc<Shared>);
+pub(super) struct ConnectionTasks(Arc<Shared>);
 
 struct Shared {
     polled: PollFlag,
@@ -60,7 +60,7 @@ impl<T> Future for Running<T> {
     }
 }
 
-impl CallTasks {
+impl ConnectionTasks {
     fn running<T>(&self, call: BoxFuture<'static, T>) -> Running<T> {
         Running { call, span: Span::current(), shared: Arc::clone(&self.0) }
     }
