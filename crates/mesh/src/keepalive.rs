@@ -1,6 +1,7 @@
 //! The keepalives by which a client notices a dead host within 30 s.
 use std::{io, time::Duration};
 
+use proconsul_mux::driver::send_promptly;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
@@ -25,5 +26,7 @@ pub(crate) fn configure_stream(tcp: &TcpStream) -> io::Result<()> {
 pub(crate) fn configure_http(tcp: &TcpStream) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     SockRef::from(tcp).set_tcp_user_timeout(Some(INTERVAL + TIMEOUT))?;
+    // With megabytes in the kernel, an upload to a slow reader would seem to stall, and then to end long before it has left.
+    send_promptly(tcp)?;
     configure_stream(tcp)
 }

@@ -41,11 +41,6 @@ use crate::{
 /// Time after which the next instance is dialled, beside those that have not responded yet.
 const NEXT_ATTEMPT_DELAY: Duration = Duration::from_secs(1);
 
-/// Unsent bytes that the kernel holds for an HTTP connection. With its default of megabytes, an upload to a slow reader
-/// would seem to stall, and then to end long before it has left.
-#[cfg(target_os = "linux")]
-const UNSENT_BYTES_MAX: u32 = 128 << 10;
-
 impl Mesh {
     /// Opens an mTLS stream to an instance of `service`, for any protocol. It picks and verifies the instance as [`client`](Self::client)
     /// does. If that instance fails, or does not respond within a second, it tries another one.
@@ -197,8 +192,6 @@ impl MeshStream {
     pub(crate) fn for_http(self) -> io::Result<Self> {
         let (tcp, _) = self.io.inner().tls.get_ref();
         keepalive::configure_http(tcp)?;
-        #[cfg(target_os = "linux")]
-        socket2::SockRef::from(tcp).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
         Ok(self)
     }
 

@@ -115,7 +115,7 @@ pub use tls_stream::connect_tls;
 pub use without_tls::{PeerCertificate, Tls};
 #[doc(hidden)]
 pub use {
-    accept::{configure_tcp, serve_from},
+    accept::{configure_tcp, send_promptly, serve_from},
     admission::Admission,
     application::Application,
     auto_flush::AutoFlush,

@@ -27,7 +27,7 @@ pub use self::netrpc::Requests;
 pub use self::{builder::ServerBuilder, incoming::Incoming, listener::Listener, own_connection::OwnConnection};
 pub(crate) use self::{
     caller::Caller,
-    given::{NEVER, set_nodelay, without_timers},
+    given::{NEVER, set_tcp_options, without_timers},
     listener::unix_path,
     port::Port,
 };

@@ -94,7 +94,7 @@ struct PeerDialler {
 impl PeerDialler {
     async fn tcp(&self, server: &str) -> io::Result<TcpStream> {
         let socket = TcpStream::connect(server).await?.into_std()?;
-        socket.set_nodelay(true)?;
+        proconsul_mux::driver::send_promptly(&socket)?;
         *self.socket.lock() = Some(socket.try_clone()?);
         TcpStream::from_std(socket)
     }

@@ -42,7 +42,7 @@ impl Dialler for GrpcPort {
         Box::pin(async move {
             let failed = |step, error| DialError { server: server.to_owned(), step, cause: Cause::Io(error) };
             let tcp = TcpStream::connect(server).await.map_err(|error| failed(Step::Connect, error))?;
-            tcp.set_nodelay(true).map_err(|error| failed(Step::Connect, error))?;
+            proconsul_mux::driver::send_promptly(&tcp).map_err(|error| failed(Step::Connect, error))?;
             let Self::Tls(dial) = self else { return Ok(Box::new(tcp) as Box<dyn Io>) };
             let connects = TlsConnector::from(Arc::clone(&dial.config)).connect(dial.name.clone(), tcp);
             let tls = connects.await.map_err(|error| failed(Step::Handshake, error))?;

@@ -27,10 +27,10 @@ const BACKLOG: i32 = 1024;
 /// Interval of TCP keepalive probes. It is Go's default, so that half-open connections end as with Consul.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// Bytes that the kernel holds beyond those in flight. After a fast transfer it would hold megabytes, and a small call
-/// could not overtake them when the link narrows.
+/// Bytes that the kernel holds beyond those in flight: the customary value for HTTP/2. After a fast transfer it would
+/// hold megabytes, which a small call could not overtake.
 #[cfg(target_os = "linux")]
-const UNSENT_BYTES_MAX: u32 = 128 << 10;
+const UNSENT_BYTES_MAX: u32 = 16 << 10;
 
 /// Peers without an address, as on a Unix socket, cannot be told apart. Together they have the limit of this many clients.
 const CLIENTS_WITHOUT_ADDRESS: usize = 100;
@@ -88,6 +88,16 @@ pub fn configure_tcp<'s>(socket: impl Into<SockRef<'s>>) -> io::Result<()> {
     if !socket.keepalive()? {
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
     }
+    send_promptly(&*socket)
+}
+
+/// Keeps a small message from waiting in the kernel: turns on `TCP_NODELAY` and, unless it is set already, Linux's
+/// `TCP_NOTSENT_LOWAT`.
+///
+/// # Errors
+/// An error of the operating system.
+pub fn send_promptly<'s>(socket: impl Into<SockRef<'s>>) -> io::Result<()> {
+    let socket = socket.into();
     // Some sandboxes do not have the option.
     #[cfg(target_os = "linux")]
     if socket.tcp_notsent_lowat().is_ok_and(|bytes| bytes == 0) {
@@ -268,5 +278,12 @@ mod tests {
             let (accepted, _) = listener.accept().unwrap();
             assert_eq!(SockRef::from(&accepted).tcp_notsent_lowat().unwrap(), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn a_dialled_connection_has_the_same_limit() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let dialled = crate::driver::dial::connect_from(None, listener.local_addr().unwrap()).await.unwrap();
+        assert_eq!(SockRef::from(&dialled).tcp_notsent_lowat().unwrap(), UNSENT_BYTES_MAX);
     }
 }

@@ -261,7 +261,6 @@ async fn connect(
     let addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     *step = Step::Connect;
     let mut tcp = first_that_answers(source, &addresses).await?;
-    tcp.set_nodelay(true)?;
     let peer = tcp.peer_addr()?;
     if let Some(byte) = plan.first {
         *step = Step::Preamble;
@@ -305,7 +304,9 @@ async fn first_that_answers(source: Option<IpAddr>, addresses: &[SocketAddr]) ->
 /// Connects from `source`, by the rules of [`dial_from`].
 #[doc(hidden)]
 pub async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
-    with_fresh_attempts(|| connect_once(source, address)).await
+    let tcp = with_fresh_attempts(|| connect_once(source, address)).await?;
+    super::send_promptly(&tcp)?;
+    Ok(tcp)
 }
 
 /// TCP doubles the pause between its SYNs, so a dial would notice the end of an outage seconds late. A second attempt therefore starts

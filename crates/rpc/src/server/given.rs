@@ -6,7 +6,11 @@ use std::{
     time::Duration,
 };
 
-use proconsul_mux::{Route, driver::Transport, preamble};
+use proconsul_mux::{
+    Route,
+    driver::{Transport, send_promptly},
+    preamble,
+};
 use proconsul_netrpc::server::{Connection, End, LINGERING_CLOSE_MAX};
 use proconsul_types::Stop;
 use proconsul_yamux::{Config, Session, Side};
@@ -32,10 +36,10 @@ pub(crate) fn without_timers(config: &Config) -> Arc<Config> {
     Arc::new(Config { keepalive_interval: None, write_timeout: NEVER, stream_open_timeout: None, ..config.clone() })
 }
 
-/// Turns off Nagle's algorithm if the connection is a `TcpStream`. It would delay the second of two small writes.
-pub(crate) fn set_nodelay(connection: &dyn Any) {
-    if let Some(Err(error)) = connection.downcast_ref::<TcpStream>().map(|tcp| tcp.set_nodelay(true)) {
-        tracing::debug!(%error, "failed to set TCP_NODELAY on a given connection");
+/// Keeps small messages from waiting in the kernel, if the connection is a `TcpStream`.
+pub(crate) fn set_tcp_options(connection: &dyn Any) {
+    if let Some(Err(error)) = connection.downcast_ref::<TcpStream>().map(send_promptly) {
+        tracing::debug!(%error, "failed to set the TCP options of a given connection");
     }
 }
 
@@ -57,7 +61,7 @@ impl Server {
     /// idle timeout, and no keepalive unless the server's [`limits`](crate::ServerBuilder::limits) change
     /// `keepalive_interval` from its default.
     ///
-    /// A `TcpStream` gets `TCP_NODELAY`; set that option yourself on a socket that you wrap.
+    /// A `TcpStream` gets `TCP_NODELAY` and `TCP_NOTSENT_LOWAT`; set those options yourself on a socket that you wrap.
     ///
     /// ```no_run
     /// # use proconsul_rpc::{Method, Result, Server};
@@ -77,7 +81,7 @@ impl Server {
     where
         IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        set_nodelay(&connection);
+        set_tcp_options(&connection);
         let tcp = <dyn Any>::downcast_ref::<TcpStream>(&connection);
         let address = tcp.and_then(|tcp| tcp.peer_addr().ok()).unwrap_or(NO_ADDRESS);
         let origin = Origin { address: Some(address), unix_peer: UnixPeer::of(&connection) };

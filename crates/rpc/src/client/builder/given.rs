@@ -12,7 +12,7 @@ use tokio::{
 use super::{Client, ClientBuilder, Servers};
 use crate::{
     BuildError, CallError,
-    server::{NEVER, set_nodelay, without_timers},
+    server::{NEVER, set_tcp_options, without_timers},
 };
 
 /// Shortest interval and timeout of a keepalive.
@@ -91,7 +91,7 @@ impl ClientBuilder {
         if has_servers || self.open.is_some() || self.dialler.tunnel.is_some() || self.dialler.has_tls() {
             return Err(BuildError::TwoTransports);
         }
-        set_nodelay(&connection);
+        set_tcp_options(&connection);
         // The sender is dropped with the connection.
         let (open, closed) = watch::channel(());
         let mut connection = Transport::other(connection, open);
