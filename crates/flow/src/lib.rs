@@ -1,13 +1,15 @@
-//! Sizes the receive windows of yamux and HTTP/2 to their link, within one budget for each connection. This crate is
-//! internal.
+//! Sizes the receive windows and the writes of yamux and HTTP/2 to their link. This crate is internal.
 //!
 //! A sender moves at most one window in each round trip. So, as in QUIC, a stream's window grows while its reader uses
-//! it up within about two round trips. Start at [`ReceiveWindows`]. Not here: frames, clocks and buffers.
+//! it up within about two round trips. [`ReceiveWindows`] does that within one budget for each connection, and
+//! [`BatchSize`] keeps a sender's unwritten data short. Not here: frames, clocks and buffers.
+mod batch; // the size of a connection's next write
 mod rule; // from a reader's rate to a window's size
 #[cfg(test)]
 mod tests;
 mod windows; // the windows of one connection, and their budget
 
+pub use batch::BatchSize;
 pub use windows::{Progress, ReceiveWindows};
 
 /// Size up to which a stream's window grows.

@@ -334,6 +334,7 @@ impl Driver {
     fn poll_write(&mut self, io: &mut dyn Transport, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let backlog = self.backlog();
         let polled = self.writer.poll_write(io, self.session.output(), cx);
+        self.session.limit_data(self.writer.batch().output_limit());
         // A socket with room takes bytes whether or not the client lives.
         if replace(&mut self.is_socket_full, polled.is_pending()) && self.backlog() < backlog {
             self.session.client_has_read(Instant::now().into_std());

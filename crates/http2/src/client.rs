@@ -37,7 +37,8 @@ use crate::{
     hpack,
 };
 
-/// Unwritten output from which on data waits in its stream, except for the beginning of a request.
+/// Unwritten output from which on data waits in its stream, except for the beginning of a request. A smaller
+/// [batch](Session::set_batch_bytes) lowers it.
 pub const BACKLOG_BYTES_STOP_DATA: usize = 128 * 1024;
 /// Unwritten output from which on new streams wait.
 pub const BACKLOG_BYTES_STOP_OPENING: usize = 512 * 1024;
@@ -101,6 +102,8 @@ pub struct Session {
     resets: Resets,
     request_header_bytes_max: u32,
     send_flow: SendFlow,
+    /// See [`set_batch_bytes`](Self::set_batch_bytes).
+    batch_bytes: usize,
     receive_window: ReceiveWindow,
     windows: Windows,
     has_settings: bool,
@@ -215,6 +218,7 @@ impl Session {
             resets: Resets::default(),
             request_header_bytes_max: u32::MAX,
             send_flow: SendFlow::default(),
+            batch_bytes: BACKLOG_BYTES_STOP_DATA,
             receive_window,
             windows,
             has_settings: false,

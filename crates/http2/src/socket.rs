@@ -9,7 +9,8 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use tokio::{io::AsyncWrite, task::coop};
+use proconsul_flow::BatchSize;
+use tokio::{io::AsyncWrite, task::coop, time::Instant};
 
 pub use self::reader::{Input, Reader};
 use crate::Output;
@@ -38,9 +39,16 @@ pub fn with_read_buffer<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
 #[derive(Debug, Default)]
 pub struct Writer {
     needs_flush: bool,
+    batch: BatchSize,
 }
 
 impl Writer {
+    /// Returns the size of the next batch of data, which follows the writes so far.
+    #[inline]
+    pub fn batch(&self) -> &BatchSize {
+        &self.batch
+    }
+
     /// Writes and flushes all of `output`, also if the task has used up its budget with the runtime.
     pub fn poll_write<IO: AsyncWrite + Unpin + ?Sized>(
         &mut self,
@@ -51,6 +59,7 @@ impl Writer {
         if output.is_empty() && !self.needs_flush {
             return Poll::Ready(Ok(()));
         }
+        let before = output.len();
         let write = poll_fn(|cx| {
             while !output.is_empty() {
                 match ready!(poll_write_once(Pin::new(&mut *io), output, cx))? {
@@ -63,7 +72,9 @@ impl Writer {
             self.needs_flush = false;
             Poll::Ready(Ok(()))
         });
-        pin!(coop::unconstrained(write)).poll(cx)
+        let polled = pin!(coop::unconstrained(write)).poll(cx);
+        self.batch.after_write(before - output.len(), output.len(), || Instant::now().into_std());
+        polled
     }
 }
 

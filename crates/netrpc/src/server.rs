@@ -95,7 +95,7 @@ pub struct Limits {
     /// Longest time from a request's first byte to its last. Idle streams never time out. Consul has no such limit.
     pub request_read_timeout: Duration,
     /// Longest time without write progress. After it the connection ends, or, if its session holds too much unread, the stream is
-    /// reset.
+    /// reset. While this has its default, a yamux session with a keepalive ends only after the keepalive's time, which is 40 s.
     pub write_timeout: Duration,
     /// yamux settings: streams, windows, keepalive.
     pub yamux: Arc<proconsul_yamux::Config>,

@@ -17,8 +17,11 @@ pub const BACKLOG_BYTES_MAX: usize = 64 << 20;
 pub const PINGS_PENDING_MAX: usize = 64;
 /// Time without input after which the peer is pinged.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
-/// Longest time without write progress, and longest time that a keepalive ping may stay unanswered. A session adds three times
-/// the round trip of its last ping, up to twice this time.
+/// Longest time that a keepalive ping may stay unanswered once it has left. A session adds three times the round trip of
+/// its last ping, up to twice this time.
+///
+/// A write may stall for the keepalive's interval and this time together, because a link that narrows or drops out stalls
+/// it too. Without a keepalive, or with another value, this time alone is the limit.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest time that a stream started by this side may stay unacknowledged; after it, the session ends.
 pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(75);

@@ -28,7 +28,8 @@ pub use stream::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-/// Bytes waiting to be written to a connection at which the streams' writers have to wait.
+/// Bytes waiting to be written to a connection at which the streams' writers have to wait. Streams take turns within
+/// them: each adds as much to a write as the connection takes in a short time, which is 16 KiB on a narrow link.
 pub const OUTPUT_WRITERS_MAX: usize = 256 * 1024;
 /// Bytes waiting to be written to a connection at which nothing is read from it. The room above [`OUTPUT_WRITERS_MAX`] is for
 /// answers to pings, refusals and window updates.
@@ -232,12 +233,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         let mut inner = self.shared.lock();
         inner.writing = self.writing.len();
         if was_blocked || inner.writing > 0 {
-            let now = now();
-            self.stall.after_write(total, inner.writing, now);
-            if was_blocked && total > 0 {
-                inner.session.output_progressed(now);
-            }
+            self.stall.after_write(total, inner.writing, now());
         }
+        // Frames that streams have added during the write wait for the connection only if it is full.
+        let unwritten = if inner.writing > 0 { inner.output_waiting() } else { 0 };
+        inner.session.after_write(total, unwritten, now);
         inner.wake_writers();
         let status = inner.status();
         if status.waiting + total >= OUTPUT_BYTES_MAX && status.waiting < OUTPUT_BYTES_MAX {
@@ -248,8 +248,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
 
     fn poll_timers(&mut self, cx: &mut Context<'_>, mut status: Status) -> Result<(), End> {
         loop {
-            let stalled =
-                if self.writing.is_empty() { None } else { self.stall.deadline(self.shared.lock().session.patience()) };
+            let stalled = self.stall_deadline();
             let Some(deadline) = earliest(status.timeout, stalled) else {
                 self.sleep = None;
                 return Ok(());
@@ -264,6 +263,15 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             self.shared.lock().handle_timeout(now).map_err(|error| Some(error.into()))?;
             status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
         }
+    }
+
+    /// Returns the time at which the session ends unless the connection takes more bytes.
+    fn stall_deadline(&self) -> Option<Instant> {
+        if self.writing.is_empty() {
+            return None;
+        }
+        let session = &self.shared.lock().session;
+        self.stall.deadline(session.stall_limit(session.config().write_timeout).unwrap_or(session.patience()))
     }
 
     fn poll_sleep(&mut self, cx: &mut Context<'_>, deadline: Instant) -> Poll<()> {
@@ -347,7 +355,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
     /// Returns true if writing to the connection has failed or stalled, so that it is dropped without a final write.
     fn is_broken(&self) -> bool {
         let error = self.ending.as_ref().and_then(|ending| ending.error.as_ref());
-        matches!(error, Some(ConnectionError::Io(_) | ConnectionError::Session(SessionError::WriteTimeout)))
+        match error {
+            Some(ConnectionError::Io(_) | ConnectionError::Session(SessionError::WriteTimeout)) => true,
+            Some(ConnectionError::Session(SessionError::KeepaliveTimeout)) => !self.writing.is_empty(),
+            _ => false,
+        }
     }
 }
 

@@ -53,7 +53,7 @@ pub enum SessionError {
     /// The peer did not acknowledge a stream in time.
     #[error("the peer did not acknowledge stream {0} in time")]
     OpenTimeout(StreamId),
-    /// The connection took no bytes for the write timeout (see [`crate::Stall`]).
+    /// The connection took no bytes for too long (see [`crate::WRITE_TIMEOUT`]).
     #[error("the peer read no bytes within the write timeout")]
     WriteTimeout,
 }

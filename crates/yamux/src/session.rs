@@ -1,16 +1,16 @@
 //! The protocol: one [`Session`] per connection.
 //!
 //! Parts: opening and accepting streams ([`open`]), received frames to events ([`receive`]), writes to frames ([`send`]),
-//! the pace of long transfers ([`pacing`]), keepalive and timeouts ([`timers`]), proconsul's own flags ([`additions`]),
+//! progress of the connection ([`writes`]), keepalive and timeouts ([`timers`]), proconsul's own flags ([`additions`]),
 //! the sizes of receive windows ([`growth`]).
 
 mod additions;
 mod growth;
 mod open;
-mod pacing;
 mod receive;
 mod send;
 mod timers;
+mod writes;
 
 use crate::backlog::Backlog;
 use crate::config::{Code, Config, Side};
@@ -77,14 +77,12 @@ pub struct Session<T> {
     keepalive: Option<Keepalive>,
     /// Time that the last answered ping took.
     round_trip_ms: u32,
-    pacing: Option<Box<pacing::Pacing>>,
+    transfers: Option<Box<writes::Transfers>>,
     windows: ReceiveWindows,
     /// Received bytes of all streams that have not been consumed. The sum saturates, far beyond the windows' budget.
     unread_bytes: u32,
     /// See [`defer_large_writes`](Self::defer_large_writes).
     defers_large_writes: bool,
-    /// A backlog may have window left, and then waits for [`send_deferred`](Self::send_deferred).
-    has_deferred: bool,
     over: Option<SessionError>,
     /// Bytes in all streams' backlogs.
     backlog_bytes: usize,
@@ -120,11 +118,10 @@ impl<T> Session<T> {
             clock: now,
             last_input: now,
             round_trip_ms: 0,
-            pacing: None,
+            transfers: None,
             windows: ReceiveWindows::default(),
             unread_bytes: 0,
             defers_large_writes: false,
-            has_deferred: false,
             over: None,
             backlog_bytes: 0,
             body: Body::default(),
@@ -182,9 +179,11 @@ impl<T> Session<T> {
     }
 
     /// Returns the time when bytes last left the stream's backlog, or when the backlog began; `None` without a backlog. If it is
-    /// long ago, the stream's reader is slow or gone.
+    /// long ago, the stream's reader is slow or gone. A backlog that has window, and waits only for its turn, counts as moving.
     pub fn backlog_moved(&self, stream: StreamKey) -> Option<Instant> {
-        self.stream(stream).and_then(|stream| stream.backlog.as_ref()).map(|backlog| backlog.moved)
+        let stream = self.stream(stream)?;
+        let moved = stream.backlog.as_ref()?.moved;
+        Some(if stream.send.available() > 0 { self.clock } else { moved })
     }
 
     /// Returns the bytes of all streams' writes that wait for window.

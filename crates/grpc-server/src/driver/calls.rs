@@ -199,8 +199,8 @@ impl Calls {
 
     /// Advances one response that waited for its turn to send, one woken call and one new call, so that no kind starves another.
     pub(super) fn step(&mut self, session: &mut Session) {
-        // On a narrow link, the sender's frame fills the output again in every step.
-        let has_room = !session.is_congested();
+        // The sender's frame may fill the output again in every step.
+        let has_room = session.takes_requests();
         if let Some(stream) = session.next_sender() {
             self.resume(stream, false, session);
         }

@@ -42,8 +42,9 @@ pub(super) const UNREAD_BYTES_MAX: u32 = 8 * 1024 * 1024;
 /// bound on the server's memory raises it.
 pub(crate) const APPLICATION_UNREAD_BYTES_MAX: u32 = 256 * 1024 * 1024;
 
-/// Unwritten output from which on no data is sent and no call begins. Calls that have begun still run up to their next data: a handler
-/// that is not polled would keep the locks that it shares with other connections, and miss its deadline.
+/// Unwritten output from which on no call begins. Data waits from here at the latest, and much earlier on a narrow link.
+/// Calls that have begun still run up to their next data: a handler that is not polled would keep the locks that it shares with
+/// other connections, and miss its deadline.
 pub(crate) const BACKLOG_BYTES_STOP_SERVING: usize = 128 * 1024;
 
 /// Frames a second that advance no call: settings, priorities, empty and unknown frames, and frames that cause a stream error.

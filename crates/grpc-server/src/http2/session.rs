@@ -41,6 +41,8 @@ const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
 pub struct Session {
     settings: Arc<GrpcServerSettings>,
     output: Output,
+    /// Length of the output from which on data waits.
+    data_limit: usize,
     /// Part of the preface that is still to come.
     preface: &'static [u8],
     has_settings: bool,
@@ -182,6 +184,7 @@ impl Session {
         );
         Self {
             output,
+            data_limit: BACKLOG_BYTES_STOP_SERVING,
             preface: PREFACE,
             has_settings: false,
             response_header_bytes_max: u32::MAX,
@@ -238,14 +241,25 @@ impl Session {
         None
     }
 
-    /// Returns true while so much output is unwritten that no data is sent, and the caller should take no request.
+    /// Lets data wait while `bytes` of output are unwritten. A small response cannot overtake the output, so the driver
+    /// keeps it short on a narrow link.
+    pub(crate) fn limit_data(&mut self, bytes: usize) {
+        self.data_limit = bytes.min(BACKLOG_BYTES_STOP_SERVING);
+    }
+
+    /// Returns true while so much output is unwritten that no data is sent.
     pub fn is_congested(&self) -> bool {
-        self.output.len() >= BACKLOG_BYTES_STOP_SERVING
+        self.output.len() >= self.data_limit
+    }
+
+    /// Returns false while so much output is unwritten that the caller should take no request.
+    pub(crate) fn takes_requests(&self) -> bool {
+        self.output.len() < BACKLOG_BYTES_STOP_SERVING
     }
 
     /// Returns false if there is no reason to call [`next_request`](Self::next_request) or [`next_sender`](Self::next_sender).
     pub fn has_work(&self) -> bool {
-        !self.is_congested() && (self.has_new_requests() || self.send_flow.has_sender())
+        self.takes_requests() && self.has_new_requests() || !self.is_congested() && self.send_flow.has_sender()
     }
 
     pub(crate) fn has_new_requests(&self) -> bool {

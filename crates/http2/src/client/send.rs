@@ -27,7 +27,7 @@ const SMALL_REQUEST_BYTES: usize = 512;
 const MEDIUM_BYTES_MAX: usize = 65 * 1024;
 /// Unwritten output up to which a medium request goes whole with its headers, unless another stream waits for its turn.
 const BACKLOG_BYTES_STOP_WHOLE: usize = BACKLOG_BYTES_STOP_OPENING / 2;
-/// Size of a large batch of output: as many full frames as one vectored write takes, with room for other frames.
+/// Size of the largest batch of output: as many full frames as one vectored write takes, with room for other frames.
 const LARGE_BATCH_BYTES: usize = 30 * PAYLOAD_BYTES_MAX;
 
 impl Session {
@@ -91,8 +91,9 @@ impl Session {
         match stream.state {
             State::Open if is_first => self.send_first_piece(id),
             State::Open => {
-                self.send_frame(id, self.output.len() < BACKLOG_BYTES_STOP_DATA && self.send_flow.senders.is_empty());
-                self.give_turns(BACKLOG_BYTES_STOP_DATA);
+                let backlog_bytes = self.batch_bytes.min(BACKLOG_BYTES_STOP_DATA);
+                self.send_frame(id, self.output.len() < backlog_bytes && self.send_flow.senders.is_empty());
+                self.give_turns(backlog_bytes);
             }
             State::Queued(_) | State::Closed => {}
         }
@@ -155,17 +156,15 @@ impl Session {
         !self.queued.is_empty()
     }
 
+    /// Sets the size of the next batches of output, up to a limit. A new call waits behind them, so they are large only
+    /// for a socket that keeps up.
+    #[inline]
+    pub fn set_batch_bytes(&mut self, bytes: usize) {
+        self.batch_bytes = bytes.min(LARGE_BATCH_BYTES);
+    }
+
     /// Takes the bytes for the server. The driver writes all of them before it takes more.
     pub fn take_output(&mut self) -> Output {
-        self.take_batch(BACKLOG_BYTES_STOP_DATA)
-    }
-
-    /// As [`take_output`](Self::take_output), with more data, for a socket that keeps up. On a slow link, a new call would wait behind it.
-    pub fn take_large_output(&mut self) -> Output {
-        self.take_batch(LARGE_BATCH_BYTES)
-    }
-
-    fn take_batch(&mut self, batch_bytes: usize) -> Output {
         while self.can_open()
             && let Some(id) = self.queued.pop_front()
         {
@@ -179,7 +178,7 @@ impl Session {
                 self.send_first_piece(id);
             }
         }
-        self.give_turns(batch_bytes);
+        self.give_turns(self.batch_bytes);
         if self.is_drained() {
             self.is_closed = true;
             frame::put_go_away(&mut self.output.frames, 0, ErrorCode::NoError, "");
@@ -215,7 +214,7 @@ impl Session {
     /// Sends a request's first frame without waiting for a turn, so that a small call does not queue behind uploads.
     fn send_first_piece(&mut self, id: u32) {
         let goes_whole = self.send_flow.senders.is_empty()
-            && self.output.len() < BACKLOG_BYTES_STOP_WHOLE
+            && self.output.len() < BACKLOG_BYTES_STOP_WHOLE.min(2 * self.batch_bytes)
             && self.streams.get(&id).is_some_and(|stream| is_medium(&stream.unsent));
         self.send_frame(id, self.output.len() < BACKLOG_BYTES_STOP_OPENING);
         if goes_whole {

@@ -110,8 +110,10 @@ fn a_socket_that_keeps_up_gets_a_mebibyte_in_three_batches() {
     session.feed(&frame(WINDOW_UPDATE, 0, 0, &[1, 0, 0, 0]));
     session.call(1 << 20);
     assert!(session.take_output().len() < 2 * BACKLOG_BYTES_STOP_DATA);
-    session.take_large_output();
-    session.take_large_output();
+    session.set_batch_bytes(usize::MAX);
+    session.take_output();
+    session.take_output();
+    session.set_batch_bytes(BACKLOG_BYTES_STOP_DATA);
     assert!(!session.has_output());
 }
 

@@ -4,7 +4,6 @@
 //! share two small buffers. The connection takes output only as far as the stream's window allows, and opens the peer's window only for
 //! input that the call has read. So a stream that is not read holds none of the session's backlog.
 //! An item that is larger than the window is [asked for](Duplex::whole), and the connection gathers it whether or not the call is polled.
-//! The output is also paced, so that other calls do not wait behind it on a narrow link.
 use std::{
     collections::HashMap,
     fmt,

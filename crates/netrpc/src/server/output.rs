@@ -30,24 +30,12 @@ const COPY_BYTES_MAX: usize = 4 * 1024;
 pub(super) struct Unsent {
     bytes: Vec<u8>,
     start: usize,
-    /// Unwritten bytes before the [mark](Self::mark).
-    before_mark: usize,
     stall: Stall,
 }
 
 impl Unsent {
     pub(super) fn len(&self) -> usize {
         self.bytes.len() - self.start
-    }
-
-    /// Marks the current end of the unwritten bytes.
-    pub(super) fn mark(&mut self) {
-        self.before_mark = self.len();
-    }
-
-    /// Returns true once all bytes before the mark have been written.
-    pub(super) fn has_passed_mark(&self) -> bool {
-        self.before_mark == 0
     }
 
     /// Writes the rest of earlier turns, then `output`. Bytes that the peer does not take are kept. `output` is empty afterwards.
@@ -91,9 +79,7 @@ impl Unsent {
             self.bytes.extend_from_slice(output);
         }
         output.clear();
-        let written = before - self.len();
-        self.before_mark = self.before_mark.saturating_sub(written);
-        self.stall.after_write(written, self.len(), now);
+        self.stall.after_write(before - self.len(), self.len(), now);
         Ok(())
     }
 

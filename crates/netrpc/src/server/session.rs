@@ -4,7 +4,7 @@
 //! reads and serves new requests, serves the queued streams, and arms one timer for the earliest deadline. The module
 //! `pressure` explains when a stream is queued, rejected or reset.
 mod abort; // tells the peer of an abrupt end
-mod deferred; // large responses that wait for the socket
+mod deferred; // large responses and streams of items, which take turns at the socket
 mod describe; // description of a session
 mod duplex; // streams that calls have taken over
 mod gather; // one write for the replies of several tasks
@@ -77,8 +77,6 @@ pub struct SessionServer<IO, S, F> {
     /// Streams with buffered requests that wait until the socket accepts the output, for the next turn, or for the
     /// lookahead. First in, first out.
     blocked_on_peer: VecDeque<StreamKey>,
-    /// Streams that calls have taken over, whose output waits for room on the link. They take turns, one chunk each.
-    paced: VecDeque<StreamKey>,
     /// Costly reads are kept from starting, because too many responses are unread.
     holds_reads: bool,
     /// Streams whose next response may be large, in order of arrival. They wait for the backlogs to shrink, or for the
@@ -115,8 +113,8 @@ struct StreamEntry {
     in_slow: bool,
     /// The stream has an entry in [`SessionServer::blocked_on_peer`].
     blocked_on_peer: bool,
-    /// The stream has an entry in [`SessionServer::paced`].
-    paced: bool,
+    /// A call has taken the stream over, and its output waits for a [turn](deferred).
+    awaits_turn: bool,
     /// The stream has an entry in [`SessionServer::large_pending`].
     large_pending: bool,
     /// The buffered bytes have not been parsed, so their request gets no window, and cannot stall.
@@ -151,7 +149,6 @@ impl<S> Server<S> {
             has_growth: false,
             backlog_check: BacklogCheck::default(),
             blocked_on_peer: VecDeque::new(),
-            paced: VecDeque::new(),
             holds_reads: false,
             large_pending: VecDeque::new(),
             served_newest: false,
@@ -218,7 +215,6 @@ where
         self.take_answers(now, cx);
         let left = self.turn.calls.len();
         for read in 0.. {
-            self.pump_paced();
             self.flush(now, cx)?;
             self.serve_blocked(now, cx);
             if self.unsent.len() >= OUTPUT_BYTES_STOP_READING {
@@ -261,18 +257,17 @@ where
         self.serve_large_pending(now, cx);
         self.make_room_for_held_reads(now);
         self.settle_memory(now, cx);
-        self.pump_paced();
         self.flush(now, cx)?;
         if self.go_away == GoAway::Acknowledged && !self.closing && self.unsent.len() == 0 && self.is_drained() {
             self.go_away.finish(&mut self.session);
             self.flush(now, cx)?;
         }
-        if self.is_closing() && self.unsent.len() == 0 {
+        if self.is_closing() && self.unsent.len() == 0 && !self.session.has_deferred() {
             // Pending calls are dropped: their responses could not be sent any more.
             self.turn.calls = Calls::default();
             return self.close_lingering(input, now, cx);
         }
-        self.unsent.check(self.turn.server.limits.write_timeout, now)?;
+        self.unsent.check(self.stall_limit(), now)?;
         self.wait(now, cx)
     }
 
@@ -289,10 +284,23 @@ where
 
     #[inline]
     fn flush(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<(), End> {
-        if self.unsent.len() + self.session.output_len() == 0 {
-            return Ok(());
+        let before = self.unsent.len() + self.session.output_len();
+        if before > 0 {
+            self.unsent.write(&mut self.io, self.session.output_mut(), now, cx)?;
+            self.session.after_write(before - self.unsent.len(), self.unsent.len(), || now);
         }
-        Ok(self.unsent.write(&mut self.io, self.session.output_mut(), now, cx)?)
+        Ok(())
+    }
+
+    /// Returns the longest time for which the socket may take nothing.
+    #[inline]
+    fn stall_limit(&self) -> Duration {
+        let write_timeout = self.turn.server.limits.write_timeout;
+        if self.unsent.len() == 0 {
+            write_timeout
+        } else {
+            self.session.stall_limit(write_timeout).unwrap_or(write_timeout)
+        }
     }
 
     /// Writes the responses that have become ready since the last turn.
@@ -509,9 +517,6 @@ where
         if self.blocked_on_peer.len() > most {
             self.blocked_on_peer.retain(|key| session.get(*key).is_some_and(|entry| entry.blocked_on_peer));
         }
-        if self.paced.len() > most {
-            self.paced.retain(|key| session.get(*key).is_some());
-        }
         if self.large_pending.len() > most {
             self.large_pending.retain(|key| session.get(*key).is_some_and(|entry| entry.large_pending));
         }
@@ -582,7 +587,7 @@ where
         if self.session.output_len() > 0 {
             self.flush(now, cx)?;
         }
-        let unsent = self.unsent.deadline(self.turn.server.limits.write_timeout);
+        let unsent = self.unsent.deadline(self.stall_limit());
         let memory = self.backlog_check.0;
         let next =
             [slow, unsent, memory, self.session.poll_timeout(), self.waiting_until(now), self.go_away.deadline()];

@@ -10,4 +10,5 @@ mod pressure; // back pressure
 mod readiness; // low-level services that reserve capacity
 mod session; // calls on a yamux session
 mod single; // calls on a plain connection
+mod stalls; // narrow links and outages
 mod windows; // windows that have grown

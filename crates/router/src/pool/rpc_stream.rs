@@ -39,13 +39,6 @@ impl RpcStream {
     pub fn is_compact(&self) -> bool {
         self.is_compact
     }
-
-    /// Writes only as fast as the link delivers from now on, so that other calls do not wait behind this one.
-    pub fn pace(&mut self) {
-        if let Ok(stream) = self.stream.stream() {
-            stream.pace();
-        }
-    }
 }
 
 impl Drop for RpcStream {

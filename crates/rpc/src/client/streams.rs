@@ -176,12 +176,11 @@ impl Replies {
         let head = Head::of(signature);
         let max = client.0.servers.message_bytes_max;
         let body = body::of_method(signature, argument, max)?;
-        let Opened { mut io, read_ahead, deadline, call, .. } = match client.send(head, body).await? {
+        let Opened { io, read_ahead, deadline, call, .. } = match client.send(head, body).await? {
             Returned::Stream(opened) if opened.reply == OPENED => *opened,
             _ => return Err(Failure::unknown(format!("the server's version of {} has no stream", head.method))),
         };
         let codec = head.codec.agreed(io.is_compact());
-        io.pace();
         let (reader, writer) = tokio::io::split(io);
         let _runtime = client.0.servers.runtime.enter();
         let uploading = upload.0.map(|encode| {

@@ -33,7 +33,8 @@ impl Control {
 
     /// Opens a stream without waiting for the peer's acknowledgement. It waits only while [`crate::Config::accept_backlog`]
     /// streams are unacknowledged, or while [`OUTPUT_WRITERS_MAX`](crate::OUTPUT_WRITERS_MAX) bytes wait to be written: a stream
-    /// that is given up before its first byte makes some peers end the session. Dropping the future has no effect.
+    /// that is given up before its first byte makes some peers end the session. If this process has paused for about as long as
+    /// the keepalive allows, it also waits until a pong shows that the peer still has the session. Dropping the future has no effect.
     ///
     /// # Errors
     /// See [`OpenError`]; [`OpenError::Unacknowledged`] is not among them.

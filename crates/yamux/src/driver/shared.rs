@@ -41,7 +41,6 @@ impl Shared {
             accepting: Accepting::default(),
             driver: None,
             is_driver_woken: false,
-            paced_waiters: Vec::new(),
             openers: wakers::WakerSet::default(),
             output_waiters: Vec::new(),
             pongs: Vec::new(),
@@ -106,8 +105,6 @@ struct Cell {
     /// The stream was reset by either side, or its session ended.
     is_reset: bool,
     exchange: exchanges::Exchange,
-    /// For a paced stream, the bytes that it may write even if other streams have taken all room.
-    paced_share: Option<u32>,
     /// See [`super::Stream::lend`].
     #[expect(clippy::box_collection, reason = "few streams have a loan, and the others pay for one pointer")]
     lent: Option<Box<Vec<Bytes>>>,
@@ -123,7 +120,6 @@ impl Cell {
             is_finished: false,
             is_reset: false,
             exchange: exchanges::Exchange::default(),
-            paced_share: None,
             lent: None,
             reader: None,
             writer: None,
@@ -152,9 +148,7 @@ pub(super) struct Inner {
     driver: Option<Waker>,
     /// The driver has been woken since its last poll began.
     is_driver_woken: bool,
-    /// Paced streams whose writers wait for a pong.
-    paced_waiters: Vec<CellId>,
-    /// Tasks that wait to open a stream.
+    /// Tasks that wait to open a stream, or to begin an exchange.
     openers: wakers::WakerSet,
     /// Streams whose writers wait for output to be written, oldest first, with the bytes that each would write.
     output_waiters: Vec<(CellId, usize)>,
@@ -193,7 +187,8 @@ fn was_reset() -> io::Error {
 
 /// Operations of [`super::Control`] and [`super::Incoming`].
 impl Inner {
-    /// Opens a stream. Pending while the limit of unacknowledged streams is reached, or while nothing could be written to it.
+    /// Opens a stream. Pending while the limit of unacknowledged streams is reached, while nothing could be written to
+    /// it, or while the session is [in doubt](Self::check_pause).
     pub(super) fn poll_open(
         &mut self,
         cx: &mut Context<'_>,
@@ -203,7 +198,7 @@ impl Inner {
         if !self.is_running() {
             return Poll::Ready(Err(OpenError::Over));
         }
-        if self.output_waiting() >= OUTPUT_WRITERS_MAX {
+        if self.check_pause(now) || self.output_waiting() >= OUTPUT_WRITERS_MAX {
             self.openers.register(cx.waker());
             return Poll::Pending;
         }

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 ///
 /// Reading ends with 0 bytes when the peer has finished. It fails with `ConnectionReset` when the peer reset the stream, or
 /// `ConnectionAborted` when the session ended; earlier data can be read first. A write takes as many bytes as the stream's window
-/// and the connection's output have room for; a flush returns at once. Shutting down sends FIN and leaves the reading half open.
+/// and its [turn in the output](crate::OUTPUT_WRITERS_MAX) have room for; a flush returns at once. Shutting down sends FIN and leaves the reading half open.
 ///
 /// Dropping a stream finishes it; [`reset`](Self::reset) cuts it off. As with a TCP socket, a dropped stream is also
 /// reset if it has unread data or receives more, so that the peer's writes fail. A Go peer then discards what it has
@@ -49,7 +49,7 @@ impl Stream {
     /// As [`poll_begin`](Self::poll_begin), for bytes in several parts.
     #[doc(hidden)]
     pub fn poll_begin_vectored(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        self.shared.lock().poll_begin(self.cell, cx, parts)
+        self.shared.lock().poll_begin(self.cell, cx, parts, now())
     }
 
     /// Appends all received bytes to `into`, and returns their number. An empty `into` is replaced by the stream's own buffer, which
@@ -71,12 +71,6 @@ impl Stream {
     #[doc(hidden)]
     pub fn lend(&mut self, bytes: &Bytes) {
         self.shared.lock().lend(self.cell, bytes);
-    }
-
-    /// Writes only as fast as the link delivers from now on, so that other streams do not wait behind this one.
-    #[doc(hidden)]
-    pub fn pace(&mut self) {
-        self.shared.lock().pace(self.cell);
     }
 
     /// As [`reset`](Self::reset), for an exchange whose caller has gone. Bytes that have not left are withdrawn, and a Consul server gets the

@@ -213,7 +213,11 @@ impl<T> Session<T> {
         *input = rest;
         self.body.remaining -= bytes.len() as u32; // at most `remaining`, so it fits
         let stream = self.body.stream.filter(|key| live(&self.streams, *key).is_some())?;
-        Some(Event::Data { stream, bytes, more: self.body.remaining > 0 })
+        let more = self.body.remaining > 0;
+        if more {
+            self.confirm_reading(stream);
+        }
+        Some(Event::Data { stream, bytes, more })
     }
 
     /// Ends a data frame after the embedder has handled its last part.
@@ -297,7 +301,6 @@ impl<T> Session<T> {
         }
         let id = PingId(header.length);
         self.extension.on_pong(header.flags);
-        self.confirm_paced(id);
         self.on_keepalive_pong(id, now);
         let place = self.pings.iter().position(|(asked, _)| *asked == id)?;
         let (_, sent) = self.pings.remove(place);
@@ -401,9 +404,18 @@ impl<T> Session<T> {
 
     /// Adds `delta` bytes to a stream's send window, and sends its backlog as far as that allows.
     fn on_grant(&mut self, key: StreamKey, delta: u32) {
+        let defers = self.defers_large_writes;
         let Some(stream) = self.stream_mut(key) else { return };
         let was_blocked = stream.backlog.is_some() || stream.send.available() == 0;
+        let had_window = stream.send.available() > 0;
         stream.send.grant(delta);
+        if defers && stream.backlog.is_some() {
+            // A backlog that had window is in the queue already.
+            if !had_window && delta > 0 {
+                self.defer(key);
+            }
+            return;
+        }
         if self.drain_backlog(key) {
             if self.pending.is_empty() {
                 self.remove(key);

@@ -1,11 +1,14 @@
 //! Turns writes into frames, within the send windows.
 
-use super::{Session, StreamKey, key_of, waits_for_fin};
+use super::{Session, StreamKey, live, waits_for_fin};
 use crate::backlog::Backlog;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 use crate::stream::{StreamId, StreamState};
 use crate::window::INITIAL_WINDOW_BYTES;
 use bytes::Bytes;
+
+/// Length up to which the queue of deferred streams may keep entries of streams that are gone.
+const FORGET_FROM: usize = 64;
 
 /// Outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,29 +117,49 @@ impl<T> Session<T> {
         }
     }
 
-    /// From now on, a write puts at most an initial window into the output, however much the peer has granted.
-    /// The rest waits in the stream's backlog for [`send_deferred`](Self::send_deferred).
+    /// From now on, a write puts at most [one frame](Self::frame_bytes_max) into the output, however much the peer has
+    /// granted. The rest waits in the stream's backlog for [`send_deferred`](Self::send_deferred).
     #[doc(hidden)]
     pub fn defer_large_writes(&mut self) {
         self.defers_large_writes = true;
+    }
+
+    /// Returns the bytes that a stream may send in one turn. They follow the [writes](Self::after_write) of the connection.
+    #[doc(hidden)]
+    #[inline]
+    pub fn frame_bytes_max(&self) -> usize {
+        self.batch().bytes().min(INITIAL_WINDOW_BYTES as usize)
+    }
+
+    /// Returns true if the next batch of data is due, and not yet full. The embedder holds `unwritten` bytes beside the output.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_room(&self, unwritten: usize) -> bool {
+        unwritten + self.output.len() < self.batch().output_limit()
     }
 
     /// Returns false if [`send_deferred`](Self::send_deferred) certainly has nothing to send.
     #[doc(hidden)]
     #[inline]
     pub fn has_deferred(&self) -> bool {
-        self.has_deferred
+        self.transfers.as_ref().is_some_and(|transfers| !transfers.deferred.is_empty())
     }
 
-    /// Sends one frame of the backlog that has window and has waited longest, and returns its stream.
+    /// Queues a stream for a turn in [`send_deferred`](Self::send_deferred). The embedder does that once for output
+    /// that it holds itself.
+    #[doc(hidden)]
+    pub fn defer(&mut self, stream: StreamKey) {
+        let Self { transfers, streams, .. } = self;
+        if let Some(transfers) = transfers.as_mut().filter(|it| it.deferred.len() > 2 * streams.len() + FORGET_FROM) {
+            transfers.deferred.retain(|key| live(streams, *key).is_some());
+        }
+        self.transfers().deferred.push_back(stream);
+    }
+
+    /// Sends one frame of the backlog whose turn it is, and returns its stream, which may have no backlog or be gone.
     #[doc(hidden)]
     pub fn send_deferred(&mut self) -> Option<StreamKey> {
-        let with_window = self.streams.iter().filter(|(_, stream)| stream.send.available() > 0);
-        let deferred =
-            with_window.filter_map(|(slot, stream)| Some((stream.backlog.as_ref()?.moved, key_of(slot, stream))));
-        let oldest = deferred.min_by_key(|(moved, _)| *moved);
-        self.has_deferred = oldest.is_some();
-        let (_, key) = oldest?;
+        let key = self.transfers.as_mut()?.deferred.pop_front()?;
         if self.drain_backlog(key) {
             self.remove(key);
         }
@@ -144,7 +167,12 @@ impl<T> Session<T> {
     }
 
     fn frame_length(&self, length: usize) -> usize {
-        if self.defers_large_writes { length.min(INITIAL_WINDOW_BYTES as usize) } else { length }
+        if !self.defers_large_writes {
+            return length;
+        }
+        // While the backlog is full, a deferred rest would cost the stream a reset that its own window does not explain.
+        let is_full = self.backlog_bytes >= self.config.backlog_bytes_max;
+        length.min(if is_full { INITIAL_WINDOW_BYTES as usize } else { self.frame_bytes_max() })
     }
 
     /// Frames the bytes that fit into the window, unless there is a backlog. Returns their number.
@@ -174,9 +202,11 @@ impl<T> Session<T> {
         }
         let now = self.clock;
         let Some(entry) = self.stream_mut(stream) else { return Written::Closed };
+        let needs_turn = entry.backlog.is_none() && entry.send.available() > 0;
         push(entry.backlog.get_or_insert_with(|| Box::new(Backlog::new(now))));
-        let has_window = entry.send.available() > 0;
-        self.has_deferred |= has_window;
+        if needs_turn {
+            self.defer(stream);
+        }
         self.backlog_bytes += count;
         Written::Backlogged
     }
@@ -208,8 +238,9 @@ impl<T> Session<T> {
         let Some(entry) = self.stream_mut(stream) else { return false };
         if !is_done {
             entry.backlog = Some(backlog);
-            let has_window = entry.send.available() > 0;
-            self.has_deferred |= has_window;
+            if entry.send.available() > 0 {
+                self.defer(stream);
+            }
             return false;
         }
         entry.finishing && self.send_fin(stream)

@@ -1,6 +1,6 @@
 //! Timeouts: keepalive, open timeout and close timeout.
 
-use super::{PingId, Session, earliest, rtt, waits_for_ack, waits_for_fin};
+use super::{PingId, Session, StreamKey, earliest, rtt, waits_for_ack, waits_for_fin};
 use crate::error::SessionError;
 use crate::frame::{Flags, Kind};
 use std::time::{Duration, Instant};
@@ -13,17 +13,26 @@ const PING_GRACE_PART: u32 = 10;
 pub(super) struct Keepalive {
     /// Time of the next check.
     at: Instant,
-    /// Time when the unanswered ping was sent.
-    asked: Option<Instant>,
-    /// ID of that ping.
-    id: PingId,
-    /// `at` includes the grace for the peer's next ping.
-    has_grace: bool,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    Idle {
+        /// The time of the next check includes the grace for the peer's next ping.
+        has_grace: bool,
+    },
+    Pinged {
+        sent: Instant,
+        id: PingId,
+        /// Unwritten bytes up to the end of the ping. The first write after the ping tells their number.
+        ahead: u32,
+    },
 }
 
 impl Keepalive {
     pub(super) fn idle_until(at: Instant) -> Self {
-        Self { at, asked: None, id: PingId(0), has_grace: false }
+        Self { at, phase: Phase::Idle { has_grace: false } }
     }
 }
 
@@ -81,34 +90,82 @@ impl<T> Session<T> {
     }
 
     pub(super) fn on_keepalive_pong(&mut self, pong: PingId, now: Instant) {
-        if let Some(Keepalive { asked: Some(sent), id, .. }) = self.keepalive
+        if let Some(Keepalive { phase: Phase::Pinged { sent, id, .. }, .. }) = self.keepalive
             && id == pong
         {
             self.measure_round_trip(sent, now);
         }
     }
 
-    /// Returns the time to wait for a pong or for a write: the write timeout plus three round trips, up to three write timeouts in all.
+    /// Returns the time to wait for a pong: the write timeout plus three round trips, up to three write timeouts in all.
     pub(crate) fn patience(&self) -> Duration {
         let limit = self.config.write_timeout;
         limit.saturating_add((Duration::from_millis(self.round_trip_ms.into()) * 3).min(limit.saturating_mul(2)))
     }
 
-    /// Reports that a full connection has taken more bytes. The peer reads, and a keepalive ping may still wait behind the rest.
-    #[cfg(feature = "tokio")]
-    pub(crate) fn output_progressed(&mut self, now: Instant) {
-        let patience = self.patience();
-        if let Some(Keepalive { at, asked: Some(_), .. }) = &mut self.keepalive {
-            *at = now + patience;
+    /// Returns the silence after which the keepalive gives a peer up.
+    pub(super) fn keepalive_time(&self) -> Option<Duration> {
+        self.config.keepalive_interval.map(|interval| interval.saturating_add(self.patience()))
+    }
+
+    /// Moves the deadline of a keepalive ping that waits behind other output. A peer cannot answer a ping that has not
+    /// left, so it is given up only when it has taken nothing for the keepalive's whole time. The wait for the pong begins
+    /// when the ping leaves, and the progress of later bytes excuses nothing.
+    #[inline]
+    pub(super) fn follow_ping(&mut self, written: usize, unwritten: usize, has_progressed: bool) {
+        let Some(Keepalive { at, phase: Phase::Pinged { sent, id, ahead: ahead @ 1.. } }) = self.keepalive else {
+            return;
+        };
+        if self.last_input >= sent {
+            return;
         }
+        // The minimum is at most the earlier value, so it fits.
+        let ahead = (ahead as usize).saturating_sub(written).min(unwritten) as u32;
+        let at = if ahead > 0 {
+            at.max(self.last_sign_of_life() + self.keepalive_time().unwrap_or_default())
+        } else if has_progressed {
+            self.last_sign_of_life() + self.patience()
+        } else {
+            at
+        };
+        self.keepalive = Some(Keepalive { at, phase: Phase::Pinged { sent, id, ahead } });
+    }
+
+    /// Tells the sender of a frame that is still arriving that it is heard, if this side has been silent for long.
+    ///
+    /// On a narrow link, the sender's keepalive ping waits behind its data in buffers that it cannot see, and a window update
+    /// may not be due for minutes. The sign is an empty update, because a peer that hears nothing sends pings too.
+    pub(super) fn confirm_reading(&mut self, stream: StreamKey) {
+        if self.keepalive.is_none() {
+            return;
+        }
+        // The sender may have pinged just after this frame began.
+        let (now, silence_max) = (self.clock, self.config.write_timeout / 2);
+        if now.saturating_duration_since(self.transfers().last_output) >= silence_max
+            && let Some(id) = self.stream_id(stream)
+        {
+            self.transfers().last_output = now;
+            self.control(Kind::WindowUpdate, Flags::NONE, id.0, 0);
+        }
+    }
+
+    /// Returns true if this process has missed its keepalive's timer, and the silence has lasted for so long that the
+    /// peer may have given the session up. The peer's silence began a little earlier, so half of its timeout is a margin.
+    #[cfg(feature = "tokio")]
+    #[inline]
+    pub(crate) fn has_missed_keepalive(&self, now: Instant) -> bool {
+        let (Some(keepalive), Some(interval)) = (&self.keepalive, self.config.keepalive_interval) else { return false };
+        keepalive.at <= now
+            && now.saturating_duration_since(self.last_sign_of_life())
+                >= interval.saturating_add(self.config.write_timeout / 2)
     }
 
     /// Postpones the keepalive after a ping of the peer. A Go peer pings one interval after its last pong, so a ping of this side
     /// would always come a moment earlier, and an idle session would pay for two.
     pub(super) fn expect_next_ping(&mut self, now: Instant) {
         if let Some(interval) = self.config.keepalive_interval {
-            self.keepalive =
-                Some(Keepalive { has_grace: true, ..Keepalive::idle_until(now + interval + self.ping_grace()) });
+            let at = now + interval + self.ping_grace();
+            self.keepalive = Some(Keepalive { at, phase: Phase::Idle { has_grace: true } });
         }
     }
 
@@ -122,15 +179,20 @@ impl<T> Session<T> {
             return Ok(());
         }
         let next_ping = self.last_input + interval;
-        let next = match keepalive.asked {
+        let next = match keepalive.phase {
             // Any input keeps the session alive, the answer to the ping included.
-            Some(asked) if self.last_input < asked => return Err(self.end(SessionError::KeepaliveTimeout)),
+            Phase::Pinged { sent, .. } if self.last_input < sent => {
+                return Err(self.end(SessionError::KeepaliveTimeout));
+            }
             _ if now < next_ping => Keepalive::idle_until(next_ping),
-            _ => {
-                let id = self.send_ping();
+            phase => {
                 // The grace counts towards the wait for the pong, so that a dead peer is detected no later.
-                let used = if keepalive.has_grace { self.ping_grace().min(now - next_ping) } else { Duration::ZERO };
-                Keepalive { at: now + (self.patience() - used), asked: Some(now), id, has_grace: false }
+                let used = match phase {
+                    Phase::Idle { has_grace: true } => self.ping_grace().min(now - next_ping),
+                    _ => Duration::ZERO,
+                };
+                let phase = Phase::Pinged { sent: now, id: self.send_ping(), ahead: u32::MAX };
+                Keepalive { at: now + (self.patience() - used), phase }
             }
         };
         self.keepalive = Some(next);

@@ -5,6 +5,7 @@ mod exchanges; // requests that are withdrawn, cancelled or unread
 mod flow; // data, half-close, windows, wake-ups
 mod oracle; // the `yamux` crate on the other end
 mod output; // gathered writes, lent buffers, a full connection
+mod stalls; // outages, narrow links, pauses of the process
 
 use proconsul_yamux::{Config, Connection, ConnectionError, Control, Flags, Header, Incoming, Kind, Side};
 use std::future::Future;

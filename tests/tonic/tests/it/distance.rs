@@ -192,8 +192,8 @@ async fn on_a_narrow_link_a_small_call_waits_for_no_more_than_an_initial_window(
         (System::Grpc, Download(8 * MIB), 2 * MIB),
         (System::Grpc, Upload(4 * MIB), MIB),
         (System::NetRpc, Reply(3 * MIB), 256 * KIB),
-        (System::NetRpc, Download(3 * MIB), 128 * KIB),
-        (System::NetRpc, Upload(3 * MIB), 128 * KIB),
+        (System::NetRpc, Download(3 * MIB), 256 * KIB),
+        (System::NetRpc, Upload(3 * MIB), 256 * KIB),
     ] {
         let rig = Rig::new(system).await;
         rig.up.bytes_per_second.store(RATE, SeqCst);

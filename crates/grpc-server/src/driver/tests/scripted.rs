@@ -182,7 +182,7 @@ async fn a_client_that_does_not_read_stops_its_responses_then_its_reads_and_fail
     script.exchange(&call(1, "Endless"));
     script.exchange(&[]);
     let produced = script.probe.produced.load(SeqCst);
-    assert!((100_000..2 * BACKLOG_BYTES_STOP_SERVING).contains(&produced) && script.take_wakes() == 0);
+    assert!((16_000..40_000).contains(&produced) && script.take_wakes() == 0);
     // Each of these frames is answered with a reset of its closed stream.
     let provoking = |stream| frame(DATA, END_STREAM, stream, &[]);
     script.exchange(&[call(2001, "Feed"), cancel(2001)].concat());
@@ -211,7 +211,7 @@ async fn handlers_that_have_begun_run_and_expire_while_their_client_does_not_rea
     script.exchange(&[]);
     let backlog = split(script.driver.session.output().make_contiguous());
     let others: Vec<_> = backlog.iter().filter(|sent| sent.stream != 5).map(|sent| (sent.kind, sent.stream)).collect();
-    assert_eq!(others, [(HEADERS, 3), (HEADERS, 1)], "both handlers have returned; data and the new call wait");
+    assert_eq!(others, [(HEADERS, 3), (HEADERS, 7), (HEADERS, 1)], "all handlers have returned, and data waits");
     script.socket.is_full = false;
     script.exchange(&[]);
     let waiting: Vec<_> = script.driver.calls.connection().calls().iter().map(|call| call.row.path).collect();

@@ -1,7 +1,7 @@
 //! Moves bytes between a session's streams and the calls that have [taken them over](crate::server::Duplex).
 use std::future::Future;
 
-use proconsul_yamux::{INITIAL_WINDOW_BYTES, StreamKey};
+use proconsul_yamux::StreamKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::SessionServer;
@@ -19,26 +19,18 @@ where
     /// Gives `input` to the call that has taken over the stream, and sends its output. Returns false if no call has taken it over.
     #[inline]
     pub(super) fn pump(&mut self, key: StreamKey, input: &[u8]) -> bool {
-        self.turn.calls.has_pipes() && self.pump_pipe(key, input).is_some()
-    }
-
-    /// Sends the output that has waited for room on the link.
-    pub(super) fn pump_paced(&mut self) {
-        while self.session.paced_room() > 0
-            && let Some(key) = self.paced.pop_front()
-        {
-            if let Some(entry) = self.session.get_mut(key) {
-                entry.paced = false;
-                self.pump(key, &[]);
-            }
+        self.turn.calls.has_pipes() && {
+            // Output overtakes no stream that waits for its turn.
+            let has_turn = !self.session.has_deferred() && self.session.has_room(self.unsent.len());
+            self.pump_pipe(key, input, has_turn).is_some()
         }
     }
 
-    fn pump_pipe(&mut self, key: StreamKey, input: &[u8]) -> Option<()> {
+    /// As [`pump`](Self::pump). Without a turn, the call's output waits for [one](super::deferred).
+    pub(super) fn pump_pipe(&mut self, key: StreamKey, input: &[u8], has_turn: bool) -> Option<()> {
         let is_behind = self.is_behind();
         let window = self.session.send_window(key) as usize;
-        // A larger write would be deferred, and its ping would overtake it.
-        let room = if is_behind { 0 } else { window.min(self.session.paced_room()).min(INITIAL_WINDOW_BYTES as usize) };
+        let room = if has_turn && !is_behind { window.min(self.session.frame_bytes_max()) } else { 0 };
         let entry = self.session.get_mut(key)?;
         let number = entry.stream.pending()?;
         let pipe = self.turn.calls.pipe(number)?;
@@ -71,9 +63,8 @@ where
         if pumped.has_more && is_behind && !std::mem::replace(&mut entry.blocked_on_peer, true) {
             self.forget_closed_streams();
             self.blocked_on_peer.push_back(key);
-        } else if pumped.has_more && !is_behind && room < window && !std::mem::replace(&mut entry.paced, true) {
-            self.forget_closed_streams();
-            self.paced.push_back(key);
+        } else if pumped.has_more && !is_behind && room < window && !std::mem::replace(&mut entry.awaits_turn, true) {
+            self.session.defer(key);
         }
         // The first ping follows the call's response, so its pong does not wait behind the call's items.
         self.session.probe_round_trip(now);
@@ -81,7 +72,6 @@ where
         self.session.consumed_adaptively(key, credit, || (now(), account.map_or(0, MemoryAccount::growth_allowance)));
         if !pumped.output.is_empty() {
             self.session.write(key, &pumped.output);
-            self.session.sent_paced(pumped.output.len());
         }
         if let Some(ok) = pumped.outcome {
             self.turn.end_duplex(number, ok);

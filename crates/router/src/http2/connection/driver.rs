@@ -16,7 +16,7 @@ use futures_util::FutureExt;
 use parking_lot::MutexGuard;
 use proconsul_http2::{
     Output,
-    client::{BACKLOG_BYTES_STOP_DATA, Failure, Session},
+    client::{Failure, Session},
     socket::{Input, Reader, Writer, with_read_buffer},
 };
 use tokio::{
@@ -52,8 +52,6 @@ pub(super) struct Driver {
     reader: Reader,
     is_consul_port: bool,
     writer: Writer,
-    /// The last batch of output was full, and the socket took it without waiting.
-    keeps_up: bool,
     /// Changes places with the session's list, so that neither is allocated again.
     woken: Vec<Waker>,
     /// The last write has left bytes in `unwritten`.
@@ -79,7 +77,6 @@ impl Driver {
             reader: Reader::default(),
             is_consul_port,
             writer: Writer::default(),
-            keeps_up: false,
             woken: Vec::new(),
             is_socket_full: false,
             last_turn: None,
@@ -197,9 +194,9 @@ impl Driver {
     /// Writes one batch of output. Returns true if there may be another; otherwise the socket or a caller wakes the task.
     fn send(&mut self, cx: &mut Context<'_>) -> bool {
         let mut state = self.shared.state.lock();
+        state.session.set_batch_bytes(self.writer.batch().bytes());
         if self.unwritten.is_empty() && state.session.has_output() {
-            self.unwritten =
-                if self.keeps_up { state.session.take_large_output() } else { state.session.take_output() };
+            self.unwritten = state.session.take_output();
         }
         let has_more = state.session.has_output();
         self.is_closing = state.session.is_closed() || state.is_abandoned;
@@ -209,9 +206,6 @@ impl Driver {
         wake_callers(&self.shared, state, &mut self.woken);
         let unwritten = self.unwritten.len();
         let written = self.writer.poll_write(&mut self.io, &mut self.unwritten, cx);
-        if unwritten > 0 {
-            self.keeps_up = unwritten >= BACKLOG_BYTES_STOP_DATA && written.is_ready() && !self.is_socket_full;
-        }
         if replace(&mut self.is_socket_full, written.is_pending()) && self.unwritten.len() < unwritten {
             self.shared.liveness.draining();
         }

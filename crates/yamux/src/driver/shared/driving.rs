@@ -62,17 +62,22 @@ impl Inner {
         now: Instant,
         readers: &mut Vec<Waker>,
     ) -> Result<(), SessionError> {
+        // Input that has waited in the socket during a pause does not show that the peer is still there.
+        self.check_pause(now);
         while let Some(event) = self.session.receive(&mut input, now)? {
             self.on_event(event, now, readers);
         }
         self.reset_cancelled(now);
-        self.wake_paced();
         Ok(())
     }
 
     pub(in crate::driver) fn handle_timeout(&mut self, now: Instant) -> Result<(), SessionError> {
         let streams = self.session.streams();
+        let has_paused = self.session.has_missed_keepalive(now);
         self.session.handle_timeout(now)?;
+        if has_paused {
+            self.doubt(now);
+        }
         self.reset_cancelled(now);
         if self.session.streams() < streams {
             for (_, cell) in &mut self.cells {
@@ -137,6 +142,7 @@ impl Inner {
                 self.wake_openers();
             }
             Event::Pong { id, rtt } => {
+                self.on_pong(rtt, now);
                 if let Some(place) = self.pongs.iter().position(|(asked, _)| *asked == id) {
                     let (_, answer) = self.pongs.swap_remove(place);
                     // The caller may have stopped waiting.
@@ -173,39 +179,29 @@ impl Inner {
         self.openers.wake_all();
     }
 
-    /// Wakes all small writers, and as many large writers as the output has room for.
+    /// Wakes all small writers, and as many large writers as the output has room for. A stream that has had its turn
+    /// waits for the next batch.
     pub(in crate::driver) fn wake_writers(&mut self) {
         let mut room = self.room();
         if room == 0 {
             return;
         }
+        let (turn_bytes, waiters) = (self.session.frame_bytes_max(), self.output_waiters.len());
         self.output_waiters.retain(|&(id, bytes)| {
-            let waits = room == 0 && bytes >= LARGE_WRITE_BYTES;
-            if !waits && let Some(cell) = self.cells.get_mut(id) {
-                room = room.saturating_sub(bytes);
-                wake(&mut cell.writer);
+            let Some(cell) = self.cells.get_mut(id) else { return false };
+            let turn = self.exchanges.rest_of_turn(&cell.exchange, turn_bytes);
+            if turn == 0 || room == 0 && bytes >= LARGE_WRITE_BYTES {
+                return true;
             }
-            waits
+            room = room.saturating_sub(bytes.min(turn));
+            wake(&mut cell.writer);
+            false
         });
-        if !self.output_waiters.is_empty() {
-            // A woken writer may never write. The driver's next poll passes the unused room on.
+        if (1..waiters).contains(&self.output_waiters.len()) {
+            // A woken writer may never write. The driver's next poll gives the unused room to the others.
             self.wake_driver();
         }
         self.wake_openers();
-    }
-
-    /// Divides new room among the paced writers. Without shares, the first of them would take all of it each time.
-    fn wake_paced(&mut self) {
-        if self.paced_waiters.is_empty() || self.session.paced_room() == 0 {
-            return;
-        }
-        let share = self.session.paced_room().div_ceil(self.paced_waiters.len());
-        for id in self.paced_waiters.drain(..) {
-            if let Some(cell) = self.cells.get_mut(id) {
-                cell.paced_share = Some(share as u32); // at most a chunk
-                wake(&mut cell.writer);
-            }
-        }
     }
 
     /// Ends the session: from now on, streams can only read buffered data.

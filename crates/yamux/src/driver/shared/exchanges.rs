@@ -35,6 +35,8 @@ pub(super) struct Exchanges {
     accepted_last: Option<(StreamKey, Instant)>,
     /// Cancelled streams whose RST waits. All but one of them are unacknowledged, so the accept backlog bounds their number.
     cancelled: Vec<StreamKey>,
+    /// Time of the ping that has to show whether the peer still has the session. No exchange begins until its pong.
+    doubted_at: Option<Instant>,
 }
 
 /// State of one stream's exchange. 0 stands for no batch.
@@ -42,6 +44,8 @@ pub(super) struct Exchanges {
 pub(super) struct Exchange {
     begun_in: BatchNumber,
     written_in: BatchNumber,
+    /// Bytes that the stream has added to that batch.
+    written_bytes: u32,
     /// This side has opened the stream, and the peer has sent neither ACK nor data.
     is_unaccepted: bool,
     /// The reason why the peer has certainly not read the request.
@@ -50,7 +54,7 @@ pub(super) struct Exchange {
 
 impl Default for Exchanges {
     fn default() -> Self {
-        Self { batch: 1, has_begun: false, accepted_last: None, cancelled: Vec::new() }
+        Self { batch: 1, has_begun: false, accepted_last: None, cancelled: Vec::new(), doubted_at: None }
     }
 }
 
@@ -59,8 +63,19 @@ impl Exchanges {
         self.has_begun
     }
 
-    pub(super) fn note_write(&self, exchange: &mut Exchange) {
+    pub(super) fn note_write(&self, exchange: &mut Exchange, bytes: usize) {
+        // A turn is far shorter than 4 GiB.
+        exchange.written_bytes = (self.bytes_in_batch(exchange) + bytes) as u32;
         exchange.written_in = self.batch;
+    }
+
+    /// Returns what is left of a stream's turn of `turn_bytes` in the next batch.
+    pub(super) fn rest_of_turn(&self, exchange: &Exchange, turn_bytes: usize) -> usize {
+        turn_bytes.saturating_sub(self.bytes_in_batch(exchange))
+    }
+
+    fn bytes_in_batch(&self, exchange: &Exchange) -> usize {
+        if exchange.written_in == self.batch { exchange.written_bytes as usize } else { 0 }
     }
 
     /// Notes that the driver has taken the output.
@@ -91,7 +106,7 @@ impl Inner {
             self.lend(id, lent);
         }
         // The SYN may have taken the last room in the output. A new stream has its whole window, so this write takes a byte or more.
-        let written = self.write(id, parts, self.room().max(1));
+        let written = self.write(id, parts, self.room().min(self.rest_of_turn(id)).max(1));
         let exchange = &mut self.cells[id].exchange;
         exchange.is_unaccepted = true;
         exchange.begun_in = self.exchanges.batch;
@@ -105,15 +120,40 @@ impl Inner {
         id: CellId,
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
+        now: Instant,
     ) -> Poll<io::Result<usize>> {
         if !self.takes_streams() {
             return Poll::Ready(Err(unread(OpenError::RemoteGoAway)));
+        }
+        self.session.advance(now);
+        if self.check_pause(now) {
+            self.openers.register(cx.waker());
+            return Poll::Pending;
         }
         let written = ready!(self.poll_write(id, cx, parts))?;
         self.session.expect_reply(self.cells[id].key);
         self.cells[id].exchange.begun_in = self.exchanges.batch;
         self.exchanges.has_begun = true;
         Poll::Ready(Ok(written))
+    }
+
+    /// Returns true while the session is in doubt, because this process has paused for so long that the peer's keepalive
+    /// may have closed it. A request would then be lost, and nobody could tell that it was not read. So exchanges wait for
+    /// a pong. If the session ends instead, they have not begun, and can take another connection.
+    #[inline]
+    pub(super) fn check_pause(&mut self, now: Instant) -> bool {
+        if self.session.has_missed_keepalive(now) {
+            self.doubt(now);
+        }
+        self.exchanges.doubted_at.is_some()
+    }
+
+    pub(super) fn doubt(&mut self, now: Instant) {
+        if self.exchanges.doubted_at.is_none() {
+            self.exchanges.doubted_at = Some(now);
+            self.session.ping(now);
+            self.wake_driver();
+        }
     }
 
     /// Gives a stream up. Its output that the driver has not taken is never sent.
@@ -155,6 +195,13 @@ impl Inner {
         self.exchanges.accepted_last = Some((key, now + FIRST_READ_MAX));
         if let Some(cell) = self.cell_of(key) {
             cell.exchange.is_unaccepted = false;
+        }
+    }
+
+    /// Ends the doubt about the session, unless the pong is for an earlier ping.
+    pub(super) fn on_pong(&mut self, round_trip: Duration, now: Instant) {
+        if self.exchanges.doubted_at.take_if(|at| *at + round_trip <= now).is_some() {
+            self.wake_openers();
         }
     }
 

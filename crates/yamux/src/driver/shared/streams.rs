@@ -111,27 +111,24 @@ impl Inner {
         if length == 0 {
             return Poll::Ready(Ok(0));
         }
-        let room = self.room();
+        let room = self.room().min(self.rest_of_turn(id));
         let count = self.write(id, parts, room);
         if count > 0 {
             return Poll::Ready(Ok(count));
         }
         self.cells[id].writer = Some(cx.waker().clone());
-        if self.paced_room(id) == Some(0) && !self.paced_waiters.contains(&id) {
-            self.paced_waiters.push(id);
-        }
         if room == 0 && self.output_waiters.iter().all(|(waiting, _)| *waiting != id) {
             self.output_waiters.push((id, length.min(self.session.send_window(key) as usize)));
         }
         Poll::Pending
     }
 
-    /// Makes a frame of up to `room` bytes, as far as the window and the pace of a writable stream allow. Returns the number of bytes.
+    /// Makes a frame of up to `room` bytes, as far as the window of a writable stream allows. Returns the number of bytes.
     pub(super) fn write(&mut self, id: CellId, parts: &[IoSlice<'_>], room: usize) -> usize {
         let key = self.cells[id].key;
         let length = length_of(parts);
         let window = self.session.send_window(key) as usize;
-        let count = length.min(room).min(window).min(self.paced_room(id).unwrap_or(usize::MAX));
+        let count = length.min(room).min(window);
         if count == 0 {
             return 0;
         }
@@ -140,27 +137,17 @@ impl Inner {
             None => self.write_frame(key, parts, count),
         }
         let cell = &mut self.cells[id];
-        self.exchanges.note_write(&mut cell.exchange);
+        self.exchanges.note_write(&mut cell.exchange, count);
         if count == length {
             cell.end_loan(parts);
-        }
-        if let Some(share) = &mut cell.paced_share {
-            *share = share.saturating_sub((HEADER_BYTES + count) as u32);
-            self.session.advance(now());
-            self.session.sent_paced(count);
         }
         self.wake_driver();
         count
     }
 
-    fn paced_room(&self, id: CellId) -> Option<usize> {
-        self.cells[id].paced_share.map(|share| self.session.paced_room().max(share as usize))
-    }
-
-    pub(in crate::driver) fn pace(&mut self, id: CellId) {
-        if let Some(cell) = self.cells.get_mut(id) {
-            cell.paced_share = Some(0);
-        }
+    /// Returns the bytes that a stream may still add to the batch that the driver takes next.
+    pub(super) fn rest_of_turn(&self, id: CellId) -> usize {
+        self.exchanges.rest_of_turn(&self.cells[id].exchange, self.session.frame_bytes_max())
     }
 
     pub(in crate::driver) fn lend(&mut self, id: CellId, bytes: &Bytes) {
@@ -250,7 +237,6 @@ impl Inner {
     pub(in crate::driver) fn drop_handle(&mut self, id: CellId, now: Instant) {
         let Some(cell) = self.cells.try_remove(id) else { return };
         self.output_waiters.retain(|(waiting, _)| *waiting != id);
-        self.paced_waiters.retain(|waiting| *waiting != id);
         if let Some(place) = self.session.get_mut(cell.key) {
             *place = None;
         }

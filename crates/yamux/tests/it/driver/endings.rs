@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use tokio::time::Instant;
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_takes_nothing_ends_after_the_write_timeout() {
+async fn a_connection_that_takes_nothing_ends_after_the_keepalives_time() {
     let (mut peer, (control, _incoming, task)) = by_hand(16);
     let start = Instant::now();
     for value in 0..10 {
@@ -14,7 +14,7 @@ async fn a_connection_that_takes_nothing_ends_after_the_write_timeout() {
     }
     let end = soon(task).await.expect("no panic");
     assert!(matches!(end, Err(ConnectionError::Session(SessionError::WriteTimeout))), "{end:?}");
-    assert_eq!(start.elapsed(), WRITE_TIMEOUT);
+    assert_eq!(start.elapsed(), KEEPALIVE_INTERVAL + WRITE_TIMEOUT);
     soon(control.closed()).await;
 }
 

@@ -182,27 +182,6 @@ fn streams_that_come_and_go_leave_no_timers_behind() {
 }
 
 #[test]
-fn paced_data_waits_for_pongs_and_only_bursts_raise_its_limit() {
-    for (pause, last_room) in [(Duration::ZERO, 1 << 20..=1 << 20), (SECOND, 1024..=2048)] {
-        let mut peer = Peer::server();
-        for _ in 0..100 {
-            while peer.session.paced_room() > 0 && peer.session.output_len() == 0 {
-                peer.pass(pause);
-                peer.session.advance(peer.now);
-                peer.session.sent_paced(peer.session.paced_room() / 2);
-            }
-            let (probe, _) = frames_of(&peer.output()).remove(0);
-            assert_eq!(peer.feed(&[ping(ACK, probe.length)]), []);
-        }
-        assert!(last_room.contains(&peer.session.paced_room()), "{}", peer.session.paced_room());
-        for _ in 0..64 {
-            peer.session.sent_paced(peer.session.paced_room());
-        }
-        assert_eq!(peer.session.paced_room(), 0);
-    }
-}
-
-#[test]
 fn the_keepalive_of_a_peer_that_hears_nothing_does_not_postpone_the_timeout() {
     let mut server = Peer::server();
     let start = server.now;
@@ -213,30 +192,4 @@ fn the_keepalive_of_a_peer_that_hears_nothing_does_not_postpone_the_timeout() {
     next_timeout(&mut server).expect("a ping first");
     assert_eq!(next_timeout(&mut server), Err(SessionError::KeepaliveTimeout));
     assert_eq!(server.now - start, KEEPALIVE_INTERVAL + WRITE_TIMEOUT);
-}
-
-#[test]
-fn the_limit_of_paced_data_quadruples_in_each_round_trip_also_after_a_trickle_with_jitter() {
-    let mut peer = Peer::server();
-    let answer_after = |peer: &mut Peer, millis| {
-        peer.pass(Duration::from_millis(millis));
-        let pongs = Vec::from_iter(frames_of(&peer.output()).iter().map(|(probe, _)| ping(ACK, probe.length)));
-        peer.feed(&pongs);
-    };
-    for millis in [100, 101] {
-        peer.session.sent_paced(600);
-        peer.pass(SECOND);
-        peer.session.advance(peer.now);
-        peer.session.sent_paced(600);
-        answer_after(&mut peer, millis);
-    }
-    for round in 0..7 {
-        let mut sent = 0;
-        while let room @ 1.. = peer.session.paced_room() {
-            peer.session.sent_paced(room);
-            sent += room;
-        }
-        assert!(sent >= 2000 << (2 * round), "{sent} bytes in round {round}");
-        answer_after(&mut peer, 100);
-    }
 }

@@ -1,0 +1,136 @@
+//! Sizes the batches of data that a connection hands to its socket.
+//!
+//! Bytes that are framed for the socket can no longer be overtaken, so a small call waits behind all of them. A batch
+//! of 256 KiB costs it two seconds at 1 Mbit/s, but batches of one frame would cost a fast link many system calls. So,
+//! like the segments of Linux's TSO autosizing, a batch is about as large as the socket takes in a short time. That
+//! sets neither the rate nor the bytes in flight, which are left to TCP.
+use std::time::{Duration, Instant};
+
+/// Size of the first batch by default, and of each batch after a slow one: one frame of HTTP/2.
+const BATCH_BYTES_MIN: usize = 16 << 10;
+/// Size up to which batches grow.
+const BATCH_BYTES_MAX: u32 = 512 << 10;
+/// Time that a batch may wait for the socket without counting as slow.
+const WAIT_MAX: Duration = Duration::from_millis(10);
+
+/// The size of a connection's next batch of data. The owner of the socket reports each write.
+#[derive(Clone, Copy, Debug)]
+pub struct BatchSize {
+    bytes: u32,
+    limit: u32,
+    /// Bytes of the last batch that the socket has not taken, and the time since which they wait.
+    waiting: Option<(u32, Instant)>,
+}
+
+impl Default for BatchSize {
+    fn default() -> Self {
+        Self::new(BATCH_BYTES_MIN)
+    }
+}
+
+impl BatchSize {
+    /// Begins with batches of this size, within the limits.
+    pub fn new(bytes: usize) -> Self {
+        let bytes = saturated(bytes.max(BATCH_BYTES_MIN)).min(BATCH_BYTES_MAX);
+        Self { bytes, limit: bytes, waiting: None }
+    }
+
+    /// Returns the size of a batch in bytes.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.bytes as usize
+    }
+
+    /// Returns the length of the unwritten output from which on data has to wait.
+    ///
+    /// The next batch is due when the socket has taken the last one. It does not wait for an empty output, which a
+    /// connection with many small calls may never have.
+    #[inline]
+    pub fn output_limit(&self) -> usize {
+        self.limit as usize
+    }
+
+    /// Records an attempt to write: the socket has taken `written` bytes, and has left `unwritten` bytes. `now` is
+    /// called only if bytes wait or have waited.
+    #[inline]
+    pub fn after_write(&mut self, written: usize, unwritten: usize, now: impl FnOnce() -> Instant) {
+        let (written, unwritten) = (saturated(written), saturated(unwritten));
+        let was_full = written.saturating_add(unwritten) >= self.limit;
+        self.limit = self.limit.saturating_sub(written);
+        let mut is_slow = false;
+        if let Some((left, since)) = &mut self.waiting {
+            is_slow = now().saturating_duration_since(*since) > WAIT_MAX;
+            if is_slow {
+                self.bytes = BATCH_BYTES_MIN as u32;
+            }
+            *left = left.saturating_sub(written).min(unwritten);
+            if *left > 0 {
+                return;
+            }
+            self.waiting = None;
+        } else if unwritten > 0 {
+            self.waiting = Some((unwritten, now()));
+            return;
+        }
+        if was_full && !is_slow {
+            // Even on a narrow link, the kernel takes up to 64 KiB at once. With faster growth, the batch that follows
+            // such a burst would be as large again.
+            self.bytes = (self.bytes + self.bytes / 4).min(BATCH_BYTES_MAX);
+        }
+        self.limit = unwritten.saturating_add(self.bytes);
+    }
+}
+
+#[inline]
+fn saturated(bytes: usize) -> u32 {
+    bytes.try_into().unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KIB: usize = 1024;
+
+    /// Writes one whole batch, of which the last byte waits for the socket for this time.
+    fn write_batch(batch: &mut BatchSize, wait: Duration) {
+        let start = Instant::now();
+        batch.after_write(batch.bytes() - 1, 1, || start);
+        assert!(batch.output_limit() <= 1, "no data is added while a batch waits");
+        batch.after_write(1, 0, || start + wait);
+    }
+
+    #[test]
+    fn full_batches_grow_until_one_is_slow() {
+        let mut batch = BatchSize::default();
+        for _ in 0..3 {
+            write_batch(&mut batch, WAIT_MAX);
+        }
+        assert_eq!(batch.bytes() / KIB, 31);
+        for _ in 0..20 {
+            write_batch(&mut batch, Duration::ZERO);
+        }
+        assert_eq!((batch.bytes(), batch.output_limit()), (512 * KIB, 512 * KIB));
+        write_batch(&mut batch, 2 * WAIT_MAX);
+        assert_eq!((batch.bytes(), batch.output_limit()), (BATCH_BYTES_MIN, BATCH_BYTES_MIN));
+    }
+
+    #[test]
+    fn small_writes_say_nothing_about_the_link_and_read_no_clock() {
+        let mut batch = BatchSize::default();
+        for _ in 0..1000 {
+            batch.after_write(KIB, 0, || unreachable!("nothing has waited"));
+        }
+        assert_eq!((batch.bytes(), batch.output_limit()), (BATCH_BYTES_MIN, BATCH_BYTES_MIN));
+    }
+
+    #[test]
+    fn data_gets_its_turn_although_small_calls_keep_the_output_long() {
+        let (mut batch, start) = (BatchSize::default(), Instant::now());
+        batch.after_write(20 * KIB, 100 * KIB, || start);
+        batch.after_write(60 * KIB, 100 * KIB, || start);
+        assert_eq!(batch.output_limit(), 0);
+        batch.after_write(40 * KIB, 100 * KIB, || start + Duration::from_secs(1));
+        assert_eq!(batch.output_limit(), 100 * KIB + BATCH_BYTES_MIN);
+    }
+}
