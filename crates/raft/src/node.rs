@@ -197,7 +197,7 @@ impl Node {
         }
     }
 
-    fn engine(&self) -> Result<Engine, Error> {
+    pub(crate) fn engine(&self) -> Result<Engine, Error> {
         self.engine.lock().as_ref().map(|(engine, _)| engine.clone()).ok_or(Error::Shutdown)
     }
 

@@ -15,11 +15,12 @@ use openraft::{
         AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest, VoteResponse,
     },
 };
+use parking_lot::Mutex;
 
 use super::{Adapter, Id, Types, Vote, applier::Saved, position, replication::Replication};
 use crate::{
     Position,
-    node::{Peer, Replica},
+    node::{Node, Peer, Replica},
 };
 
 /// One of openraft's links to another server.
@@ -32,6 +33,8 @@ pub(crate) struct Link {
     pub(super) acknowledged: Position,
     /// The last result was an error. Until it gets a success, openraft delays each request by its backoff.
     pub(super) is_backing_off: bool,
+    /// See [`compactions`]. In a mutex, because openraft wants its links to be `Sync`.
+    pub(super) compactions: Mutex<BoxStream<'static, u64>>,
 }
 
 impl RaftNetworkFactory<Types> for Adapter {
@@ -39,9 +42,29 @@ impl RaftNetworkFactory<Types> for Adapter {
 
     async fn new_client(&mut self, target: Id, _: &EmptyNode) -> Link {
         let term = self.0.state().vote.term;
-        let peer = Peer::new(Arc::clone(&self.0), &target);
-        Link { peer, replica: Replica::default(), term, acknowledged: Position::default(), is_backing_off: false }
+        Link {
+            peer: Peer::new(Arc::clone(&self.0), &target),
+            replica: Replica::default(),
+            term,
+            acknowledged: Position::default(),
+            is_backing_off: false,
+            compactions: Mutex::new(compactions(&self.0)),
+        }
     }
+}
+
+/// Yields, for each further snapshot, the index up to which openraft has decided to compact the log.
+///
+/// The snapshots are the ones that openraft has learnt of. A stream of entries that ended earlier would only be begun
+/// again at the same entry.
+fn compactions(node: &Node) -> BoxStream<'static, u64> {
+    let Ok(engine) = node.engine() else { return stream::pending().boxed() };
+    let (snapshots, trailing_logs) = (engine.watch_snapshot_progress(), node.options.trailing_logs);
+    let indexes = stream::unfold((snapshots.get(), snapshots), move |(known, mut snapshots)| async move {
+        let newest = snapshots.wait_until(move |snapshot| *snapshot > known).await.ok()?;
+        Some((newest?.index.saturating_sub(trailing_logs), (newest, snapshots)))
+    });
+    indexes.fuse().boxed()
 }
 
 impl RaftNetworkV2<Types> for Link {

@@ -4,6 +4,10 @@
 //! only when the [`Pipeline`] is ready, and the entries that come meanwhile share a request and the follower's sync.
 //! The first error or conflict ends the stream, and openraft begins another at the last entry that the follower has
 //! acknowledged.
+//!
+//! openraft does not compact entries that a stream still needs, so a follower that is slower than the writes would fill
+//! the leader's disk. As in hashicorp/raft, the log is compacted whatever the followers need: the stream of a follower
+//! that lacks such entries ends with an error, and openraft then compacts the log and sends its snapshot.
 use std::{io, time::Duration};
 
 use futures_util::{Stream, StreamExt, stream::Fuse};
@@ -173,8 +177,10 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
         let ready_at = self.pipeline.ready_at(now).filter(|_| wants_request && !awaits_success);
         let ready_at = ready_at.map(|at| at.max(self.paused_until.unwrap_or(at)));
         let probe_due = (self.pipeline.is_empty() && self.held.is_none()).then_some(self.probe_due);
+        let compactions = self.link.compactions.get_mut();
         tokio::select! {
             biased;
+            Some(upto) = compactions.next(), if !self.pipeline.is_empty() => return self.make_way(upto),
             activity = self.pipeline.activity(&self.link.peer) => return self.handle_activity(activity).await,
             request = self.requests.next(), if ready_at.is_some_and(|at| at <= now) => self.hold(request),
             () = reach(ready_at.filter(|at| *at > now)) => {}
@@ -182,6 +188,14 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
             () = reach(probe_due) => return self.probe().await,
         }
         None
+    }
+
+    /// Ends the stream if it keeps the log from being compacted up to this index.
+    fn make_way(&mut self, upto: u64) -> Option<Outcome> {
+        self.pipeline.start().filter(|acknowledged| acknowledged.index < upto)?;
+        let Link { peer, replica, term, .. } = &mut *self.link;
+        let error = io::Error::other("it is too slow for the log's trailing entries, and gets a snapshot");
+        Some(Err(replica.abandon(peer, &mut self.pipeline, *term, error)))
     }
 
     /// Takes the stream's next request; `None`: none has come.

@@ -89,6 +89,11 @@ impl<T> Pipeline<T> {
         self.in_flight.back().map(|request| &request.tag)
     }
 
+    /// Entry that the oldest request in flight follows; `None`: there is none.
+    pub(crate) fn start(&self) -> Option<Position> {
+        self.in_flight.front().map(|request| request.previous)
+    }
+
     /// Last entry that the follower has if it accepts all requests in flight; `None`: there are none.
     pub(crate) fn last(&self) -> Option<Position> {
         self.in_flight.back().map(|request| request.last)

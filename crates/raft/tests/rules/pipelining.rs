@@ -194,3 +194,20 @@ async fn a_follower_that_returns_gets_its_whole_backlog_after_its_first_acknowle
     let took = round_trips(until(|| lab.peers.get("b").log.len() == 8)).await;
     assert!(took <= 1.1, "{took}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_log_is_compacted_at_once_and_only_a_follower_behind_its_trailing_entries_gets_a_snapshot() {
+    // Two entries trail the snapshot.
+    for (behind, gets_snapshot) in [(2, false), (3, true)] {
+        let lab = leader(MS, Duration::ZERO).await;
+        lab.peers.get("b").script = Script::StallDisk;
+        for _ in 0..behind {
+            lab.write("unacknowledged").await;
+        }
+        lab.compact().await;
+        assert_eq!(lab.entries().await.len(), 2, "{behind}");
+        lab.script(&Script::Follow);
+        lab.replicated_to("b").await;
+        assert_eq!(lab.peers.get("b").snapshots().len(), usize::from(gets_snapshot), "{behind}");
+    }
+}

@@ -1,8 +1,8 @@
-//! A full disk or a costly entry in a cluster that has no other fault.
+//! A full disk, a costly entry or a slow follower in a cluster that has no other fault.
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use proconsul_raft::{Change, Error, Raft};
+use proconsul_raft::{Change, Error, Options, Raft};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -15,7 +15,12 @@ const A_WHILE: Duration = Duration::from_secs(8);
 
 /// Starts a cluster, and returns it with its leader's host.
 async fn quiet_cluster() -> (Arc<Cluster>, usize) {
-    let cluster = Cluster::new(1, None);
+    quiet_cluster_of(1).await
+}
+
+/// The same with the size and the options that follow from a seed.
+async fn quiet_cluster_of(seed: u64) -> (Arc<Cluster>, usize) {
+    let cluster = Cluster::new(seed, None);
     cluster.all().for_each(|host| drop(tokio::spawn(cluster.clone().supervise(host))));
     converge(&cluster).await;
     (cluster.clone(), cluster.leader())
@@ -90,4 +95,38 @@ async fn the_only_voter_serves_reads_after_a_restart_on_a_full_disk() {
     sleep(A_WHILE).await;
     assert_eq!(write(&raft, 9).await, Ok(()));
     assert_eq!(cluster.oracle().violation, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_is_slower_than_the_writes_does_not_make_the_leaders_log_grow() {
+    const WRITES_A_SECOND: u32 = 50;
+    // With the highest threshold, the log would take thousands of writes to reach its bound.
+    for seed in (0..).filter(|seed| Cluster::new(*seed, None).options.snapshot_threshold <= 10).take(2) {
+        let (cluster, leader) = quiet_cluster_of(seed).await;
+        let Process { raft, .. } = cluster.process(leader).unwrap();
+        let Options { trailing_logs, snapshot_threshold, snapshot_interval, .. } = cluster.options;
+        // Snapshots are due at most two intervals apart. A further second allows for writing one.
+        let between_snapshots = (snapshot_interval * 2 + Duration::from_secs(1)) * WRITES_A_SECOND;
+        let entries_max = trailing_logs + snapshot_threshold + between_snapshots.as_secs();
+        // The link carries a fifth of the writes, which is too much for a request to time out.
+        let slow = (leader + 1) % 3;
+        cluster.network.lock().bottleneck = Some((slow, WRITES_A_SECOND * 4000 / 5));
+        for number in 0..entries_max * 3 / 2 {
+            let data = [&number.to_le_bytes()[..], &[0; 4000]].concat();
+            let written = raft.propose(data.into(), Bytes::new());
+            sleep(Duration::from_secs(1) / WRITES_A_SECOND).await;
+            written.await.unwrap();
+            if number % u64::from(WRITES_A_SECOND) == 0 {
+                let entries = raft.entries(0..raft.progress().last.index + 1).await.unwrap().len() as u64;
+                assert!(entries <= entries_max, "seed {seed}: {entries} entries, and the bound is {entries_max}");
+            }
+        }
+        let applied = |host| cluster.process(host).unwrap().raft.progress().applied.index;
+        assert!(applied(slow) < applied(leader), "seed {seed}: the follower was not slow");
+        cluster.network.lock().bottleneck = None;
+        converge(&cluster).await;
+        assert_eq!(cluster.oracle().violation, None);
+        cluster.run.end();
+        cluster.hosts.iter().for_each(|host| host.lock().life.end());
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! `SIM_SEEDS` and `SIM_FROM` choose the runs, as `cargo xtask sim raft` does. `SIM_LOG=debug` prints the servers' logs.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
-mod bad_days; // a full disk or a costly entry, and nothing else
+mod bad_days; // a full disk, a costly entry or a slow follower, and nothing else
 mod clients; // writes and reads
 mod cluster; // hosts and processes
 mod coverage; // counts of faults

@@ -39,6 +39,8 @@ pub(crate) struct Network {
     /// flight.
     pub(crate) latency: Duration,
     pub(crate) delay_ms_max: u64,
+    /// A host, and the bytes a second that each connection carries to it.
+    pub(crate) bottleneck: Option<(usize, u32)>,
     /// Share of writes that break their connection, and of those that come seconds late.
     pub(crate) mishaps_percent: u64,
     /// Some replies are the last act of their process.
@@ -264,8 +266,12 @@ impl AsyncWrite for Socket {
         let (cluster, is_snapshot, bytes) = (&self.own.cluster, self.inspect(bytes), &self.translate(bytes)[..]);
         let (network, mut pipes) = (cluster.network.lock(), self.pipes.lock());
         let percent = network.mishaps_percent * if is_snapshot { 15 } else { 1 };
-        let delay = network.latency
+        let mut delay = network.latency
             + cluster.millis(if cluster.chance(percent) { 0..3000 } else { 0..network.delay_ms_max + 1 });
+        if let Some((_, rate)) = network.bottleneck.filter(|(host, _)| *host == self.peer) {
+            let queued = pipes[self.side].queue.back().map(|(arrival, _)| *arrival - Instant::now());
+            delay = delay.max(queued.unwrap_or_default()) + Duration::from_secs(bytes.len() as u64) / rate;
+        }
         if cluster.chance(percent) {
             count(if is_snapshot { "snapshot cut off" } else { "connection broken" });
             pipes[DIALLER].count_if_pipelined(if self.side == DIALLER {
