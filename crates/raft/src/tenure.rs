@@ -24,11 +24,11 @@ pub(crate) struct Stamp {
     pub(crate) at: Instant,
 }
 
-/// Heartbeats in a row that a follower has accepted on one connection, with all its entries, and that were sent a step apart.
+/// Heartbeats in a row that a follower has accepted on one connection, with all its entries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeartbeatRun {
     pub(crate) first_answered: Instant,
-    pub(crate) last_sent: Instant,
+    pub(crate) last_answered: Instant,
 }
 
 /// Another server, as its leader knows it.

@@ -5,21 +5,18 @@ use std::time::Duration;
 /// other candidate within a second of a heartbeat.
 pub(crate) const UNSTATED_LEASE: Duration = Duration::from_millis(500);
 
-/// Heartbeats that go out within one lease.
-pub(crate) const HEARTBEATS_PER_LEASE: u32 = 5;
-
 /// Times that follow from [`Options::heartbeat_timeout`](crate::Options::heartbeat_timeout).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
     /// Silence of the leader after which a follower campaigns, and of a quorum after which the leader steps down.
     pub(crate) timeout: Duration,
-    /// Time between two heartbeats.
+    /// Time between two of a leader's checks of its quorum.
     pub(crate) heartbeat: Duration,
     /// Time after a heartbeat was sent for which a quorum's answers let the leader serve, unless its followers grant less.
     pub(crate) lease: Duration,
     /// Time after a heartbeat came for which a follower votes for no other. It exceeds the lease by more than clocks drift.
     pub(crate) promise: Duration,
-    /// Unit of short waits, and the time between two requests to an idle follower. It does not grow with long timeouts, since
+    /// Unit of short waits, and the time between two heartbeats. It does not grow with long timeouts, since
     /// autopilot expects a contact every 200 ms whatever they are.
     pub(crate) step: Duration,
     /// Time without a leader after which a reluctant server campaigns. Go's servers have had two tries by then.
@@ -36,5 +33,10 @@ impl Timing {
             step: (timeout / 10).min(Duration::from_millis(100)),
             reluctance: timeout * 6,
         }
+    }
+
+    /// Most heartbeats in flight to one follower. The response to a further one would come too late to extend the lease.
+    pub(crate) fn heartbeats_in_flight_max(&self) -> usize {
+        self.lease.div_duration_f64(self.step).round() as usize
     }
 }

@@ -81,14 +81,14 @@ struct Probe {
 impl Probe {
     /// Returns true if the follower has accepted the same probe, and heartbeats have stood in for probes since then.
     ///
-    /// A follower that restarts or loses entries ends its run of heartbeats, and so gets the next probe. If the
-    /// heartbeat of the last step has no response, probes keep up the contact and the lease. One probe in each timeout
+    /// A follower that restarts or loses entries ends its run of heartbeats, and so gets the next probe. If no
+    /// heartbeat was answered in the last step, probes keep up the contact and the lease. One probe in each timeout
     /// checks the connection for entries.
     fn is_redundant(self, accepted: Option<Self>, heartbeats: Option<HeartbeatRun>, timing: Timing) -> bool {
         let (Some(accepted), Some(heartbeats)) = (accepted, heartbeats) else { return false };
         (self.previous, self.commit) == (accepted.previous, accepted.commit)
             && heartbeats.first_answered < accepted.at
-            && self.at < heartbeats.last_sent + timing.step * 3 / 2
+            && self.at < heartbeats.last_answered + timing.step * 3 / 2
             && self.at < accepted.at + timing.timeout
     }
 }

@@ -1,9 +1,9 @@
 //! A leader's heartbeats. Each follower gets them on a connection of their own, where they wait for no entries and no disk.
 //!
-//! The lease counts from the time at which a heartbeat was sent. If the leader waited for each response before it sent the next
-//! heartbeat, the lease would lapse whenever a round trip takes more than half of it. So heartbeats go out at their interval, also
-//! while earlier ones are in flight. Both Consul and proconsul respond to the requests of a connection in order.
-use std::{collections::VecDeque, convert::Infallible, io, sync::Arc, time::Duration};
+//! Heartbeats go out at every step, also while earlier ones are in flight. If the leader waited for each response, a distant follower
+//! would hear from it once in a round trip, and autopilot would take that follower for unhealthy. The lease, which counts from the time
+//! at which a heartbeat was sent, would lapse too. Both Consul and proconsul respond to the requests of a connection in order.
+use std::{collections::VecDeque, convert::Infallible, io, sync::Arc};
 
 use tokio::{
     sync::Notify,
@@ -15,12 +15,8 @@ use crate::{
     Position,
     latch::Latch,
     tenure::{HeartbeatRun, Stamp},
-    timing::HEARTBEATS_PER_LEASE,
     wire::extended::LeasedResponse,
 };
-
-/// Heartbeats in flight to one follower. The response to a further one would come too late to extend the lease.
-const IN_FLIGHT_MAX: usize = HEARTBEATS_PER_LEASE as usize;
 
 impl Node {
     /// Starts the heartbeats of followers that get none yet.
@@ -46,40 +42,33 @@ impl Node {
         }
     }
 
-    /// A follower with a shorter timeout than this leader's grants a shorter lease, and needs more heartbeats.
-    fn heartbeat_interval(&self, term: u64, id: &str) -> Duration {
-        let lease = self.state().follower(term, id).map(|follower| follower.lease);
-        (lease.unwrap_or_default() / HEARTBEATS_PER_LEASE).clamp(self.timing.step, self.timing.heartbeat)
-    }
-
     /// Continues or ends a follower's [`HeartbeatRun`]. `last_log`: index of its last entry, if it has accepted the heartbeat.
     fn record_heartbeat(&self, term: u64, id: &str, stamp: Stamp, last_log: Option<u64>) {
-        let is_frequent = self.heartbeat_interval(term, id) <= self.timing.step;
         let mut state = self.state();
         let now = state.now;
         let Some(follower) = state.follower(term, id) else { return };
         follower.pacer.record_heartbeat(now - stamp.at);
         let first_answered = follower.heartbeat_run.map_or(now, |run| run.first_answered);
-        let continues = is_frequent && last_log >= Some(follower.matched);
-        follower.heartbeat_run = continues.then_some(HeartbeatRun { first_answered, last_sent: stamp.at });
+        let continues = last_log >= Some(follower.matched);
+        follower.heartbeat_run = continues.then_some(HeartbeatRun { first_answered, last_answered: now });
     }
 }
 
-/// Sends a heartbeat at each interval, and earlier if a consistent read has `wanted` one and none is in flight.
+/// Sends a heartbeat at each step, and earlier if a consistent read has `wanted` one and none is in flight.
 async fn beat_on_one_connection(peer: &mut Peer, term: u64, wanted: &Notify) -> io::Result<Infallible> {
     let mut connection = peer.take_connection().await?;
-    let mut in_flight = VecDeque::<Stamp>::new();
+    let (mut in_flight, timing) = (VecDeque::<Stamp>::new(), peer.node.timing);
     loop {
         let (newest, request) = peer.append_request(term, Position::default(), Vec::new(), 0)?;
         connection.send(request).await?;
         in_flight.push_back(newest);
         loop {
-            let next_due = peer.node.next_tick(newest.at, peer.node.heartbeat_interval(term, &peer.id));
+            let next_due = peer.node.next_tick(newest.at, timing.step);
             let Some(&oldest) = in_flight.front() else {
                 timeout_at(next_due, wanted.notified()).await.unwrap_or_default();
                 break;
             };
-            if in_flight.len() < IN_FLIGHT_MAX {
+            if in_flight.len() < timing.heartbeats_in_flight_max() {
                 let Ok(arrived) = timeout_at(next_due, connection.response_begins()).await else { break };
                 arrived?;
             }

@@ -129,7 +129,23 @@ async fn heartbeats_stand_in_for_probes_only_while_their_responses_come_in_time(
     let lab = Lab::leader().await;
     assert_eq!(idle_requests(&lab).await, [50, 5]);
     lab.peers.get("a").latency = STEP * 3 / 2;
-    assert_eq!(idle_requests(&lab).await, [50, 25]);
+    assert_eq!(idle_requests(&lab).await, [50, 5]);
+    lab.peers.get("a").script = Script::StallHeartbeats;
+    assert_eq!(idle_requests(&lab).await[1], 25);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_distant_follower_hears_from_its_leader_at_every_step_whatever_their_timeout() {
+    for round_trip in [MS, MS * 230, MS * 900] {
+        let mut lab = Lab::follower(log(3), 3).await;
+        lab.timeout = TIMEOUT * 5;
+        lab.restart().await.unwrap();
+        lab.peers.each(|peer| peer.lease = TIMEOUT * 5 / 2);
+        lab.elect().await;
+        lab.peers.get("a").latency = round_trip;
+        sleep(TIMEOUT * 5).await;
+        assert_eq!(idle_requests(&lab).await, [50, 1], "{round_trip:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,6 +3,7 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join};
 use parking_lot::{Mutex, MutexGuard};
+use proconsul_msgpack::Wire;
 use proconsul_raft::{
     Connect, Entry, Position, Stream,
     wire::{
@@ -27,6 +28,8 @@ pub(crate) enum Script {
     Pause,
     /// Holds requests with entries.
     StallDisk,
+    /// Holds heartbeats.
+    StallHeartbeats,
     /// Answers every AppendEntries with a conflict, and installs no snapshot.
     Conflict,
     /// Answers every request with these bytes.
@@ -41,6 +44,8 @@ pub(crate) struct Peer {
     pub(crate) latency: Duration,
     /// Time that it takes for a request with entries, while later requests of the connection wait.
     pub(crate) sync_time: Duration,
+    /// Lease that it grants, as proconsul's servers do. Zero: it states none.
+    pub(crate) lease: Duration,
     pub(crate) term: u64,
     pub(crate) log: BTreeMap<u64, Entry>,
     pub(crate) snapshot: Position,
@@ -51,6 +56,14 @@ pub(crate) struct Peer {
     pub(crate) received: Vec<u8>,
     has_exited: bool,
     connections: Vec<AbortHandle>,
+}
+
+#[derive(Default, Wire)]
+struct LeasedResponse {
+    #[wire(embed)]
+    response: AppendEntriesResponse,
+    #[wire(omit_empty)]
+    lease_ms: u64,
 }
 
 impl Peer {
@@ -105,6 +118,7 @@ impl Peer {
     fn holds(&self, request: &Request) -> bool {
         match (&self.script, request) {
             (Script::StallDisk, Request::AppendEntries(request)) => !request.entries.is_empty(),
+            (Script::StallHeartbeats, Request::AppendEntries(request)) => request.is_heartbeat(),
             (script, _) => matches!(script, Script::Pause),
         }
     }
@@ -133,11 +147,8 @@ impl Peer {
                 self.term = self.term.max(request.term);
                 let (term, last_log) = (self.term, self.last().index);
                 let success = follows && term == request.term && self.append(request);
-                encode_reply(
-                    &mut reply,
-                    "",
-                    &AppendEntriesResponse { header, term, last_log, success, no_retry_backoff: !success },
-                )
+                let response = AppendEntriesResponse { header, term, last_log, success, no_retry_backoff: !success };
+                encode_reply(&mut reply, "", &LeasedResponse { response, lease_ms: self.lease.as_millis() as u64 })
             }
             // A refusal repeats the proposed term too.
             Request::Vote(request) | Request::PreVote(request) => encode_reply(
