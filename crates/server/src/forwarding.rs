@@ -50,7 +50,7 @@ pub(crate) use self::{
     datacenters::KnownDatacenters,
     grpc::GrpcDatacenters,
     leader::GrpcToLeader,
-    servers::{OtherServers, to_other_servers},
+    servers::{DELIVERY_TIME_MAX, OtherServers, to_other_servers},
 };
 use crate::cluster::LeaderPresence;
 

@@ -26,6 +26,8 @@ pub(crate) struct Listed {
     pub(crate) is_replaced: bool,
     /// Time at which the caller last [left](ServerList::leave) it.
     pub(super) left_at: Option<Instant>,
+    /// Latest time at which it [had a write](super::Directory::write_is_unlimited) without a limit on its delivery.
+    pub(super) unlimited_write_at: Option<Instant>,
     pub(crate) leader: LeaderStatus,
     /// It has no leader, and another server of the list has one.
     pub(crate) is_behind: bool,
@@ -237,6 +239,7 @@ impl Listed {
             has_failed: false,
             is_replaced: false,
             left_at: None,
+            unlimited_write_at: None,
             leader: LeaderStatus::default(),
             is_behind: false,
             not_serving: Vec::new(),

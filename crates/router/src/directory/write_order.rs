@@ -7,13 +7,19 @@
 //! | event | usually | while the server is pinned |
 //! |---|---|---|
 //! | a write fails there, other than by a denial | moves | moves |
-//! | gossip loses the server, or it has been cut off from its leader for [`PIN_TIME`] | moves | moves |
+//! | gossip loses the server, or it has been cut off until its forwarded writes are gone | moves | moves |
 //! | the connection of the given-up write closes | | moves |
 //! | a read fails there, a call is denied, or the list is rebalanced | moves | stays |
 //! | the server has been cut off for Consul's hold time | moves | stays |
 //!
 //! A server is pinned for [`PIN_TIME`] after a write that was sent to it has been given up. Consul's agent cancels no
 //! write, and the second and third rows are the moments by which its write has failed.
+//!
+//! The agent cancels a write that is given up, so a server that is cut off no longer holds it. But a write that the
+//! server had already forwarded waits in the connection to the leader. It is gone after the time that the server
+//! announces as [`Directory::DELIVERY_FEATURE`], and otherwise after [`PIN_TIME`], when the keepalive has closed that
+//! connection. The announced time does not cover a write that is forwarded to another datacenter, nor one that has yet
+//! to reach the server, so [`PIN_TIME`] applies after those too.
 use std::{
     sync::Weak,
     time::{Duration, Instant},
@@ -27,6 +33,10 @@ const PIN_TIME: Duration = Duration::from_secs(40);
 /// Time for which a Consul server without a leader holds a write, by default. It may forward the write until then.
 const LEADERLESS_HOLD: Duration = Duration::from_secs(7);
 
+/// Time by which a forwarded write can outlast its server's limit, counted from the loss of the leader. It may wait for
+/// a dial for 0.9 s, and the kernel counts from its first retransmission.
+const DELIVERY_MARGIN: Duration = Duration::from_secs(2);
+
 /// The latest write that was given up after it had been sent.
 #[derive(Debug)]
 pub(crate) struct GivenUpWrite {
@@ -37,6 +47,10 @@ pub(crate) struct GivenUpWrite {
 }
 
 impl Directory {
+    /// Name of the feature whose value is the seconds for which a server's TCP repeats a write to its leader.
+    #[doc(hidden)]
+    pub const DELIVERY_FEATURE: &str = "delivery_s";
+
     /// Applies the rules of this module to all lists.
     pub(crate) fn keep_write_order(&mut self) {
         self.keeps_write_order = true;
@@ -56,6 +70,13 @@ impl Directory {
         }
     }
 
+    /// Records that a write may wait at a place that its server's limit on deliveries does not cover.
+    pub(crate) fn write_is_unlimited(&mut self, pick: &Pick, now: Instant) {
+        if let Some(listed) = self.listed(pick) {
+            listed.unlimited_write_at = Some(now);
+        }
+    }
+
     /// Releases the servers whose given-up writes are old, or have lost their connection.
     pub(crate) fn release_pins(&mut self, now: Instant) {
         for list in self.datacenters.values_mut().flatten() {
@@ -66,6 +87,16 @@ impl Directory {
                 list.given_up = None;
             }
         }
+    }
+}
+
+impl Listed {
+    /// Returns the time without a leader after which no given-up write can come from this server.
+    fn delivery_time(&self, now: Instant) -> Duration {
+        let seconds = self.server.features.get(Directory::DELIVERY_FEATURE).and_then(|&it| u32::try_from(it).ok());
+        let covers_writes = self.unlimited_write_at.is_none_or(|at| at + PIN_TIME <= now);
+        let limit = seconds.filter(|_| covers_writes).map(|it| Duration::from_secs(it.into()) + DELIVERY_MARGIN);
+        limit.unwrap_or(PIN_TIME).clamp(LEADERLESS_HOLD, PIN_TIME)
     }
 }
 
@@ -84,12 +115,12 @@ impl ServerList {
         self.cycle(id);
     }
 
-    /// Leaves the first server once it has been cut off for so long that it has failed the writes which it held. A write
-    /// that it had already forwarded waits in its connection to the leader, until the keepalive closes that.
+    /// Leaves the first server once it has been cut off for so long that it has failed the writes which it held, and
+    /// if it is pinned, that the writes which it had forwarded are gone.
     pub(super) fn leave_cut_off_server(&mut self) {
         let Some(first) = self.servers.first().filter(|first| first.is_behind) else { return };
         match first.leader.leaderless_period() {
-            Some((since, until)) if since + PIN_TIME <= until => self.leave(first.id, until),
+            Some((since, until)) if since + first.delivery_time(until) <= until => self.leave(first.id, until),
             Some((since, until)) if since + LEADERLESS_HOLD <= until => self.cycle(first.id),
             _ => {}
         }
@@ -100,6 +131,57 @@ impl ServerList {
         if self.keeps_write_order {
             let working = self.servers.iter().position(|listed| !listed.health.is_left_out() && !listed.is_behind);
             self.servers.rotate_left(working.unwrap_or(0));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proconsul_members::ServerMeta;
+
+    use super::*;
+    use crate::{Area, Order};
+
+    /// Returns the seconds without a leader after which an agent leaves a server at which a write is given up every
+    /// second. `unlimited_until` is the second of the last write that the server's limit does not cover.
+    fn seconds_at_a_cut_off_server(announced: Option<i64>, unlimited_until: Option<u64>) -> Option<u64> {
+        let (mut directory, start) = (Directory::new("dc1", "agent", Order::Balanced, 1).sticky(), Instant::now());
+        directory.keep_write_order();
+        let [own, other] = [1, 2].map(|port| {
+            let mut server = ServerMeta::at("dc1", &format!("s{port}"), ([127, 0, 0, 1], port).into());
+            server.features.extend(announced.map(|seconds| (Directory::DELIVERY_FEATURE.to_owned(), seconds)));
+            assert_eq!(directory.upsert(Area::Lan, server.clone(), start), None);
+            directory.pick_at("dc1", server.address, start).unwrap()
+        });
+        const CUT_OFF_AT: u64 = 100;
+        let left_at = (0..2 * CUT_OFF_AT).find(|&second| {
+            let now = start + Duration::from_secs(second);
+            directory.write_given_up(&own, None, now);
+            if unlimited_until >= Some(second) {
+                directory.write_is_unlimited(&own, now);
+            }
+            directory.leader_checked(&own, Some(second < CUT_OFF_AT), now);
+            directory.leader_checked(&other, Some(true), now);
+            directory.list_of(&own).unwrap().servers[0].id != own.id
+        });
+        left_at?.checked_sub(CUT_OFF_AT)
+    }
+
+    #[test]
+    fn an_agent_waits_for_the_delivery_time_that_covers_all_its_given_up_writes() {
+        for (announced, unlimited_until, seconds) in [
+            (Some(10), None, 12),
+            (Some(20), None, 22),
+            (None, None, 40),
+            (Some(-1), None, 40),
+            (Some(i64::from(u32::MAX)), None, 40),
+            (Some(0), None, 7),
+            (Some(10), Some(50), 12),
+            (Some(10), Some(90), 30),
+            (Some(10), Some(200), 40),
+        ] {
+            let waited = seconds_at_a_cut_off_server(announced, unlimited_until);
+            assert_eq!(waited, Some(seconds), "{announced:?} {unlimited_until:?}");
         }
     }
 }

@@ -134,6 +134,9 @@ impl Attempt<'_> {
     pub(super) fn record_given_up(&self, now: Instant) {
         if self.call.is_ordered {
             let connection = self.liveness().map(|liveness| liveness.lifetime());
+            if !super::consul::cut_off::goes_to_local_leader(self.call.request, self.server()) {
+                self.call.router.directory.lock().write_is_unlimited(&self.pick, now);
+            }
             self.call.router.directory.lock().write_given_up(&self.pick, connection, now);
             if let Some(retransmissions) = self.pool().retransmissions() {
                 retransmissions.write_given_up(&self.server().datacenter, self.server().address);

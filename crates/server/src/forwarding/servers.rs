@@ -20,8 +20,9 @@ use crate::ClusterConfig;
 /// Time for which TCP repeats a forwarded request. Consul's keepalives close such a connection after 10 s at the earliest.
 ///
 /// A follower that is cut off fails new writes after 10.5 s or more, which moves its agents to another server. A write
-/// that it has forwarded before must be gone by then, or it would undo their next writes when the partition heals.
-const DELIVERY_TIME_MAX: Duration = Duration::from_secs(10);
+/// that it has forwarded before must be gone by then, or it would undo their next writes when the partition heals. An
+/// agent whose clients give up their writes sees no such failure, and waits for this time, which gossip announces.
+pub(crate) const DELIVERY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Returns the dialler of a server's connections to other servers.
 ///

@@ -10,7 +10,7 @@ use proconsul_gossip::{
     Config as Memberlist, Event, Keyring, Pool, PoolOptions, Rules, SerfConfig, Tags, Transport,
     consul::{LanRules, RECONNECT_TIMEOUT_TAG, ServerTags, WanRules, wan_name},
 };
-use proconsul_router::{Area, Router};
+use proconsul_router::{Directory, Area, Router};
 use proconsul_state::Store;
 use proconsul_structs::GoDuration;
 use proconsul_tls::Tls;
@@ -28,7 +28,7 @@ use super::{
     metrics, routing,
 };
 use crate::{
-    Bootstrap, CONSUL_VERSION, ClusterConfig, PortAt, StartError, cluster::VERSION_TAG, supervisor::Supervisor,
+    Bootstrap, CONSUL_VERSION, ClusterConfig, PortAt, StartError, cluster::VERSION_TAG, forwarding::DELIVERY_TIME_MAX, supervisor::Supervisor,
 };
 
 /// Events of the datacenter's pool that wait for the leader. Further ones wait in the pool.
@@ -78,6 +78,10 @@ impl Own<'_> {
         };
         let mut tags = tags.tags();
         tags.insert(VERSION_TAG.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
+        // Only Linux has the user timeout that enforces this time.
+        if cfg!(target_os = "linux") {
+            tags.insert(format!("ft_{}", Directory::DELIVERY_FEATURE), DELIVERY_TIME_MAX.as_secs().to_string());
+        }
         Profile { node: self.node, id: self.id, datacenter: self.datacenter, tags }
     }
 }
