@@ -3,8 +3,12 @@
 //! Gossip or an election can move the writes to another server while such a write is still in the kernel's send buffer.
 //! When the link healed, TCP would retransmit it, and it would undo the later writes. Closing the connection would fail
 //! its other calls at a server that has only paused. A short user timeout ends it only if its packets are being lost.
+//!
+//! Linux applies that timeout to a closed window too, which large requests to a paused server cause. So it is set only
+//! until the bytes up to the given-up write are acknowledged. After that, dropping the connection would withhold nothing.
 use std::{
     net::SocketAddr,
+    ops::Range,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -19,6 +23,9 @@ const OVERTAKEN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time after which a write that was given up has arrived, or the keepalive has closed its connection.
 const IN_TRANSIT_MAX: Duration = Duration::from_secs(60);
+
+/// Most undelivered bytes with which a send buffer is sure to have room, so that no write waits in front of it.
+const ROOMY_BYTES_MAX: u64 = 4096;
 
 /// Limits the retransmissions of the connections that carry a caller's writes. See
 /// [`TcpConnect::with_ordered_writes`](crate::TcpConnect::with_ordered_writes).
@@ -37,16 +44,25 @@ struct Connection {
 /// What has become of the writes on one connection.
 #[derive(Debug, Default)]
 struct Writes {
-    given_up_at: Option<Instant>,
+    /// The time at which a write was last given up, and the offset by which its bytes end.
+    given_up: Option<(Instant, u64)>,
     go_elsewhere: bool,
     is_overtaken: bool,
 }
 
 impl Writes {
+    /// Records a write that is given up while these bytes are [undelivered](UserTimeout::undelivered).
+    fn give_up(&mut self, now: Instant, undelivered: Option<Range<u64>>) {
+        let all_written = undelivered.filter(|bytes| bytes.end - bytes.start <= ROOMY_BYTES_MAX);
+        self.given_up = Some((now, all_written.map_or(u64::MAX, |bytes| bytes.end)));
+    }
+
     /// Updates `is_overtaken`, and returns true if it has changed.
-    fn update(&mut self, now: Instant) -> bool {
-        let is_in_transit = self.given_up_at.is_some_and(|at| now.saturating_duration_since(at) < IN_TRANSIT_MAX);
-        let was_overtaken = std::mem::replace(&mut self.is_overtaken, is_in_transit && self.go_elsewhere);
+    fn update(&mut self, now: Instant, undelivered: impl FnOnce() -> Option<Range<u64>>) -> bool {
+        let has_arrived = |end| undelivered().is_some_and(|bytes| bytes.is_empty() || end <= bytes.start);
+        let go_elsewhere = self.go_elsewhere;
+        self.given_up.take_if(|(at, end)| *at + IN_TRANSIT_MAX <= now || go_elsewhere && has_arrived(*end));
+        let was_overtaken = std::mem::replace(&mut self.is_overtaken, self.given_up.is_some() && go_elsewhere);
         was_overtaken != self.is_overtaken
     }
 }
@@ -56,7 +72,7 @@ impl Retransmissions {
     pub fn write_given_up(&self, datacenter: &str, server: SocketAddr) {
         self.change(datacenter, |connection| {
             if connection.server == server {
-                connection.writes.given_up_at = Some(now());
+                connection.writes.give_up(now(), connection.timeout.undelivered());
             }
         });
     }
@@ -87,7 +103,7 @@ impl Retransmissions {
         let now = now();
         for connection in self.0.lock().iter_mut().filter(|connection| &*connection.datacenter == datacenter) {
             change(connection);
-            if connection.writes.update(now) {
+            if connection.writes.update(now, || connection.timeout.undelivered()) {
                 let (server, is_overtaken) = (connection.server, connection.writes.is_overtaken);
                 tracing::debug!(%server, is_overtaken, "the user timeout changes for a write that was given up");
                 connection.set_limit();
@@ -122,8 +138,32 @@ mod tests {
             (true, false, IN_TRANSIT_MAX / 2, [true, false]),
             (true, true, IN_TRANSIT_MAX, [false, false]),
         ] {
-            writes = Writes { given_up_at: is_given_up.then_some(start), go_elsewhere, ..writes };
-            assert_eq!([writes.update(start + age), writes.is_overtaken], [has_changed, is_overtaken], "{writes:?}");
+            writes = Writes { given_up: is_given_up.then_some((start, 0)), go_elsewhere, ..writes };
+            assert_eq!(
+                [writes.update(start + age, || None), writes.is_overtaken],
+                [has_changed, is_overtaken],
+                "{writes:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_write_is_overtaken_only_while_its_bytes_may_be_undelivered() {
+        // The undelivered bytes when the write is given up, and when later writes go elsewhere.
+        for (case, earlier, later, is_overtaken) in [
+            ("later writes have closed the window", Some(500..500), Some(70_000..300_000), false),
+            ("the same, and a ping was on its way", Some(500..512), Some(70_000..300_000), false),
+            ("its packets are lost", Some(400..500), Some(400..512), true),
+            ("its end is lost", Some(400..500), Some(499..512), true),
+            ("it may have waited for room", Some(400..90_000), Some(95_000..99_000), true),
+            ("the same, and all has arrived", Some(400..90_000), Some(99_000..99_000), false),
+            ("its end is not known", None, Some(600..700), true),
+            ("its arrival is not known", Some(400..500), None, true),
+        ] {
+            let mut writes = Writes { go_elsewhere: true, ..Writes::default() };
+            writes.give_up(now(), earlier);
+            writes.update(now(), || later);
+            assert_eq!(writes.is_overtaken, is_overtaken, "{case}");
         }
     }
 }

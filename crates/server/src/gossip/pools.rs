@@ -10,7 +10,7 @@ use proconsul_gossip::{
     Config as Memberlist, Event, Keyring, Pool, PoolOptions, Rules, SerfConfig, Tags, Transport,
     consul::{LanRules, RECONNECT_TIMEOUT_TAG, ServerTags, WanRules, wan_name},
 };
-use proconsul_router::{Directory, Area, Router};
+use proconsul_router::{Area, Directory, Router};
 use proconsul_state::Store;
 use proconsul_structs::GoDuration;
 use proconsul_tls::Tls;
@@ -28,7 +28,8 @@ use super::{
     metrics, routing,
 };
 use crate::{
-    Bootstrap, CONSUL_VERSION, ClusterConfig, PortAt, StartError, cluster::VERSION_TAG, forwarding::DELIVERY_TIME_MAX, supervisor::Supervisor,
+    Bootstrap, CONSUL_VERSION, ClusterConfig, PortAt, StartError, cluster::VERSION_TAG, forwarding::DELIVERY_TIME_MAX,
+    supervisor::Supervisor,
 };
 
 /// Events of the datacenter's pool that wait for the leader. Further ones wait in the pool.

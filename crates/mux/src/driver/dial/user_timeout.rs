@@ -1,6 +1,7 @@
 //! TCP's user timeout of a connection that another task reads and writes.
 use std::{
     io,
+    ops::Range,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -23,6 +24,12 @@ impl UserTimeout {
     /// The kernel has rejected the option.
     pub fn set(&self, limit: Option<Duration>) -> io::Result<()> {
         self.0.upgrade().map_or(Ok(()), |descriptor| set(&descriptor.socket, limit))
+    }
+
+    /// Returns the offsets of the written bytes that are unsent or unacknowledged, which are all that a limit can
+    /// withhold. Returns `None` if they are not known, as on other systems than Linux.
+    pub fn undelivered(&self) -> Option<Range<u64>> {
+        undelivered(&self.0.upgrade()?.socket)
     }
 
     /// Returns true if the connection has been dropped.
@@ -68,6 +75,61 @@ fn set(_socket: &Socket, _limit: Option<Duration>) -> io::Result<()> {
     Ok(())
 }
 
+/// Asks the kernel as `ss` does, by the messages of sock_diag(7). The socket's own ioctl would need `unsafe`.
+#[cfg(target_os = "linux")]
+fn undelivered(socket: &Socket) -> Option<Range<u64>> {
+    use std::{io::Read, net::IpAddr};
+
+    const AF_NETLINK: i32 = 16;
+    const NETLINK_SOCK_DIAG: i32 = 4;
+    const SOCK_DIAG_BY_FAMILY: [u8; 2] = 20_u16.to_ne_bytes();
+    const NLM_F_REQUEST: [u8; 2] = 1_u16.to_ne_bytes();
+    const IPPROTO_TCP: u8 = 6;
+    const INET_DIAG_INFO: u16 = 2;
+    const REQUEST_BYTES: u32 = 72;
+    // Offsets of `idiag_wqueue` and of the attributes in the response, and of `tcpi_bytes_acked` in its attribute.
+    const QUEUED_AT: usize = 76;
+    const ATTRIBUTES_AT: usize = 88;
+    const ACKNOWLEDGED_AT: usize = 124;
+
+    let own = socket.local_addr().ok()?;
+    let ends = [own.as_socket()?, socket.peer_addr().ok()?.as_socket()?];
+    // A `nlmsghdr`, and an `inet_diag_req_v2` without an interface or a cookie.
+    let mut request = [&REQUEST_BYTES.to_ne_bytes()[..], &SOCK_DIAG_BY_FAMILY, &NLM_F_REQUEST, &[0; 8]].concat();
+    request.extend([u8::try_from(own.family()).ok()?, IPPROTO_TCP, 1 << (INET_DIAG_INFO - 1), 0, 0, 0, 0, 0]);
+    request.extend(ends.iter().flat_map(|end| end.port().to_be_bytes()));
+    for end in ends {
+        match end.ip() {
+            IpAddr::V4(ip) => request.extend(ip.octets().into_iter().chain([0; 12])),
+            IpAddr::V6(ip) => request.extend(ip.octets()),
+        }
+    }
+    request.extend([0; 4].into_iter().chain([0xff; 8]));
+
+    // The kernel has responded when `send` returns.
+    let kind = socket2::Type::DGRAM.nonblocking();
+    let mut kernel = Socket::new(AF_NETLINK.into(), kind, Some(NETLINK_SOCK_DIAG.into())).ok()?;
+    let mut buffer = [0; 1024];
+    let length = kernel.send(&request).and_then(|_| kernel.read(&mut buffer)).ok()?;
+    let response = buffer.get(..length).filter(|_| buffer[4..6] == SOCK_DIAG_BY_FAMILY)?;
+
+    let queued = u32::from_ne_bytes(*response.get(QUEUED_AT..)?.first_chunk()?);
+    let mut attributes = response.get(ATTRIBUTES_AT..)?;
+    loop {
+        let length = usize::from(u16::from_ne_bytes(*attributes.first_chunk()?)).max(4);
+        if attributes.get(2..4)? == INET_DIAG_INFO.to_ne_bytes() {
+            let acknowledged = u64::from_ne_bytes(*attributes.get(ACKNOWLEDGED_AT..length)?.first_chunk()?);
+            return Some(acknowledged..acknowledged + u64::from(queued));
+        }
+        attributes = attributes.get(length.next_multiple_of(4)..)?;
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn undelivered(_socket: &Socket) -> Option<Range<u64>> {
+    None
+}
+
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
@@ -86,5 +148,24 @@ mod tests {
         drop(descriptor);
         handle.set(None).unwrap();
         assert_eq!((current(), handle.is_closed()), (Some(Duration::from_secs(1)), true));
+    }
+
+    #[tokio::test]
+    async fn bytes_behind_a_closed_window_are_not_delivered_until_the_peer_reads() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let descriptor = SecondDescriptor::of(&stream, Duration::from_secs(1)).unwrap();
+        let handle = descriptor.user_timeout();
+        let Range { start, end } = handle.undelivered().unwrap();
+        assert_eq!(start, end);
+        let written: usize = std::iter::from_fn(|| descriptor.socket.send(&[0; 1 << 16]).ok()).sum();
+        assert!(!handle.undelivered().unwrap().is_empty());
+        let (mut peer, _) = listener.accept().unwrap();
+        io::Read::read_exact(&mut peer, &mut vec![0; written]).unwrap();
+        // This byte carries the last acknowledgement.
+        io::Write::write_all(&mut peer, &[0]).unwrap();
+        stream.readable().await.unwrap();
+        let end = end + written as u64;
+        assert_eq!(handle.undelivered(), Some(end..end));
     }
 }
