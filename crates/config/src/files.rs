@@ -7,7 +7,7 @@ use std::{
 
 use proconsul_types::ColdSort;
 
-use super::error::ConfigError;
+use super::error::{ConfigError, Place, PlacedProblem};
 
 /// Longest file that is read, 1 MiB.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -78,6 +78,14 @@ impl Directory {
         let (files, others) = paths.into_iter().partition(|path| format.or(Format::of(path)).is_some());
         Ok(Self { files, others })
     }
+}
+
+/// Returns the likely cause of the errors in a configuration directory, if that is the data directory.
+pub(super) fn holds_data(directory: &Path, data_dir: &Path) -> Option<PlacedProblem> {
+    let text = "this configuration directory is also the data directory, so the files that the agent stores there are \
+                read as configuration. Move the configuration files to a directory of their own";
+    let is_same = directory.canonicalize().ok()? == data_dir.canonicalize().ok()?;
+    is_same.then(|| PlacedProblem::new(&Place { file: directory.into(), line: 0 }, "", text.to_owned()))
 }
 
 /// Reads a file's text.

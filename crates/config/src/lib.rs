@@ -256,6 +256,7 @@ fn examine_over(
         errors.extend(apply(file, Format::Json, json, &mut settings, &mut warnings).err());
         settings.tls.take(&mut settings.current_file);
     }
+    let mut invalid_paths = Vec::new();
     for path in paths {
         let listed = if path.is_dir() { Directory::list(path, flags.format) } else { Ok(Directory::of_one(path)) };
         let directory = listed.unwrap_or_else(|error| {
@@ -263,13 +264,16 @@ fn examine_over(
             Directory::default()
         });
         warnings.extend(directory.others.into_iter().map(Warning::unread_file));
+        let earlier_errors = errors.len();
         for file in &directory.files {
             errors.extend(examine_file(file, flags.format, &mut settings, &mut warnings).err());
             settings.tls.take(&mut settings.current_file);
         }
+        invalid_paths.extend((errors.len() > earlier_errors).then_some(path));
     }
     flags.apply(&mut settings, &mut warnings, &mut errors);
-    let mut problems = Vec::new();
+    let data_dir = settings.admin.data_dir.as_deref();
+    let mut problems = Vec::from_iter(invalid_paths.into_iter().find_map(|path| files::holds_data(path, data_dir?)));
     settings.server.tls = settings.tls.build(&mut problems);
     settings.node.ecdh_curves = settings.tls.ecdh_curves();
     if settings.is_agent {

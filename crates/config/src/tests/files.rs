@@ -61,6 +61,22 @@ fn a_directory_is_read_in_the_order_of_names() {
 }
 
 #[test]
+fn errors_in_the_data_directory_say_that_it_is_one() {
+    let (directory, other) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let load_with_data_in = |data_dir: &Path| {
+        fs::write(directory.path().join("a.hcl"), format!("data_dir = {:?}", data_dir.join("."))).unwrap();
+        load(&[directory.path().to_owned()], Config::dev())
+    };
+    load_with_data_in(directory.path()).expect("released versions start, as long as they have stored no JSON");
+    fs::write(directory.path().join("server_metadata.json"), r#"{"last_seen_unix": 1}"#).unwrap();
+    for (data_dir, is_named) in [(directory.path(), true), (other.path(), false)] {
+        let error = load_with_data_in(data_dir).unwrap_err().to_string();
+        assert!(error.contains("last_seen_unix"), "{error}");
+        assert_eq!(error.contains("is also the data directory"), is_named, "{error}");
+    }
+}
+
+#[test]
 fn long_files_are_refused_or_read_in_bounded_time() {
     let full = |item: &str, from: &str| from.to_owned() + &item.repeat(200_000 / item.len());
     let numbered: String = (0..15_000).map(|n| format!("k{n} = {n}\n")).collect();
