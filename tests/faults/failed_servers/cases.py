@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
+from faults.failed_servers.followers import distant_follower, slow_follower
 from faults.lab import ACL, CALL_ERRORS, ROOT, Failure, Json, until, wait_for
 from faults.lab.agents import PORTS, SETUP_SECONDS
-from faults.lab.bed import Bed, Node, between, dialled_by, leader_first
+from faults.lab.bed import Bed, Node, between, dialled_by, federate, leader_first
 from faults.lab.network import delay_on_loopback
 from faults.lab.relay import YAMUX
 
@@ -57,19 +58,42 @@ def given_up_write_at_a_cut_off_follower(bed: Bed) -> Finding:
     A firewall makes the fault, because a relay that stalls would acknowledge the packets. Consul applies the given-up
     write late, but then also the caller's given-up attempts to overwrite it. So only the final value counts.
     """
-    agent, follower, (leader, _, spare) = _agent_at_a_follower(bed)
+    agent, follower, (leader, *_) = _agent_at_a_follower(bed)
     delay_on_loopback(f"from {leader.ip} ipproto tcp sport {PORTS['server']}", _ROUND_TRIP_SECONDS)
     time.sleep(_FORGIVING_SECONDS)
     agent.http("PUT", "kv/config", "first")
-    with ThreadPoolExecutor(2) as pool, contextlib.ExitStack() as partition:
-        for server, caller in ((follower, spare), (spare, follower), (follower, leader), (leader, follower)):
-            partition.enter_context(server.deaf_to(caller))
+    with ThreadPoolExecutor(2) as pool, bed.cutting_off(follower):
         _give_up_a_write(agent)
         read_back = pool.submit(_overwrite, agent, leader, timeout=2)
         time.sleep(3)
         pool.submit(_outcome, agent, "PUT", "kv/other", "x")
         time.sleep(15)
     return _stays(leader, read_back.result(), seconds=12)  # TCP retransmits 26 to 29 s after the write.
+
+
+def impatient_clients_at_a_cut_off_follower(bed: Bed) -> Finding:
+    """All writes are given up, so no error moves the agent. They work again within 32 s, and none arrives late."""
+    seconds, stays, seen = _outlast_a_partition(bed, is_far=False)
+    return stays and seconds < 32, seen
+
+
+def given_up_write_for_another_datacenter(bed: Bed) -> Finding:
+    """The same with writes for dc2. The follower's TCP repeats those for longer, and the agent has to wait for that."""
+    _, stays, seen = _outlast_a_partition(bed, is_far=True)
+    return stays, seen
+
+
+def large_writes_at_a_paused_follower(bed: Bed) -> Finding:
+    """The agent's follower pauses for 14 s, and one client gives up a write. The large writes of the others succeed."""
+    agent, follower, _ = _agent_at_a_follower(bed)
+    with ThreadPoolExecutor(12) as pool, follower.paused():
+        _give_up_a_write(agent)
+        writes = []
+        for number in range(12):
+            writes.append(pool.submit(_outcome, agent, "PUT", f"kv/large/{number}", "x" * 400_000))
+            time.sleep(1)
+    errors = [error for write in writes if (error := write.result().error)]
+    return not errors, f"{len(errors)} of 12 writes fail{f', the first with {errors[0]}' if errors else ''}"
 
 
 def given_up_write_at_a_lost_follower(bed: Bed) -> Finding:
@@ -370,6 +394,11 @@ def grpc_writes_at_a_paused_leader(bed: Bed) -> Finding:
 CASES: dict[str, Callable[[Bed], Finding]] = {
     case.__name__.replace("_", "-"): case
     for case in (
+        given_up_write_for_another_datacenter,
+        impatient_clients_at_a_cut_off_follower,
+        slow_follower,
+        distant_follower,
+        large_writes_at_a_paused_follower,
         deaf_server,
         deaf_leader,
         given_up_write,
@@ -468,6 +497,27 @@ def _overwrite(agent: Node, leader: Node, timeout: float) -> str:
     wait_for("the second write", lambda: agent.http("PUT", "kv/config", "new", timeout=timeout), 60)
     time.sleep(0.5)  # Two writes that arrive together may swap, in Consul too.
     return _value(leader)
+
+
+def _outlast_a_partition(bed: Bed, is_far: bool) -> tuple[float, bool, str]:
+    """Cuts the agent's follower off until a write succeeds. Returns the seconds, whether it stays, and a report."""
+    leader, follower, _ = servers = leader_first(bed.servers())
+    if is_far:
+        federate(servers, [leader := bed.server(datacenter="dc2").registered()])
+    # The failure of a coordinate's update would move the agent at a random time.
+    agent, path = _agent_of(bed, servers, disable_coordinates=True), f"kv/config?dc={'dc2' if is_far else 'dc1'}"
+    _steer(bed, agent, follower, servers)
+    delay_on_loopback(f"from {leader.ip} ipproto tcp sport {PORTS['server']}", _RETRANSMISSION_GAP_SECONDS)
+    time.sleep(_FORGIVING_SECONDS)
+    agent.http("PUT", path, "first")
+    with bed.cutting_off(follower):
+        began = time.monotonic()
+        wait_for("a write succeeds", lambda: agent.http("PUT", path, "old", timeout=3), 70)
+        seconds = time.monotonic() - began
+        agent.http("PUT", path, "new")
+    time.sleep(seconds + 3)  # TCP doubles its pauses.
+    final = _value(leader)
+    return seconds, final == "new", f"writes fail for {seconds:.0f} s, and the key ends as {final!r}"
 
 
 def _stays(leader: Node, read_back: str, seconds: float) -> Finding:

@@ -227,6 +227,16 @@ class Bed:
         with self.relays.refusing(lambda link: link.protocol == YAMUX and elsewhere(link)):
             return bool(until(lambda: agent.http("GET", "catalog/nodes?stale", timeout=seconds), seconds, pause=0.1))
 
+    @contextlib.contextmanager
+    def cutting_off(self, server: Node) -> Iterator[None]:
+        """Drops the packets of RPC and Raft between a server and all others. A relay would acknowledge them."""
+        with contextlib.ExitStack() as stack:
+            for other in self.nodes:
+                if other.conf.get("server") and other is not server:
+                    stack.enter_context(other.deaf_to(server))
+                    stack.enter_context(server.deaf_to(other))
+            yield
+
     def losing_forwards(self, follower: Node, servers: Sequence[Node]) -> contextlib.AbstractContextManager[None]:
         """Each call that a server forwards closes its connection. Dials, pings and Raft still work."""
         forwards, began = dialled_by([follower], servers), time.monotonic()
