@@ -2,9 +2,9 @@
 
 A seed picks one or two datacenters, a round trip of 1 to 50 ms, and two to four faults: pauses, stalled, lossy or
 refused links, lag, a frozen subscriber, overload, an isolated agent, a server outside the WAN pool, a follower that
-cannot forward, or an address that another cluster takes over. One violation of a safety property fails the seed. With
---consul, the failures, latencies and load of all seeds together are compared with Consul's. tests/faults/README.md has
-the rules.
+cannot forward, or an address that another cluster takes over. Every third seed above 1000 has a partition instead,
+which heals just after the agent has left its server. One violation of a safety property fails the seed. With --consul,
+the failures, latencies and load of all seeds together are compared with Consul's. tests/faults/README.md has the rules.
 """
 
 import argparse

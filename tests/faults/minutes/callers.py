@@ -45,9 +45,11 @@ def send(agent: Node, method: str, path: str, body: Json, timeout: float) -> Res
 class Journal:
     """The clock of a history, and what its callers have seen."""
 
-    def __init__(self, seconds: float, sender: Send = send) -> None:
+    def __init__(self, seconds: float, sender: Send = send, patient_from: int = 0) -> None:
         self.origin = time.monotonic()
         self.seconds = seconds
+        self.patient_from = patient_from
+        """The second at which the callers begin that wait for their writes."""
         self.calls: list[Call] = []
         self.outdated: list[str] = []
         """The checks that have found a view outdated."""
@@ -140,7 +142,7 @@ class Writer:
         self._ended: dict[int, Call] = {}
 
     def run(self) -> None:
-        self._journal.repeat(_PERIOD, self._write)
+        self._journal.repeat(_PERIOD, self._write, self._journal.patient_from)
 
     def _write(self, second: int) -> None:
         name = self._datacenter.name
@@ -176,7 +178,11 @@ class ImpatientWriter:
         first, _ = self._journal.call(f"impatient write to {name} at {due:g}", *request, OLD, GIVE_UP_SECONDS)
         if not first.is_given_up:
             return
-        successor, _ = self._journal.call(f"overwrite in {name} at {due + GIVE_UP_SECONDS:g}", *request, NEW)
+        successor = first
+        while successor.is_given_up:
+            due += GIVE_UP_SECONDS
+            patience = GIVE_UP_SECONDS if due < self._journal.patient_from else PATIENCE_SECONDS
+            successor, _ = self._journal.call(f"overwrite in {name} at {due:g}", *request, NEW, patience)
         if not successor.error:
             self._overwrites[key] = overwrite = Overwrite(first, successor)
             time.sleep(_READ_BACK_SECONDS)
@@ -215,7 +221,7 @@ class Locks:
         """Each call depends on the one before. A call that falls due meanwhile counts as waiting for that one."""
         tenure: Tenure | None = None
         call = Call("", 0, 0)
-        for second in self._journal.every(_PERIOD, first):
+        for second in self._journal.every(_PERIOD, self._journal.patient_from + first):
             name = f"lock by {agent.name} at {second}"
             if call.ended > second + _PERIOD / 2:
                 self._journal.queued[name] = call
@@ -239,7 +245,7 @@ class Locks:
             if self._journal.call(name, agent, "PUT", "session/create", _session(name))[1]:
                 self._created.append(name)
 
-        self._journal.repeat(BEAT, create)
+        self._journal.repeat(BEAT, create, self._journal.patient_from)
 
     def audit(self, exemptions: Exemptions) -> Iterator[Finding]:
         if not self._tenures:
@@ -267,7 +273,7 @@ class Keyring:
         self._removed: dict[int, list[Call]] = {}
 
     def run(self) -> None:
-        self._journal.repeat(BEAT, self._rotate)
+        self._journal.repeat(BEAT, self._rotate, self._journal.patient_from)
 
     def _rotate(self, second: int) -> None:
         calls, body = [], {"Key": gossip_key(second + 1)}

@@ -4,6 +4,7 @@ import contextlib
 import functools
 import itertools
 import random
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -15,7 +16,7 @@ from faults.lab.agents import SETUP_SECONDS
 from faults.lab.bed import Bed, Node, between, bulky, dialled_by, federate, instance, leader_first
 from faults.lab.checks import Failure, until, wait_for
 from faults.lab.relay import background
-from faults.minutes.history import BEAT, Fault, History
+from faults.minutes.history import BEAT, CUT_OFF, Fault, History
 
 SERVICE = "web"
 """The service whose changes the callers follow."""
@@ -75,6 +76,7 @@ class Deployment:
         self.agent, self.subscriber = self.agents
         if history.has("isolate"):
             self.agent.conf["gossip_lan"] = _QUICK_GOSSIP
+        self.agent.conf["disable_coordinates"] = history.has(CUT_OFF)
         self.agent.start()
         if self.far is not self.near:
             federate(self.near.servers, self.far.servers)
@@ -153,6 +155,8 @@ class Deployment:
                     self._restart_outside_the_wan(nodes[0], fault)
                 case "no-forward":
                     stack.enter_context(self.bed.losing_forwards(nodes[0], self.near.servers))
+                case "cut-off":
+                    stack.enter_context(self._cut_off_until_the_agent_moves(nodes[0], fault))
                 case "takeover":
                     stack.enter_context(self._takeover(nodes[0], fault))
                 case _:
@@ -171,6 +175,17 @@ class Deployment:
         began = self._now()
         self.bed.steer(self.agent, server, self.near.servers, BEAT)
         self._note_refusal([other for other in self.near.servers if other is not server], began)
+
+    @contextlib.contextmanager
+    def _cut_off_until_the_agent_moves(self, server: Node, fault: Fault) -> Iterator[None]:
+        """Drops a server's packets to and from all other servers, until a write through the agent has succeeded."""
+        with self.bed.cutting_off(server):
+            until(lambda: self.agent.http("PUT", "kv/moved", "x", timeout=1), fault.end - self._now(), pause=0.1)
+            time.sleep(self._dice.random())
+        print(f"second {self._now():.1f}: the partition heals", file=sys.stderr)
+        if self._now() >= fault.end:
+            raise Failure(f"the agent has stayed with {server.name} throughout {fault}")
+        yield
 
     @contextlib.contextmanager
     def _takeover(self, server: Node, fault: Fault) -> Iterator[None]:

@@ -36,8 +36,14 @@ _SECONDS_MAX = 45
 _ROUND_TRIP_MS_MAX = 50
 _ELECTION_SECONDS = 15
 
-QUICK_SEEDS = (3, 7, 12, 13, 27, 29, 314)
-"""Seeds that together have every kind of fault. The last has a stall that delivers a given-up write late."""
+CUT_OFF = "cut-off"
+"""The only fault of every third seed above 1000. It ends early, just after the agent has left its server."""
+_CUT_OFF_SEEDS_ABOVE = 1000
+_CUT_OFF_SECONDS = 56
+"""Longer than an agent stays with such a server, and than TCP's pauses within that time."""
+
+QUICK_SEEDS = (3, 7, 12, 13, 27, 29, 314, 1002)
+"""Seeds that together have every kind of fault. Seed 314 has a stall that delivers a given-up write late."""
 
 RESTARTS = ("outside-wan", "takeover")
 """The kinds that kill their server, and start it again."""
@@ -73,6 +79,11 @@ class History:
     def seconds(self) -> float:
         return max((fault.end for fault in self.faults), default=0) + CALM_SECONDS
 
+    @property
+    def patient_from(self) -> int:
+        """The second before which all writes are given up. The failure of any other write would move the agent."""
+        return max((math.ceil(fault.end) for fault in self.faults if fault.kind == CUT_OFF), default=0)
+
     def only(self, numbers: Collection[int]) -> "History":
         """A shorter history, with some of the faults."""
         return replace(self, faults=tuple(fault for fault in self.faults if fault.number in numbers))
@@ -98,6 +109,9 @@ def generate(seed: int) -> History:
     datacenters, own_leads = 1 + (dice.random() < 0.35), dice.random() < 0.3
     while True:
         history = History(seed, datacenters, own_leads, _draw(dice, datacenters))
+        if seed > _CUT_OFF_SEEDS_ABOVE and seed % 3 == 0:
+            partition = Fault(1, CUT_OFF, "own", BEAT - LEAD_SECONDS, _CUT_OFF_SECONDS)
+            history = replace(history, own_leads=False, faults=(partition,))
         if all(_can_begin(fault, history) for fault in history.faults):
             # Evenly over the orders of magnitude, so that a LAN's round trips are as common as a WAN's.
             return replace(history, round_trip_ms=round(_ROUND_TRIP_MS_MAX ** dice.random()))

@@ -23,7 +23,7 @@ _GRACE_SECONDS = 10
 
 
 def run(binary: Path, history: History, plants: Sequence[str]) -> Run:
-    journal = Journal(history.seconds, FaultyAgent(plants) if plants else send)
+    journal = Journal(history.seconds, FaultyAgent(plants) if plants else send, history.patient_from)
     try:
         deployment = Deployment(binary, history, journal.now)
         agent, near = deployment.agent, deployment.near

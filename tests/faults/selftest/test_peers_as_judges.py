@@ -11,7 +11,7 @@ from faults.lab.relay import GRPC, RAFT, YAMUX, RequestCounter
 from faults.lab.wire import Wire
 from faults.minutes import judge, numbers, seed_verdict
 from faults.minutes.callers import Journal
-from faults.minutes.history import KINDS, MINUTE, QUICK_SEEDS, RESTARTS, Fault, History, generate
+from faults.minutes.history import CUT_OFF, KINDS, MINUTE, QUICK_SEEDS, RESTARTS, Fault, History, generate
 from faults.minutes.runs import Program, file_name
 from faults.minutes.safety import Call, Exemptions
 from faults.proxies.plan import PATHS, RELOAD, Path, is_worse
@@ -53,7 +53,7 @@ class Histories(unittest.TestCase):
         self.assertEqual((min(round_trips), max(round_trips)), (1, 50))
 
     def test_the_seeds_of_the_full_tier_have_every_kind(self) -> None:
-        self.assertEqual({fault.kind for seed in QUICK_SEEDS for fault in generate(seed).faults}, set(KINDS))
+        self.assertEqual({fault.kind for seed in QUICK_SEEDS for fault in generate(seed).faults}, {*KINDS, CUT_OFF})
 
     def test_no_other_fault_signals_a_server_that_is_restarted(self) -> None:
         for history in map(generate, range(1, 401)):
