@@ -88,7 +88,7 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  "round trips of writes, consistent reads, catching up and large replies", (ROOT, IP, NFT, TUN)),
     ],
     "Servers and client agents with TLS and ACLs, at default timing": [
-        Scenario("matrix", "matrix", "12 min",
+        Scenario("matrix", "matrix", "15 min",
                  "seconds of outage of each way in, while each dependency fails",
                  (ROOT, IP, NFT, TUN, LOOP, MKFS, FSFREEZE), ConsulRole.BESIDE),
         Scenario("soak", "soak", "66 min",
@@ -100,7 +100,7 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  ConsulRole.BESIDE),
         Scenario("planted-faults", "minutes.planted", "3 min",
                  "the judge of bad-minutes reports each fault that is planted", (ROOT, IP), ConsulRole.NONE),
-        Scenario("failed-servers", "failed_servers", "3 min",
+        Scenario("failed-servers", "failed_servers", "5 min",
                  "histories in which an agent has to leave a server, or outlast an election", (ROOT, IP, NFT, TUN)),
         Scenario("stalls", "stalls", "3 min",
                  "histories in which a remedy can do more harm than waiting", (ROOT, IP), _PEER),

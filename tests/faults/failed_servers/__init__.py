@@ -1,4 +1,4 @@
-"""Histories in which a client agent has to leave a server, or a call has to outlast an election.
+"""Histories in which a client agent has to leave a server, a call has to outlast an election, or a follower is slow.
 
 They hold with Consul as `--binary`, unless its keepalive happens to expire during a pause. The exceptions are
 `peerings-at-a-paused-leader` and `grpc-writes-at-a-paused-leader`, where Consul's calls wait for that keepalive, and

@@ -81,7 +81,7 @@ def main(options: Options) -> int:
         goal(f"every row of {program} is measured", judge.measurement_faults(rows, options.rows) + crashes)
     goal(
         f"no outage where a probe does not need the failed part (tolerance {judge.UNRELATED_SECONDS_MAX:g} s, "
-        f"or {judge.FAILOVER_SECONDS_MAX} s to fail over), and none beyond Consul's worst case",
+        f"or {judge.FAILOVER_SECONDS_MAX} s to fail over), and none beyond Consul's recorded worst",
         judge.spread_faults(results["proconsul"]),
     )
     if "consul" in results:

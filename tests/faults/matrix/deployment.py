@@ -68,6 +68,8 @@ class Deployment:
             "acl": {**ACL, "tokens": {"agent": self.token, "default": self.token}},
             # All probes come from one address, and an agent that hangs still counts the requests that timed out.
             "limits": {"http_max_conns_per_client": 900},
+            # The failure of such a write would move the agent at a random time.
+            "disable_coordinates": True,
         }
         self.disk = Disk(self.agent.data)
         self.agent.start()
@@ -127,7 +129,7 @@ class Deployment:
                 return _killed(self.victims)
             case _, "slow":
                 return self.network.delaying(hosts, others, SLOW)
-            case _, "cut-off":
+            case _, "cut-off" | "cut-off-busy":
                 return self.network.dropping(hosts, [s.host for s in self.servers if s not in self.victims])
         return self.network.dropping(hosts, others)
 

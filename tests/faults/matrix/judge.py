@@ -1,7 +1,6 @@
 """Turns the attempts of probes into seconds of outage, and those into faults. Pure."""
 
 import copy
-import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -15,6 +14,8 @@ from faults.matrix.plan import (
     EXEMPTIONS,
     PERIOD,
     PROBES,
+    RECORDED,
+    TOTALLED,
     WORST_CASES,
 )
 
@@ -82,13 +83,15 @@ def cell(attempts: Sequence[Attempt], began: float, back: float, ended: float) -
     }
 
 
-def _limit(row: str, probe: str) -> float:
-    """The seconds for which a cell may be out, during and after the fault."""
+def limit_of(row: str, probe: str) -> float | None:
+    """The seconds for which a cell may be out, during and after the fault. None: it may be out for the whole fault."""
     dependency = row.partition(":")[0]
-    if own := (EXEMPTIONS | WORST_CASES).get((row, probe)):
-        return own
-    if dependency in PROBES[probe].needs:
-        return math.inf
+    if (row, probe) in WORST_CASES:
+        return WORST_CASES[row, probe]
+    if (row, probe) in RECORDED:
+        return RECORDED[row, probe] + WORSE_SECONDS_MAX
+    if dependency in PROBES[probe].needs or probe in (*EXEMPTIONS.get(row, ()), *TOTALLED.get(row, ())):
+        return None
     return FAILOVER_SECONDS_MAX if dependency in PROBES[probe].leaves else UNRELATED_SECONDS_MAX
 
 
@@ -97,13 +100,15 @@ def spread_faults(ours: Rows) -> list[str]:
     faults = []
     for name, row in ours.items():
         for probe, found in row["cells"].items():
-            limit = _limit(name, probe)
-            seconds = round(found["during"] + found["back"], 1)
+            limit, seconds, when = limit_of(name, probe), round(found["during"] + found["back"], 1), ""
+            if limit is None:
+                limit = DEPENDENCIES[name.partition(":")[0]].recovery + WORSE_SECONDS_MAX
+                seconds, when = found["back"], " after the fault"
             cause = next(iter(found["errors"]), "no attempt has finished")
             if not found["recovered"]:
                 faults.append(f"{name} {probe}: still out {BACK_SECONDS_MAX} s after the fault ({cause})")
             elif seconds > limit:
-                faults.append(f"{name} {probe}: out for {seconds:g} s, and the limit is {limit:g} s ({cause})")
+                faults.append(f"{name} {probe}: out for {seconds:g} s{when}, and the limit is {limit:g} s ({cause})")
     return faults
 
 
@@ -111,8 +116,12 @@ def comparison_faults(ours: Rows, consuls: Rows) -> list[str]:
     """The cells that are worse than Consul's."""
     faults = []
     for name in filter(consuls.__contains__, ours):
+        totalled = [probe for probe in TOTALLED.get(name, ()) if probe in ours[name]["cells"]]
+        mine, theirs = (_total(rows[name], totalled) for rows in (ours, consuls))
+        if round(mine - theirs, 1) > WORSE_SECONDS_MAX * len(totalled):
+            faults.append(f"{name} {', '.join(totalled)}: out for {mine:g} s in total, and Consul for {theirs:g} s")
         for probe, own in ours[name]["cells"].items():
-            if (name, probe) in WORST_CASES:
+            if (name, probe) in WORST_CASES or probe in totalled:
                 continue
             other = consuls[name]["cells"].get(probe, own)  # an earlier run may lack a probe
             for when, mine, theirs in (
@@ -122,6 +131,10 @@ def comparison_faults(ours: Rows, consuls: Rows) -> list[str]:
                 if round(mine - theirs, 1) > WORSE_SECONDS_MAX:
                     faults.append(f"{name} {probe}: out for {mine:g} s {when} the fault, and Consul for {theirs:g} s")
     return faults
+
+
+def _total(row: Row, probes: Sequence[str]) -> float:
+    return round(sum(found["during"] + found["back"] for probe, found in row["cells"].items() if probe in probes), 1)
 
 
 def worst_of(first: Row, second: Row) -> Row:

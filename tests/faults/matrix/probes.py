@@ -6,7 +6,7 @@ import itertools
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import IO, TypeAlias
 
@@ -38,6 +38,8 @@ class Probes:
         self._ports = itertools.count(1)
         self.starved = 0.0
         """The seconds in which the harness or the agent hardly got a core. The reader resets it."""
+        self.resting: Collection[str] = ()
+        """The probes that make no attempt at present."""
         self.attempts: dict[str, list[judge.Attempt]] = {
             name: [] for name in PROBES if not (deployment.in_secondary and name in _WITH_PEERING)
         }
@@ -113,6 +115,8 @@ class Probes:
                 self.starved += elapsed
 
     def _attempt(self, name: str, call: Call) -> None:
+        if name in self.resting:
+            return
         start = time.monotonic()
         failure = None
         try:

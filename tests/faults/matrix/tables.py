@@ -59,7 +59,7 @@ def _longest(
 
 
 def _aligned(head: str, cells: Iterable[str]) -> str:
-    return f"{head:20}" + "".join(f"{cell:>11}" for cell in cells)
+    return f"{head:20}" + "".join(f"{cell:>13}" for cell in cells)
 
 
 def _markdown(cells: Iterable[str]) -> str:

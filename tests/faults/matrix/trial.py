@@ -15,7 +15,7 @@ from faults.lab.agents import PORTS, Agent, healthy_leader
 from faults.lab.processes import raise_priority
 from faults.matrix import judge
 from faults.matrix.deployment import Deployment
-from faults.matrix.plan import BACK_SECONDS_MAX, CALM_SECONDS, DEADLINE, DEPENDENCIES, PERIOD
+from faults.matrix.plan import BACK_SECONDS_MAX, CALM_SECONDS, DEADLINE, PERIOD, RESTING, fault_seconds
 from faults.matrix.probes import Probes
 
 _CALM_WITHIN_SECONDS = 60
@@ -36,20 +36,24 @@ def main(binary: str, rust_client: str, *rows: str) -> None:
 def _measure(deployment: Deployment, probes: Probes, dependency: str, mode: str) -> judge.Row:
     deployment.victims = _choose_victims(deployment, probes, dependency)
     _require_calm(probes)
+    row = f"{dependency}:{mode}"
+    probes.resting = resting = RESTING.get(row, ())
+    time.sleep(PERIOD if resting else 0)  # for their last writes
     probes.starved = 0
     time_of_day = time.strftime("%T", time.gmtime())
     began = time.monotonic()
     with deployment.fault(dependency, mode):
-        time.sleep(DEPENDENCIES[dependency].seconds)
-    back = time.monotonic()
+        time.sleep(fault_seconds(row))
+    back, probes.resting = time.monotonic(), ()
     for servers in (deployment.servers, deployment.remote, [deployment.peer]):
         healthy_leader(servers)  # until then, a return may still cause an outage, or a watch may have nothing to miss
     time.sleep(CALM_SECONDS + PERIOD)
     until(lambda: not probes.failing(CALM_SECONDS), back + BACK_SECONDS_MAX - time.monotonic(), pause=0.5)
     ended = time.monotonic()
     deployment.require_running()
+    active = [name for name in probes.attempts if name not in resting]
     return {
-        "cells": {name: judge.cell(attempts[:], began, back, ended) for name, attempts in probes.attempts.items()},
+        "cells": {name: judge.cell(probes.attempts[name][:], began, back, ended) for name in active},
         "began": time_of_day,
         "victims": [victim.name for victim in deployment.victims],
         "starved": round(probes.starved, 1),

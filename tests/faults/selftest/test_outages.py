@@ -1,6 +1,7 @@
 """The judges of `matrix` and `soak`, and the stalls of `flood`."""
 
 import argparse
+import itertools
 import unittest
 from collections.abc import Callable
 
@@ -9,7 +10,7 @@ from faults.cluster.judge import Write
 from faults.lab import Refused
 from faults.matrix import judge, rows_named, tables
 from faults.matrix.judge import Attempt
-from faults.matrix.plan import DEPENDENCIES, EXEMPTIONS, PROBES, ROWS, WORST_CASES
+from faults.matrix.plan import DEPENDENCIES, EXEMPTIONS, PERIOD, PROBES, ROWS, TOTALLED, WORST_CASES, fault_seconds
 from faults.matrix.watches import Beacon, Watch
 from faults.soak.judge import RESOURCES, growth_faults
 
@@ -51,14 +52,18 @@ class Goals(unittest.TestCase):
             (rows("datacenter:silent", "dns", 2), True),
             (rows("datacenter:silent", "dns", 0, back=2), True),
             (rows("datacenter:silent", "remote-read", 25, back=9), False),
+            (rows("datacenter:silent", "remote-read", 0, back=11), True),
+            (rows("leader:refusing", "write", 16), False),
+            (rows("leader:refusing", "write", 24), True),
+            (rows("server:cut-off", "write", 49), True),
             (rows("datacenter:silent", "remote-read", 25, recovered=False), True),
             (rows("server:cut-off", "xds", 15), False),
             (rows("server:cut-off", "xds", 16), True),
-            (rows("server:cut-off", "register", 24), False),
+            (rows("server:cut-off-busy", "register", 24), False),
             (rows("server:refusing", "register", 24), True),
             (rows("server:slow", "read", 24), False),
             (rows("server:slow", "read", 24, back=4), True),
-            (rows("server:silent", "register", 24, back=7), True),
+            (rows("server:silent", "register", 41, back=3), True),
             (rows("server:slow", "stale-read", 16), True),
             (rows("server:slow", "client-write", 16), True),
             (rows("server:slow", "leaf", 2), True),
@@ -97,26 +102,39 @@ class Goals(unittest.TestCase):
         for probe in PROBES.values():
             self.assertLessEqual({*probe.needs, *probe.leaves}, set(DEPENDENCIES))
         for name, dependency in DEPENDENCIES.items():
-            self.assertGreater(dependency.seconds, judge.FAILOVER_SECONDS_MAX)
             if dependency.witness:
                 self.assertIn(name, PROBES[dependency.witness].needs)
 
     def test_an_exemption_names_a_cell_that_has_a_limit_and_is_not_the_rust_clients(self) -> None:
-        for row, probe in EXEMPTIONS:
+        for row, probe in [
+            (name, each) for name, probes in (*EXEMPTIONS.items(), *TOTALLED.items()) for each in probes
+        ]:
             self.assertIn(row, ROWS)
             self.assertNotIn(row.partition(":")[0], PROBES[probe].needs)
             self.assertNotEqual(PROBES[probe].group, "Rust client")
 
-    def test_an_agent_that_stalls_fails_every_cell_that_does_not_need_the_failed_part(self) -> None:
+    def test_every_fault_outlasts_the_limits_of_its_row(self) -> None:
+        for row, probe in itertools.product(ROWS, PROBES):
+            self.assertLess(judge.limit_of(row, probe) or 0, fault_seconds(row) - PERIOD, (row, probe))
+
+    def test_an_agent_that_stalls_fails_every_cell(self) -> None:
         for row in ROWS:
-            dependency = row.partition(":")[0]
-            back = DEPENDENCIES[dependency].seconds
-            stalled = [Attempt(at, at + 3, "timed out" if at < back + 8 else None) for at in range(back + 20)]
-            cell = judge.cell(stalled, 0, back, back + 20)
+            back = fault_seconds(row)
+            stalled = [Attempt(at, at + 3, "timed out" if at < back + 13 else None) for at in range(back + 25)]
+            cell = judge.cell(stalled, 0, back, back + 25)
+            self.assertTrue(cell["recovered"])
             for probe in PROBES:
-                faults = judge.spread_faults(rows(row, probe, cell["during"], cell["back"], cell["recovered"]))
-                has_limit = dependency not in PROBES[probe].needs or (row, probe) in WORST_CASES
-                self.assertEqual(bool(faults), has_limit, (row, probe))
+                self.assertTrue(judge.spread_faults(rows(row, probe, cell["during"], cell["back"])), (row, probe))
+
+    def test_the_watches_at_a_slow_server_are_compared_by_their_total(self) -> None:
+        def watches(*outages: float) -> judge.Rows:
+            row = rows("server:slow", "watch", 0)
+            for probe, seconds in zip(TOTALLED["server:slow"], outages, strict=True):
+                row["server:slow"]["cells"] |= rows("", probe, seconds)[""]["cells"]
+            return row
+
+        self.assertFalse(judge.comparison_faults(watches(24, 24, 0, 0, 15), watches(0, 0, 24, 24, 0)))
+        self.assertTrue(judge.comparison_faults(watches(24, 24, 0, 0, 16), watches(0, 0, 24, 24, 0)))
 
     def test_rows_are_chosen_by_name_or_dependency(self) -> None:
         self.assertEqual(rows_named("disk,peer:slow"), ["peer:slow", "disk:refusing", "disk:silent", "disk:slow"])
