@@ -84,16 +84,22 @@ def given_up_write_for_another_datacenter(bed: Bed) -> Finding:
 
 
 def large_writes_at_a_paused_follower(bed: Bed) -> Finding:
-    """The agent's follower pauses for 14 s, and one client gives up a write. The large writes of the others succeed."""
-    agent, follower, _ = _agent_at_a_follower(bed)
-    with ThreadPoolExecutor(12) as pool, follower.paused():
+    """The agent's follower pauses until gossip has lost it, and one client gives up a write. Large writes succeed.
+
+    They close the connection's window. With the bed's small buffers they also block the agent's writing, which
+    Consul's yamux allows for 10 s, so the pause ends before that.
+    """
+    agent, follower, _ = _agent_at_a_follower(bed, gossip_lan={**_QUICK_GOSSIP, "suspicion_mult": 12})
+    time.sleep(_FORGIVING_SECONDS)
+    with ThreadPoolExecutor(8) as pool, follower.paused():
         _give_up_a_write(agent)
-        writes = []
-        for number in range(12):
-            writes.append(pool.submit(_outcome, agent, "PUT", f"kv/large/{number}", "x" * 400_000))
-            time.sleep(1)
+        time.sleep(0.2)
+        writes = [pool.submit(_outcome, agent, "PUT", f"kv/large/{number}", "x" * 250_000) for number in range(8)]
+        wait_for("gossip loses the follower", lambda: follower.name in agent.failed_members(), 6, pause=0.2)
+        agent.http("PUT", "kv/elsewhere", "x")
+        time.sleep(3)
     errors = [error for write in writes if (error := write.result().error)]
-    return not errors, f"{len(errors)} of 12 writes fail{f', the first with {errors[0]}' if errors else ''}"
+    return not errors, f"{len(errors)} of 8 writes fail{f', the first with {errors[0]}' if errors else ''}"
 
 
 def given_up_write_at_a_lost_follower(bed: Bed) -> Finding:
