@@ -19,9 +19,9 @@ pub struct Options {
     pub address: String,
     /// Directory of log, vote and snapshots: `data_dir/raft`.
     pub directory: PathBuf,
-    /// Silence of the leader after which a follower may start an election. Heartbeats go out ten times in it, and at least
-    /// every 100 ms. A leader that no quorum answers for half of this time stops leading.
-    /// Servers of one cluster may have different values.
+    /// Silence of the leader after which a follower may start an election. Heartbeats go out ten times in it, and at
+    /// least every 100 ms. A leader that no quorum answers for half of this time stops leading. Servers of one cluster
+    /// may have different values.
     pub heartbeat_timeout: Duration,
     /// A candidate first asks whether it could win, so that a server that was cut off deposes no leader.
     pub pre_vote: bool,

@@ -35,7 +35,7 @@ impl Timing {
         }
     }
 
-    /// Most heartbeats in flight to one follower. The response to a further one would come too late to extend the lease.
+    /// Most heartbeats in flight to one follower. A further one would be answered too late to extend the lease.
     pub(crate) fn heartbeats_in_flight_max(&self) -> usize {
         self.lease.div_duration_f64(self.step).round() as usize
     }

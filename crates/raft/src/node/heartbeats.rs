@@ -1,8 +1,9 @@
 //! A leader's heartbeats. Each follower gets them on a connection of their own, where they wait for no entries and no disk.
 //!
-//! Heartbeats go out at every step, also while earlier ones are in flight. If the leader waited for each response, a distant follower
-//! would hear from it once in a round trip, and autopilot would take that follower for unhealthy. The lease, which counts from the time
-//! at which a heartbeat was sent, would lapse too. Both Consul and proconsul respond to the requests of a connection in order.
+//! Heartbeats go out at every step, also while earlier ones are in flight. If the leader waited for each response, a
+//! distant follower would hear from it once in a round trip, and autopilot would take that follower for unhealthy. The
+//! lease, which counts from the time at which a heartbeat was sent, would lapse too. Both Consul and proconsul respond
+//! to the requests of a connection in order.
 use std::{collections::VecDeque, convert::Infallible, io, sync::Arc};
 
 use tokio::{

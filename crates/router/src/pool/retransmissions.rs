@@ -5,7 +5,7 @@
 //! its other calls at a server that has only paused. A short user timeout ends it only if its packets are being lost.
 //!
 //! Linux applies that timeout to a closed window too, which large requests to a paused server cause. So it is set only
-//! until the bytes up to the given-up write are acknowledged. After that, dropping the connection would withhold nothing.
+//! until the bytes up to the given-up write are acknowledged. After that, a drop would withhold nothing.
 use std::{
     net::SocketAddr,
     ops::Range,
