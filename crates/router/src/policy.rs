@@ -61,8 +61,13 @@ pub(crate) trait CallerRules {
 
     /// Returns true if that time counts from the call's beginning, and false if it counts from this first failure.
     fn counts_first_attempt(&self, cause: &Cause) -> bool {
-        // An attempt that was not lost has itself been a wait for a server or a leader.
-        cause.fact() != Fact::Lost || matches!(cause, Cause::Frozen(_))
+        match cause {
+            // A dial has its own time limit, which may be longer than the hold time.
+            Cause::Dial(_) => false,
+            Cause::Frozen(_) => true,
+            // An attempt that was not lost has itself been a wait for a server or a leader.
+            _ => cause.fact() != Fact::Lost,
+        }
     }
 
     /// Returns how a call with this failure pauses between its attempts. `hold` is the configured hold time.

@@ -103,3 +103,17 @@ async fn a_shared_fetch_outlives_its_first_caller_only_without_inherited_deadlin
         let _may_time_out = meanwhile(hasty.call::<bool>("Cache.Get", &()), MS * 100, patient).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_first_dial_does_not_use_up_the_hold_time() {
+    for system in SYSTEMS {
+        let world = World::new(1).await;
+        let client = world.builder().hold(SECOND * 2).build().await.unwrap();
+        world.machines[0].state.lock().drops_dials = true;
+        // The first dial hangs until its time limit, which is longer than the hold time. The second dial succeeds.
+        let recovers = async || world.machines[0].state.lock().drops_dials = false;
+        let (result, time) = timed(meanwhile(Job::write(0).send(&client, system), SECOND, recovers)).await;
+        assert!(result.is_ok() && time > SECOND * 2, "{system:?}: {result:?} after {time:?}");
+        assert_eq!(world.machines[0].state.lock().dials, 2, "{system:?}");
+    }
+}
