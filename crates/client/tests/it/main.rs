@@ -3,6 +3,7 @@
 
 mod cluster; // the server's methods behind links that can be cut
 mod cut_off; // locks whose holders cannot reach the servers
+mod dials; // dials, their pauses and their errors
 mod discovery; // discovery of servers
 mod examples; // the examples, against a server
 mod fake_cluster; // scripted servers on a virtual network

@@ -3,7 +3,10 @@ use std::{
     collections::VecDeque,
     convert::Infallible,
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -70,6 +73,7 @@ fn message(fields: &[u8]) -> Bytes {
 struct FakeServer {
     address: String,
     answers: watch::Sender<Answers>,
+    open_connections: AtomicUsize,
 }
 
 impl FakeServer {
@@ -103,16 +107,21 @@ impl FakeServer {
 
     async fn start(listener: TcpListener) -> Arc<Self> {
         let address = listener.local_addr().expect("an address").to_string();
-        let server = Arc::new(Self { address, answers: watch::Sender::new(ALL_GOOD) });
+        let server = Arc::new(Self { address, answers: watch::Sender::new(ALL_GOOD), open_connections: 0.into() });
         let answering = Arc::clone(&server);
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
-                let answering = Arc::clone(&answering);
+                let (answering, counting) = (Arc::clone(&answering), Arc::clone(&answering));
                 let answers = service_fn(move |request| {
                     let answering = Arc::clone(&answering);
                     async move { Ok::<_, Infallible>(answering.answer(request).await) }
                 });
-                tokio::spawn(http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(tcp), answers));
+                let connection = http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(tcp), answers);
+                tokio::spawn(async move {
+                    counting.open_connections.fetch_add(1, SeqCst);
+                    let _closed = connection.await;
+                    counting.open_connections.fetch_sub(1, SeqCst);
+                });
             }
         });
         server
@@ -239,4 +248,34 @@ async fn a_server_that_refuses_or_ends_the_watch_is_left_whatever_it_says() {
     let (first, second) = in_use(&watch, &cluster).await;
     first.tell(Answers { list: Some(Code::Ok), ..ALL_GOOD });
     moved_to(&watch, second).await;
+}
+
+#[tokio::test]
+async fn calls_share_the_connection_of_the_watch_which_closes_when_its_server_sheds_load() {
+    let cluster = cluster().await;
+    // The watch does not get to another server.
+    let backoff = Backoff { first: Duration::from_secs(3600), most: Duration::from_secs(3600) };
+    let channel = GrpcOptions { retries: false, ..GrpcOptions::default() };
+    let options = ServerWatchOptions { backoff, channel, ..ServerWatchOptions::default() };
+    let watch = ServerWatch::start([cluster[0].address.clone()], options).expect("no token");
+    assert_eq!(ask(&watch).await, Code::Ok);
+    assert_eq!(cluster[0].open_connections.load(SeqCst), 1);
+    cluster[0].tell(Answers { query: Code::ResourceExhausted, ..ALL_GOOD });
+    assert_eq!(ask(&watch).await, Code::ResourceExhausted);
+    proconsul_testkit::until("the connection closes", async || cluster[0].open_connections.load(SeqCst) == 0).await;
+}
+
+#[tokio::test]
+async fn no_call_goes_to_a_server_that_has_not_passed_the_check_of_its_features() {
+    let cluster = cluster().await;
+    for server in &cluster {
+        server.tell(Answers { features: Code::PermissionDenied, ..ALL_GOOD });
+    }
+    let watch = watching(&cluster, true);
+    let mut request = tonic::Request::new(QueryRequest::default());
+    request.set_timeout(Duration::from_millis(200));
+    let status = DnsServiceClient::new(watch.channel()).query(request).await.expect_err("no server is in use");
+    assert_eq!(status.code(), Code::DeadlineExceeded);
+    cluster[1].tell(ALL_GOOD);
+    assert_eq!(ask(&watch).await, Code::Ok);
 }

@@ -23,3 +23,4 @@ mod routing; // resolvers and splitters
 mod service; // the service of the tests, and its callers
 mod sidecars; // both directions through a real Envoy
 mod splits; // keys, errors, gateways, peers and header changes
+mod streams; // the dials of `Mesh::connect`
