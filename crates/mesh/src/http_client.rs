@@ -24,11 +24,10 @@ use tracing::Instrument;
 
 pub use self::bodies::ResponseBody;
 use self::{bodies::RequestBody, measured::Measurement};
-use crate::{
-    Error, Mesh,
-    lookup::Routing,
-    upstreams::{NONE_LISTED, service_of},
-};
+use crate::{Error, Mesh, lookup::Routing, upstreams::service_of};
+
+/// The cause of an error for a service without instances.
+const NONE_LISTED: &str = "none is listed as healthy";
 
 /// A load-balancing HTTP client for services in the mesh, created by [`Mesh::http_client`]. It is a tower service, and its clones share
 /// their connections.
@@ -180,7 +179,7 @@ fn set_framing(request: &mut Request<AnyBody>) {
     request.headers_mut().insert(name, value);
 }
 
-fn error_of(service: &str, routing: &Routing, error: &SendError) -> Error {
+pub(crate) fn error_of(service: &str, routing: &Routing, error: &SendError) -> Error {
     let service = service.to_owned();
     let cause = match (&error.cause, &error.server) {
         (Cause::NoRoute(_), _) if routing.endpoints().next().is_some() => {

@@ -8,16 +8,14 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
-    time::Duration,
 };
 
-use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use futures_util::{FutureExt, future::BoxFuture};
 use http::Uri;
 use hyper_util::{
     client::legacy::connect::{Connected, Connection},
     rt::TokioIo,
 };
-use proconsul_rpc::Code;
 use proconsul_tls::io_in_words;
 use rustls::pki_types::ServerName;
 use tokio::{
@@ -32,14 +30,12 @@ use self::pooled::PooledConnection;
 use crate::{
     Error, Mesh,
     chain::DEFAULT_CONNECT_TIMEOUT,
+    http_client::error_of,
     identity::ClientTls,
     keepalive,
     lookup::Endpoint,
-    upstreams::{Attempt, Attempts, HOLD, Upstream, service_of},
+    upstreams::{HOLD, Upstream, service_of},
 };
-
-/// Time after which the next instance is dialled, beside those that have not responded yet.
-const NEXT_ATTEMPT_DELAY: Duration = Duration::from_secs(1);
 
 impl Mesh {
     /// Opens an mTLS stream to an instance of `service`, for any protocol. It picks and verifies the instance as [`client`](Self::client)
@@ -73,37 +69,16 @@ impl Mesh {
     /// # Errors
     /// Returns [`Error::Unreachable`] if no instance accepts a connection within 7 s. It can also fail like a [`Lookup`](crate::Lookup).
     pub async fn connect(&self, service: &str) -> Result<MeshStream, Error> {
-        connect_to(self.upstream(service).await?).instrument(tracing::debug_span!("connect", service)).await
+        connect_to(service, self.upstream(service).await?).await
     }
 }
 
-async fn connect_to(upstream: Arc<Upstream>) -> Result<MeshStream, Error> {
-    let mut attempts = Attempts::new(&upstream);
-    let connected = timeout(HOLD, Box::pin(dial_any(&upstream.tls, &mut attempts))).await;
-    let stream = connected.map_err(|_| attempts.unreachable())??;
-    Ok(MeshStream { _upstream: Some(Arc::clone(&upstream)), ..stream })
-}
-
-/// Dials the instances in the picker's order, until one accepts.
-async fn dial_any(tls: &ClientTls, attempts: &mut Attempts<'_>) -> Result<MeshStream, Error> {
-    let mut dials = FuturesUnordered::new();
-    loop {
-        if let Some(Attempt { picked, endpoint }) = attempts.next_of_round() {
-            attempts.dialling(&endpoint);
-            dials.push(dial(tls, endpoint, None).map(|result| (picked, result)));
-        }
-        match timeout(NEXT_ATTEMPT_DELAY, dials.next()).await {
-            Ok(Some((picked, Ok(stream)))) => {
-                picked.finish_stream(Code::Ok);
-                return Ok(stream);
-            }
-            Ok(Some((picked, Err(error)))) => {
-                attempts.failed(format!("{}: {error}", picked.address()));
-                picked.unreachable();
-            }
-            Ok(None) => attempts.await_round().await?,
-            Err(_still_waiting) => {}
-        }
+async fn connect_to(service: &str, upstream: Arc<Upstream>) -> Result<MeshStream, Error> {
+    let pools = &upstream.pools;
+    let connecting = upstream.http.connect(HOLD, |server| async move { Ok(pools.stream(&server, None).await?) });
+    match Box::pin(connecting).instrument(tracing::debug_span!("connect", service)).await {
+        Ok(stream) => Ok(MeshStream { _upstream: Some(upstream), ..stream }),
+        Err(error) => Err(error_of(service, &upstream.routing.borrow(), &error)),
     }
 }
 
@@ -155,7 +130,7 @@ impl tower_service::Service<Uri> for Mesh {
                 };
                 upstream.header_warning.call_once(warn);
             }
-            let stream = connect_to(upstream).instrument(tracing::debug_span!("connect", service)).await?;
+            let stream = connect_to(service, upstream).await?;
             let unusable =
                 |error: io::Error| Error::Unreachable { service: service.to_owned(), cause: error.to_string() };
             let mut stream = stream.for_http().map_err(unusable)?;

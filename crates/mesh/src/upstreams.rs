@@ -1,4 +1,4 @@
-//! The services that streams and the HTTP client call, each with its routing, its router and its picker.
+//! The services that streams and the HTTP client call, each with its routing and its router.
 use std::{
     collections::{HashMap, HashSet},
     sync::{Arc, Weak},
@@ -9,9 +9,8 @@ use futures_util::{Stream, StreamExt};
 use http::Uri;
 use parking_lot::Mutex;
 use proconsul_router::{
-    Directory, Order, Policy, Router, RouterOptions, ServerMeta, grpc::Http2Settings, plain_http::HttpChannel,
+    Balance, Directory, Order, Policy, Router, RouterOptions, ServerMeta, grpc::Http2Settings, plain_http::HttpChannel,
 };
-use proconsul_rpc::{Balance, PickedAttempt, PickedRequest, ServerPicker, Split};
 use tokio::{
     sync::{OnceCell, watch},
     task::JoinSet,
@@ -31,12 +30,6 @@ use crate::{
 
 /// Time for which a stream or a request is tried, also while no instance is listed. A client holds a call for as long.
 pub(crate) const HOLD: Duration = Duration::from_secs(7);
-
-/// The cause of an error for a service without instances.
-pub(crate) const NONE_LISTED: &str = "none is listed as healthy";
-
-/// Pause after every instance has failed, unless the list changes.
-const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
 /// Time after its last use at which a service without instances is no longer watched. Other services stay, so that their last
 /// instances can be called while the agent is down.
@@ -123,16 +116,11 @@ impl Upstreams {
 
 /// One service. Its watches end when this is dropped.
 pub(crate) struct Upstream {
-    service: String,
-    pub(crate) tls: Arc<ClientTls>,
     pub(crate) http: HttpChannel,
-    /// Chooses the instances of the HTTP client.
+    /// Chooses the instance of each request and of each stream.
     router: Router,
-    pools: Pools,
-    /// The picker changes only while this is locked, so a pick and the routing always belong together.
+    pub(crate) pools: Pools,
     pub(crate) routing: watch::Sender<Routing>,
-    /// Chooses the instances of streams.
-    picker: ServerPicker,
     /// Warns that the connector ignores the settings for single requests.
     pub(crate) header_warning: std::sync::Once,
     tasks: Mutex<JoinSet<()>>,
@@ -169,17 +157,13 @@ impl Mesh {
     async fn follow(&self, service: &str) -> Result<Arc<Upstream>, Error> {
         let selection = Selection::of(service.to_owned());
         let mut lists = upstream::follow(&self.agent, selection, Some(self.identity.datacenter())).await?;
-        let tls = Arc::new(ClientTls::new(&self.identity)?);
-        let pools = Pools::new(Arc::clone(&tls));
+        let pools = Pools::new(ClientTls::new(&self.identity)?);
         let (router, http) = http_channel(&pools);
         let upstream = Arc::new(Upstream {
-            service: service.to_owned(),
             http,
             router: router.clone(),
             pools: pools.clone(),
-            tls,
             routing: watch::Sender::default(),
-            picker: ServerPicker::new(Balance::RoundRobin),
             header_warning: std::sync::Once::new(),
             tasks: Mutex::default(),
         });
@@ -199,8 +183,10 @@ impl Mesh {
 }
 
 fn http_channel(pools: &Pools) -> (Router, HttpChannel) {
-    let directory =
-        Directory::new(DATACENTER, "", Order::Balanced, fastrand::u64(..)).with_balance(Balance::RoundRobin);
+    // No request is sent twice to a handler, so a retry budget would only delay the dials of streams.
+    let directory = Directory::new(DATACENTER, "", Order::Balanced, fastrand::u64(..))
+        .with_balance(Balance::RoundRobin)
+        .with_retry_budget(0.0, u32::MAX);
     let mut options = RouterOptions { hold: HOLD, ..RouterOptions::default() };
     options.pool.connections_max = CONNECTIONS_MAX;
     options.pool.connect_timeout = HTTP2_CONNECT_TIMEOUT;
@@ -227,75 +213,6 @@ impl Upstream {
         let server = |endpoint: &Endpoint| ServerMeta::at(DATACENTER, &endpoint.to_string(), endpoint.address);
         self.pools.set_instances(&new);
         self.router.set_splits(DATACENTER, &Vec::from_iter(new.splits.iter().map(|split| split.map(server))));
-        let without_routes = |split: &Split<Endpoint>| {
-            let mut split = split.map(|endpoint| (endpoint.address, endpoint.to_string()));
-            split.group = None;
-            split
-        };
-        let splits: Vec<_> = new.splits_of_connections().map(without_routes).collect();
-        self.routing.send_modify(|routing| {
-            self.picker.set_named_splits(&splits);
-            *routing = new;
-        });
-    }
-}
-
-/// The attempts of one stream. Each round tries every instance once.
-pub(crate) struct Attempts<'u> {
-    upstream: &'u Upstream,
-    routing: watch::Receiver<Routing>,
-    round: PickedRequest,
-    /// The state of the latest attempt.
-    cause: Option<String>,
-}
-
-/// The picker's choice for one attempt.
-pub(crate) struct Attempt {
-    pub(crate) picked: PickedAttempt,
-    pub(crate) endpoint: Endpoint,
-}
-
-impl<'u> Attempts<'u> {
-    pub(crate) fn new(upstream: &'u Upstream) -> Self {
-        let (routing, round) = (upstream.routing.subscribe(), upstream.picker.request(None));
-        Self { upstream, routing, round, cause: None }
-    }
-
-    /// Returns an instance that this round has not tried.
-    pub(crate) fn next_of_round(&mut self) -> Option<Attempt> {
-        let routing = self.routing.borrow_and_update();
-        let picked = self.round.next_attempt()?;
-        let split = routing.splits_of_connections().nth(self.round.split())?;
-        let mut endpoints =
-            split.priorities.iter().flat_map(|priority| &priority.servers).map(|(endpoint, _)| endpoint);
-        let endpoint = endpoints.find(|it| it.address == picked.address() && it.to_string() == picked.name())?.clone();
-        Some(Attempt { picked, endpoint })
-    }
-
-    /// Pauses, and begins the next round.
-    pub(crate) async fn await_round(&mut self) -> Result<(), Error> {
-        // A new round draws a new split, which would give this split's calls to the others.
-        if let Some(error) = self.round.error_of_split() {
-            self.cause.get_or_insert_with(|| error.to_string());
-            return Err(self.unreachable());
-        }
-        let _either = timeout(ROUND_PAUSE, self.routing.changed()).await;
-        self.round = self.upstream.picker.request(None);
-        Ok(())
-    }
-
-    pub(crate) fn failed(&mut self, cause: String) {
-        tracing::debug!(cause, "an instance cannot be reached");
-        self.cause = Some(cause);
-    }
-
-    /// Notes a dial that has begun, for the error of a stream whose time runs out.
-    pub(crate) fn dialling(&mut self, endpoint: &Endpoint) {
-        self.cause = Some(format!("{} does not respond", endpoint.address));
-    }
-
-    pub(crate) fn unreachable(&self) -> Error {
-        let cause = self.cause.as_deref().unwrap_or(NONE_LISTED).to_owned();
-        Error::Unreachable { service: self.upstream.service.clone(), cause }
+        self.routing.send_replace(new);
     }
 }

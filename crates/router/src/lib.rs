@@ -40,8 +40,6 @@ pub mod pool;
 mod router; // joins the directory, the attempts and the transports
 #[doc(hidden)]
 pub mod routes;
-#[cfg(feature = "driver")]
-mod server_picker; // the picker alone, for a client with its own connections
 mod status; // final statuses, and which of them are a server's fault
 
 #[cfg(feature = "driver")]
@@ -99,7 +97,4 @@ pub use router::{
 pub use routes::HeaderChanges;
 #[doc(hidden)]
 pub use routes::SplitHeaders;
-#[cfg(feature = "driver")]
-#[doc(hidden)]
-pub use server_picker::{PickedAttempt, PickedRequest, ServerPicker};
 pub use status::{Code, FinalStatus, is_server_fault};

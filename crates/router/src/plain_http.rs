@@ -1,4 +1,4 @@
-//! Plain HTTP through a router, for `proconsul-mesh`. HTTP/2 takes gRPC's transport, and the caller brings HTTP/1's.
+//! Plain HTTP and bare connections through a router, for `proconsul-mesh`. HTTP/2 takes gRPC's transport, and the caller brings HTTP/1's.
 mod body; // a response's body, whose end finishes the attempt
 
 use std::{
@@ -81,6 +81,44 @@ impl HttpChannel {
         let result = call.run(&exchange).await;
         exchange.request.body.settle();
         result
+    }
+
+    /// Makes a connection of any protocol with `dial`. A dial that is overdue goes on beside the dial of the next
+    /// server, and the first one that succeeds wins.
+    ///
+    /// # Errors
+    /// No dial has succeeded within `limit`.
+    pub async fn connect<T: Send, F: Future<Output = Result<T, Cause>> + Send>(
+        &self,
+        limit: Duration,
+        dial: impl Fn(Arc<Peer>) -> F + Sync,
+    ) -> Result<T, SendError> {
+        // The time of a dial is no sample of its server's latency, and dials have no limit of attempts.
+        let outgoing = Outgoing { repeatable: true, waits: true, ..Outgoing::default() };
+        let (router, to) = (&*self.router.0, Destination::Datacenter(&self.datacenter));
+        let mut call = RoutedCall::new(router, &router.policy, to, &outgoing, &SendOptions::default());
+        call.driver.send_within = Some(limit);
+        call.fails_with_split = true;
+        call.stays = true;
+        call.run(&BareDial(dial)).await
+    }
+}
+
+struct BareDial<D>(D);
+
+impl<T: Send, F, D> Exchange for BareDial<D>
+where
+    D: Fn(Arc<Peer>) -> F + Sync,
+    F: Future<Output = Result<T, Cause>> + Send,
+{
+    type Output = T;
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<T, Cause> {
+        attempt.may_dial()?;
+        attempt.connecting(now())?;
+        let connection = (self.0)(Arc::clone(attempt.server())).await?;
+        attempt.sending(None)?;
+        Ok(connection)
     }
 }
 

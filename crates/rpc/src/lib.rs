@@ -67,11 +67,11 @@ pub use proconsul_msgpack::EncodeError;
 pub use proconsul_mux::driver::Registry;
 pub use proconsul_mux::{Route, driver::OwnProtocol};
 pub use proconsul_netrpc::{Encode, server::Limits};
+#[doc(hidden)]
+pub use proconsul_router::SplitHeaders;
 pub use proconsul_router::{
     Balance, Balancer, Candidate, Code, FinalStatus, Priority, RetryPolicy, ServerView, Split, is_server_fault,
 };
-#[doc(hidden)]
-pub use proconsul_router::{PickedAttempt, PickedRequest, ServerPicker, SplitHeaders};
 /// Declares a net/rpc service as a Rust trait, without a `.proto` file.
 ///
 /// For `trait Greeter`, the attribute generates two types. `GreeterServer` wraps your implementation for [`ServerBuilder::service`].

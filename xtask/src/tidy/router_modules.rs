@@ -13,7 +13,7 @@ const SOURCES: &str = "crates/router/src/";
 const VOCABULARY: [&str; 7] = ["backoff", "budget", "error_chain", "no_route", "peer", "routes", "status"];
 
 /// Each further module with the modules that it may import. A row names only earlier rows, so there is no cycle.
-const IMPORTS: [(&str, &[&str]); 16] = [
+const IMPORTS: [(&str, &[&str]); 15] = [
     // Where an attempt goes. These two know neither attempts nor transports.
     ("picker", &[]),
     ("directory", &["picker"]),
@@ -27,7 +27,6 @@ const IMPORTS: [(&str, &[&str]); 16] = [
     ("policy", &["cause"]),
     ("attempts", &["cause", "liveness", "policy"]),
     // What joins them.
-    ("server_picker", &["picker", "directory", "liveness"]),
     ("router", &["picker", "directory", "cause", "liveness", "dialler", "pool", "http2", "policy", "attempts"]),
     ("client", &["picker", "directory", "cause", "dialler", "pool", "policy", "attempts", "router"]),
     ("legacy", &["cause", "dialler", "pool", "attempts", "router"]),

@@ -1,4 +1,4 @@
-//! The connections of the HTTP client: a pool of HTTP/1 connections for each instance, and the dials of the router's HTTP/2.
+//! The connections to a service: a pool of HTTP/1 connections for each instance, and the dials of HTTP/2 and streams.
 use std::{
     collections::{HashMap, VecDeque},
     io,
@@ -54,8 +54,8 @@ struct Lease {
 }
 
 impl Pools {
-    pub(crate) fn new(tls: Arc<ClientTls>) -> Self {
-        Self { tls, instances: Arc::default() }
+    pub(crate) fn new(tls: ClientTls) -> Self {
+        Self { tls: Arc::new(tls), instances: Arc::default() }
     }
 
     /// Closes the connections to the instances that `routing` does not list, once their requests have finished.
@@ -96,8 +96,10 @@ impl Pools {
         }
     }
 
-    async fn dial_http2(&self, server: &Peer) -> io::Result<MeshStream> {
-        dial(&self.tls, self.listed(server)?.0, Some("h2")).await?.for_http()
+    /// Opens a stream to an instance, outside of its pool.
+    pub(crate) async fn stream(&self, server: &Peer, alpn: Option<&str>) -> Result<MeshStream, Arc<DialError>> {
+        let (endpoint, _) = self.listed(server).map_err(|error| dial_error(server, error))?;
+        dial(&self.tls, endpoint, alpn).await.map_err(|error| dial_error(server, error))
     }
 }
 
@@ -120,8 +122,11 @@ impl Connect for Pools {
         Box::pin(async { Err(dial_error(to, io::Error::other("the HTTP client makes no net/rpc calls"))) })
     }
 
-    fn open<'a>(&'a self, to: &'a Peer, _: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
-        Box::pin(async { Ok(Box::new(self.dial_http2(to).await.map_err(|error| dial_error(to, error))?) as _) })
+    fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
+        Box::pin(async move {
+            let stream = self.stream(to, (route == Route::InternalGrpc).then_some("h2")).await?;
+            Ok(Box::new(stream.for_http().map_err(|error| dial_error(to, error))?) as _)
+        })
     }
 }
 

@@ -65,7 +65,7 @@ impl Routing {
     }
 
     /// Returns the splits of the first route that matches everything.
-    pub(crate) fn splits_of_connections(&self) -> impl Iterator<Item = &Split<Endpoint>> {
+    fn splits_of_connections(&self) -> impl Iterator<Item = &Split<Endpoint>> {
         self.splits.iter().filter(|split| {
             split.group.as_ref().is_none_or(|group| group.table.select(RequestHead::Connection).group == group.number)
         })

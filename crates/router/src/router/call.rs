@@ -60,7 +60,8 @@ pub(crate) struct RoutedCall<'c> {
     pub(crate) seen_index: u64,
     key: Option<u64>,
     is_sticky: bool,
-    /// The call is a watch or a subscription. It begins at its own server even if that is suspected, because it would stay elsewhere.
+    /// An overdue dial goes on beside a hedged request. A watch or a subscription even begins at its own server if
+    /// that is suspected, because it would stay elsewhere.
     pub(crate) stays: bool,
     /// The call is a write that must not overtake an earlier write, so it ignores suspicion.
     pub(crate) is_ordered: bool,
@@ -208,7 +209,7 @@ impl<'c> RoutedCall<'c> {
         choose(Choice {
             any_server: request.repeatable,
             is_sticky,
-            ignores_suspicion: stays && exclude.is_empty(),
+            ignores_suspicion: stays && is_sticky && exclude.is_empty(),
             is_ordered: self.is_ordered,
             waits_out_silence: self.waits_out_silence(),
             key,

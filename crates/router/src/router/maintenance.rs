@@ -93,7 +93,8 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
         return true;
     }
     if inner.probes_by_dialling.load(Relaxed) {
-        let dial = OpenRoute { route: Route::InternalGrpc, pings: false };
+        // Only gRPC's route offers HTTP/2 in the handshake, which a server of another protocol may refuse.
+        let dial = OpenRoute { route: Route::RpcSingle, pings: false };
         return inner.probe(&pick, &NetRpcCall::probe(PING).call, &dial).await.is_ok();
     }
     let listed = inner.directory.lock().listed(&pick).map(|listed| listed.not_serving.clone());

@@ -1,6 +1,13 @@
 //! Splits get their weights whatever their servers respond, and failover follows what the client can reach.
-use futures_util::stream;
-use proconsul_rpc::{Balance, CallOptions, Client, Code, MethodConfig, Priority, RetryPolicy, ServerPicker, Split};
+use std::{future::ready, io, net::SocketAddr, sync::Arc};
+
+use futures_util::{future::BoxFuture, stream};
+use proconsul_router::{
+    Balance, Cause, DialError, DialStep, Directory, Order, Peer, Policy, Router, RouterOptions, ServerMeta, TcpConnect,
+    grpc::Http2Settings,
+    plain_http::{Http1Connection, Http1Transport, HttpChannel},
+};
+use proconsul_rpc::{CallOptions, Client, Code, MethodConfig, Priority, RetryPolicy, Split};
 use tokio::time::sleep;
 
 use super::{stores::*, world::*};
@@ -135,24 +142,37 @@ async fn a_server_keeps_its_connection_and_its_record_when_it_changes_its_split(
     assert!(client.servers().iter().all(|view| !view.latency.is_zero()));
 }
 
-#[test]
-fn a_client_with_its_own_connections_has_the_same_stages() {
-    let picker = ServerPicker::new(Balance::RoundRobin);
-    picker.set_splits(&[split(9, &[&[0], &[1, 2]]), split(1, &[&[3]])]);
+struct NoHttp1;
+
+impl Http1Transport for NoHttp1 {
+    fn idle(&self, _: &Peer) -> Option<Box<dyn Http1Connection>> {
+        None
+    }
+
+    fn dial<'a>(&'a self, _: &'a Peer) -> BoxFuture<'a, Result<Box<dyn Http1Connection>, Cause>> {
+        Box::pin(ready(Err(Cause::Closed)))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_with_its_own_connections_has_the_same_stages() {
+    let directory = Directory::new("dc1", "", Order::Balanced, 7).with_balance(Balance::RoundRobin);
+    let router =
+        Router::with_policy(directory, TcpConnect::new("dc1", None), RouterOptions::default(), Policy::SERVICE);
+    let server_at = |address: &SocketAddr| ServerMeta::at("dc1", &address.to_string(), *address);
+    router.set_splits("dc1", &[split(9, &[&[0], &[1, 2]]), split(1, &[&[3]])].map(|split| split.map(server_at)));
+    let channel = HttpChannel::new(router.clone(), Arc::new(NoHttp1), Http2Settings::default());
+    let dial = |server: Arc<Peer>| async move {
+        if server.address != address(0) {
+            return Ok(usize::from(server.address.port() - 1));
+        }
+        let cause = io::Error::from(io::ErrorKind::ConnectionRefused).into();
+        Err(Cause::Dial(Arc::new(DialError { server: server.name.to_string(), step: DialStep::Connect, cause })))
+    };
     let mut counts = [0; 4];
     for _ in 0..40 {
-        let mut request = picker.request(None);
-        let mut attempt = request.next_attempt().unwrap();
-        if attempt.address() == address(0) {
-            attempt.unreachable();
-            attempt = request.next_attempt().unwrap();
-        }
-        let number = usize::from(attempt.address().port() - 1);
-        counts[number] += 1;
-        attempt.finish(Code::of_http([0, 404, 503, 200][number]));
+        counts[channel.connect(SECOND, dial).await.unwrap()] += 1;
     }
-    assert_eq!(counts, [0, 30, 6, 4]);
-    let mut request = picker.request(Some(b"key"));
-    assert_eq!(std::iter::from_fn(|| request.next_attempt()).count(), 4);
-    assert!(picker.servers().iter().all(|view| view.in_flight == 0));
+    assert_eq!(counts, [0, 18, 18, 4]);
+    assert!(router.view().iter().all(|view| view.in_flight == 0));
 }
