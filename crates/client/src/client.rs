@@ -60,9 +60,9 @@ impl Client {
         dialler: impl Dialler,
         options: Options,
     ) -> Self {
-        let names = servers.into_iter().map(Into::into).collect();
+        let names: Vec<_> = servers.into_iter().map(Into::into).collect();
         let options = Arc::new(options);
-        let servers = Servers::new(names, dialler, &options);
+        let servers = Servers::new(&names, dialler, &options);
         Self(Arc::new(Inner { way: Way::Given(servers), gates: Gates::new(&options), options }))
     }
 
@@ -211,7 +211,7 @@ impl Inner {
         };
         let cause = match (error.cause, &self.way) {
             (Cause::NoRoute(_), _) => Cause::Unreachable(Arc::new(ConnectError { tried: Vec::new() })),
-            (Cause::Dial(last), Way::Given(servers)) => Cause::Unreachable(servers.unreachable(&last)),
+            (Cause::Dial(last), Way::Given(servers)) => Cause::Unreachable(servers.unreachable(Some(last))),
             (Cause::TimedOut(_), _) => Cause::TimedOut(limit),
             (cause, _) => cause,
         };

@@ -6,7 +6,7 @@ mod message; // requests and replies
 
 use std::{
     fmt,
-    net::{Ipv6Addr, SocketAddr},
+    net::SocketAddr,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -22,7 +22,10 @@ pub use self::{
     error::{BuildError, CallError},
     message::{Reply, Request},
 };
-use crate::{Destination, Outgoing, Router, SendOptions, ServerMeta, ServerView, TimeLimits, key_of, waits_for_news};
+use crate::{
+    Destination, Outgoing, Router, SendOptions, ServerMeta, ServerView, TimeLimits, router::named::named_server,
+    waits_for_news,
+};
 
 /// A net/rpc client of several servers, with a pool of connections, load balancing and failover.
 ///
@@ -147,17 +150,14 @@ impl Client {
 
 impl Inner {
     fn server(&self, name: String) -> Result<ServerMeta, BuildError> {
-        let address = name.parse::<SocketAddr>().ok();
         let is_valid = name.rsplit_once(':').is_some_and(|(host, port)| {
-            let is_host = address.is_some() || !host.is_empty() && !host.contains([':', '/', ' ']);
+            let is_host = name.parse::<SocketAddr>().is_ok() || !host.is_empty() && !host.contains([':', '/', ' ']);
             is_host && port.parse::<u16>().is_ok_and(|port| port > 0)
         });
         if !is_valid && !self.has_own_dialler {
             return Err(BuildError::Address(name));
         }
-        // The router tells servers apart by their addresses. A name gets one in the discard prefix 100::/64, which is never dialled.
-        let placeholder = (Ipv6Addr::from((0x100 << 112) | u128::from(key_of(name.as_bytes()))), 1).into();
-        Ok(ServerMeta::at(&self.datacenter, &name, address.unwrap_or(placeholder)))
+        Ok(named_server(&self.datacenter, &name))
     }
 }
 

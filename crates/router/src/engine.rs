@@ -1,4 +1,4 @@
-//! What the other crates of this project need to drive calls with a [`Picker`] of their own.
+//! What the other crates of this project need for named servers, and for calls with a [`Picker`] of their own.
 #[cfg(feature = "grpc")]
 pub use crate::attempts::agent_retries::with_agent_retries;
 pub use crate::{
@@ -6,5 +6,8 @@ pub use crate::{
     budget::{QUERY_ACCEPTED_AFTER, RetryBudget},
     cause::{Fact, code_of_error},
     policy::{NOT_SERVING, NOT_SERVING_KEY, Policy, consul::SILENCE_WAIT},
-    router::{CallObserver, Observe, OpenCall},
+    router::{
+        CallObserver, Observe, OpenCall,
+        named::{dial_errors, named_server, open_session},
+    },
 };

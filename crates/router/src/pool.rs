@@ -15,7 +15,12 @@ mod table; // sessions and dials by server
 mod tcp; // connections over TCP
 mod time_limits; // default time limits of calls
 
-use std::{fmt, io, sync::Arc, time::Duration};
+use std::{
+    fmt, io,
+    net::{IpAddr, Ipv6Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 pub use connect::{Call, Connect, Session};
@@ -57,6 +62,9 @@ pub const INSECURE_METHODS: &[&str] = &["AutoConfig.InitialConfiguration", "Auto
 /// The call that a server has to answer after it was given up, and its empty request.
 pub(crate) const PING: Call<'_> =
     Call { method: "Status.Ping", body: &[0x80], timeout: None, repeatable: true, caller: None };
+
+/// The upper half of the addresses that RFC 6666 reserves for discarded traffic.
+const DISCARD_PREFIX: u128 = 0x0100 << 48;
 
 /// Sessions with servers. Clones are the same pool.
 ///
@@ -256,7 +264,7 @@ impl Pool {
 impl Inner {
     /// Names a server in errors. The server of a service may have a made-up address.
     fn name_of(&self, server: &Peer) -> String {
-        if self.greets { server.name.to_string() } else { server.address.to_string() }
+        if self.greets { server.name.to_string() } else { address_or_name(server) }
     }
 
     /// Takes a place for a call, and the session with the server if there is one that takes the call.
@@ -334,12 +342,24 @@ impl Inner {
     }
 }
 
+/// Returns an address in the discard prefix 100::/64, which is never dialled.
+pub(crate) fn made_up_address(number: u64) -> SocketAddr {
+    (Ipv6Addr::from_bits((DISCARD_PREFIX << 64) | u128::from(number)), 1).into()
+}
+
+/// Returns a server's address, or its name if the address is made up. `proconsul-rpc` makes up unspecified addresses.
+fn address_or_name(server: &Peer) -> String {
+    match server.address.ip() {
+        IpAddr::V6(ip) if ip.to_bits() >> 64 == DISCARD_PREFIX => server.name.to_string(),
+        ip if ip.is_unspecified() => server.name.to_string(),
+        _ => server.address.to_string(),
+    }
+}
+
 /// Error of a server that took too long to connect to.
 pub(crate) fn late(to: &Peer, limit: Duration) -> Cause {
-    // A server that is known by name has a made-up address.
-    let server = if to.address.ip().is_unspecified() { to.name.to_string() } else { to.address.to_string() };
     let cause = DialCause::TimedOut(limit);
-    Cause::Dial(Arc::new(DialError { server, step: Step::Connect, cause }))
+    Cause::Dial(Arc::new(DialError { server: address_or_name(to), step: Step::Connect, cause }))
 }
 
 /// Error of a connection that failed before the server's first frame, and so before any call. `None`: the server stayed silent.

@@ -8,6 +8,7 @@ mod finished; // the report of each finished attempt and call
 mod grpc_pool; // the gRPC connections, by server
 mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
+pub(crate) mod named; // servers that are dialled by name
 mod open_call; // a call whose final status is still to come
 mod options; // settings
 mod record; // what the end of an attempt says about its server

@@ -86,7 +86,7 @@ impl ServerPorts {
         let first = usize::try_from((options.random)() >> 32).unwrap_or_default().checked_rem(names.len());
         names.rotate_left(first.unwrap_or_default());
         let settings = Options { dial_timeout: options.dial_timeout, random: options.random, ..Options::default() };
-        Self(Arc::new(Ports { servers: Servers::new(names, dialler, &settings), options, channel: OnceLock::new() }))
+        Self(Arc::new(Ports { servers: Servers::new(&names, dialler, &settings), options, channel: OnceLock::new() }))
     }
 
     /// The settings of [`GrpcOptions`] with [`SUBSCRIBE_REDIAL`].
@@ -122,7 +122,7 @@ impl Source for ServerPorts {
         failures: u32,
     ) -> BoxFuture<'static, Result<Subscribed, Status>> {
         let ports = Arc::clone(&self.0);
-        let has_untried = usize::try_from(failures).is_ok_and(|tried| tried < ports.servers.len());
+        let has_untried = usize::try_from(failures).is_ok_and(|tried| tried < ports.servers.given.len());
         let unless_lagging = move |message| match message {
             Ok(Message::EndOfSnapshot { index }) if has_untried && index.max(1) < seen => Err(Status::unavailable(
                 format!("the server lags: it is at index {index}, and the view has seen {seen}"),

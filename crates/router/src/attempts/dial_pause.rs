@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 
 use crate::{Backoff, Cause};
 
-/// Time after its end at which a pause is forgotten, with its server's failures.
+/// Time after its end at which a pause no longer lengthens the next pause.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug)]
@@ -25,7 +25,10 @@ impl DialPause {
         Self { since: now, until: now + pauses.pause(failures, random), cause: cause.clone(), failures }
     }
 
-    pub(crate) fn is_forgotten(&self, now: Instant) -> bool {
-        self.until + FORGOTTEN_AFTER <= now
+    /// Forgets the failures of a pause that ended long ago. Its cause stays, as the error of the server's latest dial.
+    pub(crate) fn age(&mut self, now: Instant) {
+        if self.until + FORGOTTEN_AFTER <= now {
+            self.failures = 0;
+        }
     }
 }

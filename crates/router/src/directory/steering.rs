@@ -17,6 +17,10 @@ impl Directory {
         self.list_of(pick)?.by_id(pick.id)
     }
 
+    pub(crate) fn has_server(&self, id: ServerId) -> bool {
+        self.datacenters.values().flatten().flat_map(|list| &list.servers).any(|listed| listed.id == id)
+    }
+
     /// Steers new calls away from a server until it responds. It keeps its place in the list. Returns true if it was not left out before.
     pub(crate) fn suspect(&mut self, pick: &Pick, now: Instant) -> bool {
         let Some(list) = self.list_of(pick) else { return false };

@@ -64,8 +64,6 @@ impl GrpcPool {
         }
         let peer = Arc::clone(attempt.server());
         let pool = attempt.pool().clone();
-        // A server that is known by name has a made-up address.
-        let server = if peer.address.ip().is_unspecified() { peer.name.to_string() } else { pool.name_of(&peer) };
         let (router, watched) = (Arc::downgrade(router), Arc::clone(&peer));
         let on_health = move |service: &str, is_serving| {
             router.upgrade().into_iter().for_each(|it| it.set_serving(&watched, &format!("/{service}"), is_serving));
@@ -75,7 +73,7 @@ impl GrpcPool {
                 .origin
                 .as_ref()
                 .map_or_else(|| origin_of(&peer.address.to_string()), |origin| origin(&peer)),
-            server: server.into(),
+            server: pool.name_of(&peer).into(),
             settings: Arc::clone(settings),
             open: Box::new(move || {
                 let pool = pool.clone();

@@ -17,7 +17,7 @@ const PING_REPLY_BYTES_MAX: usize = 8 * 1024;
 /// Number of successive ticks at which a server must be suspected before its streams count as stalled.
 const STALL_TICKS: u32 = 2;
 
-/// Number of successive ticks without work after which the ticks pause. By then all pauses between dials are forgotten.
+/// Number of successive ticks without work after which the ticks pause. By then all failed dials are forgotten.
 const IDLE_TICKS: u32 = 30;
 
 /// Interval at which an idle router still forgets the connections that their servers have closed.
@@ -42,7 +42,6 @@ pub(super) async fn run(inner: &Inner) {
                 idle_ticks = if jobs.is_empty() && is_idle(inner) { idle_ticks.saturating_add(1) } else { 0 };
                 inner.pool.reap();
                 inner.cut_offs.prune();
-                inner.dial_pauses.lock().retain(|_, pause| !pause.is_forgotten(now()));
                 #[cfg(feature = "grpc")]
                 inner.grpc.reap(inner.options.pool.idle_max, |server| {
                     inner.directory.lock().server_at(&server.datacenter, server.address).is_some()
@@ -54,6 +53,10 @@ pub(super) async fn run(inner: &Inner) {
                 let is_stalled = stalled_ticks >= STALL_TICKS;
                 inner.stalls.send_if_modified(|stalls| std::mem::replace(stalls, is_stalled) != is_stalled);
                 let mut directory = inner.directory.lock();
+                inner.dial_pauses.lock().retain(|server, pause| {
+                    pause.age(now());
+                    directory.has_server(*server)
+                });
                 directory.release_pins(now());
                 inner.has_silent_server.store(directory.has_silent_server(), Relaxed);
                 let mut pings = directory.trials(now());

@@ -1,0 +1,48 @@
+//! Servers that a client knows by name, such as `host:port`, and dials with a [`ConnectByName`](crate::ConnectByName).
+use std::{net::SocketAddr, sync::Arc};
+
+use super::{Attempt, Destination, Exchange, Outgoing, RoutedCall, Router};
+use crate::{Cause, DialError, Persistence, SendError, ServerMeta, key_of, pool::made_up_address};
+
+/// Returns the server with this name. A router tells servers apart by their addresses, so a name that is no address
+/// gets a made-up one.
+pub fn named_server(datacenter: &str, name: &str) -> ServerMeta {
+    let address = match name.parse::<SocketAddr>() {
+        Ok(address) if address.port() != 0 => address,
+        _ => made_up_address(key_of(name.as_bytes())),
+    };
+    ServerMeta::at(datacenter, name, address)
+}
+
+/// Opens the session that the next call will use. Under [`Policy::CONSUL_NAMED`](crate::Policy::CONSUL_NAMED), this
+/// dials one server after another.
+///
+/// # Errors
+/// No server could be connected to.
+pub async fn open_session(router: &Router, datacenter: &str) -> Result<(), SendError> {
+    // The time of a dial is no sample of its server's latency.
+    let call = Outgoing { waits: true, ..Outgoing::default() };
+    let to = Destination::Datacenter(datacenter);
+    RoutedCall::new(&router.0, &router.0.policy, to, &call, &Persistence::Once.into()).run(&OpenSession).await
+}
+
+/// Returns the error of each server whose latest dial has failed, in the order in which the servers were first listed.
+pub fn dial_errors(router: &Router) -> Vec<Arc<DialError>> {
+    let mut errors = Vec::new();
+    for pause in router.0.dial_pauses.lock().values() {
+        if let Cause::Dial(error) = &pause.cause {
+            errors.push(Arc::clone(error));
+        }
+    }
+    errors
+}
+
+struct OpenSession;
+
+impl Exchange for OpenSession {
+    type Output = ();
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<(), Cause> {
+        attempt.pool().on_session(attempt.server(), attempt, |_| async { Ok(()) }).await
+    }
+}
