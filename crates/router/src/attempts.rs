@@ -148,7 +148,7 @@ impl CallRules<'_> {
 
     /// Returns true if the call never waits for the backoff between dials, like a gRPC call without wait-for-ready.
     pub(crate) fn fails_fast(&self) -> bool {
-        self.hold.is_zero() && self.policy.protocol() == Protocol::Service
+        self.policy.has_one_server() || self.hold.is_zero() && self.policy.protocol() == Protocol::Service
     }
 
     /// Returns true if the call may leave a suspected server, or start a hedged request beside it.

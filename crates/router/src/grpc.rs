@@ -1,17 +1,16 @@
 //! Channels for tonic's generated clients. The feature `grpc`.
 mod channel; // the channel
-mod direct; // calls without a router
 mod final_status; // follows a response to its trailers
 mod replayable; // a request for the attempts of another crate's picker
 mod routed; // calls through a router
 mod span; // the span of a call
 
+#[doc(hidden)]
+pub use self::replayable::ReplayableRequest;
 pub use self::{
     channel::{CALLS_MAX, GrpcChannel, GrpcOptions, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, REDIAL},
     routed::BalanceKey,
 };
-#[doc(hidden)]
-pub use self::{direct::call_direct, replayable::ReplayableRequest};
 #[doc(hidden)]
 pub use crate::http2::{
     answer::{may_have_run, with_outcome},

@@ -2,7 +2,7 @@
 pub(crate) mod consul; // Consul's servers, agents and client library
 mod service; // a user's own services
 #[cfg(feature = "grpc")]
-pub(crate) mod service_config; // Consul's gRPC clients without a router
+pub(crate) mod service_config; // Consul's gRPC channels to one server
 
 use std::time::Duration;
 
@@ -239,6 +239,16 @@ impl Policy {
             Caller::Consul(rules) => rules,
             #[cfg(feature = "grpc")]
             Caller::ServiceConfig(rules) => rules,
+        }
+    }
+
+    /// Returns true for a gRPC channel to one server at a time. Its calls fail at once between dials and never move,
+    /// and its server appears in no metrics.
+    pub(crate) fn has_one_server(&self) -> bool {
+        match self.caller {
+            Caller::Service(_) | Caller::Consul(_) => false,
+            #[cfg(feature = "grpc")]
+            Caller::ServiceConfig(_) => true,
         }
     }
 

@@ -99,15 +99,17 @@ pub(crate) struct Inner {
     /// See [`Router::bind_to_runtime`].
     runtime: OnceLock<(Handle, Weak<()>)>,
     random: Mutex<Rng>,
+    /// The user's source of random numbers, which takes the place of `random`.
+    pub(crate) own_random: OnceLock<fn() -> u64>,
 }
 
 impl Inner {
     pub(crate) fn random(&self) -> u64 {
-        self.random.lock().u64(..)
+        self.own_random.get().map_or_else(|| self.random.lock().u64(..), |random| random())
     }
 
     pub(crate) fn suspect(&self, pick: &Pick) {
-        if self.directory.lock().suspect(pick, now()) {
+        if !self.policy.has_one_server() && self.directory.lock().suspect(pick, now()) {
             self.has_silent_server.store(true, Relaxed);
             self.metrics.suspected.increment(1);
             self.unreachable.notify_one();
@@ -187,6 +189,7 @@ impl Router {
             directory: Mutex::new(directory),
             pool: Pool::greeting(connect, options.pool, policy.protocol() == Protocol::Service),
             random: Mutex::new(Rng::with_seed(options.seed)),
+            own_random: OnceLock::new(),
             cut_offs: CutOffs::default(),
             dial_pauses: Mutex::default(),
             has_silent_server: AtomicBool::new(false),

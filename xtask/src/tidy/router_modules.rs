@@ -30,7 +30,22 @@ const IMPORTS: [(&str, &[&str]); 15] = [
     ("router", &["picker", "directory", "cause", "liveness", "dialler", "pool", "http2", "policy", "attempts"]),
     ("client", &["picker", "directory", "cause", "dialler", "pool", "policy", "attempts", "router"]),
     ("legacy", &["cause", "dialler", "pool", "attempts", "router"]),
-    ("grpc", &["cause", "liveness", "dialler", "pool", "http2", "policy", "attempts", "router", "legacy"]),
+    (
+        "grpc",
+        &[
+            "picker",
+            "directory",
+            "cause",
+            "liveness",
+            "dialler",
+            "pool",
+            "http2",
+            "policy",
+            "attempts",
+            "router",
+            "legacy",
+        ],
+    ),
     ("plain_http", &["cause", "liveness", "pool", "http2", "attempts", "router"]),
     ("engine", &["cause", "policy", "attempts", "router"]),
 ];

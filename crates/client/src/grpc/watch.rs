@@ -12,17 +12,13 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response};
-use parking_lot::Mutex;
 use proconsul_proto_public::{
     pbdataplane::{
         DataplaneFeatures, GetSupportedDataplaneFeaturesRequest, dataplane_service_client::DataplaneServiceClient,
     },
     pbserverdiscovery::{WatchServersRequest, server_discovery_service_client::ServerDiscoveryServiceClient},
 };
-use proconsul_router::{
-    engine::RetryBudget,
-    grpc::{Overload, call_direct},
-};
+use proconsul_router::grpc::Overload;
 use proconsul_structs::Token;
 use tokio::{
     net::lookup_host,
@@ -84,13 +80,12 @@ impl Default for ServerWatchOptions {
 
 /// The server in use.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Current {
     /// Its address.
     pub server: Arc<str>,
     /// Its features for data planes.
     pub features: Vec<DataplaneFeatures>,
-    channel: GrpcChannel,
-    overload: Overload,
 }
 
 /// Keeps a connection to one of the servers of a cluster, on their gRPC ports.
@@ -113,9 +108,8 @@ pub struct ServerWatch {
 pub struct WatchedChannel {
     current: Receiver<Option<Current>>,
     token: Option<HeaderValue>,
-    options: Arc<GrpcOptions>,
-    /// The channel was released as unwind safe. The budget is only counters, which a panic leaves valid.
-    budget: Arc<AssertUnwindSafe<Mutex<RetryBudget>>>,
+    /// The channel was released as unwind safe. A panic can only come from `GrpcOptions::random`, which changes nothing.
+    calls: Arc<AssertUnwindSafe<GrpcChannel>>,
     _task: Arc<Task>,
 }
 
@@ -135,14 +129,16 @@ impl ServerWatch {
         }
         let (tell, current) = channel(None);
         let names = addresses.into_iter().map(Into::into).collect();
-        let calls = Arc::new(options.channel.clone());
+        let (tell_calls, in_use) = channel(None);
         let (tell_list, lists) = channel(Arc::default());
-        let runner = Runner { names, options, token: token.clone(), tell, tell_list, servers: Servers::default() };
+        // A failure of the watch's own calls leads to another server, without a retry on this one.
+        let own = GrpcChannel::new("", options.port.clone(), GrpcOptions { retries: false, ..options.channel });
+        let calls = Arc::new(AssertUnwindSafe(own.gated(&options.channel, in_use, NOBODY_WAIT_MAX)));
+        let servers = Servers::default();
+        let runner =
+            Runner { names, options, token: token.clone(), channel: own, tell, tell_calls, tell_list, servers };
         let task = Arc::new(Task(tokio::spawn(runner.run())));
-        Ok(Self {
-            channel: WatchedChannel { current, token, options: calls, budget: Arc::default(), _task: task },
-            lists,
-        })
+        Ok(Self { channel: WatchedChannel { current, token, calls, _task: task }, lists })
     }
 
     /// The server in use, as soon as there is one.
@@ -180,7 +176,10 @@ struct Runner {
     names: Vec<String>,
     options: ServerWatchOptions,
     token: Option<HeaderValue>,
+    /// Leads to the server that is being checked or is in use. The user's calls share its router.
+    channel: GrpcChannel,
     tell: Sender<Option<Current>>,
+    tell_calls: Sender<Option<Overload>>,
     tell_list: Sender<Arc<[String]>>,
     servers: Servers,
 }
@@ -191,7 +190,6 @@ impl Runner {
         loop {
             let began = Instant::now();
             let status = self.use_next().await;
-            self.tell.send_replace(None);
             failures = if began.elapsed() >= self.options.reset { 1 } else { failures.saturating_add(1) };
             let pause = self.options.backoff.pause(failures, (self.options.channel.random)());
             tracing::info!(error = status.message(), ?pause, "no server is connected to; the next is tried");
@@ -201,16 +199,20 @@ impl Runner {
 
     /// Uses the next server until it fails, and returns its last error.
     async fn use_next(&mut self) -> Status {
-        let next = match self.next() {
-            Some(server) => Ok(server),
-            None => self.look_up().await,
+        let server = match self.next() {
+            Some(server) => server,
+            None => match self.look_up().await {
+                Ok(server) => server,
+                Err(status) => return status,
+            },
         };
-        match next {
-            Ok(server) => {
-                self.use_server(server).await.err().unwrap_or_else(|| Status::unavailable("the server has ended"))
-            }
-            Err(status) => status,
-        }
+        self.channel.set_server(&server);
+        let result = self.use_server(&server).await;
+        self.tell_calls.send_replace(None);
+        self.tell.send_replace(None);
+        // This closes the connection after its last stream, and does not keep it through the pause.
+        self.channel.set_server(&server);
+        result.err().unwrap_or_else(|| Status::unavailable("the server has ended"))
     }
 
     fn next(&mut self) -> Option<Arc<str>> {
@@ -232,11 +234,8 @@ impl Runner {
         self.next().ok_or_else(|| Status::unavailable(why))
     }
 
-    async fn use_server(&mut self, server: Arc<str>) -> Result<(), Status> {
-        // A failure leads to another server, without a retry on this one.
-        let options = GrpcOptions { retries: false, ..self.options.channel.clone() };
-        let channel = GrpcChannel::new(Arc::clone(&server), self.options.port.clone(), options);
-        let features = self.features(&channel).await?;
+    async fn use_server(&mut self, server: &Arc<str>) -> Result<(), Status> {
+        let features = self.features().await?;
         if let Some(lacking) = self.options.needs.iter().find(|needed| !features.contains(needed)) {
             let name = lacking.as_str_name();
             return Err(Status::failed_precondition(format!("{server} does not support {name}, which is needed")));
@@ -244,10 +243,9 @@ impl Runner {
         let follows = self.options.follow && features.contains(&DataplaneFeatures::WatchServers);
         tracing::info!(%server, "connected");
         let overload = Overload::default();
-        let current =
-            Current { server: Arc::clone(&server), features, channel: channel.clone(), overload: overload.clone() };
-        self.tell.send_replace(Some(current));
-        let serves = async { if follows { self.follow(channel, &server).await } else { self.check(&channel).await } };
+        self.tell_calls.send_replace(Some(overload.clone()));
+        self.tell.send_replace(Some(Current { server: Arc::clone(server), features }));
+        let serves = async { if follows { self.follow(server).await } else { self.check().await } };
         tokio::select! {
             () = overload.shown() => Err(Status::resource_exhausted("the server sheds load")),
             ended = serves => ended,
@@ -255,26 +253,27 @@ impl Runner {
     }
 
     /// Checks a server at intervals, until it fails.
-    async fn check(&self, channel: &GrpcChannel) -> Result<(), Status> {
+    async fn check(&self) -> Result<(), Status> {
         loop {
             sleep(self.options.check_every).await;
-            self.features(channel).await?;
+            self.features().await?;
         }
     }
 
     /// Returns a server's features; an answer also shows that it accepts the token.
-    async fn features(&self, channel: &GrpcChannel) -> Result<Vec<DataplaneFeatures>, Status> {
+    async fn features(&self) -> Result<Vec<DataplaneFeatures>, Status> {
         let mut request = self.request(GetSupportedDataplaneFeaturesRequest {});
         request.set_timeout(self.options.channel.dial_timeout);
-        let asked = DataplaneServiceClient::new(channel.clone()).get_supported_dataplane_features(request).await?;
+        let asked = DataplaneServiceClient::new(self.channel.clone()).get_supported_dataplane_features(request).await?;
         let all = asked.into_inner().supported_dataplane_features.into_iter();
         Ok(all.filter(|feature| feature.supported).map(|feature| feature.feature_name()).collect())
     }
 
     /// Takes over every list that the server sends, until its stream ends.
-    async fn follow(&mut self, channel: GrpcChannel, server: &str) -> Result<(), Status> {
+    async fn follow(&mut self, server: &str) -> Result<(), Status> {
         let request = self.request(WatchServersRequest::default());
-        let mut lists = ServerDiscoveryServiceClient::new(channel).watch_servers(request).await?.into_inner();
+        let mut lists =
+            ServerDiscoveryServiceClient::new(self.channel.clone()).watch_servers(request).await?.into_inner();
         let port = server.parse().map_or(0, |address: SocketAddr| address.port());
         while let Some(list) = lists.message().await? {
             let names: Vec<String> = list.servers.iter().map(|server| with_port(&server.address, port)).collect();
@@ -302,18 +301,6 @@ pub(crate) fn with_port(address: &str, port: u16) -> String {
     }
 }
 
-impl WatchedChannel {
-    /// Waits for the server of the next attempt.
-    async fn next_server(&self) -> Option<(GrpcChannel, Overload)> {
-        let mut current = self.current.clone();
-        // The watch is about to leave a server that sheds load.
-        let is_good = |current: &Option<Current>| current.as_ref().is_some_and(|current| !current.overload.is_shown());
-        let Current { channel, overload, .. } =
-            timeout(NOBODY_WAIT_MAX, current.wait_for(is_good)).await.ok()?.ok()?.clone()?;
-        Some((channel, overload))
-    }
-}
-
 impl Service<Request<Body>> for WatchedChannel {
     type Response = Response<AnswerBody>;
     type Error = Status;
@@ -329,7 +316,7 @@ impl Service<Request<Body>> for WatchedChannel {
         if let (Some(token), false) = (&channel.token, headers.contains_key(TOKEN_KEY)) {
             headers.insert(TOKEN_KEY, token.clone());
         }
-        Box::pin(async move { call_direct(|| channel.next_server(), &channel.options, &channel.budget, request).await })
+        Box::pin(async move { channel.calls.send(request, None).await })
     }
 }
 

@@ -1,19 +1,16 @@
 //! The channel for tonic's clients: to the servers of a router, or to one server.
 use std::{
     fmt,
-    future::ready,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::future::BoxFuture;
 use http::{Request, Response};
-use parking_lot::Mutex;
-use proconsul_mux::Route;
 use proconsul_types::Secret;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{OwnedSemaphorePermit, Semaphore, watch::Receiver},
     time::timeout_at,
 };
 use tonic::{Status, body::Body};
@@ -21,24 +18,24 @@ use tower_service::Service;
 
 use super::{
     Http2Settings,
-    direct::{DirectAttempt, call_direct},
-    routed::Routed,
+    routed::{Gate, Routed},
     span,
 };
 use crate::{
-    Backoff, Cause, DIAL_TIMEOUT, Dialler, Persistence, Router,
-    attempts::DialPause,
-    budget::RetryBudget,
+    Backoff, ConnectByName, DIAL_TIMEOUT, Dialler, Directory, Order, Persistence, PoolOptions, Router, RouterOptions,
     http2::{
         answer::{self, AnswerBody},
-        connections::{Connections, origin_of},
+        connections::origin_of,
         overload::Overload,
         transport::GrpcRequest,
     },
-    policy::Protocol,
+    policy::{Protocol, service_config::ServiceConfig},
     pool::DATACENTER_CALLS_MAX,
+    router::named::named_server,
 };
 
+/// Name of the list in the router of a channel to one server.
+const ONE_SERVER: &str = "channel";
 /// Silence of a server with calls in progress after which it is pinged; as in Consul's agents.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Wait for the answer to a ping; as in Consul's agents.
@@ -89,14 +86,8 @@ pub struct GrpcChannel(Arc<Inner>, Option<Arc<dyn Fn() -> Secret + Send + Sync>>
 struct Inner {
     /// The server, or the router's datacenter.
     server: Arc<str>,
-    servers: Servers,
-    options: GrpcOptions,
+    routed: Routed,
     permits: Arc<Semaphore>,
-}
-
-enum Servers {
-    Direct { connections: Arc<Connections>, dial_pause: Mutex<Option<DialPause>>, budget: Mutex<RetryBudget> },
-    Routed(Routed),
 }
 
 impl Router {
@@ -111,8 +102,7 @@ impl Router {
     /// ```
     pub fn grpc(&self, datacenter: &str, settings: Http2Settings) -> GrpcChannel {
         let calls_max = settings.streams_max.saturating_mul(settings.connections_max).max(DATACENTER_CALLS_MAX);
-        let options = GrpcOptions { retries: false, calls_max, ..GrpcOptions::default() };
-        GrpcChannel::of(datacenter.into(), Servers::Routed(self.routed(settings)), options)
+        GrpcChannel::of(datacenter.into(), self.routed(datacenter, settings), calls_max)
     }
 
     /// As [`grpc`](Self::grpc), with the settings for Consul's servers.
@@ -124,7 +114,7 @@ impl Router {
             connect_timeout: CONSUL_CONNECT_TIMEOUT,
             ..Http2Settings::for_consul()
         };
-        GrpcChannel::of(datacenter.into(), Servers::Routed(self.routed(settings)), options)
+        GrpcChannel::of(datacenter.into(), self.routed(datacenter, settings), options.calls_max)
     }
 
     /// As [`consul_grpc`](Self::consul_grpc), for servers that are dialled by name. A call tries each server once, and is not held.
@@ -136,16 +126,18 @@ impl Router {
             ..Http2Settings::for_consul()
         };
         let policy = self.0.policy.with_redial(options.redial);
-        let routed = Routed { policy, persistence: Persistence::EachServerOnce, ..self.routed(settings) };
-        GrpcChannel::of(datacenter.into(), Servers::Routed(routed), options)
+        let routed = Routed { policy, persistence: Persistence::EachServerOnce, ..self.routed(datacenter, settings) };
+        GrpcChannel::of(datacenter.into(), routed, options.calls_max)
     }
 
-    fn routed(&self, settings: Http2Settings) -> Routed {
+    fn routed(&self, datacenter: &str, settings: Http2Settings) -> Routed {
         Routed {
             router: self.clone(),
+            datacenter: datacenter.into(),
             settings: Arc::new(settings),
             policy: self.0.policy,
             persistence: Persistence::Hold,
+            gate: None,
         }
     }
 }
@@ -153,39 +145,52 @@ impl Router {
 impl GrpcChannel {
     /// A channel to `server` (`host:port`). Nothing is connected yet.
     pub fn new(server: impl Into<Arc<str>>, dialler: impl Dialler, options: GrpcOptions) -> Self {
-        let server: Arc<str> = server.into();
         // No other server could take a call, so an early suspicion would be of no use.
         let settings = Http2Settings {
             first_probe: KEEPALIVE_INTERVAL,
             keepalive_interval: KEEPALIVE_INTERVAL,
             keepalive_timeout: KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT,
+            origin: Some(Arc::new(|server| origin_of(&server.name))),
+            connect_timeout: options.dial_timeout,
+            cancels_upload_with_response: false,
             ..Http2Settings::for_consul()
         };
-        let target = Arc::new((dialler, Arc::clone(&server)));
-        let connections = Connections {
-            server: Arc::clone(&server),
-            origin: origin_of(&server),
-            settings: Arc::new(settings),
-            open: Box::new(move || {
-                let target = Arc::clone(&target);
-                async move { target.0.dial(&target.1, Route::InternalGrpc).await.map_err(|it| Cause::Dial(it.into())) }
-                    .boxed()
-            }),
-            dial_timeout: options.dial_timeout,
-            on_health: None,
-            state: Mutex::default(),
-        };
-        let direct = Servers::Direct {
-            connections: Arc::new(connections),
-            dial_pause: Mutex::default(),
-            budget: Mutex::default(),
-        };
-        Self::of(server, direct, options)
+        let mut connect = ConnectByName::new(dialler);
+        connect.dial_timeout = options.dial_timeout;
+        let pool = PoolOptions { connect_timeout: options.dial_timeout, ..PoolOptions::default() };
+        // Consul's order has no breaker. Nothing runs this router's maintenance, so the channel needs no runtime yet.
+        let directory = Directory::new(ONE_SERVER, "", Order::Consul, 0);
+        let policy = ServiceConfig::of_channel(options.retries).with_redial(options.redial);
+        let router =
+            Router::with_policy(directory, connect, RouterOptions { pool, ..RouterOptions::default() }, policy);
+        router.0.own_random.get_or_init(|| options.random);
+        let channel = Self::of(server.into(), router.routed(ONE_SERVER, settings), options.calls_max);
+        channel.set_server(channel.server());
+        channel
     }
 
-    fn of(server: Arc<str>, servers: Servers, options: GrpcOptions) -> Self {
-        let permits = Arc::new(Semaphore::new(options.calls_max.clamp(1, Semaphore::MAX_PERMITS)));
-        Self(Arc::new(Inner { server, servers, options, permits }), None)
+    fn of(server: Arc<str>, routed: Routed, calls_max: usize) -> Self {
+        let permits = Arc::new(Semaphore::new(calls_max.clamp(1, Semaphore::MAX_PERMITS)));
+        Self(Arc::new(Inner { server, routed, permits }), None)
+    }
+
+    /// Replaces the server of a channel from [`new`](Self::new). Even if the server is the same, the next call dials
+    /// it at once, and the previous connection closes after its last call.
+    #[doc(hidden)]
+    pub fn set_server(&self, server: &str) {
+        let router = &self.0.routed.router;
+        router.set_servers(ONE_SERVER, vec![named_server(ONE_SERVER, server)]);
+        router.0.grpc.reap(Duration::MAX, |_| false);
+        router.0.dial_pauses.lock().clear();
+    }
+
+    /// Returns a channel that shares the server and the connection of a channel from [`new`](Self::new). Each of its
+    /// attempts waits, for up to `wait_max`, until `in_use` has the signal of a server that does not shed load.
+    #[doc(hidden)]
+    pub fn gated(&self, options: &GrpcOptions, in_use: Receiver<Option<Overload>>, wait_max: Duration) -> Self {
+        let policy = ServiceConfig::of_channel(options.retries).with_redial(options.redial);
+        let routed = Routed { policy, gate: Some(Gate { in_use, wait_max }), ..self.0.routed.clone() };
+        Self::of(Arc::clone(&self.0.server), routed, options.calls_max)
     }
 
     /// Sends Consul's ACL token, as `x-consul-token`, with each call that has none. `token` is asked at each call, so its result
@@ -226,29 +231,18 @@ impl GrpcChannel {
     /// # Errors
     /// `UNAVAILABLE`, with the step that failed.
     pub async fn connect(&self) -> Result<(), Status> {
-        let connected = match (&self.0.servers, self.direct_attempt(false)) {
-            (Servers::Routed(routed), _) => return Box::pin(routed.connect(&self.0.server)).await,
-            (_, Some(attempt)) => attempt.record(attempt.connections.get(&attempt).await).map(drop),
-            (_, None) => Err(Cause::Closed),
-        };
-        connected.map_err(|cause| answer::status_of_cause(cause, false))
+        Box::pin(self.0.routed.connect()).await
     }
 
     /// Waits for a place among the channel's calls. The semaphore is never closed.
-    pub(super) async fn permit(&self) -> Option<OwnedSemaphorePermit> {
+    async fn permit(&self) -> Option<OwnedSemaphorePermit> {
         match Arc::clone(&self.0.permits).try_acquire_owned() {
             Ok(permit) => Some(permit),
             Err(_) => Box::pin(Arc::clone(&self.0.permits).acquire_owned()).await.ok(),
         }
     }
 
-    /// Returns an attempt at the channel's server, unless the channel has a router.
-    pub(super) fn direct_attempt(&self, is_ordered: bool) -> Option<DirectAttempt<'_>> {
-        let Servers::Direct { connections, dial_pause, .. } = &self.0.servers else { return None };
-        Some(DirectAttempt { connections, dial_pause, options: &self.0.options, was_sent: false.into(), is_ordered })
-    }
-
-    /// Makes a call. With a router, `timeout` limits the wait for the head of the response.
+    /// Makes a call. `timeout` limits the wait for the head of the response.
     ///
     /// # Errors
     /// No server has responded.
@@ -259,13 +253,7 @@ impl GrpcChannel {
         timeout: Option<Duration>,
     ) -> Result<Response<AnswerBody>, Status> {
         self.add_token(&mut request)?;
-        let routed = match &self.0.servers {
-            Servers::Routed(routed) => routed,
-            Servers::Direct { budget, .. } => {
-                let next = || ready(Some((self.clone(), Overload::default())));
-                return Box::pin(call_direct(next, &self.0.options, budget, request)).await;
-            }
-        };
+        let routed = &self.0.routed;
         let (span, request) = {
             let (mut parts, body) = request.into_parts();
             (span::begin(&mut parts, routed.policy.protocol() == Protocol::Consul), GrpcRequest::new(parts, body))
@@ -276,7 +264,7 @@ impl GrpcChannel {
             (Err(_), Some(at)) => routed.router.in_runtime(|| timeout_at(at, self.permit())).await,
         };
         let mut result = match permit {
-            Ok(_) => routed.send(&self.0.server, &request, timeout).await,
+            Ok(_) => routed.send(&request, timeout).await,
             Err(_) => Err(answer::deadline_exceeded(true)),
         };
         if let (Ok(response), Ok(permit)) = (&mut result, permit) {

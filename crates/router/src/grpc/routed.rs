@@ -2,23 +2,26 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use http::{Response, request::Parts};
+use http::Response;
 use proconsul_http2::fields;
-use tokio::time::Instant;
+use tokio::{
+    sync::watch::Receiver,
+    time::{Instant, timeout_at},
+};
 use tonic::Status;
 
 use super::{AnswerBody, Http2Settings, final_status};
 use crate::{
-    Cause, Destination, ErrorChain, Outgoing, Persistence, Policy, RetryPolicy, Router, SendError, SendOptions,
+    Cause, Destination, ErrorChain, NoRoute, Outgoing, Persistence, Policy, RetryPolicy, Router, SendError,
+    SendOptions,
     cause::Fact,
     http2::{
         answer::{deadline_exceeded, status_of_cause, with_outcome},
+        overload::Overload,
         transport::{GrpcRequest, retryable_status},
     },
-    policy::{
-        Protocol,
-        service_config::{is_subscription, only_reads},
-    },
+    policy::{Protocol, service_config::is_subscription},
+    pool::Progress,
     router::{Attempt, CONNECT, Exchange, MethodName, OpenCall, RoutedCall},
 };
 
@@ -33,18 +36,42 @@ impl From<u64> for BalanceKey {
 }
 
 /// The servers of a channel.
+#[derive(Clone)]
 pub(super) struct Routed {
     pub(super) router: Router,
+    pub(super) datacenter: Arc<str>,
     pub(super) settings: Arc<Http2Settings>,
     pub(super) policy: Policy,
     pub(super) persistence: Persistence,
+    pub(super) gate: Option<Gate>,
+}
+
+/// See [`GrpcChannel::gated`](super::GrpcChannel::gated).
+#[derive(Clone)]
+pub(super) struct Gate {
+    pub(super) in_use: Receiver<Option<Overload>>,
+    pub(super) wait_max: Duration,
+}
+
+impl Gate {
+    async fn pass(&self, deadline: Option<Instant>) -> Result<(), Cause> {
+        let given_up_at = Instant::now() + self.wait_max;
+        let deadline = deadline.filter(|deadline| *deadline < given_up_at);
+        let mut in_use = self.in_use.clone();
+        // The channel's owner is about to leave a server that sheds load.
+        let is_open = in_use.wait_for(|server| server.as_ref().is_some_and(|overload| !overload.is_shown()));
+        match timeout_at(deadline.unwrap_or(given_up_at), is_open).await {
+            Ok(Ok(_)) => Ok(()),
+            Err(_) if deadline.is_some() => Err(Cause::TimedOut(Duration::ZERO)),
+            _ => Err(Cause::NoRoute(NoRoute::NoServer)),
+        }
+    }
 }
 
 impl Routed {
     /// Sends a request. `timeout` limits the wait for the head of the response, beside the request's own deadline.
     pub(super) async fn send(
         &self,
-        datacenter: &str,
         request: &GrpcRequest,
         timeout: Option<Duration>,
     ) -> Result<Response<AnswerBody>, Status> {
@@ -54,43 +81,35 @@ impl Routed {
             .into_iter()
             .chain(timeout)
             .min();
-        let is_consul = self.policy.protocol() == Protocol::Consul;
-        let repeatable = *is_repeatable || is_consul && only_reads(parts.uri.path());
-        let is_subscription = is_consul && is_subscription(parts.uri.path());
+        let (path, has_choice) = (parts.uri.path(), !self.policy.has_one_server());
+        let (policy, repeatable) = self.policy.of_grpc_method(path, *is_repeatable);
+        let is_consul = has_choice && policy.protocol() == Protocol::Consul;
+        let is_subscription = is_consul && is_subscription(path);
         // Consul's gRPC calls are subscriptions and blocking queries above all, whose time says nothing about their server.
         let waits = is_subscription || is_consul && timeout.is_none();
-        let call = Outgoing { repeatable, timeout, waits, ..Outgoing::default() };
+        let outgoing = Outgoing { repeatable, timeout, waits, ..Outgoing::default() };
         let key = parts.extensions.get::<BalanceKey>().map(|key| key.0);
-        let retry = parts.extensions.get::<RetryPolicy>();
+        let retry = parts.extensions.get::<RetryPolicy>().filter(|_| has_choice);
         let options = SendOptions { key, retry, is_sticky: is_subscription, ..self.persistence.into() };
-        let exchange = GrpcCall { routed: self, request, repeatable, is_subscription };
-        self.run(datacenter, Some(parts), &call, &options, &exchange).await
+        let exchange = GrpcCall { routed: self, request, may_move: repeatable && has_choice, is_subscription };
+        let to = Destination::Datacenter(&self.datacenter);
+        let mut call = RoutedCall::new(&self.router.0, &policy, to, &outgoing, &options);
+        call.method = path;
+        call.route_by(parts);
+        call.run(&exchange).await.map_err(|error| status_of(error, policy))
     }
 
-    pub(super) async fn connect(&self, datacenter: &str) -> Result<(), Status> {
-        self.run(datacenter, None, &CONNECT, &SendOptions::default(), self).await
-    }
-
-    async fn run<E: Exchange>(
-        &self,
-        datacenter: &str,
-        head: Option<&Parts>,
-        call: &Outgoing<'_>,
-        options: &SendOptions<'_>,
-        exchange: &E,
-    ) -> Result<E::Output, Status> {
-        let mut call =
-            RoutedCall::new(&self.router.0, &self.policy, Destination::Datacenter(datacenter), call, options);
-        if let Some(head) = head {
-            call.method = head.uri.path();
-            call.route_by(head);
-        }
-        call.run(exchange).await.map_err(|error| status_of(error, self.policy))
+    pub(super) async fn connect(&self) -> Result<(), Status> {
+        // The only server gets one dial, which has its own time limit.
+        let outgoing = Outgoing { timeout: CONNECT.timeout.filter(|_| !self.policy.has_one_server()), ..CONNECT };
+        let to = Destination::Datacenter(&self.datacenter);
+        let call = RoutedCall::new(&self.router.0, &self.policy, to, &outgoing, &SendOptions::default());
+        call.run(self).await.map_err(|error| status_of(error, self.policy))
     }
 }
 
 /// Returns the status of a call that has failed in a router.
-pub(super) fn status_of(error: SendError, policy: Policy) -> Status {
+fn status_of(error: SendError, policy: Policy) -> Status {
     let may_have_run = error.may_have_run();
     let status = match error.cause {
         Cause::TimedOut(_) => return deadline_exceeded(!may_have_run),
@@ -106,16 +125,11 @@ pub(super) fn status_of(error: SendError, policy: Policy) -> Status {
     with_outcome(status, may_have_run)
 }
 
-/// Returns the error of a response that ends with its headers.
-pub(super) fn error_in(response: &Response<AnswerBody>) -> Option<Cause> {
-    fields::find(response.headers(), "grpc-status").filter(|code| *code != "0")?;
-    retryable_status(response).map(|status| Cause::Grpc(Fact::Answered, status))
-}
-
 struct GrpcCall<'a> {
     routed: &'a Routed,
     request: &'a GrpcRequest,
-    repeatable: bool,
+    /// The call is repeatable, and its channel may have other servers.
+    may_move: bool,
     is_subscription: bool,
 }
 
@@ -128,15 +142,24 @@ impl Exchange for GrpcCall<'_> {
 
     /// A hedged request of a subscription would win before its first event could show whether its server lags.
     fn can_hedge(&self) -> bool {
-        self.request.body.is_complete() && !self.is_subscription
+        self.may_move && self.request.body.is_complete() && !self.is_subscription
     }
 
     fn is_unary(&self) -> bool {
         self.request.body.is_unary()
     }
 
+    /// Only a response that ends with its headers has its error here.
     fn error_in(response: &Self::Output) -> Option<Cause> {
-        error_in(response)
+        fields::find(response.headers(), "grpc-status").filter(|code| *code != "0")?;
+        retryable_status(response).map(|status| Cause::Grpc(Fact::Answered, status))
+    }
+
+    async fn ready(&self) -> Result<(), Cause> {
+        match &self.routed.gate {
+            Some(gate) => Box::pin(gate.pass(self.request.deadline)).await,
+            None => Ok(()),
+        }
     }
 
     fn follow(&self, response: &mut Self::Output, attempt: &Attempt<'_>) -> bool {
@@ -149,12 +172,19 @@ impl Exchange for GrpcCall<'_> {
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
         let router = &self.routed.router.0;
         let connections = router.grpc.connections(attempt, router, &self.routed.settings);
+        let overload = self.routed.gate.as_ref().and_then(|gate| gate.in_use.borrow().clone());
         let mut response = self.request.attempt(&connections, attempt).await?;
-        if self.repeatable {
+        if let Some(overload) = overload {
+            if let Some(Cause::Grpc(_, status)) = Self::error_in(&response) {
+                overload.ended_with(status.code());
+            }
+            response.body_mut().overload = Some(overload);
+        }
+        if self.may_move {
             response.body_mut().complete_first_message().await?;
         }
         // The reader of a subscription starts it again on another server.
-        if self.repeatable && self.routed.policy.protocol() == Protocol::Consul {
+        if self.may_move && self.routed.policy.protocol() == Protocol::Consul {
             let (router, server) = (Arc::clone(router), Arc::clone(attempt.server()));
             let connection = attempt.liveness();
             let moves = async move { router.until_stream_moves(&server, connection.as_deref()).await };
@@ -169,6 +199,8 @@ impl Exchange for Routed {
     type Output = ();
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<(), Cause> {
-        self.router.0.grpc.connections(attempt, &self.router.0, &self.settings).get(attempt).await.map(drop)
+        self.router.0.grpc.connections(attempt, &self.router.0, &self.settings).get(attempt).await?;
+        // This ends the pause between dials.
+        attempt.sending(None)
     }
 }

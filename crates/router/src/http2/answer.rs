@@ -185,13 +185,6 @@ impl AnswerBody {
             open.observer = Some(observer);
         }
     }
-
-    /// Lets the request's stream go on when this body is dropped, so that its last messages still arrive.
-    pub(crate) fn detach_upload(&mut self) {
-        if let Some(open) = &mut self.open {
-            open.stream.cancels_request = false;
-        }
-    }
 }
 
 impl OpenStream {

@@ -43,8 +43,7 @@ pub(crate) struct Connections {
     pub(crate) origin: (Scheme, Authority),
     pub(crate) settings: Arc<Http2Settings>,
     pub(crate) open: Open,
-    pub(crate) dial_timeout: Duration,
-    pub(crate) on_health: Option<OnHealth>,
+    pub(crate) on_health: OnHealth,
     pub(crate) state: Mutex<State>,
 }
 
@@ -153,15 +152,15 @@ impl Connections {
         let (tell, told) = oneshot::channel();
         let this = Arc::clone(self);
         proconsul_budget::standby::spawn(async move {
-            let began = now();
-            let result = match timeout(this.dial_timeout, (this.open)()).await {
+            let (began, limit) = (now(), this.settings.connect_timeout);
+            let result = match timeout(limit, (this.open)()).await {
                 Ok(Ok(io)) => {
-                    let left = this.dial_timeout.saturating_sub(now() - began);
+                    let left = limit.saturating_sub(now() - began);
                     let started = timeout(left, Connection::start(io, &this.server, &this.settings, began)).await;
                     started.unwrap_or_else(|_| Err(no_greeting(this.server.to_string(), "HTTP/2", None)))
                 }
                 Ok(Err(cause)) => Err(cause),
-                Err(_) => Err(this.failure(DialCause::TimedOut(this.dial_timeout))),
+                Err(_) => Err(this.failure(DialCause::TimedOut(limit))),
             };
             let mut state = this.state.lock();
             state.dial = None;

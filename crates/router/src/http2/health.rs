@@ -127,7 +127,7 @@ impl Watches {
             settings: Arc::clone(&server.settings),
             service: service.into(),
             message: message.collect(),
-            on_health: server.on_health.clone(),
+            on_health: Arc::clone(&server.on_health),
             reports,
         };
         let task = proconsul_budget::standby::spawn(watcher.run()).abort_handle();
@@ -181,7 +181,7 @@ struct Watcher {
     service: Box<str>,
     /// The request with its prefix.
     message: String,
-    on_health: Option<OnHealth>,
+    on_health: OnHealth,
     reports: watch::Sender<Option<bool>>,
 }
 
@@ -212,7 +212,7 @@ impl Watcher {
 
     /// Tells the picker, and then the calls that wait on this connection.
     fn publish(&self, is_serving: bool) {
-        self.on_health.iter().for_each(|on_health| on_health(&self.service, is_serving));
+        (self.on_health)(&self.service, is_serving);
         self.reports.send_replace(Some(is_serving));
     }
 

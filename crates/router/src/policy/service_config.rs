@@ -34,7 +34,7 @@ const REPEATABLE: [&str; 13] = [
 ];
 
 /// Returns true if a method of Consul changes nothing.
-pub(crate) fn only_reads(path: &str) -> bool {
+fn only_reads(path: &str) -> bool {
     let resource_method = path.strip_prefix("/hashicorp.consul.resource.ResourceService/");
     REPEATABLE.contains(&path)
         || path == "/hashicorp.consul.internal.configentry.ConfigEntryService/GetResolvedExportedServices"
@@ -75,19 +75,32 @@ pub(crate) struct ServiceConfig {
     skips_lasting_errors: bool,
 }
 
+impl Policy {
+    /// Returns the policy of a gRPC call, and whether the call is repeatable.
+    pub(crate) fn of_grpc_method(self, path: &str, is_declared: bool) -> (Self, bool) {
+        match self.caller {
+            Caller::Service(_) => (self, is_declared),
+            Caller::Consul(_) => (self, is_declared || only_reads(path)),
+            Caller::ServiceConfig(config) => {
+                let is_listed = REPEATABLE.contains(&path);
+                let caller = Caller::ServiceConfig(ServiceConfig { is_listed, is_declared, ..config });
+                (Self { caller, ..self }, is_declared || is_listed)
+            }
+        }
+    }
+}
+
 impl ServiceConfig {
-    /// Returns the policy of a call, and whether the call is repeatable.
-    pub(crate) fn policy(path: &str, is_declared: bool, retries: bool) -> (Policy, bool) {
-        let is_listed = REPEATABLE.contains(&path);
-        let config = Self { retries, is_listed, is_declared, skips_lasting_errors: false };
-        (Policy::of(Caller::ServiceConfig(config)), is_declared || is_listed)
+    /// Returns the policy of a channel to one server.
+    pub(crate) fn of_channel(retries: bool) -> Policy {
+        let config = Self { retries, is_listed: false, is_declared: false, skips_lasting_errors: false };
+        Policy::of(Caller::ServiceConfig(config))
     }
 
-    /// Returns the same for a call of an agent's own HTTP API.
+    /// Returns the policy of a call of an agent's own HTTP API, and whether the call is repeatable.
     pub(crate) fn policy_of_agent(path: &str) -> (Policy, bool) {
-        let is_listed = REPEATABLE.contains(&path);
-        let config = Self { retries: true, is_listed, is_declared: false, skips_lasting_errors: true };
-        (Policy::of(Caller::ServiceConfig(config)), is_listed)
+        let config = Self { retries: true, is_listed: false, is_declared: false, skips_lasting_errors: true };
+        Policy::of(Caller::ServiceConfig(config)).of_grpc_method(path, false)
     }
 
     /// Returns the pause before the next attempt after `made` ones; `None`: there is none. `random` is any number.
@@ -130,6 +143,10 @@ impl CallerRules for ServiceConfig {
         // A Consul server sends this code before it does anything.
         let is_limited = matches!(cause, Cause::Grpc(Fact::Answered, it) if it.code() == Code::ResourceExhausted);
         Meaning::of(if is_limited { Fact::Refused } else { cause.fact() })
+    }
+
+    fn keeps_write_order(&self) -> bool {
+        true
     }
 }
 

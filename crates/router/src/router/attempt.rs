@@ -167,7 +167,7 @@ impl<'c> Attempt<'c> {
         // The caller gets a response with an error as it is, unless another attempt may do better.
         let Driver { rules, .. } = &self.call.driver;
         let may_go_on = self.has_rival()
-            || rules.is_repeatable && !rules.policy.is_result(&cause)
+            || (rules.is_repeatable || status.is_refusal) && !rules.policy.is_result(&cause)
             || self.call.driver.is_retryable(&cause, code);
         if let Some(response) = response.filter(|_| !may_go_on) {
             self.call.finish(Some(status), now());
@@ -187,8 +187,7 @@ impl<'c> Attempt<'c> {
         // A dial that has timed out was its own pause.
         if self.call.waits_out_silence() && pause.cause.is_refused_or_closed() {
             pause.until = pause.until.max(pause.since + SILENCE_DIAL_PAUSE);
-        } else if self.call.is_probe || self.call.driver.rules.fails_fast() && !pause.cause.is_unsent() {
-            // The loss of another call is no error that this one could report in place of a dial.
+        } else if self.call.is_probe {
             return None;
         }
         Some(pause)

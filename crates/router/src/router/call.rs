@@ -10,7 +10,7 @@ use std::{
 };
 
 use proconsul_trace::Span;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{
     Attempt, Exchange, Inner,
@@ -321,6 +321,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
 
     async fn attempt(&self, driver: &Driver<'_>) -> Result<E::Output, FailedAttempt> {
         let (call, exchange) = *self;
+        exchange.ready().await.map_err(|cause| FailedAttempt { was_sent: false, ..cause.into() })?;
         let pick = call.pick(if driver.is_first() { driver.began } else { now() })?;
         Attempt::new(call, pick).run(exchange).await
     }
@@ -401,6 +402,11 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     }
 
     async fn pause(&self, time: Duration) -> bool {
+        // A server's pushback may have set the pause of the service config, so a new server does not cut it short.
+        if self.0.driver.rules.policy.has_one_server() {
+            sleep(time).await;
+            return false;
+        }
         let listed = self.0.router.listed.notified();
         // A server may have been listed since the call has found none.
         let is_listed = self.0.driver.attempts().made == 0 && self.0.alternative_to(&[]) < Fitness::Down;

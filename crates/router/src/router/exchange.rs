@@ -45,6 +45,11 @@ pub(crate) trait Exchange: Sync {
         false
     }
 
+    /// Waits until an attempt may choose its server.
+    fn ready(&self) -> impl Future<Output = Result<(), Cause>> + Send {
+        async { Ok(()) }
+    }
+
     fn run(&self, attempt: &Attempt<'_>) -> impl Future<Output = Result<Self::Output, Cause>> + Send;
 }
 

@@ -80,8 +80,7 @@ impl GrpcPool {
                 let peer = Arc::clone(&peer);
                 async move { Ok(Box::new(pool.open(&peer, Route::InternalGrpc).await?) as Box<dyn Io>) }.boxed()
             }),
-            dial_timeout: settings.connect_timeout,
-            on_health: Some(Arc::new(on_health)),
+            on_health: Arc::new(on_health),
             state: Mutex::default(),
         };
         Arc::clone(servers.entry(Arc::clone(attempt.server())).or_insert(Arc::new(connections)))

@@ -132,7 +132,7 @@ impl Attempt<'_> {
 
     /// Records that nobody waits for a sent request any longer. If it is an ordered write, later writes must follow it.
     pub(super) fn record_given_up(&self, now: Instant) {
-        if self.call.is_ordered {
+        if self.call.is_ordered && !self.call.router.policy.has_one_server() {
             let connection = self.liveness().map(|liveness| liveness.lifetime());
             if !super::consul::cut_off::goes_to_local_leader(self.call.request, self.server()) {
                 self.call.router.directory.lock().write_is_unlimited(&self.pick, now);
@@ -192,7 +192,9 @@ impl Attempt<'_> {
     }
 
     fn count_in_metrics(&self, directory: &mut Directory, outcome: Outcome) {
-        if let Some(listed) = directory.listed(&self.pick) {
+        if !self.call.router.policy.has_one_server()
+            && let Some(listed) = directory.listed(&self.pick)
+        {
             listed.series.get_or_insert_with(|| self.call.router.metrics.series(&self.pick.server)).attempted(outcome);
         }
     }
@@ -255,14 +257,16 @@ impl Attempt<'_> {
 
     /// A new connection that loses its first call counts as a failed dial, because a proxy without a server accepts every connection.
     fn record_dial(&self, failure: Option<&Cause>, now: Instant) {
-        let router = self.call.router;
+        let (router, rules) = (self.call.router, &self.call.driver.rules);
         let is_connected = self.is_sent();
-        let mut pauses = router.dial_pauses.lock();
-        if let Some(cause) = failure {
-            let redial = self.call.driver.rules.policy.redial;
-            let pause = DialPause::after(pauses.remove(&self.pick.id), cause, redial, now, router.random());
-            pauses.insert(self.pick.id, pause);
+        if failure.is_some() {
             router.unreachable.notify_one();
+        }
+        let mut pauses = router.dial_pauses.lock();
+        // Calls that fail fast report the pause's cause, and the loss of another call is no error for them.
+        if let Some(cause) = failure.filter(|cause| cause.is_unsent() || !rules.fails_fast()) {
+            let last = pauses.remove(&self.pick.id);
+            pauses.insert(self.pick.id, DialPause::after(last, cause, rules.policy.redial, now, router.random()));
         } else if is_connected {
             pauses.remove(&self.pick.id);
         }
