@@ -1,4 +1,10 @@
-//! Calls servers of any datacenter.
+//! Calls servers of any datacenter. Every call takes these steps:
+//!
+//! 1. [`Router::send`] makes a `RoutedCall` (`call.rs`), with the `Exchange` of its transport (`exchange.rs`).
+//! 2. The driver (`attempts/driver.rs`) asks that call for an attempt, and the call picks a server from the directory.
+//! 3. The `Attempt` (`attempt.rs`) runs the exchange, and records what its end says about the server (`record.rs`).
+//! 4. A reply ends the call. After a failure or a suspicion, `Attempts` (`attempts/state.rs`) decides whether and when
+//!    the driver returns to step 2.
 mod attempt; // one attempt at a listed server
 mod call; // one call, which takes the server of each attempt from the directory
 pub(crate) mod consul; // leader checks and stale reads

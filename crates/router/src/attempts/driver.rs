@@ -16,16 +16,12 @@ use proconsul_trace::Span;
 use proconsul_types::metric;
 use tokio::time::sleep;
 
-use super::{Attempts, CallRules, FailedAttempt, Remaining, RetryPolicy, SendError};
+use super::{Attempts, CallRules, Decision, FailedAttempt, Remaining, SendError};
 use crate::{
-    Backoff, Cause, Code,
     budget::RetryBudget,
     cause::Fact,
     liveness::{SILENCE, now},
 };
-
-/// Backoff between the hedged requests of a call that have failed beside a suspected attempt.
-const HEDGING_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(8) };
 
 /// Interval at which a suspected blocking query looks for a server to hedge with.
 const QUERY_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -82,15 +78,13 @@ pub trait Picker: Sync {
 #[derive(Debug)]
 pub struct Driver<'p> {
     pub(crate) rules: CallRules<'p>,
-    /// The statuses after which the user wants another attempt.
-    pub(crate) retry: Option<&'p RetryPolicy>,
     pub(crate) began: Instant,
     /// Limits the time until the request is sent, beside the timeout of the whole call.
     pub(crate) send_within: Option<Duration>,
     /// Attempts in flight that are suspected. Only attempts that are being polled change this, so it needs no waker.
     suspected: AtomicUsize,
     /// A call whose first attempt succeeds promptly never has this.
-    pub(crate) attempts: OnceLock<Box<Mutex<Attempts>>>,
+    attempts: OnceLock<Box<Mutex<Attempts>>>,
 }
 
 /// Counts an attempt as suspected until it is dropped.
@@ -104,14 +98,7 @@ type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 impl<'p> Driver<'p> {
     /// Begins a call.
     pub fn new(rules: CallRules<'p>) -> Self {
-        Self {
-            rules,
-            retry: None,
-            began: now(),
-            send_within: None,
-            suspected: AtomicUsize::new(0),
-            attempts: OnceLock::new(),
-        }
+        Self { rules, began: now(), send_within: None, suspected: AtomicUsize::new(0), attempts: OnceLock::new() }
     }
 
     /// Makes the call, with as many attempts as it may have.
@@ -148,6 +135,11 @@ impl<'p> Driver<'p> {
         self.attempts.get_or_init(|| Box::new(Mutex::new(Attempts::new(self.began)))).lock()
     }
 
+    /// As [`attempts`](Self::attempts), but a call that [is at its first attempt](Self::is_first) gets no state for it.
+    pub(crate) fn earlier_attempts(&self) -> Option<MutexGuard<'_, Attempts>> {
+        self.attempts.get().map(|attempts| attempts.lock())
+    }
+
     /// Returns the deadline of an attempt that begins `now`.
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         if self.rules.waits { now } else { self.began }.checked_add(self.rules.timeout?)
@@ -160,7 +152,7 @@ impl<'p> Driver<'p> {
 
     /// Returns true if several attempts of the call are in flight.
     pub(crate) fn is_hedging(&self) -> bool {
-        self.attempts.get().is_some_and(|attempts| attempts.lock().in_flight > 1)
+        self.earlier_attempts().is_some_and(|attempts| attempts.is_hedging())
     }
 
     async fn retry_and_hedge<'a, P: Picker>(
@@ -168,32 +160,20 @@ impl<'p> Driver<'p> {
         picker: &'a P,
         mut running: Running<'a, P::Reply>,
     ) -> Result<P::Reply, SendError> {
-        let policy = self.rules.policy;
-        let (mut hedge_backoff, mut handlers_error) = (None, None);
         loop {
-            match self.next_result(picker, &mut running, hedge_backoff.take()).await {
+            match self.next_result(picker, &mut running).await {
                 Some((_, Ok(reply))) => return Ok(reply),
                 Some((position, Err(failure))) => {
-                    let has_failed = self.attempts().ended(policy, &failure);
-                    let is_last = running.is_empty() && !(picker.can_send_again() && self.allows_another());
-                    if is_last || self.ends_call(&failure, position == 0) {
-                        // No attempt is left to fetch a hedged request's status again, and it says more than a lost connection.
-                        let is_lost = failure.cause.fact() == Fact::Lost && failure.code == Code::Unavailable;
-                        return Err(self.error(handlers_error.filter(|_| is_lost).unwrap_or(failure), false));
-                    }
-                    let retry = self.retry.filter(|_| self.is_retryable(&failure.cause, failure.code));
-                    let backoff = retry.map(|retry| self.attempts().backoff(retry, &failure.cause, picker.random()));
-                    if !running.is_empty() {
-                        hedge_backoff = backoff;
-                        if self.rules.is_service_call() && policy.is_result(&failure.cause) {
-                            handlers_error = Some(failure);
+                    let (can_send_again, random) = (picker.can_send_again(), || picker.random());
+                    let decision = self.attempts().failed(&self.rules, failure, position == 0, can_send_again, random);
+                    match decision {
+                        Decision::Fail(error) => return Err(error),
+                        Decision::AwaitOthers => continue,
+                        Decision::Resend => {}
+                        Decision::RetryByPolicy(failure, backoff) => {
+                            self.wait_by_policy(picker, failure, backoff).await?
                         }
-                        continue;
-                    }
-                    match backoff {
-                        Some(backoff) => self.wait_by_policy(picker, failure, backoff).await?,
-                        None if has_failed => self.wait_for_retry(picker, failure).await?,
-                        None => {}
+                        Decision::Retry(failure) => self.wait_for_retry(picker, failure).await?,
                     }
                 }
                 None => metrics::counter!(metric::ROUTER_HEDGED.name).increment(1),
@@ -202,41 +182,14 @@ impl<'p> Driver<'p> {
         }
     }
 
-    /// Returns true if the user's retry policy lists the status of this attempt. The wait for a server has its own time, and no policy.
-    pub(crate) fn is_retryable(&self, cause: &Cause, code: Code) -> bool {
-        self.retry.is_some_and(|retry| retry.covers(code)) && !cause.is_unsent() && !matches!(cause, Cause::TimedOut(_))
-    }
-
-    /// Returns true if this failure is the call's result, whatever other attempts are in flight.
-    fn ends_call(&self, failure: &FailedAttempt, is_oldest: bool) -> bool {
-        if !self.rules.policy.is_result(&failure.cause) && !failure.is_layers_answer() {
-            return false;
-        }
-        if self.rules.is_service_call() {
-            // These are gRFC A6's non-fatal codes: another server may do better.
-            return failure.code != Code::Unavailable && !self.is_retryable(&failure.cause, failure.code);
-        }
-        // Another server of Consul or of a watch may lag, and an error has no index that would show it. So only the error of the oldest
-        // attempt counts, which waiting alone would have brought too.
-        is_oldest
-    }
-
-    fn allows_another(&self) -> bool {
-        self.attempts().allows_another(&self.rules, self.retry)
-    }
-
     fn begin_another<'a, P: Picker>(&'a self, picker: &'a P) -> BoxFuture<'a, Result<P::Reply, FailedAttempt>> {
-        let mut attempts = self.attempts();
-        attempts.made += 1;
-        attempts.in_flight += 1;
-        let is_retry = attempts.is_retry();
-        drop(attempts);
+        let is_retry = self.attempts().begin();
         let refundable = (is_retry && self.rules.is_service_call()).then(|| Refundable::new(picker));
         Box::pin(async move {
             let result = picker.attempt(self).await;
             if is_retry && result.as_ref().err().is_none_or(|failure| failure.was_sent) {
                 // `NOT_FOUND` shows as well as a reply does that the server can take retries.
-                let is_served = |it: &FailedAttempt| it.is_answer && self.ends_call(it, true);
+                let is_served = |it: &FailedAttempt| it.is_answer && self.rules.ends_call(it, true);
                 let has_succeeded = result.as_ref().err().is_none_or(is_served);
                 picker.with_budget(|budget| budget.retried(has_succeeded, now()));
                 if has_succeeded && refundable.is_some() {
@@ -248,20 +201,13 @@ impl<'p> Driver<'p> {
     }
 
     /// Waits for the end of an attempt, and returns its position with its result. `None`: another attempt is to start beside them.
-    /// `backoff` is the pause that the user's policy demands before that.
     async fn next_result<P: Picker>(
         &self,
         picker: &P,
         running: &mut Running<'_, P::Reply>,
-        backoff: Option<Duration>,
     ) -> Option<(usize, Result<P::Reply, FailedAttempt>)> {
-        let may_hedge = self.rules.is_repeatable && self.rules.may_move() && self.allows_another();
-        let pause = match (backoff, self.attempts().failed_hedges) {
-            (Some(backoff), _) => backoff,
-            (None, 0) => Duration::ZERO,
-            (None, failed) => HEDGING_BACKOFF.pause(failed, picker.random()),
-        };
-        let mut timer = (!pause.is_zero()).then(|| Box::pin(sleep(pause)));
+        let pause = self.attempts().hedge_pause(&self.rules, || picker.random());
+        let mut timer = pause.filter(|pause| !pause.is_zero()).map(|pause| Box::pin(sleep(pause)));
         poll_fn(move |cx| {
             for at in 0..running.len() {
                 if let Poll::Ready(result) = running[at].poll_unpin(cx) {
@@ -269,7 +215,9 @@ impl<'p> Driver<'p> {
                     return Poll::Ready(Some((at, result)));
                 }
             }
-            while self.suspected.load(Relaxed) == running.len() && may_hedge {
+            while let Some(pause) = pause
+                && self.suspected.load(Relaxed) == running.len()
+            {
                 if let Some(timer) = &mut timer {
                     ready!(timer.poll_unpin(cx));
                 }
@@ -277,7 +225,7 @@ impl<'p> Driver<'p> {
                     return Poll::Ready(None);
                 }
                 // Another server may become usable at any time. Blocking queries check more rarely, because they are many.
-                self.attempts().excluded.clear();
+                self.attempts().hedge_postponed();
                 timer =
                     Some(Box::pin(sleep(pause.max(if self.rules.waits { QUERY_RECHECK_INTERVAL } else { SILENCE }))));
             }
@@ -301,19 +249,17 @@ impl<'p> Driver<'p> {
             if !pause.is_zero() {
                 let paused = picker.pause(pause.min(self.time_left()));
                 is_new_server = Span::child(pacing.span_name).instrument(paused).await;
-                self.attempts().round_began = now();
             }
             if self.time_left().is_zero() {
                 return Err(self.error(failure, true));
             }
             let mut attempts = self.attempts();
-            let is_free = is_new_server || pacing.is_limited_by_backoff && !pause.is_zero();
-            if is_free || attempts.budget_owed_for.is_none_or(|fact| self.withdraw(picker, fact)) {
-                tracing::debug!(cause = %failure.cause, attempts = attempts.made, "retrying a call");
-                attempts.budget_owed_for = None;
-                attempts.last_cause = Some(failure.cause);
+            if attempts.paused(pacing, pause, is_new_server, now()).is_none_or(|fact| self.withdraw(picker, fact)) {
+                tracing::debug!(cause = %failure.cause, attempts = attempts.made(), "retrying a call");
+                attempts.retry(failure);
                 return Ok(());
             }
+            // The budget is empty, so the call waits for another round.
             next = attempts.pause(&self.rules, &failure.cause, remaining, now(), picker.random());
         }
     }
@@ -347,11 +293,10 @@ impl<'p> Driver<'p> {
             }
             pause = REFUND_RECHECK_INTERVAL;
         }
-        let fails_over = self.rules.is_repeatable && failure.cause.fact() == Fact::Lost;
-        let keeps_server = picker.has_fixed_server() && !fails_over;
+        let has_fixed_server = picker.has_fixed_server();
         let mut attempts = self.attempts();
-        tracing::debug!(code = failure.code.name(), attempts = attempts.made, "retrying a call by its retry policy");
-        attempts.retry_by_policy(failure, keeps_server, now());
+        tracing::debug!(code = failure.code.name(), attempts = attempts.made(), "retrying a call by its retry policy");
+        attempts.retry_by_policy(&self.rules, failure, has_fixed_server, now());
         Ok(())
     }
 
@@ -370,18 +315,8 @@ impl<'p> Driver<'p> {
         deadline.map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(now))
     }
 
-    fn error(&self, FailedAttempt { cause, server, .. }: FailedAttempt, has_expired: bool) -> SendError {
-        let mut attempts = self.attempts();
-        let attempts_sent = attempts.sent + attempts.in_flight;
-        let is_timeout = matches!(cause, Cause::TimedOut(_));
-        let explains = is_timeout && attempts_sent == 0 && !self.rules.pacing(&cause).reports_last_error;
-        SendError {
-            cause: attempts.last_cause.take().filter(|_| explains).unwrap_or(cause),
-            server: server.map(|(_, server)| server),
-            attempts: attempts.made,
-            attempts_sent,
-            is_timeout: is_timeout || has_expired,
-        }
+    fn error(&self, failure: FailedAttempt, has_expired: bool) -> SendError {
+        self.attempts().error(&self.rules, failure, has_expired)
     }
 }
 

@@ -1,5 +1,5 @@
 //! What follows a failed attempt, for each policy.
-use std::io;
+use std::{io, time::Instant};
 
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
 use proconsul_types::WireText;
@@ -22,6 +22,7 @@ fn read(policy: &Policy) -> CallRules<'_> {
         hold: HOLD,
         backoff: CALL_BACKOFF,
         timeout: None,
+        retry: None,
     }
 }
 
@@ -79,12 +80,13 @@ fn a_refusal_by_a_tokens_own_limit_is_neither_held_nor_repeated() {
 #[test]
 fn pauses_grow_until_the_hold_time_is_over() {
     let began = Instant::now();
-    let mut now = began;
+    let (mut now, mut pauses) = (began, 0);
     let mut attempts = Attempts::new(now);
     while let Some(pause) = attempts.next(&read(&Policy::SERVICE), &refused(), Remaining::Tried, now, 0) {
         now += pause;
+        pauses += 1;
     }
-    assert_eq!((now - began, attempts.pauses), (HOLD, 8));
+    assert_eq!((now - began, pauses), (HOLD, 8));
 }
 
 #[test]

@@ -168,7 +168,7 @@ impl<'c> Attempt<'c> {
         let Driver { rules, .. } = &self.call.driver;
         let may_go_on = self.has_rival()
             || (rules.is_repeatable || status.is_refusal) && !rules.policy.is_result(&cause)
-            || self.call.driver.is_retryable(&cause, code);
+            || rules.is_retryable(&cause, code);
         if let Some(response) = response.filter(|_| !may_go_on) {
             self.call.finish(Some(status), now());
             return Ok(response);
@@ -199,13 +199,13 @@ impl<'c> Attempt<'c> {
             if self.call.driver.rules.fails_fast() || self.call.is_final_in_split(&pause.cause) {
                 return self.prefer_untried().and(Err(pause.cause));
             }
-            let is_of_this_round = self.call.driver.attempts().round_began < pause.since;
+            let is_of_this_round = self.call.driver.attempts().round_began() < pause.since;
             if matches!(pause.cause, Cause::Dial(_)) && (is_of_this_round || now() + DIAL_PAUSE_WAIT_MAX < pause.until)
             {
                 return Err(pause.cause);
             }
             self.prefer_untried()?;
-            self.call.driver.attempts().last_cause = Some(pause.cause);
+            self.call.driver.attempts().waits_for_dial(pause.cause);
             // The attempt comes back if the pause is not over, and a long pause ends early once no server is silent.
             sleep_until(Some(pause.until.min(now() + DIAL_PAUSE_WAIT_MAX))).await;
             // A server that has recovered meanwhile is better than one whose last connection has failed.
@@ -218,7 +218,7 @@ impl<'c> Attempt<'c> {
     /// Checks the attempt whenever something may have changed. Returns the cause for which the attempt ends.
     async fn supervise(&self) -> Cause {
         let RoutedCall { router, driver, is_probe, .. } = self.call;
-        let is_retry = driver.attempts.get().is_some_and(|attempts| attempts.lock().is_retry());
+        let is_retry = driver.earlier_attempts().is_some_and(|attempts| attempts.is_retry());
         let mut is_moved_query = is_retry && driver.rules.waits;
         let (mut suspicion, mut excludes_server) = (None, false);
         loop {
@@ -322,7 +322,7 @@ impl<'c> Attempt<'c> {
     /// Ends an unsent attempt if the call has a healthy server left to try.
     fn prefer_untried(&self) -> Result<(), Cause> {
         // A call that has come back to this server has nowhere better to go, whatever another split has.
-        let has_come_back = self.call.driver.attempts().tried.contains(&self.pick.id);
+        let has_come_back = self.call.driver.attempts().tried().contains(&self.pick.id);
         let rules = &self.call.driver.rules;
         let may_leave = rules.may_move() || rules.fails_fast() && rules.persistence != Persistence::Once;
         if has_come_back
@@ -333,7 +333,7 @@ impl<'c> Attempt<'c> {
             return Ok(());
         }
         *self.stage.lock() = Stage::Starting;
-        self.call.driver.attempts().tried.push(self.pick.id);
+        self.call.driver.attempts().passes_over(self.pick.id);
         Err(Cause::Avoided)
     }
 
@@ -443,8 +443,8 @@ impl<E: Exchange> Drop for DropGuard<'_, E> {
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        if let Some(attempts) = self.call.driver.attempts.get() {
-            attempts.lock().set_busy(self.pick.id, false);
+        if let Some(mut attempts) = self.call.driver.earlier_attempts() {
+            attempts.set_busy(self.pick.id, false);
         }
         if !*self.has_ended.get_mut() {
             let (router, now) = (self.call.router, now());

@@ -86,8 +86,9 @@ impl<'c> RoutedCall<'c> {
         let persistence = if has_choice { options.persistence } else { Persistence::Once };
         let query = (has_choice && is_repeatable && policy.protocol() == Protocol::Consul).then(|| Query::of(request));
         let is_sticky = options.is_sticky || query.is_some_and(|query| query.is_stale);
-        let mut driver = Driver::new(CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout });
-        driver.retry = options.retry;
+        let retry = options.retry;
+        let driver =
+            Driver::new(CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout, retry });
         let mut call = Self {
             router,
             to,
@@ -203,8 +204,8 @@ impl<'c> RoutedCall<'c> {
     /// Lends what the call asks of its next server.
     fn with_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
         let Self { request, key, is_sticky, stays, .. } = *self;
-        let attempts = self.driver.attempts.get().map(|attempts| attempts.lock());
-        let joined = attempts.as_ref().map(|attempts| [&attempts.excluded, &attempts.busy, other_than].concat());
+        let attempts = self.driver.earlier_attempts();
+        let joined = attempts.as_ref().map(|attempts| attempts.excluded_with(other_than));
         let exclude = joined.as_deref().unwrap_or(other_than);
         choose(Choice {
             any_server: request.repeatable,
@@ -217,8 +218,8 @@ impl<'c> RoutedCall<'c> {
             group: self.group.load(Relaxed),
             split: self.split(),
             is_new: attempts.is_none(),
-            avoid: attempts.as_ref().map_or(&[], |attempts| &attempts.tried),
-            answered: attempts.as_ref().map_or(&[], |attempts| &attempts.answered),
+            avoid: attempts.as_ref().map_or(&[], |attempts| attempts.tried()),
+            answered: attempts.as_ref().map_or(&[], |attempts| attempts.answered()),
             exclude,
             ..Choice::default()
         })
@@ -227,7 +228,7 @@ impl<'c> RoutedCall<'c> {
     fn pick(&self, now: Instant) -> Result<Pick, Cause> {
         self.router.activity.notify_one();
         let mut span = Span::child("choose server");
-        let made = self.driver.attempts.get().map_or(1, |attempts| attempts.lock().made);
+        let made = self.driver.earlier_attempts().map_or(1, |attempts| attempts.made());
         span.set("consul.attempt", i64::from(made));
         let picked = self.with_choice(&[], |choice| {
             let mut directory = self.router.directory.lock();
@@ -345,7 +346,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         }
         let best = self.0.with_choice(&[], |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
         let waits_out_silence = self.0.waits_out_silence();
-        let tried = driver.attempts().tried.clone();
+        let tried = driver.attempts().tried().to_vec();
         let has_fixed_server = self.has_fixed_server();
         let directory = router.directory.lock();
         let untried = Choice {
@@ -409,7 +410,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         }
         let listed = self.0.router.listed.notified();
         // A server may have been listed since the call has found none.
-        let is_listed = self.0.driver.attempts().made == 0 && self.0.alternative_to(&[]) < Fitness::Down;
+        let is_listed = self.0.driver.attempts().made() == 0 && self.0.alternative_to(&[]) < Fitness::Down;
         is_listed || timeout(time, listed).await.is_ok()
     }
 }

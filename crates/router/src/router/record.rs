@@ -181,7 +181,7 @@ impl Attempt<'_> {
     }
 
     fn refusing_servers(&self) -> Vec<ServerId> {
-        self.call.driver.attempts.get().map_or_else(Vec::new, |attempts| attempts.lock().refusing.clone())
+        self.call.driver.earlier_attempts().map_or_else(Vec::new, |attempts| attempts.refusing().to_vec())
     }
 
     /// This server has accepted the call, so the refusals of other servers were about those servers, and not about the call.

@@ -84,7 +84,7 @@ impl Query {
 impl Attempt<'_> {
     /// Returns true if the call has spent its wait at a server that lags.
     fn has_waited_elsewhere(&self) -> bool {
-        self.call.driver.attempts.get().is_some_and(|attempts| attempts.lock().has_waited)
+        self.call.driver.earlier_attempts().is_some_and(|attempts| attempts.has_waited())
     }
 
     /// Returns the request as a query that does not block, if the call has waited elsewhere.
@@ -112,7 +112,7 @@ impl Attempt<'_> {
         }
         let Some(index) = number(reply, "Index") else { return Ok(()) };
         let has_other = || {
-            let asked = [&call.driver.attempts().tried[..], &[self.pick.id]].concat();
+            let asked = [call.driver.attempts().tried(), &[self.pick.id]].concat();
             call.alternative_to(&asked) <= Fitness::Suspected
         };
         let blocks = call.request.waits && !self.has_waited_elsewhere();
@@ -125,9 +125,8 @@ impl Attempt<'_> {
             || is_stale && seen.is_some_and(goes_back) && (self.has_rival() || has_other());
         if lags {
             tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
-            call.driver.attempts().lags(self.pick.id);
             let has_waited = call.stays && !is_second_query;
-            call.driver.attempts().has_waited |= has_waited;
+            call.driver.attempts().lags(self.pick.id, has_waited);
             // The caller's next query should not begin at this server. Its own server gets a whole wait to catch up.
             let mut directory = call.router.directory.lock();
             if has_waited || directory.is_stand_in(&self.pick) {
