@@ -236,10 +236,7 @@ impl GrpcChannel {
 
     /// Waits for a place among the channel's calls. The semaphore is never closed.
     async fn permit(&self) -> Option<OwnedSemaphorePermit> {
-        match Arc::clone(&self.0.permits).try_acquire_owned() {
-            Ok(permit) => Some(permit),
-            Err(_) => Box::pin(Arc::clone(&self.0.permits).acquire_owned()).await.ok(),
-        }
+        Box::pin(Arc::clone(&self.0.permits).acquire_owned()).await.ok()
     }
 
     /// Makes a call. `timeout` limits the wait for the head of the response.

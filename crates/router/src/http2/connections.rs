@@ -4,10 +4,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::{
-    FutureExt,
-    future::{BoxFuture, Shared},
-};
+use futures_util::{FutureExt, future::Shared};
 use http::{
     Method, Uri,
     uri::{Authority, PathAndQuery, Scheme},
@@ -19,7 +16,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 use super::{Http2Settings, connection::Connection};
 use crate::{
-    Cause, Io,
+    Cause, Peer, Pool, Route,
     liveness::{Standing, now},
     pool::{Progress, no_greeting},
 };
@@ -28,8 +25,6 @@ use crate::{
 const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Pause after a failed dial before full connections lead to another dial.
 const EXTRA_DIAL_PAUSE: Duration = Duration::from_secs(1);
-
-pub(crate) type Open = Box<dyn Fn() -> BoxFuture<'static, Result<Box<dyn Io>, Cause>> + Send + Sync>;
 
 /// Takes each health report: the name of a service, which is empty for the server itself, and whether it is serving.
 pub(crate) type OnHealth = Arc<dyn Fn(&str, bool) + Send + Sync>;
@@ -42,7 +37,8 @@ pub(crate) struct Connections {
     pub(crate) server: Arc<str>,
     pub(crate) origin: (Scheme, Authority),
     pub(crate) settings: Arc<Http2Settings>,
-    pub(crate) open: Open,
+    pub(crate) pool: Pool,
+    pub(crate) peer: Arc<Peer>,
     pub(crate) on_health: OnHealth,
     pub(crate) state: Mutex<State>,
 }
@@ -153,10 +149,11 @@ impl Connections {
         let this = Arc::clone(self);
         proconsul_budget::standby::spawn(async move {
             let (began, limit) = (now(), this.settings.connect_timeout);
-            let result = match timeout(limit, (this.open)()).await {
+            let result = match timeout(limit, this.pool.open(&this.peer, Route::InternalGrpc)).await {
                 Ok(Ok(io)) => {
                     let left = limit.saturating_sub(now() - began);
-                    let started = timeout(left, Connection::start(io, &this.server, &this.settings, began)).await;
+                    let started =
+                        timeout(left, Connection::start(Box::new(io), &this.server, &this.settings, began)).await;
                     started.unwrap_or_else(|_| Err(no_greeting(this.server.to_string(), "HTTP/2", None)))
                 }
                 Ok(Err(cause)) => Err(cause),

@@ -1,13 +1,11 @@
 //! The gRPC connections of a router, and the probe of a server that has been called by gRPC.
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
 use parking_lot::Mutex;
-use proconsul_mux::Route;
 
 use super::{Attempt, Exchange, Inner, Outgoing};
 use crate::{
-    Cause, Io, Peer,
+    Cause, Peer,
     http2::{
         connections::{Connections, origin_of},
         settings::Http2Settings,
@@ -62,9 +60,8 @@ impl GrpcPool {
         if let Some(connections) = servers.get(attempt.server()) {
             return Arc::clone(connections);
         }
-        let peer = Arc::clone(attempt.server());
-        let pool = attempt.pool().clone();
-        let (router, watched) = (Arc::downgrade(router), Arc::clone(&peer));
+        let peer = attempt.server();
+        let (router, watched) = (Arc::downgrade(router), Arc::clone(peer));
         let on_health = move |service: &str, is_serving| {
             router.upgrade().into_iter().for_each(|it| it.set_serving(&watched, &format!("/{service}"), is_serving));
         };
@@ -72,14 +69,11 @@ impl GrpcPool {
             origin: settings
                 .origin
                 .as_ref()
-                .map_or_else(|| origin_of(&peer.address.to_string()), |origin| origin(&peer)),
-            server: pool.name_of(&peer).into(),
+                .map_or_else(|| origin_of(&peer.address.to_string()), |origin| origin(peer)),
+            server: attempt.pool().name_of(peer).into(),
             settings: Arc::clone(settings),
-            open: Box::new(move || {
-                let pool = pool.clone();
-                let peer = Arc::clone(&peer);
-                async move { Ok(Box::new(pool.open(&peer, Route::InternalGrpc).await?) as Box<dyn Io>) }.boxed()
-            }),
+            pool: attempt.pool().clone(),
+            peer: Arc::clone(peer),
             on_health: Arc::new(on_health),
             state: Mutex::default(),
         };
