@@ -52,7 +52,7 @@ pub use plain_http::with_http_semantics;
 #[cfg(feature = "reflection")]
 pub use reflection::reflection;
 #[doc(hidden)]
-pub use request_headers::is_grpc_web;
+pub use request_headers::{is_grpc_web, split_path};
 pub use settings::GrpcServerSettings;
 pub use surface::{
     EXTERNAL_MESSAGE_BYTES_MAX, EXTERNAL_STREAMS_MAX, INTERNAL_MESSAGE_BYTES_MAX, INTERNAL_STREAMS_MAX, Surface,

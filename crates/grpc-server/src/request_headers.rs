@@ -82,7 +82,8 @@ fn is_grpc(content_type: &[u8]) -> bool {
 }
 
 /// Splits a path into service and method, as grpc-go does. `None`: either part is missing.
-pub(crate) fn split_path(path: &str) -> Option<(&str, &str)> {
+#[inline]
+pub fn split_path(path: &str) -> Option<(&str, &str)> {
     let path = path.strip_prefix('/').unwrap_or(path);
     // A method's name is short, so this costs less than `rsplit_once`.
     let slash = path.bytes().rposition(|byte| byte == b'/')?;

@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, future::ready, sync::Arc};
 
 use futures_util::FutureExt;
 use http::{Request, Response, StatusCode, Version, header::CONTENT_TYPE, uri::PathAndQuery};
-use proconsul_grpc_server::{Handler, Mark, go_status::unknown_service, is_grpc_web};
+use proconsul_grpc_server::{Handler, Mark, go_status::unknown_service, is_grpc_web, split_path};
 use tonic::{Code, Status, body::Body};
 
 use super::{
@@ -22,7 +22,8 @@ pub(super) struct ListenerServices {
 
 impl ListenerServices {
     pub(super) fn call(&self, request: Request<Body>) -> impl ResponseFuture + use<> {
-        let service = self.named.get(service_of(request.uri().path())).or(self.fallback.as_ref());
+        let (name, _) = split_path(request.uri().path()).unwrap_or_default();
+        let service = self.named.get(name).or(self.fallback.as_ref());
         let is_web_over_http1 = request.version() < Version::HTTP_2 && is_grpc_web(request.headers());
         let responding: Responding = match (service, &self.router) {
             // No layer has translated this call. The router may have the service too, with its own translation.
@@ -37,13 +38,9 @@ impl ListenerServices {
     }
 }
 
-fn service_of(path: &str) -> &str {
-    let path = path.strip_prefix('/').unwrap_or(path);
-    &path[..path.bytes().rposition(|byte| byte == b'/').unwrap_or(0)]
-}
-
 fn unknown(path: &str) -> Response<Body> {
-    unknown_service(service_of(path)).into_http()
+    let (service, _) = split_path(path).unwrap_or_default();
+    unknown_service(service).into_http()
 }
 
 /// Calls a service, and marks its response to a method that it does not have.
