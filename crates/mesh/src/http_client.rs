@@ -97,8 +97,8 @@ impl HttpClient {
     ///
     /// # Errors
     /// - [`Error::NoResponse`]: the request was sent, and may have run.
-    /// - [`Error::Unreachable`]: the request was not sent, because no instance was reached within the timeout, or 7 s after
-    ///   the first failed dial.
+    /// - [`Error::Unreachable`]: the request was not sent, because no instance was reached within the timeout, or 7 s
+    ///   after the first failed dial.
     /// - [`Error::Setting`]: the URL names no service, or the `Host` header is invalid.
     /// - The errors of a [`Lookup`](crate::Lookup), at the first request to a service.
     pub fn request<B>(

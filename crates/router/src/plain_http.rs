@@ -1,4 +1,5 @@
-//! Plain HTTP and bare connections through a router, for `proconsul-mesh`. HTTP/2 takes gRPC's transport, and the caller brings HTTP/1's.
+//! Plain HTTP and bare connections through a router, for `proconsul-mesh`. HTTP/2 takes gRPC's transport, and the
+//! caller brings HTTP/1's.
 mod body; // a response's body, whose end finishes the attempt
 
 use std::{

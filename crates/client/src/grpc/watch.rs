@@ -108,7 +108,7 @@ pub struct ServerWatch {
 pub struct WatchedChannel {
     current: Receiver<Option<Current>>,
     token: Option<HeaderValue>,
-    /// The channel was released as unwind safe. A panic can only come from `GrpcOptions::random`, which changes nothing.
+    /// The channel was released as unwind safe. A panic of `GrpcOptions::random` leaves its router valid.
     calls: Arc<AssertUnwindSafe<GrpcChannel>>,
     _task: Arc<Task>,
 }

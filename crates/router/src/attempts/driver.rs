@@ -135,7 +135,7 @@ impl<'p> Driver<'p> {
         self.attempts.get_or_init(|| Box::new(Mutex::new(Attempts::new(self.began)))).lock()
     }
 
-    /// As [`attempts`](Self::attempts), but a call that [is at its first attempt](Self::is_first) gets no state for it.
+    /// As [`attempts`](Self::attempts()), but a call [at its first attempt](Self::is_first) gets no state for it.
     pub(crate) fn earlier_attempts(&self) -> Option<MutexGuard<'_, Attempts>> {
         self.attempts.get().map(|attempts| attempts.lock())
     }
