@@ -15,7 +15,7 @@ use proconsul_client::grpc::{GrpcChannel, GrpcOptions};
 use proconsul_grpc::{Handler, PeerNetwork};
 use proconsul_mux::{
     Route,
-    driver::dial::{Cause, DialError, Step},
+    driver::dial::{Cause, DialError, Step, connect_from},
 };
 use proconsul_router::{Dialler, Io};
 use proconsul_tls::Dial;
@@ -93,8 +93,7 @@ struct PeerDialler {
 
 impl PeerDialler {
     async fn tcp(&self, server: &str) -> io::Result<TcpStream> {
-        let socket = TcpStream::connect(server).await?.into_std()?;
-        proconsul_mux::driver::send_promptly(&socket)?;
+        let socket = connect_from(None, server).await?.into_std()?;
         *self.socket.lock() = Some(socket.try_clone()?);
         TcpStream::from_std(socket)
     }

@@ -6,11 +6,10 @@ use proconsul_mux::{
     Route,
     driver::{
         InWords,
-        dial::{Cause, DialError, Step},
+        dial::{Cause, DialError, Step, connect_from},
     },
 };
 use proconsul_tls::Dial;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::{Dialler, Io};
@@ -41,8 +40,7 @@ impl Dialler for GrpcPort {
     fn dial<'a>(&'a self, server: &'a str, _: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
         Box::pin(async move {
             let failed = |step, error| DialError { server: server.to_owned(), step, cause: Cause::Io(error) };
-            let tcp = TcpStream::connect(server).await.map_err(|error| failed(Step::Connect, error))?;
-            proconsul_mux::driver::send_promptly(&tcp).map_err(|error| failed(Step::Connect, error))?;
+            let tcp = connect_from(None, server).await.map_err(|error| failed(Step::Connect, error))?;
             let Self::Tls(dial) = self else { return Ok(Box::new(tcp) as Box<dyn Io>) };
             let connects = TlsConnector::from(Arc::clone(&dial.config)).connect(dial.name.clone(), tcp);
             let tls = connects.await.map_err(|error| failed(Step::Handshake, error))?;

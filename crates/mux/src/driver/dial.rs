@@ -1,5 +1,6 @@
 //! Client side of the port: dials a route on a proconsul or Consul server.
 mod dialler; // dials a route of a `Port`
+mod happy_eyeballs; // races the addresses of a name
 mod user_timeout; // limits the retransmissions of a connection in use
 
 use std::{
@@ -15,7 +16,7 @@ use std::{
 use proconsul_tls::{Dial, io_in_words, tls_error};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
-    net::{TcpSocket, TcpStream, lookup_host},
+    net::{TcpSocket, TcpStream, ToSocketAddrs, lookup_host},
     time::{Instant as Deadline, timeout, timeout_at},
 };
 #[cfg(feature = "tls")]
@@ -157,8 +158,11 @@ fn advice(step: Step, cause: &Cause) -> &'static str {
     }
 }
 
-/// Connects to `server` (`host:port`) and chooses `route`, all within `limit`. The addresses of a name are tried in turn.
-/// `TCP_NODELAY` is set before the first byte.
+/// Connects to `server` (`host:port`) and chooses `route`, all within `limit`. `TCP_NODELAY` is set before the first
+/// byte.
+///
+/// If a name has several addresses, the next one is dialled after a failure or after 250 ms without a result, and the
+/// first connection wins (RFC 8305).
 ///
 /// With TLS 1.3, a server checks the client's certificate after the client's side of the handshake is done. If the server refuses
 /// it, the first read fails with the alert.
@@ -260,7 +264,10 @@ async fn connect(
     let plan = plan()?;
     let addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     *step = Step::Connect;
-    let mut tcp = first_that_answers(source, &addresses).await?;
+    if addresses.is_empty() {
+        return Err(Cause::NoAddress);
+    }
+    let mut tcp = connect_from(source, addresses.as_slice()).await?;
     let peer = tcp.peer_addr()?;
     if let Some(byte) = plan.first {
         *step = Step::Preamble;
@@ -290,21 +297,12 @@ impl Handshake {
     }
 }
 
-async fn first_that_answers(source: Option<IpAddr>, addresses: &[SocketAddr]) -> Result<TcpStream, Cause> {
-    let mut last = Cause::NoAddress;
-    for address in addresses {
-        match connect_from(source, *address).await {
-            Ok(tcp) => return Ok(tcp),
-            Err(error) => last = Cause::Io(error),
-        }
-    }
-    Err(last)
-}
-
-/// Connects from `source`, by the rules of [`dial_from`].
+/// Connects to an address of `server` from `source`, by the rules of [`dial`] and [`dial_from`].
 #[doc(hidden)]
-pub async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
-    let tcp = with_fresh_attempts(|| connect_once(source, address)).await?;
+pub async fn connect_from(source: Option<IpAddr>, server: impl ToSocketAddrs) -> io::Result<TcpStream> {
+    let addresses = lookup_host(server).await?.collect();
+    let connect = |address| with_fresh_attempts(move || connect_once(source, address));
+    let tcp = happy_eyeballs::race(addresses, connect).await?;
     super::send_promptly(&tcp)?;
     Ok(tcp)
 }

@@ -40,7 +40,7 @@ impl Default for ClientBuilder {
 
 impl ClientBuilder {
     /// Adds servers: socket addresses, or `host:port` as text. A DNS name counts as one server. It is resolved for each new
-    /// connection, and its addresses are tried in turn.
+    /// connection, and its next address is dialled after 250 ms without a result (RFC 8305).
     pub fn servers(mut self, servers: impl IntoIterator<Item = impl fmt::Display>) -> Self {
         self.servers.extend(servers.into_iter().map(|server| server.to_string()));
         self

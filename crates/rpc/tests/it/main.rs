@@ -17,6 +17,8 @@ mod grpc; // tonic's services, health and reflection
 mod jobs; // the example
 mod kept_tokens; // tokens that are not sent with every request
 mod layers; // tower on both sides
+#[cfg(target_os = "linux")]
+mod names; // a name whose first address is silent
 mod netrpc_memory; // the bound on request bytes, on net/rpc
 mod older_peers; // peers without the compact form
 mod options; // options of one call, and inherited deadlines

@@ -71,7 +71,8 @@ impl Dialler {
         Self { timeout, ..self }
     }
 
-    /// Connects to `server`, which is a socket address or `host:port`. The addresses of a name are tried in turn.
+    /// Connects to `server`, which is a socket address or `host:port`. The addresses of a name race, as
+    /// [`dial`](super::dial) describes.
     ///
     /// # Errors
     /// The step that has failed, with its cause. If the server refuses the type byte, or with TLS 1.3 the client's
