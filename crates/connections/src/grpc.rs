@@ -2,7 +2,7 @@
 use std::{io::ErrorKind, sync::Arc, time::Duration};
 
 use proconsul_grpc_server::{Connection, ConnectionError, MethodFilter, Surface};
-use proconsul_mux::{HTTP2_PREFACE, Reason, Route, driver::Accepted};
+use proconsul_mux::{HTTP2_PREFACE, Reason, driver::Accepted};
 use proconsul_types::Stop;
 
 use super::{OpenConnections, Stoppable};
@@ -16,19 +16,21 @@ impl Stoppable for Connection {
     }
 }
 
-/// Serves a gRPC connection of a port until it ends, and returns the reason.
+/// Serves a gRPC connection of a port until it ends, and returns the reason. The client has to send HTTP/2's preface
+/// within `preface_timeout`; 0 is no limit.
 pub async fn serve_grpc(
     open: &OpenConnections<Connection>,
     surface: &Arc<Surface>,
     filter: impl MethodFilter + 'static,
     accepted: Accepted,
+    preface_timeout: Duration,
 ) -> Reason {
-    let Accepted { route, io, peer, entry } = accepted;
+    let Accepted { io, peer, entry, .. } = accepted;
     let connection = open.register(entry.id(), Connection::new(peer, filter));
     let begun = || entry.bytes_in() >= HTTP2_PREFACE.len() as u64;
     // HTTP/2's keepalive begins only after the preface.
     let no_preface = async {
-        tokio::time::sleep(GRPC_HANDSHAKE_TIMEOUT).await;
+        tokio::time::sleep(preface_timeout).await;
         if begun() {
             std::future::pending::<()>().await;
         }
@@ -36,8 +38,8 @@ pub async fn serve_grpc(
     let served = tokio::select! {
         biased;
         served = Arc::clone(&connection).run(Arc::clone(surface), io, &begun) => served,
-        () = no_preface, if route == Route::ExternalGrpc => {
-            entry.note(format!("no HTTP/2 preface came on the gRPC port within {GRPC_HANDSHAKE_TIMEOUT:?}"));
+        () = no_preface, if !preface_timeout.is_zero() => {
+            entry.note(format!("no HTTP/2 preface came on the gRPC port within {preface_timeout:?}"));
             return Reason::PrefaceTimeout;
         }
     };

@@ -93,6 +93,7 @@ use std::{
 #[allow(deprecated, reason = "the names stay for programs that have them")]
 pub use crate::legacy::{FAREWELL_BYTES_MAX, FAREWELL_MAX};
 pub use accept::{Listener, serve};
+pub use admission::UNFINISHED_HANDSHAKES_MAX;
 pub use entry::{DETECTING, Entry, NOTE_BYTES_MAX, TlsFacts};
 pub use history::{CLOSES_PER_PEER_MAX, Closed, PEERS_REMEMBERED_MAX};
 #[cfg(feature = "tls")]
@@ -128,6 +129,10 @@ use crate::{CONNECTIONS_PER_CLIENT_MAX, Reason, Route, Row};
 /// Default of `limits.rpc_handshake_timeout`.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Default time for a handshake on a [`Port`](crate::Port) and on a server of `proconsul-rpc`. It is grpc-go's, and
+/// lets many clients reconnect at once through a narrow link.
+pub const SERVICE_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// Settings of the port.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -149,7 +154,7 @@ const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 impl Settings {
     /// Returns the time in which a client has to choose a route.
     fn detection_timeout(&self) -> Duration {
-        if self.handshake_timeout.is_zero() { NO_LIMIT } else { self.handshake_timeout }
+        if self.handshake_timeout.is_zero() { NO_LIMIT } else { self.handshake_timeout.min(NO_LIMIT) }
     }
 }
 

@@ -82,7 +82,7 @@ pub use proconsul_mux::rustls;
 #[cfg(feature = "driver")]
 pub use proconsul_mux::{
     Route,
-    driver::dial::{Cause as DialCause, DialError, Step as DialStep},
+    driver::dial::{Cause as DialCause, DialError, SERVICE_DIAL_TIMEOUT, Step as DialStep},
 };
 #[cfg(feature = "tls")]
 pub use proconsul_tls as tls;

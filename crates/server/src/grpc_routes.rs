@@ -5,11 +5,12 @@ use std::{
         Arc, OnceLock, Weak,
         atomic::{AtomicU64, Ordering::SeqCst},
     },
+    time::Duration,
 };
 
 use http::{Request, Response};
 use proconsul_admin::Proxies;
-use proconsul_connections::{OpenConnections, serve_grpc};
+use proconsul_connections::{GRPC_HANDSHAKE_TIMEOUT, OpenConnections, serve_grpc};
 use proconsul_grpc::{Connection, Handler, Reach, Surface, Surfaces, XdsRoute};
 use proconsul_mux::{
     Reason, Route,
@@ -140,7 +141,10 @@ impl GrpcRoutes {
     /// Serves a connection until it ends.
     pub(crate) async fn serve_accepted(&self, accepted: Accepted) -> Reason {
         let Some(surface) = self.surface(accepted.route) else { return Reason::NotServed };
-        serve_grpc(&self.connections, surface, self.reach(accepted.route, &accepted.entry), accepted).await
+        let reach = self.reach(accepted.route, &accepted.entry);
+        let preface_timeout =
+            if accepted.route == Route::ExternalGrpc { GRPC_HANDSHAKE_TIMEOUT } else { Duration::ZERO };
+        serve_grpc(&self.connections, surface, reach, accepted, preface_timeout).await
     }
 
     /// Serves a connection of a unix socket until it ends. `sni` is the server name of its TLS session.

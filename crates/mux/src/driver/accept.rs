@@ -208,7 +208,7 @@ pub async fn serve_from<H: Serve>(
             ConnectionGuard { registration: dispatcher.registry.register(peer), _slot: slot, _alive: receiver.clone() };
         let entry = Arc::clone(&guard.registration.entry);
         if let Some(admission) = admission {
-            admission.admitted(&entry, dispatcher.registry.len());
+            admission.admitted(&entry, &dispatcher.registry);
         }
         let dispatcher = Arc::clone(&dispatcher);
         let task = match calls {

@@ -19,10 +19,14 @@ use tokio::{
 };
 
 use super::{
-    Entry, LINGERING_CLOSE_MAX, Transport, brief_yield::yield_briefly, detect::begins_http1, lingering_close,
+    Entry, LINGERING_CLOSE_MAX, Registry, Transport, brief_yield::yield_briefly, detect::begins_http1, lingering_close,
     own::OWN_ROW, reserve::descriptor,
 };
 use crate::{HTTP2_PREFACE, Route, row_of_byte};
+
+/// Connections of a [`Port`](crate::Port) or a server of `proconsul-rpc` that have not chosen a route yet. One more
+/// closes the oldest of them, whatever the limit of open files is.
+pub const UNFINISHED_HANDSHAKES_MAX: usize = 10_000;
 
 /// Time that a new connection has for its handshake and its first request, before another may take its place.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(250);
@@ -85,8 +89,13 @@ impl Admission {
         used >= self.descriptors_max.load(Relaxed)
     }
 
-    /// Notes a new connection, of `open` in all.
-    pub(super) fn admitted(&self, entry: &Arc<Entry>, open: usize) {
+    /// Notes a connection that has just entered `registry`.
+    pub(super) fn admitted(&self, entry: &Arc<Entry>, registry: &Registry) {
+        if let Some(oldest) = registry.oldest_handshake_beyond(UNFINISHED_HANDSHAKES_MAX) {
+            oldest.note(format!("its handshake was the oldest of more than {UNFINISHED_HANDSHAKES_MAX}"));
+            oldest.displace();
+        }
+        let open = registry.len();
         let mut arrivals = self.arrivals.lock();
         if arrivals.len() > 2 * open + 64 {
             arrivals.retain(|(entry, _)| silent(entry).is_some());

@@ -30,6 +30,10 @@ use crate::{Route, preamble};
 #[cfg(feature = "tls")]
 use crate::{TLS_BYTE, row_of};
 
+/// Default time in which a client of a user's service connects and finishes its handshake. It is gRPC's minimum time
+/// for a connection attempt.
+pub const SERVICE_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// Way to reach a route.
 #[derive(Clone, Debug)]
 pub enum Via {

@@ -24,7 +24,7 @@ pub use self::{
     source::Source,
     table::{Match, RouteError},
 };
-use super::{Admission, Registry, Settings, serve_from};
+use super::{Admission, Registry, SERVICE_HANDSHAKE_TIMEOUT, Settings, serve_from};
 
 /// Default of [`Port::grace_period`].
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
@@ -74,7 +74,8 @@ impl Port {
             admission: Admission::new(None),
             stop: stop.subscribe(),
         };
-        let settings = Settings { max_conns_per_client: 0, ..Settings::default() };
+        let settings =
+            Settings { handshake_timeout: SERVICE_HANDSHAKE_TIMEOUT, max_conns_per_client: 0, ..Settings::default() };
         Self { source: listener.into(), handler, queues: Vec::new(), settings, grace_period: GRACE_PERIOD, stop }
     }
 
@@ -107,7 +108,11 @@ impl Port {
         self
     }
 
-    /// Sets the time in which a client has to finish its handshake and choose a route. The default is 5 s; 0 is no limit.
+    /// Sets the time in which a client has to finish its handshake and choose a route. The default is 120 s, as in
+    /// grpc-go; 0 is no limit.
+    ///
+    /// A new connection closes the oldest unfinished handshake earlier if there are
+    /// [10,000](super::UNFINISHED_HANDSHAKES_MAX), or if the process is near its limit of open files.
     pub fn handshake_timeout(mut self, limit: Duration) -> Self {
         self.settings.handshake_timeout = limit;
         self

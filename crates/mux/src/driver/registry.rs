@@ -1,6 +1,6 @@
 //! Registry of live and recently closed connections.
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     io,
     net::{IpAddr, SocketAddr},
     sync::{
@@ -22,6 +22,8 @@ pub struct Registry {
     /// Raft's share of all ports that register here.
     pub(super) reserve: Option<Reserve>,
     live: Mutex<HashMap<u64, Arc<Entry>>>,
+    /// Numbers of the live connections that have no route yet.
+    handshakes: Mutex<BTreeSet<u64>>,
     next: AtomicU64,
     /// Limit of connections for each client of the server port, if it has changed since the start.
     pub(super) server_port_limit: Mutex<Option<usize>>,
@@ -56,6 +58,7 @@ impl Default for Registry {
         Self {
             reserve: None,
             live: Mutex::default(),
+            handshakes: Mutex::default(),
             next: AtomicU64::new(1),
             server_port_limit: Mutex::default(),
             accepted: [const { AtomicU64::new(0) }; ROW_COUNT],
@@ -149,10 +152,18 @@ impl Registry {
     pub(super) fn register(self: &Arc<Self>, peer: SocketAddr) -> Registration {
         let entry = Arc::new(Entry::new(self.next.fetch_add(1, Relaxed), peer, Instant::now()));
         self.live.lock().insert(entry.id(), Arc::clone(&entry));
+        self.handshakes.lock().insert(entry.id());
         Registration { registry: Arc::clone(self), entry, reason: None }
     }
 
+    /// Returns the oldest connection without a route if there are more than `max`. It no longer counts as one of them.
+    pub(super) fn oldest_handshake_beyond(&self, max: usize) -> Option<Arc<Entry>> {
+        let mut handshakes = self.handshakes.lock();
+        if handshakes.len() > max { self.get(handshakes.pop_first()?) } else { None }
+    }
+
     pub(super) fn set_route(&self, entry: &Entry, row: &'static Row) {
+        self.handshakes.lock().remove(&entry.id());
         if let Some(accepted) = self.accepted.get(entry.set_row(row)) {
             accepted.fetch_add(1, Relaxed);
         }
@@ -171,6 +182,7 @@ impl Registry {
     }
 
     fn unregister(&self, entry: &Entry, reason: Reason) {
+        self.handshakes.lock().remove(&entry.id());
         self.live.lock().remove(&entry.id());
         let left = entry.row().and_then(|row| rows().position(|one| one == row));
         if let Some(left) = left.and_then(|index| self.left.get(index)) {

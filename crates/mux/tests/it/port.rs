@@ -8,6 +8,7 @@ use proconsul_mux::{
     Dialler, HTTP2_PREFACE,
     Match::{Alpn, Byte, Http1, Http2},
     Port, Source,
+    driver::UNFINISHED_HANDSHAKES_MAX,
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, duplex, split},
@@ -176,6 +177,45 @@ async fn a_stop_waits_for_a_connection_until_the_grace_period_ends() {
         assert_eq!(rest_of(client).await, b"bye");
         assert_eq!(began.elapsed().as_secs(), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handshake_has_two_minutes_and_does_not_delay_a_stop() {
+    for (stop_seconds, expected) in [(1000, 120), (30, 30)] {
+        let ((mut port, mut client), began) = (in_memory(), Instant::now());
+        let _route = port.route("own", [Byte(1)]);
+        tokio::spawn(port.tls(server_config()).run(sleep(stop_seconds * SECOND)));
+        client.write_all(b"\x16\x03\x01").await.unwrap();
+        assert_eq!(rest_of(client).await, b"");
+        assert_eq!(began.elapsed().as_secs(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_handshake_too_many_closes_the_oldest_and_no_connection_that_has_a_route() {
+    let (arrivals, mut queue) = tokio::sync::mpsc::unbounded_channel();
+    let mut port = Port::new(Source::from_stream(futures_util::stream::poll_fn(move |cx| queue.poll_recv(cx))));
+    let mut route = port.route("own", [Byte(1)]);
+    start(port);
+    let connect = || {
+        let (client, server) = duplex(64);
+        arrivals.send(Ok(server)).unwrap();
+        client
+    };
+    let mut routed = connect();
+    routed.write_u8(1).await.unwrap();
+    let _served = route.accept().await.unwrap();
+    // A handshake that has failed no longer counts either.
+    drop(connect());
+    sleep(SECOND).await;
+
+    let mut silent: Vec<_> = (0..=UNFINISHED_HANDSHAKES_MAX).map(|_| connect()).collect();
+    sleep(SECOND).await;
+    let is_closed = |client: &mut DuplexStream| client.read_u8().now_or_never().is_some();
+    assert_eq!(
+        [&mut routed].into_iter().chain(&mut silent[..2]).map(is_closed).collect::<Vec<_>>(),
+        [false, true, false]
+    );
 }
 
 #[cfg(unix)]

@@ -7,7 +7,8 @@ use tokio::runtime::Handle;
 
 use super::{BuildError, Client, Inner, dial::PortDialler};
 use crate::{
-    Balance, ConnectByName, Dialler, Directory, Order, Policy, Router, RouterOptions, TimeLimits, policy::Protocol,
+    Balance, ConnectByName, Dialler, Directory, Order, Policy, Router, RouterOptions, SERVICE_DIAL_TIMEOUT, TimeLimits,
+    policy::Protocol,
 };
 
 /// Settings of a [`Client`], from [`Client::builder`].
@@ -17,6 +18,7 @@ pub struct ClientBuilder {
     datacenter: String,
     port: PortDialler,
     own_dialler: Option<ConnectByName>,
+    connect_timeout: Option<Duration>,
     balance: Option<Balance>,
     policy: Policy,
     limits: TimeLimits,
@@ -30,6 +32,7 @@ impl Default for ClientBuilder {
             datacenter: "dc1".into(),
             port: PortDialler::default(),
             own_dialler: None,
+            connect_timeout: None,
             balance: None,
             policy: Policy::CONSUL_NAMED,
             limits: TimeLimits::default(),
@@ -88,6 +91,12 @@ impl ClientBuilder {
         self
     }
 
+    /// Limits the time for a connection with its TLS handshake. The default is Consul's 10 s, or gRPC's 20 s with
+    /// [`Policy::SERVICE`]. A `Transport` gives up after 60 s in any case.
+    pub fn connect_timeout(self, timeout: Duration) -> Self {
+        Self { connect_timeout: Some(timeout), ..self }
+    }
+
     /// Sets for how long after its first failure a call is retried. The default is 7 s, and zero turns retries off.
     pub fn retry_for(mut self, time: Duration) -> Self {
         self.options.hold = time;
@@ -117,7 +126,8 @@ impl ClientBuilder {
     /// # Errors
     /// A server is not `host:port`, two settings contradict each other, or there is no runtime.
     pub fn build(self) -> Result<Client, BuildError> {
-        let Self { servers, datacenter, port, own_dialler, balance, policy, limits, options } = self;
+        let Self { servers, datacenter, port, own_dialler, connect_timeout, balance, policy, limits, mut options } =
+            self;
         let has_own_dialler = own_dialler.is_some();
         if has_own_dialler && (port.type_byte.is_some() || port.has_tls()) {
             return Err(BuildError::DiallerConflict);
@@ -137,7 +147,11 @@ impl ClientBuilder {
         if let Some(balance) = balance {
             directory = directory.with_balance(balance);
         }
-        let connect = own_dialler.unwrap_or_else(|| ConnectByName::new(port));
+        let mut connect = own_dialler.unwrap_or_else(|| ConnectByName::new(port));
+        let of_policy = (policy.protocol() == Protocol::Service).then_some(SERVICE_DIAL_TIMEOUT);
+        if let Some(timeout) = connect_timeout.or(of_policy) {
+            (connect.dial_timeout, options.pool.connect_timeout) = (timeout, timeout);
+        }
         let router = Router::with_policy(directory, connect, options, policy);
         let (maintained, binding) = (router.clone(), router.bind_to_runtime());
         let task = runtime.spawn(async move {

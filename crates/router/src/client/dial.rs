@@ -1,6 +1,7 @@
 //! The dialler that a client's builder configures.
 #[cfg(feature = "tls")]
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 #[cfg(feature = "tls")]
@@ -49,7 +50,8 @@ impl Dialler for PortDialler {
             };
             let no_way =
                 || DialError { server: server.to_owned(), step: Step::Preamble, cause: Cause::NoWay("type byte") };
-            let dialler = proconsul_mux::Dialler::new(Match::Byte(byte.ok_or_else(no_way)?));
+            // `ConnectByName` has the time limit.
+            let dialler = proconsul_mux::Dialler::new(Match::Byte(byte.ok_or_else(no_way)?)).timeout(Duration::MAX);
             #[cfg(feature = "tls")]
             let dialler = match self.tls.clone() {
                 Some((config, name)) => {

@@ -231,3 +231,31 @@ async fn a_write_that_consul_or_nomad_could_not_forward_is_retried() {
         assert_eq!(client.write::<bool>("Test.Elect", error).await.is_ok(), is_retried, "{error}");
     }
 }
+
+/// Servers in memory, whose handshake takes this long.
+struct Slow(Duration);
+
+impl Dialler for Slow {
+    fn dial<'a>(&'a self, server: &'a str, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
+        Box::pin(async move {
+            sleep(self.0).await;
+            InMemory::default().dial(server, route).await
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handshake_has_consuls_time_or_grpcs_or_that_of_the_setting() {
+    let of_service = || builder(&["a"]).policy(Policy::SERVICE);
+    for (builder, seconds, succeeds) in [
+        (builder(&["a"]), 9, true),
+        (builder(&["a"]), 11, false),
+        (of_service(), 19, true),
+        (of_service(), 21, false),
+        (builder(&["a"]).connect_timeout(30 * SEC), 29, true),
+        (of_service().connect_timeout(SEC), 2, false),
+    ] {
+        let client = builder.dialler(Slow(seconds * SEC)).build().unwrap();
+        assert_eq!(client.read::<()>("Status.Ping", &()).await.is_ok(), succeeds, "{seconds} s");
+    }
+}

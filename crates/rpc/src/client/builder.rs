@@ -15,6 +15,7 @@ use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
 use proconsul_mux::Route;
 use proconsul_router::{
     Balance, Balancer, Directory, FinalStatus, Io, Order, Policy, PoolOptions, Router, RouterOptions,
+    SERVICE_DIAL_TIMEOUT,
 };
 use proconsul_types::Secret;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -108,7 +109,11 @@ impl Default for ClientBuilder {
             message_bytes_max: crate::MESSAGE_BYTES_MAX,
             cancels_upload_with_replies: false,
             options: RouterOptions {
-                pool: PoolOptions { idle_max: Duration::MAX, ..PoolOptions::default() },
+                pool: PoolOptions {
+                    idle_max: Duration::MAX,
+                    connect_timeout: SERVICE_DIAL_TIMEOUT,
+                    ..PoolOptions::default()
+                },
                 ..RouterOptions::default()
             },
             balance: None,
@@ -226,8 +231,8 @@ impl ClientBuilder {
         Self { certificates: Some(certificates), ..self }
     }
 
-    /// Sets the timeout for opening a connection, up to an hour. By default, connecting and the TLS handshake may take 10 s, and the
-    /// server's first frame must arrive within 15 s. This setting replaces both times.
+    /// Sets the timeout for opening a connection, up to an hour. The default is 20 s, as in gRPC. It covers connecting,
+    /// the TLS handshake and the server's first frame. On net/rpc, that frame has the same time again.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().connect_timeout(std::time::Duration::from_secs(2));

@@ -16,7 +16,7 @@ use proconsul_mux::{
     driver::dial::{Cause, DialError, Step, Via, connect_from, dial_from},
     preamble,
 };
-use proconsul_router::{DIAL_TIMEOUT, Io, Peer};
+use proconsul_router::{Io, Peer, SERVICE_DIAL_TIMEOUT};
 use tokio::{io::AsyncWriteExt, time::timeout};
 #[cfg(feature = "tls")]
 use {
@@ -59,7 +59,7 @@ impl Default for Dialler {
             #[cfg(feature = "tls")]
             tls: None,
             source: None,
-            timeout: DIAL_TIMEOUT,
+            timeout: SERVICE_DIAL_TIMEOUT,
             timeout_of: None,
             configure_tcp: |tcp| proconsul_mux::driver::configure_tcp(tcp),
             failed_probes: FailedProbes::default(),

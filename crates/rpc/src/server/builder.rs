@@ -7,12 +7,13 @@ use std::{
     future::Future,
     io,
     sync::Arc,
+    time::Duration,
 };
 
 use futures_util::FutureExt;
 use proconsul_mux::{
     GRPC_PORT, GRPC_TLS_PORT,
-    driver::{self, Admission, OwnProtocol, Registry, Settings},
+    driver::{self, Admission, OwnProtocol, Registry, SERVICE_HANDSHAKE_TIMEOUT, Settings},
 };
 use proconsul_types::Stop;
 use tokio::sync::watch;
@@ -41,6 +42,7 @@ pub struct ServerBuilder {
     netrpc: super::netrpc::Settings,
     connections_per_client: usize,
     connections_max: Option<usize>,
+    handshake_timeout: Option<Duration>,
     without_standby: bool,
     protocols: Vec<(OwnProtocol, OwnHandler)>,
     external_address: Option<String>,
@@ -158,6 +160,19 @@ impl ServerBuilder {
     /// ```
     pub fn connections_max(self, connections: usize) -> Self {
         Self { connections_max: Some(connections), ..self }
+    }
+
+    /// Sets the time in which a client has to finish its TLS handshake and select a protocol. A gRPC client then has
+    /// the same time for HTTP/2's preface. The default is 120 s, as in grpc-go, and zero means no limit.
+    ///
+    /// A new connection replaces the oldest unfinished handshake if there are 10,000, or at
+    /// [`connections_max`](Self::connections_max). A stop does not wait for handshakes.
+    ///
+    /// ```
+    /// let builder = proconsul_rpc::Server::builder().handshake_timeout(std::time::Duration::from_secs(10));
+    /// ```
+    pub fn handshake_timeout(self, timeout: Duration) -> Self {
+        Self { handshake_timeout: Some(timeout), ..self }
     }
 
     /// Runs the calls of a service or a method in their connection's task, instead of spawning a task for each call.
@@ -290,7 +305,7 @@ impl ServerBuilder {
         mut self,
         listener: impl Future<Output = Result<Listener, BuildError>>,
     ) -> Result<Server, BuildError> {
-        let settings = Settings { max_conns_per_client: self.connections_per_client, ..Settings::default() };
+        let max_conns_per_client = self.connections_per_client;
         let tls = self.load_certificates()?;
         let external_address = self.external_address.take();
         #[cfg(feature = "grpc")]
@@ -298,6 +313,8 @@ impl ServerBuilder {
             return Err(BuildError::NoExternalListener);
         }
         let mut server = self.start(tls.is_some(), tls).await?;
+        let handshake_timeout = server.port.handshake_timeout;
+        let settings = Settings { handshake_timeout, max_conns_per_client, ..Settings::default() };
 
         let listener = listener.await?;
         server.address = listener.address;
@@ -358,6 +375,7 @@ impl ServerBuilder {
             open: Default::default(),
             drain_signals: Default::default(),
             admission: Admission::new(self.connections_max),
+            handshake_timeout: self.handshake_timeout.unwrap_or(SERVICE_HANDSHAKE_TIMEOUT),
             tls,
             guard: self.guard,
             own_protocols,

@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use futures_util::{
@@ -61,6 +62,8 @@ pub(crate) struct Port {
     #[cfg(feature = "grpc")]
     pub(super) grpc: super::grpc::Grpc,
     pub(super) admission: Admission,
+    /// 0 is no limit.
+    pub(super) handshake_timeout: Duration,
     pub(super) tls: Option<ServerTls>,
     pub(super) guard: Option<Arc<dyn Guard>>,
     pub(super) own_protocols: Vec<OwnProtocol>,
@@ -148,7 +151,8 @@ impl Port {
         if accepted.route != Route::RpcSingle {
             let surface = if accepted.route == Route::ExternalGrpc { &self.grpc.external } else { &self.grpc.internal };
             let info = super::grpc::ConnectInfo::of(&self.grpc, caller, &mut accepted.io);
-            return crate::connections::serve_grpc(&self.grpc.open, surface, info, accepted).await;
+            return crate::connections::serve_grpc(&self.grpc.open, surface, info, accepted, self.handshake_timeout)
+                .await;
         }
         let Accepted { io, peer, entry, .. } = accepted;
         let connection = self.open.register(entry.id(), Connection::new(peer));

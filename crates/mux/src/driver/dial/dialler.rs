@@ -9,11 +9,8 @@ use {
     tokio_rustls::rustls::{ClientConfig, pki_types::ServerName},
 };
 
-use super::{Cause, DialError, Io, Plan, follow};
+use super::{Cause, DialError, Io, Plan, SERVICE_DIAL_TIMEOUT, follow};
 use crate::{Connection, Match};
-
-/// Default of [`Dialler::timeout`].
-const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connects to a route of a [`Port`](crate::Port), or of a server such as Consul or Nomad.
 ///
@@ -42,7 +39,7 @@ impl Dialler {
     pub fn new(route: Match) -> Self {
         Self {
             route,
-            timeout: DIAL_TIMEOUT,
+            timeout: SERVICE_DIAL_TIMEOUT,
             #[cfg(feature = "tls")]
             tls: None,
             #[cfg(feature = "tls")]
@@ -66,7 +63,7 @@ impl Dialler {
         Self { tls_byte: Some(byte), ..self }
     }
 
-    /// Limits the time for resolving, connecting and the handshake together. The default is 10 s.
+    /// Limits the time for resolving, connecting and the handshake together. The default is 20 s.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
