@@ -11,7 +11,7 @@ use http_body_util::{Either, Full, StreamBody};
 use hyper::{Request, body::Frame, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use proconsul_grpc::UNFINISHED_BYTES_MAX;
-use proconsul_server::{Config, PortAt, Server};
+use proconsul_server::{Config, ListenAt, PortAt, Server};
 use proconsul_tests::golden::{Port, Target, grpc};
 use serde_json::{Map, Value, json};
 use support::{
@@ -25,7 +25,12 @@ use support::{
     reasons::ended,
     resident_bytes, start, tls, until, write_until_closed,
 };
-use tokio::{io::AsyncWriteExt, net::TcpStream, sync::RwLock};
+use tokio::{
+    io::AsyncWriteExt,
+    net::{TcpStream, UnixStream},
+    sync::RwLock,
+};
+use tokio_rustls::TlsConnector;
 
 const FEATURES: &str = "/hashicorp.consul.dataplane.DataplaneService/GetSupportedDataplaneFeatures";
 const WATCH: &str = "/hashicorp.consul.serverdiscovery.ServerDiscoveryService/WatchServers";
@@ -438,6 +443,36 @@ async fn a_peering_server_name_reaches_streams_of_peers_only() {
         let exchanged = said[1].as_deref().unwrap_or_default();
         assert!(exchanged.starts_with("failed to read peering secret"), "{name} reaches that one: {exchanged:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_unix_socket_has_the_tls_policy_of_its_port_and_its_connections_count_beside_the_others() {
+    let _shared = PROCESS.read().await;
+    let pki = Pki::new();
+    let (config, path) = (pki.config(|policy| policy.verify_incoming = true), pki.path("grpc.sock"));
+    let tls = proconsul_tls::Settings { grpc: config.tls.internal_rpc.clone(), ..config.tls.clone() };
+    let grpc_tls_listen = vec![ListenAt::Unix(path.clone())];
+    let server = start(Config { grpc: PortAt::At(0), grpc_tls: PortAt::At(0), grpc_tls_listen, tls, ..config }).await;
+    let _over_tcp = open_http2(&server).await;
+    let call = async |name: &'static str, identity| {
+        let connector = TlsConnector::from(std::sync::Arc::new(tls::client(identity)));
+        let io = connector.connect(name.try_into()?, UnixStream::connect(&path).await?).await?;
+        let (mut client, driver) = http2::handshake(TokioExecutor::new(), TokioIo::new(io)).await?;
+        tokio::spawn(driver);
+        let request = Request::post(format!("https://{name}{FEATURES}")).header("content-type", "application/grpc");
+        let response = client.send_request(request.body(Full::new(Bytes::from_static(&[0; 5])))?).await?;
+        Ok::<_, Box<dyn std::error::Error>>((response.headers().contains_key("grpc-message"), client))
+    };
+
+    let identity = pki.issue(&["client.dc1.consul"]);
+    let (is_denied, _open) = call("server.dc1.consul", Some(&identity)).await.unwrap();
+    assert!(!is_denied);
+    until("both connections to count", PROMPTLY, || server.connections() == 2).await;
+    let (is_denied, _) = call("server.dc1.peering.11111111-2222.consul", Some(&identity)).await.unwrap();
+    assert!(is_denied);
+    assert!(call("server.dc1.consul", None).await.is_err());
+    promptly("the stop", server.stop(Duration::from_secs(600))).await;
+    assert!(!path.exists());
 }
 
 /// Sends the valid request of HashiCorp's consul-server-connection-manager, which dials `consul://`.

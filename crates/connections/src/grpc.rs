@@ -16,17 +16,18 @@ impl Stoppable for Connection {
     }
 }
 
-/// Serves a gRPC connection of a port until it ends, and returns the reason. The client has to send HTTP/2's preface
-/// within `preface_timeout`; 0 is no limit.
+/// Serves a gRPC connection until it ends, and returns the reason. `id` is its number in `open`. The client has to send
+/// HTTP/2's preface within `preface_timeout`; 0 is no limit.
 pub async fn serve_grpc(
     open: &OpenConnections<Connection>,
     surface: &Arc<Surface>,
     filter: impl MethodFilter + 'static,
+    id: u64,
     accepted: Accepted,
     preface_timeout: Duration,
 ) -> Reason {
     let Accepted { io, peer, entry, .. } = accepted;
-    let connection = open.register(entry.id(), Connection::new(peer, filter));
+    let connection = open.register(id, Connection::new(peer, filter));
     let begun = || entry.bytes_in() >= HTTP2_PREFACE.len() as u64;
     // HTTP/2's keepalive begins only after the preface.
     let no_preface = async {

@@ -49,9 +49,9 @@
 //! ```
 mod accept; // accept loop
 mod admission; // the bound on all connections of an application
-mod application; // the port of a program other than Consul
 mod auto_flush; // flushes a buffering stream by itself
 mod brief_yield; // a yield that a blocked worker cannot prolong
+mod consul_rules; // the rules of the server port and the gRPC ports
 mod detect; // reads the first bytes and decides on them
 pub mod dial; // client side: dials a route on a server's port
 mod dispatch; // detects a connection's route and calls its handler
@@ -71,6 +71,7 @@ pub(crate) mod port; // a port with the user's routes
 mod registry; // registry of live and recently closed connections
 mod reserve; // Raft's share of the port
 mod rewind; // replays bytes that were read ahead
+mod rules; // what a listener gives to the accept loop
 mod socket; // socket whose responses carry the acknowledgements
 mod stream; // connection type for handlers, plain or TLS
 #[cfg(feature = "tls")]
@@ -98,7 +99,7 @@ pub use entry::{DETECTING, Entry, NOTE_BYTES_MAX, TlsFacts};
 pub use history::{CLOSES_PER_PEER_MAX, Closed, PEERS_REMEMBERED_MAX};
 #[cfg(feature = "tls")]
 pub use in_words::InWords;
-pub use lingering_close::{LINGERING_CLOSE_BYTES_MAX, LINGERING_CLOSE_MAX, close_after_certificate_alert};
+pub use lingering_close::{LINGERING_CLOSE_BYTES_MAX, LINGERING_CLOSE_MAX};
 pub use log::Quiet;
 pub use own::OwnProtocol;
 #[cfg(all(feature = "tls", feature = "tonic"))]
@@ -117,10 +118,12 @@ pub use without_tls::{PeerCertificate, Tls};
 #[doc(hidden)]
 pub use {
     accept::{configure_tcp, send_promptly, serve_from},
-    admission::Admission,
-    application::Application,
+    admission::{Admission, Admit},
     auto_flush::AutoFlush,
+    consul_rules::ConsulRules,
+    detect::{Choice, begins_http1},
     lingering_close::close as close_lingering,
+    rules::PortRules,
     transport::Transport,
 };
 
@@ -203,12 +206,6 @@ pub trait Serve: Send + Sync + 'static {
         let _unused = (index, io, entry);
         Box::pin(ready(Reason::NotServed))
     }
-
-    /// Returns the additions of an application's port; `None` for Consul's.
-    #[doc(hidden)]
-    fn application(&self) -> Option<&dyn Application> {
-        None
-    }
 }
 
 impl<T: Serve> Serve for Arc<T> {
@@ -226,10 +223,6 @@ impl<T: Serve> Serve for Arc<T> {
 
     fn serve_own(&self, index: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         T::serve_own(self, index, io, entry)
-    }
-
-    fn application(&self) -> Option<&dyn Application> {
-        T::application(self)
     }
 }
 

@@ -2,18 +2,24 @@
 use std::{
     io,
     net::{IpAddr, SocketAddr},
+    path::PathBuf,
     sync::Arc,
+    task::Context,
 };
 
+use futures_util::FutureExt;
+use proconsul_admin::{OwnSocket, bind_unix};
 use proconsul_mux::{
-    GRPC_PORT, GRPC_TLS_PORT,
-    driver::{Listener, Registry, Settings, serve},
+    GRPC_PORT, GRPC_TLS_PORT, Row,
+    driver::{ConsulRules, Listener, Registry, Settings, Transport, serve, serve_from},
 };
 use proconsul_tls::Tls;
-use tokio::{sync::watch, task::JoinSet};
+use tokio::{net::UnixListener, sync::watch, task::JoinSet};
 
 use crate::{
-    Config, ListenAt, PortAt, StartError, grpc_routes::GrpcRoutes, grpc_sockets::GrpcSocket, supervisor::Supervisor,
+    Config, ListenAt, PortAt, StartError,
+    grpc_routes::{GrpcRoutes, SOCKET_PEER},
+    supervisor::Supervisor,
 };
 
 /// Time that a client of a gRPC port has to finish its TLS handshake: Consul's since 2.0.3.
@@ -26,6 +32,14 @@ pub(crate) struct GrpcPorts {
     sockets: Vec<GrpcSocket>,
 }
 
+/// A bound unix socket.
+struct GrpcSocket {
+    listener: UnixListener,
+    path: PathBuf,
+    row: &'static Row,
+    file: OwnSocket,
+}
+
 impl GrpcPorts {
     /// Binds the ports that the configuration turns on.
     pub(crate) fn bind(config: &Config) -> Result<Self, StartError> {
@@ -34,8 +48,8 @@ impl GrpcPorts {
         };
         let (plain, tls) =
             (at(&config.grpc_listen, config.grpc_addr), at(&config.grpc_tls_listen, config.grpc_tls_addr));
-        let mut sockets = GrpcSocket::bind_all(config.grpc, "ports.grpc", &plain, false)?;
-        sockets.extend(GrpcSocket::bind_all(config.grpc_tls, "ports.grpc_tls", &tls, true)?);
+        let mut sockets = bind_sockets(config.grpc, "ports.grpc", &plain, &GRPC_PORT)?;
+        sockets.extend(bind_sockets(config.grpc_tls, "ports.grpc_tls", &tls, &GRPC_TLS_PORT)?);
         Ok(Self {
             plain: bind(config.grpc, "ports.grpc", &plain)?,
             tls: bind(config.grpc_tls, "ports.grpc_tls", &tls)?,
@@ -50,7 +64,7 @@ impl GrpcPorts {
 
     /// True if an address or a socket speaks TLS.
     pub(crate) fn has_tls(&self) -> bool {
-        !self.tls.is_empty() || self.sockets.iter().any(|socket| socket.in_tls)
+        !self.tls.is_empty() || self.sockets.iter().any(|socket| *socket.row == GRPC_TLS_PORT)
     }
 
     /// Serves the ports until `stopping` becomes true, and then until their connections have ended.
@@ -63,32 +77,54 @@ impl GrpcPorts {
         stopping: &watch::Sender<bool>,
         supervisor: &Supervisor,
     ) -> JoinSet<()> {
+        let settings = |row, max_conns_per_client| Settings {
+            handshake_timeout: GRPC_HANDSHAKE_TIMEOUT,
+            max_conns_per_client,
+            tls: Some(tls.clone()),
+            only: Some(row),
+            ..Settings::default()
+        };
+        let stop = || {
+            let mut stopping = stopping.subscribe();
+            // A sender that is gone is a server that is gone.
+            async move { drop(stopping.wait_for(|stopping| *stopping).await) }
+        };
+        let limit = max_conns_per_client.unwrap_or(proconsul_mux::CONNECTIONS_PER_CLIENT_MAX);
         let plain = self.plain.into_iter().map(|listener| (listener, &GRPC_PORT));
         let mut serving = JoinSet::new();
         for (listener, row) in plain.chain(self.tls.into_iter().map(|listener| (listener, &GRPC_TLS_PORT))) {
-            let settings = Settings {
-                handshake_timeout: GRPC_HANDSHAKE_TIMEOUT,
-                max_conns_per_client: max_conns_per_client.unwrap_or(proconsul_mux::CONNECTIONS_PER_CLIENT_MAX),
-                tls: Some(tls.clone()),
-                only: Some(row),
-                ..Settings::default()
-            };
-            let mut stopping = stopping.subscribe();
-            serving.spawn(supervisor.guard(
-                "gRPC port",
-                serve(listener, settings, Arc::clone(registry), Arc::clone(routes), async move {
-                    // A sender that is gone is a server that is gone.
-                    let _gone = stopping.wait_for(|stopping| *stopping).await;
-                }),
-            ));
+            let accepting = serve(listener, settings(row, limit), Arc::clone(registry), Arc::clone(routes), stop());
+            serving.spawn(supervisor.guard("gRPC port", accepting));
         }
-        for socket in self.sockets {
-            serving.spawn(
-                supervisor.guard("gRPC socket", socket.serve(tls.clone(), Arc::clone(routes), stopping.subscribe())),
-            );
+        // The port's registry lists peers by their network addresses, so the sockets share another one.
+        let registry = Registry::new();
+        for GrpcSocket { listener, path, row, file } in self.sockets {
+            tracing::info!(path = %path.display(), tls = *row == GRPC_TLS_PORT, "gRPC over a unix socket");
+            let source = move |cx: &mut Context<'_>| {
+                listener.poll_accept(cx).map_ok(|(io, _)| (Transport::other(io, ()), SOCKET_PEER))
+            };
+            let rules = ConsulRules::new(settings(row, 0), Arc::clone(&registry), Arc::clone(routes));
+            let accepting = serve_from(source, rules, Arc::clone(&registry), stop());
+            serving.spawn(supervisor.guard("gRPC socket", accepting.map(|()| drop(file))));
         }
         serving
     }
+}
+
+/// Binds the unix sockets among `places`, unless the port is off.
+fn bind_sockets(
+    at: PortAt,
+    key: &'static str,
+    places: &[ListenAt],
+    row: &'static Row,
+) -> Result<Vec<GrpcSocket>, StartError> {
+    let mut bound = Vec::new();
+    for place in places.iter().filter(|_| at != PortAt::Off) {
+        let ListenAt::Unix(path) = place else { continue };
+        let (listener, file) = bind_unix(path, None).map_err(|source| StartError::BindGrpcSocket { key, source })?;
+        bound.push(GrpcSocket { listener, path: path.clone(), row, file });
+    }
+    Ok(bound)
 }
 
 fn bind(at: PortAt, key: &'static str, places: &[ListenAt]) -> Result<Vec<Listener>, StartError> {

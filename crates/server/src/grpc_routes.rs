@@ -1,10 +1,7 @@
 //! gRPC connections of the server port, the gRPC ports and their unix sockets.
 use std::{
-    net::SocketAddr,
-    sync::{
-        Arc, OnceLock, Weak,
-        atomic::{AtomicU64, Ordering::SeqCst},
-    },
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
@@ -20,9 +17,11 @@ use proconsul_netrpc::server::{
     CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, Stop, StreamDescription,
 };
 use proconsul_types::RequestSeq;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;
 use tracing::Instrument;
+
+/// Stands for the address of a peer on a unix socket.
+pub(crate) const SOCKET_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// Serves gRPC connections and lists them.
 pub(crate) struct GrpcRoutes {
@@ -38,8 +37,6 @@ pub(crate) struct GrpcRoutes {
     connections: OpenConnections<Connection>,
     /// The xDS streams, for the admin listeners. The owner of the service keeps it alive.
     proxies: OnceLock<Weak<dyn Proxies>>,
-    /// Number of connections on unix sockets and within the process since the start.
-    socket_connections: AtomicU64,
 }
 
 impl GrpcRoutes {
@@ -57,7 +54,6 @@ impl GrpcRoutes {
             datacenter: datacenter.into(),
             connections: OpenConnections::default(),
             proxies: OnceLock::new(),
-            socket_connections: AtomicU64::new(0),
         }
     }
 
@@ -142,23 +138,14 @@ impl GrpcRoutes {
     pub(crate) async fn serve_accepted(&self, accepted: Accepted) -> Reason {
         let Some(surface) = self.surface(accepted.route) else { return Reason::NotServed };
         let reach = self.reach(accepted.route, &accepted.entry);
-        let preface_timeout =
-            if accepted.route == Route::ExternalGrpc { GRPC_HANDSHAKE_TIMEOUT } else { Duration::ZERO };
-        serve_grpc(&self.connections, surface, reach, accepted, preface_timeout).await
-    }
-
-    /// Serves a connection of a unix socket until it ends. `sni` is the server name of its TLS session.
-    pub(crate) async fn serve_socket<IO>(&self, io: IO, sni: Option<&str>)
-    where
-        IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
-        let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
-        let connection = Connection::new(unspecified, Reach::of(sni, &self.datacenter));
-        // The port's registry does not list this connection, and numbers its own from the low end.
-        let guard = self.connections.register(u64::MAX - self.socket_connections.fetch_add(1, SeqCst), connection);
-        if let Err(end) = Arc::clone(&guard).run(Arc::clone(&self.external), io, is_begun).await {
-            tracing::debug!(%end, "a gRPC connection of a unix socket ended");
-        }
+        let id = accepted.entry.id();
+        let (id, preface_timeout) = match accepted.route {
+            // Unix sockets have a registry of their own, so they count from the high end. Their preface has no limit.
+            _ if accepted.peer == SOCKET_PEER => (u64::MAX - id, Duration::ZERO),
+            Route::ExternalGrpc => (id, GRPC_HANDSHAKE_TIMEOUT),
+            _ => (id, Duration::ZERO),
+        };
+        serve_grpc(&self.connections, surface, reach, id, accepted, preface_timeout).await
     }
 
     /// Serves a unary call within the process, on behalf of the client at `peer`.
@@ -185,9 +172,4 @@ impl Serve for GrpcRoutes {
         let span = tracing::debug_span!("conn", peer = %accepted.peer, route = accepted.entry.label());
         Box::pin(self.serve_accepted(accepted)).instrument(span)
     }
-}
-
-/// Local connections have no time limit for their preface.
-fn is_begun() -> bool {
-    true
 }

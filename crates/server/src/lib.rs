@@ -15,7 +15,6 @@ mod founding; // first catalog entries of a new cluster
 mod gossip; // gossip pools and their configuration
 mod grpc_ports; // gRPC ports
 mod grpc_routes; // gRPC connections
-mod grpc_sockets; // gRPC over unix sockets
 mod leader_tasks; // work that only the leader does
 mod local; // access for the agent and the listeners of the same process
 mod mesh_tls; // TLS that follows the mesh's certificate authority

@@ -15,11 +15,9 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::{net::TcpListener, runtime::Handle, sync::watch, time::sleep};
 
 use super::{
-    RESERVED_CONNECTIONS_PER_SERVER, Registry, Serve, Settings, Transport,
-    admission::TOO_MANY_OF_CLIENT,
-    dispatch::{ConnectionGuard, Dispatcher},
+    Admit, ConsulRules, PortRules, Registry, Serve, Settings, Transport, admission::Arrival, dispatch::Dispatcher,
 };
-use crate::{ClientCounts, Reason, listen};
+use crate::{ClientCounts, listen};
 
 /// Number of connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;
@@ -117,46 +115,38 @@ pub async fn serve<H: Serve>(
     handler: H,
     stop: impl Future<Output = ()>,
 ) {
-    let source = move |cx: &mut Context<'_>| listener.tcp.poll_accept(cx).map_ok(|(tcp, peer)| (tcp.into(), peer));
-    serve_from(source, settings, registry, handler, stop).await;
+    let rules = ConsulRules::new(settings, Arc::clone(&registry), handler);
+    let calls = rules.lane().map(|reserve| reserve.calls.clone());
+    let source = move |cx: &mut Context<'_>| {
+        // The runtime that is entered watches the new socket. Most connections are served by the runtime of calls.
+        let _entered = calls.as_ref().map(Handle::enter);
+        listener.tcp.poll_accept(cx).map_ok(|(tcp, peer)| (tcp.into(), peer))
+    };
+    serve_from(source, rules, registry, stop).await;
 }
 
 /// As [`serve`], for the connections that `source` yields with the addresses of their peers. A peer without one has `0.0.0.0:0`.
-pub async fn serve_from<H: Serve>(
+pub async fn serve_from(
     mut source: impl FnMut(&mut Context<'_>) -> Poll<io::Result<(Transport, SocketAddr)>>,
-    settings: Settings,
+    rules: impl PortRules,
     registry: Arc<Registry>,
-    handler: H,
     stop: impl Future<Output = ()>,
 ) {
-    let dispatcher = Dispatcher::new(settings, handler, registry);
-    let (counts, reserved) = (Arc::default(), Arc::default());
-    let reserve = dispatcher.registry.reserve.as_ref();
-    let application = dispatcher.handler.application();
-    let admission = application.map(|application| application.admission());
-    let lane = reserve.filter(|_| dispatcher.settings.only.is_none());
-    // Consul's counter covers the server port only. The gRPC server counts the connections of its own ports.
-    let accepted_total = match dispatcher.settings.only {
-        None => metrics::counter!(metric::RPC_ACCEPT_CONN.name),
-        Some(_) => metrics::Counter::noop(),
-    };
+    let dispatcher = Dispatcher::new(rules, Arc::clone(&registry));
+    let (admission, limit) = (dispatcher.rules.admission(), dispatcher.rules.settings().max_conns_per_client);
+    let clients = Clients::default();
     let failed = metrics::counter!(metric::RPC_ACCEPT_FAILED.name);
     // Every connection's task holds a receiver. `closed` returns when the last one is dropped.
     let (alive, receiver) = watch::channel(());
     let mut stop = pin!(stop);
     let mut backoff = RetryBackoff::new(PAUSE_MIN, PAUSE_MAX);
     loop {
-        // The runtime that is entered watches the new socket. Most connections are served by the runtime of calls.
-        let accept = poll_fn(|cx| {
-            let _entered = lane.map(|reserve| reserve.calls.enter());
-            source(cx)
-        });
         let accepted = tokio::select! {
             biased;
             () = &mut stop => break,
-            accepted = accept => accepted,
+            accepted = poll_fn(&mut source) => accepted,
         };
-        let (mut io, peer) = match accepted {
+        let (io, peer) = match accepted {
             Ok((io, peer)) => (io, listen::canonical(peer)),
             Err(error) => {
                 failed.increment(1);
@@ -164,12 +154,10 @@ pub async fn serve_from<H: Serve>(
                     tracing::debug!(%error, "failed to accept RPC conn");
                     continue;
                 }
-                if let Some(admission) = admission.filter(|_| is_out_of_descriptors(&error))
-                    && admission.close_silent().await
-                {
+                if is_out_of_descriptors(&error) && admission.close_silent().await {
                     continue;
                 }
-                dispatcher.registry.exhausted(&error);
+                registry.exhausted(&error);
                 tokio::select! {
                     biased;
                     () = &mut stop => break,
@@ -179,53 +167,11 @@ pub async fn serve_from<H: Serve>(
             }
         };
         backoff.reset();
-        let is_server = lane.is_some_and(|reserve| reserve.is_server(peer.ip()));
-        let has_room = !reserve.zip(io.tcp()).is_some_and(|(reserve, tcp)| reserve.is_touched_by(tcp));
-        let reloaded = dispatcher.registry.server_port_limit.lock().filter(|_| dispatcher.settings.only.is_none());
-        let limit = reloaded.unwrap_or(dispatcher.settings.max_conns_per_client);
-        let limit = if peer.ip().is_unspecified() { limit.saturating_mul(CLIENTS_WITHOUT_ADDRESS) } else { limit };
-        let slot = has_room.then(|| ClientSlot::take(&counts, peer.ip(), limit));
-        let slot = slot.flatten();
-        let calls = lane.filter(|_| slot.is_some()).map(|reserve| &reserve.calls);
-        let of_reserve =
-            || is_server.then(|| ClientSlot::take(&reserved, peer.ip(), RESERVED_CONNECTIONS_PER_SERVER))?;
-        let Some(slot) = slot.or_else(of_reserve) else {
-            dispatcher.registry.refused(peer, Reason::TooManyConnections, admission.map(|_| TOO_MANY_OF_CLIENT));
-            if let Some(admission) = admission {
-                admission.refuse(io, TOO_MANY_OF_CLIENT);
-            }
-            continue;
-        };
-        if let Some(admission) = admission
-            && let Err(why) = admission.make_room(dispatcher.registry.len(), &mut io).await
+        if let Some(admitted) =
+            admission.admit(Arrival { io, peer, clients: &clients, limit, registry: &registry }).await
         {
-            dispatcher.registry.refused(peer, Reason::OutOfDescriptors, Some(why));
-            admission.refuse(io, why);
-            continue;
+            dispatcher.start(admitted, receiver.clone());
         }
-        accepted_total.increment(1);
-        let guard =
-            ConnectionGuard { registration: dispatcher.registry.register(peer), _slot: slot, _alive: receiver.clone() };
-        let entry = Arc::clone(&guard.registration.entry);
-        if let Some(admission) = admission {
-            admission.admitted(&entry, &dispatcher.registry);
-        }
-        let dispatcher = Arc::clone(&dispatcher);
-        let task = match calls {
-            _ if is_server => {
-                let Ok(io) = io.register_again() else {
-                    guard.end(Reason::Reset);
-                    continue;
-                };
-                tokio::spawn(dispatcher.serve_server(io, guard, calls.cloned()))
-            }
-            Some(calls) => calls.spawn(dispatcher.serve_connection(io, guard)),
-            None => match application {
-                Some(application) => application.spawn(Box::pin(dispatcher.serve_connection(io, guard))),
-                None => tokio::spawn(dispatcher.serve_connection(io, guard)),
-            },
-        };
-        entry.set_task(task.abort_handle());
     }
     dispatcher.stopping.send_replace(true);
     drop((source, receiver));
@@ -243,16 +189,22 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(23 | 24))
 }
 
+/// The number of connections of each client.
+#[derive(Default)]
+pub(super) struct Clients(Arc<Mutex<ClientCounts>>);
+
+impl Clients {
+    /// Returns a slot, unless the client has `max` connections.
+    pub(super) fn take(&self, client: IpAddr, max: usize) -> Option<ClientSlot> {
+        let max = if client.is_unspecified() { max.saturating_mul(CLIENTS_WITHOUT_ADDRESS) } else { max };
+        self.0.lock().admit(client, max).then(|| ClientSlot { counts: Arc::clone(&self.0), client })
+    }
+}
+
 /// A connection's slot in the limit of its client, released on drop.
 pub(super) struct ClientSlot {
     counts: Arc<Mutex<ClientCounts>>,
     client: IpAddr,
-}
-
-impl ClientSlot {
-    pub(super) fn take(counts: &Arc<Mutex<ClientCounts>>, client: IpAddr, max: usize) -> Option<Self> {
-        counts.lock().admit(client, max).then(|| Self { counts: Arc::clone(counts), client })
-    }
 }
 
 impl Drop for ClientSlot {

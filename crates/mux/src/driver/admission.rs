@@ -1,9 +1,10 @@
-//! The bound on all connections of an application's server.
+//! Admits connections, and bounds all connections of an application's server.
 //!
-//! At the bound, a new connection takes the place of the oldest one that has sent no request. So a flood of silent connections locks
+//! At that bound, a new connection takes the place of the oldest one that has sent no request. So a flood of silent connections locks
 //! nobody out, and a connection is refused only if all others are in use.
 use std::{
     collections::VecDeque,
+    net::SocketAddr,
     sync::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -14,15 +15,22 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{
     io::AsyncReadExt,
+    runtime::Handle,
     sync::Semaphore,
     time::{Instant, sleep_until, timeout},
 };
 
 use super::{
-    Entry, LINGERING_CLOSE_MAX, Registry, Transport, brief_yield::yield_briefly, detect::begins_http1, lingering_close,
-    own::OWN_ROW, reserve::descriptor,
+    Entry, LINGERING_CLOSE_MAX, Registry, Transport,
+    accept::{ClientSlot, Clients},
+    brief_yield::yield_briefly,
+    detect::begins_http1,
+    lingering_close,
+    own::OWN_ROW,
+    registry::Registration,
+    reserve::descriptor,
 };
-use crate::{HTTP2_PREFACE, Route, row_of_byte};
+use crate::{HTTP2_PREFACE, Reason, Route, row_of_byte};
 
 /// Connections of a [`Port`](crate::Port) or a server of `proconsul-rpc` that have not chosen a route yet. One more
 /// closes the oldest of them, whatever the limit of open files is.
@@ -35,11 +43,47 @@ const EXPLAINED_REFUSALS_MAX: usize = 8;
 /// Descriptors that connections leave to the rest of the process at least. They also leave a sixteenth of all.
 const SPARE_DESCRIPTORS_MIN: u64 = 16;
 
-pub(super) const TOO_MANY_OF_CLIENT: &str =
-    "this address has as many connections as the server's `connections_per_client` allows";
+const TOO_MANY_OF_CLIENT: &str = "this address has as many connections as the server's `connections_per_client` allows";
 const TOO_MANY: &str = "the server has as many connections as `connections_max` allows";
 const NO_DESCRIPTORS: &str =
     "the server's process is near its limit of open files (`ulimit -n`), which `connections_max` follows";
+
+/// Decides whether a listener has room for a connection.
+pub trait Admit: Sync {
+    /// Registers a connection, or closes it and records why.
+    fn admit(&self, arrival: Arrival<'_>) -> impl Future<Output = Option<Admitted>> + Send;
+
+    /// Closes the oldest silent connection to free its descriptor. Returns false if it closes none.
+    fn close_silent(&self) -> impl Future<Output = bool> + Send {
+        async { false }
+    }
+}
+
+/// A connection that was just accepted, with the state of its listener.
+pub struct Arrival<'l> {
+    pub(super) io: Transport,
+    pub(super) peer: SocketAddr,
+    pub(super) clients: &'l Clients,
+    /// Connections that one client may have.
+    pub(super) limit: usize,
+    pub(super) registry: &'l Arc<Registry>,
+}
+
+/// A connection that has its place.
+pub struct Admitted {
+    pub(super) io: Transport,
+    pub(super) slot: ClientSlot,
+    pub(super) registration: Registration,
+    pub(super) placement: Placement,
+}
+
+/// The runtime on which a connection begins.
+pub(super) enum Placement {
+    /// The runtime of calls.
+    Client,
+    /// Raft's runtime. `calls` is `None` if the connection has come in on the reserve.
+    Server { calls: Option<Handle> },
+}
 
 /// Decides whether a server has room for another connection, on any of its listeners.
 #[derive(Debug)]
@@ -65,7 +109,7 @@ impl Admission {
     }
 
     /// Makes room for `io` beside `open` connections. The error says why there is none.
-    pub(super) async fn make_room(&self, open: usize, io: &mut Transport) -> Result<(), &'static str> {
+    async fn make_room(&self, open: usize, io: &mut Transport) -> Result<(), &'static str> {
         let (is_at_bound, refusal) = match self.connections_max {
             Some(max) => (max > 0 && open >= max, TOO_MANY),
             // The kernel hands out the lowest free number, so the number of a new socket counts all descriptors of the process.
@@ -90,7 +134,7 @@ impl Admission {
     }
 
     /// Notes a connection that has just entered `registry`.
-    pub(super) fn admitted(&self, entry: &Arc<Entry>, registry: &Registry) {
+    fn admitted(&self, entry: &Arc<Entry>, registry: &Registry) {
         if let Some(oldest) = registry.oldest_handshake_beyond(UNFINISHED_HANDSHAKES_MAX) {
             oldest.note(format!("its handshake was the oldest of more than {UNFINISHED_HANDSHAKES_MAX}"));
             oldest.displace();
@@ -103,8 +147,41 @@ impl Admission {
         arrivals.push_back((Arc::downgrade(entry), Instant::now()));
     }
 
-    /// Closes the oldest silent connection, once it has had its time. Returns false if there is none.
-    pub(super) async fn close_silent(&self) -> bool {
+    /// Closes a refused connection. A client of HTTP/2 or HTTP/1 in clear is told why; TLS and yamux have no place for a text.
+    fn refuse(&self, mut io: Transport, why: &'static str) {
+        let Ok(place) = Arc::clone(&self.refusals).try_acquire_owned() else { return };
+        tokio::spawn(async move {
+            let mut first = [0; HTTP2_PREFACE.len()];
+            if let Ok(Ok(count @ 1..)) = timeout(LINGERING_CLOSE_MAX, io.read(&mut first)).await
+                && let Some(answer) = answer_to(&first[..count], why)
+            {
+                lingering_close::close(io, &answer).await;
+            }
+            drop(place);
+        });
+    }
+}
+
+impl Admit for Admission {
+    async fn admit(&self, arrival: Arrival<'_>) -> Option<Admitted> {
+        let Arrival { mut io, peer, clients, limit, registry } = arrival;
+        let Some(slot) = clients.take(peer.ip(), limit) else {
+            registry.refused(peer, Reason::TooManyConnections, Some(TOO_MANY_OF_CLIENT));
+            self.refuse(io, TOO_MANY_OF_CLIENT);
+            return None;
+        };
+        if let Err(why) = self.make_room(registry.len(), &mut io).await {
+            registry.refused(peer, Reason::OutOfDescriptors, Some(why));
+            self.refuse(io, why);
+            return None;
+        }
+        let registration = registry.register(peer);
+        self.admitted(&registration.entry, registry);
+        Some(Admitted { io, slot, registration, placement: Placement::Client })
+    }
+
+    /// Waits until that connection has had its time.
+    async fn close_silent(&self) -> bool {
         loop {
             let Some((oldest, arrived)) = self.arrivals.lock().pop_front() else { return false };
             if silent(&oldest).is_none() {
@@ -124,20 +201,6 @@ impl Admission {
                 return true;
             }
         }
-    }
-
-    /// Closes a refused connection. A client of HTTP/2 or HTTP/1 in clear is told why; TLS and yamux have no place for a text.
-    pub(super) fn refuse(&self, mut io: Transport, why: &'static str) {
-        let Ok(place) = Arc::clone(&self.refusals).try_acquire_owned() else { return };
-        tokio::spawn(async move {
-            let mut first = [0; HTTP2_PREFACE.len()];
-            if let Ok(Ok(count @ 1..)) = timeout(LINGERING_CLOSE_MAX, io.read(&mut first)).await
-                && let Some(answer) = answer_to(&first[..count], why)
-            {
-                lingering_close::close(io, &answer).await;
-            }
-            drop(place);
-        });
     }
 }
 

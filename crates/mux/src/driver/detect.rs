@@ -6,15 +6,16 @@ use std::{
     task::{Poll, ready},
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use tokio::{
     io::{AsyncRead, ReadBuf},
     time::{Instant as Deadline, timeout_at},
 };
 
-use super::{Application, Printable, Serve, dispatch::Dispatcher, own};
+use super::{Entry, PortRules, Printable};
 use crate::{
-    FOREIGN_PROTOCOL_BYTES, ForeignProtocol, HTTP2_PREFACE, Posture, Reason, Verdict, by_first_byte, by_first_bytes,
+    FOREIGN_PROTOCOL_BYTES, ForeignProtocol, H2, HTTP2_PREFACE, Posture, Reason, Row, Then, Verdict, by_first_byte,
+    by_first_bytes, row_of_alpn, row_of_byte,
 };
 
 /// Bytes that are read with the first byte: enough for a small request, which then needs no further read.
@@ -30,25 +31,45 @@ pub(super) struct Failed {
     pub(super) detail: Option<String>,
 }
 
-/// What the first bytes choose.
-pub(super) enum Choice {
-    Table(Verdict),
-    /// The embedder's protocol at this position.
+/// What a connection has chosen by its first bytes, or by its ALPN name.
+#[derive(Clone, Copy, Debug)]
+pub enum Choice {
+    /// A row of Consul's table, or the only row of a port. It may begin a TLS handshake.
+    Row(&'static Row),
+    /// The listener's own protocol at this position, whose handler gets all bytes.
     Own(usize),
-    /// The same for a protocol without a type byte, whose handler gets the first byte too.
-    Recognized(usize),
-    /// HTTP/1 on an application's port.
-    Http1,
+    /// As `Own`, but the first byte is removed.
+    TypeByte(usize),
+    /// As `Own`, but a client in clear gets a response if it needs TLS.
+    Http1(usize),
+    /// A TLS handshake without a type byte.
+    ClientHello,
+    /// Nothing that the listener serves.
+    Refuse(Reason),
 }
 
-/// Reads until there is a verdict. Returns it with all bytes read, the type byte included; they belong to the following protocol.
-pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
+impl Choice {
+    /// Decides by Consul's table; `None` when more bytes are needed.
+    pub fn by_table(ahead: &[u8], on: Posture) -> Option<Self> {
+        Some(match by_first_bytes(ahead, on)? {
+            Verdict::Serve(_) | Verdict::StartTls(_) | Verdict::Refuse(Reason::Retired) => {
+                Self::Row(row_of_byte(ahead[0])?)
+            }
+            Verdict::Http2 => Self::Row(row_of_alpn(H2)?),
+            Verdict::NativeTls => Self::ClientHello,
+            Verdict::Refuse(reason) => Self::Refuse(reason),
+        })
+    }
+}
+
+/// Reads until the rules have a choice. Returns it with the bytes that belong to the chosen protocol.
+pub(super) async fn read_choice<IO: AsyncRead + Unpin>(
     io: &mut IO,
     on: Posture,
-    port: &Dispatcher<impl Serve>,
+    rules: &impl PortRules,
     deadline: Deadline,
+    entry: &Entry,
 ) -> Result<(Choice, Bytes), Failed> {
-    let serves_plain_http = port.handler.application().is_some_and(Application::serves_plain_http);
     let mut ahead = Bytes::new();
     loop {
         let more = match timeout_at(deadline, read_ahead(io)).await {
@@ -58,7 +79,9 @@ pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
             Ok(Err(error)) => return Err(Failed { reason: Reason::Reset, detail: Some(error.to_string()) }),
             // The pools of hyper and Envoy keep a new connection unused if another one has become free for its request. To close such a
             // connection early would lose the request that is just being sent on it. Clients of the other protocols speak at once.
-            Err(_) if ahead.is_empty() && on.inside_tls && serves_plain_http => return Ok((Choice::Http1, ahead)),
+            Err(_) if ahead.is_empty() && on.inside_tls => {
+                return Ok((rules.by_silence().ok_or_else(|| timed_out(&[], on))?, ahead));
+            }
             Err(_) => return Err(timed_out(&ahead, on)),
         };
         if more.is_empty() {
@@ -66,33 +89,29 @@ pub(super) async fn read_verdict<IO: AsyncRead + Unpin>(
         }
         // The first read is nearly always enough.
         ahead = if ahead.is_empty() { more } else { joined(&ahead, &more) };
-        if let Some(routes) = port.own_routes() {
-            match routes.by_first_bytes(&ahead, on) {
-                Some(choice) => return Ok((choice, ahead)),
-                None => continue,
+        let choice = match rules.by_first_bytes(&ahead, on) {
+            Some(Choice::Own(_) | Choice::TypeByte(_)) if on.require_tls && !on.inside_tls => {
+                Choice::Refuse(Reason::PlaintextForbidden)
             }
-        }
-        if let Some(index) = own::by_first_byte(&port.handler, &port.settings, &ahead) {
-            let forbidden = Choice::Table(Verdict::Refuse(Reason::PlaintextForbidden));
-            return Ok((if on.require_tls && !on.inside_tls { forbidden } else { Choice::Own(index) }, ahead));
-        }
-        if port.handler.application().is_some() {
-            match begins_http1(&ahead) {
-                Some(true) => return Ok((Choice::Http1, ahead)),
-                Some(false) => {}
-                None => continue,
+            Some(choice) => choice,
+            None => continue,
+        };
+        match choice {
+            Choice::Refuse(_) | Choice::Row(Row { then: Then::Retired, .. }) => {
+                entry.note(first_bytes(&std::mem::take(&mut ahead)).unwrap_or_default());
             }
+            // HTTP/2's row has no type byte: its first byte is part of the preface.
+            Choice::Row(Row { alpn: Some(H2), .. }) | Choice::Own(_) | Choice::Http1(_) | Choice::ClientHello => {}
+            Choice::Row(_) | Choice::TypeByte(_) => ahead.advance(1),
         }
-        if let Some(verdict) = by_first_bytes(&ahead, on) {
-            return Ok((Choice::Table(verdict), ahead));
-        }
+        return Ok((choice, ahead));
     }
 }
 
 /// Returns true if these bytes begin an HTTP/1 request, whose method is any token (RFC 9110, 9.1) that begins with a letter, as no type
 /// byte of the table does. A path, `*` or a URL must follow it, so that other text, such as a wrong preface of HTTP/2, gets no response.
 /// `None` while that is undecided.
-pub(super) fn begins_http1(ahead: &[u8]) -> Option<bool> {
+pub fn begins_http1(ahead: &[u8]) -> Option<bool> {
     if !ahead.first()?.is_ascii_alphabetic() {
         return Some(false);
     }

@@ -1,132 +1,106 @@
 //! Detects a connection's route and calls its handler.
 #[cfg(feature = "tls")]
 mod over_tls; // connections that begin a handshake
-#[cfg(not(feature = "tls"))]
-mod without_tls; // the same in a build without TLS
 
 use std::{future::Future, sync::Arc};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
+use proconsul_types::metric;
 use tokio::{runtime::Handle, sync::watch, task::JoinSet, time::Instant as Deadline};
 
 #[cfg(feature = "tls")]
 use super::handshake_queue::HandshakeQueue;
 use super::{
-    Accepted, Entry, Registry, Serve, Settings, Stream, Transport,
+    Accepted, Choice, Entry, PortRules, Registry, Stream, Transport,
     accept::ClientSlot,
-    application::HTTPS_REQUIRED,
-    detect::{Choice, Failed, first_bytes, read_verdict},
+    admission::{Admitted, Placement},
+    detect::{Failed, read_choice},
     hold, lingering_close,
     own::OWN_ROW,
-    port::RouteTable,
     registry::Registration,
 };
-use crate::{H2, Needs, Reason, Route, Row, Verdict, row_of_alpn, row_of_byte};
+use crate::{Needs, Reason, Route, Row, Then};
+
+/// Response to HTTP/1 in clear on a port that requires TLS.
+const HTTPS_REQUIRED: &str = "HTTP/1.1 400 Bad Request\r\n\
+    Content-Type: text/plain; charset=utf-8\r\n\
+    Connection: close\r\n\
+    \r\n\
+    This port requires TLS: use https://.\n";
 
 /// State shared by one listener's connections.
-pub(super) struct Dispatcher<H> {
-    pub(super) settings: Settings,
-    pub(super) handler: H,
+pub(super) struct Dispatcher<R> {
+    pub(super) rules: R,
     pub(super) registry: Arc<Registry>,
     /// Set when the listener stops. Connections without a handler end then.
     pub(super) stopping: watch::Sender<bool>,
+    accepted_total: metrics::Counter,
     #[cfg(feature = "tls")]
     handshakes: HandshakeQueue,
 }
 
 /// Resources that a connection holds until it ends.
-pub(super) struct ConnectionGuard {
+struct ConnectionGuard {
     /// Entry in the registry.
-    pub(super) registration: Registration,
+    registration: Registration,
     /// Slot in the limit of the client.
-    pub(super) _slot: ClientSlot,
+    _slot: ClientSlot,
     /// Dropped with the connection. The listener waits until all are gone.
-    pub(super) _alive: watch::Receiver<()>,
+    _alive: watch::Receiver<()>,
 }
 
 impl ConnectionGuard {
     /// Releases the resources and records `reason`. A guard dropped without this belongs to a killed connection or a handler that
     /// panicked.
-    pub(super) fn end(mut self, reason: Reason) {
+    fn end(mut self, reason: Reason) {
         self.registration.reason = Some(reason);
     }
 }
 
-/// A connection whose route is known.
-struct Routed {
-    row: &'static Row,
-    to: Destination,
-    io: Stream,
-}
-
-enum Destination {
-    Route(Route),
-    /// The embedder's protocol at this position.
-    Own(usize),
-    /// An application's service for HTTP/1.
-    Http1,
-    /// No handler can serve the connection.
-    Nobody,
-}
-
-impl Routed {
-    /// Sends a connection where its row leads.
-    fn by(row: &'static Row, io: Stream) -> Self {
-        Self { row, to: row.then.route().map_or(Destination::Nobody, Destination::Route), io }
-    }
-
-    fn own(index: usize, io: Stream) -> Self {
-        Self { row: &OWN_ROW, to: Destination::Own(index), io }
-    }
-}
-
-/// A refused connection.
-struct Refusal {
-    /// Row of the route, if it is known.
-    row: Option<&'static Row>,
-    reason: Reason,
-    detail: Option<String>,
-    /// The connection, if the client can still be answered.
-    io: Option<Box<Stream>>,
-}
-
-impl From<Failed> for Refusal {
-    fn from(Failed { reason, detail }: Failed) -> Self {
-        Self { row: None, reason, detail, io: None }
-    }
-}
-
-impl<H: Serve> Dispatcher<H> {
+impl<R: PortRules> Dispatcher<R> {
     /// Creates the state of a listener whose accept loop runs on the current runtime.
-    pub(super) fn new(settings: Settings, handler: H, registry: Arc<Registry>) -> Arc<Self> {
-        for protocol in handler.own_protocols().iter().filter(|own| !own.is_available(&handler, &settings)) {
-            tracing::error!(?protocol, "an own protocol is never served: TLS or a served route has its byte or name");
-        }
+    pub(super) fn new(rules: R, registry: Arc<Registry>) -> Arc<Self> {
         Arc::new(Self {
             #[cfg(feature = "tls")]
             handshakes: HandshakeQueue::new(
                 &registry.reserve.as_ref().map_or_else(Handle::current, |reserve| reserve.calls.clone()),
             ),
-            settings,
-            handler,
+            // Consul's counter covers the server port only. The gRPC server counts the connections of its own ports.
+            accepted_total: match rules.settings().only {
+                None => metrics::counter!(metric::RPC_ACCEPT_CONN.name),
+                Some(_) => metrics::Counter::noop(),
+            },
+            rules,
             registry,
             stopping: watch::Sender::new(false),
         })
+    }
+
+    /// Spawns the task of a connection, which holds `alive` until it ends.
+    pub(super) fn start(self: &Arc<Self>, admitted: Admitted, alive: watch::Receiver<()>) {
+        self.accepted_total.increment(1);
+        let Admitted { io, slot, registration, placement } = admitted;
+        let entry = Arc::clone(&registration.entry);
+        let guard = ConnectionGuard { registration, _slot: slot, _alive: alive };
+        let task = match placement {
+            Placement::Client => self.rules.spawn(Arc::clone(self).serve_connection(io, guard)),
+            Placement::Server { calls } => {
+                let Ok(io) = io.register_again() else { return guard.end(Reason::Reset) };
+                tokio::spawn(Arc::clone(self).serve_server(io, guard, calls))
+            }
+        };
+        entry.set_task(task.abort_handle());
     }
 
     /// Serves one connection until it ends, then releases `guard`.
     ///
     /// The state of route detection is boxed, and freed once the route is found. This is no `async fn`, because that would keep
     /// its arguments twice. So an idle connection takes little more memory than its handler.
-    pub(super) fn serve_connection(
-        self: Arc<Self>,
-        transport: Transport,
-        guard: ConnectionGuard,
-    ) -> impl Future<Output = ()> {
+    fn serve_connection(self: Arc<Self>, transport: Transport, guard: ConnectionGuard) -> impl Future<Output = ()> {
         let arriving = Box::pin(Arc::clone(&self).find_route(transport, Arc::clone(&guard.registration.entry)));
         async move {
             let reason = match arriving.await {
-                Ok(accepted) => self.handler.serve(accepted).await,
+                Ok(accepted) => self.rules.serve(accepted).await,
                 Err(reason) => reason,
             };
             guard.end(reason);
@@ -135,24 +109,17 @@ impl<H: Serve> Dispatcher<H> {
 
     /// Serves a connection from a server's address. Raft's stays on this runtime; any other moves to `calls`, or is refused if
     /// that is `None` because the connection came in on the reserve.
-    pub(super) async fn serve_server(
-        self: Arc<Self>,
-        transport: Transport,
-        guard: ConnectionGuard,
-        calls: Option<Handle>,
-    ) {
+    async fn serve_server(self: Arc<Self>, transport: Transport, guard: ConnectionGuard, calls: Option<Handle>) {
         let found = Arc::clone(&self).find_route(transport, Arc::clone(&guard.registration.entry)).await;
         match (found, calls) {
             (Err(reason), _) => guard.end(reason),
-            (Ok(accepted), _) if accepted.route == Route::Raft => {
-                guard.end(Box::pin(self.handler.serve(accepted)).await)
-            }
+            (Ok(accepted), _) if accepted.route == Route::Raft => guard.end(Box::pin(self.rules.serve(accepted)).await),
             (Ok(_), None) => guard.end(Reason::TooManyConnections),
             (Ok(mut accepted), Some(calls)) => {
                 let _works_where_it_is = accepted.io.move_to(&calls);
                 // The set ends the task when an operator kills this one.
                 let mut moved = JoinSet::new();
-                moved.spawn_on(async move { guard.end(self.handler.serve(accepted).await) }, &calls);
+                moved.spawn_on(async move { guard.end(self.rules.serve(accepted).await) }, &calls);
                 moved.join_next().await;
             }
         }
@@ -166,48 +133,59 @@ impl<H: Serve> Dispatcher<H> {
             found = self.detect(transport, entry) => found,
             () = self.stopped() => return Err(Reason::Stopped),
         };
-        let Routed { row, to, mut io } = match found {
+        let (choice, io) = match found {
             Ok(found) => found,
-            Err(refusal) => {
-                if let Some(row) = refusal.row {
-                    self.registry.set_route(entry, row);
-                }
-                return Err(Box::pin(refuse(refusal, entry)).await);
+            Err(Failed { reason, detail }) => {
+                detail.into_iter().for_each(|detail| entry.note(detail));
+                return Err(reason);
             }
         };
+        let row = match choice {
+            Choice::Row(row) => row,
+            Choice::Http1(_) if !io.is_tls() && self.rules.posture().require_tls => {
+                self.registry.set_route(entry, &OWN_ROW);
+                Box::pin(lingering_close::close(io, HTTPS_REQUIRED.as_bytes())).await;
+                return Err(Reason::PlaintextForbidden);
+            }
+            Choice::Own(index) | Choice::TypeByte(index) | Choice::Http1(index) => {
+                self.registry.set_route(entry, &OWN_ROW);
+                return Err(self.rules.serve_own(index, io, Arc::clone(entry)).await);
+            }
+            // The certificate was removed before the handshake.
+            Choice::ClientHello => return Err(Reason::NoCertificate),
+            Choice::Refuse(reason) => return Err(Box::pin(refuse(io, reason)).await),
+        };
         self.registry.set_route(entry, row);
-        match to {
-            Destination::Own(index) => Err(self.handler.serve_own(index, io, Arc::clone(entry)).await),
-            Destination::Http1 => Err(match self.handler.application() {
-                Some(application) if io.is_tls() || !application.requires_tls() => {
-                    application.serve_http1(io, Arc::clone(entry)).await
-                }
-                _ => {
-                    Box::pin(lingering_close::close(io, HTTPS_REQUIRED.as_bytes())).await;
-                    Reason::PlaintextForbidden
-                }
-            }),
-            Destination::Route(route) if self.handler.serves(route) => {
-                // An application's usual client writes a request as one segment, so deferring would only cost a system call.
-                if route == Route::RpcMulti && self.handler.application().is_none() {
-                    io.socket_mut().defer_acks();
-                }
-                Ok(Accepted { route, io, peer: entry.peer(), entry: Arc::clone(entry) })
-            }
-            _ => {
-                let held = Box::pin(hold::hold(row, io, self.settings.detection_timeout(), entry));
-                tokio::select! {
-                    biased;
-                    reason = held => Err(reason),
-                    () = self.stopped() => Err(Reason::Stopped),
-                }
-            }
+        if let Err(reason) = self.authorize(row, &io, entry) {
+            return Err(Box::pin(refuse(io, reason)).await);
+        }
+        // Byte 7 leads to its route only through a handshake, which a port without a certificate has not made.
+        let lacks_handshake = matches!(row.then, Then::StartTls(_)) && !io.is_tls();
+        if let Some(route) = row.then.route().filter(|route| self.rules.serves(*route) && !lacks_handshake) {
+            return Ok(Accepted { route, io, peer: entry.peer(), entry: Arc::clone(entry) });
+        }
+        let held = Box::pin(hold::hold(row, io, self.rules.settings().detection_timeout(), entry));
+        tokio::select! {
+            biased;
+            reason = held => Err(reason),
+            () = self.stopped() => Err(Reason::Stopped),
         }
     }
 
-    /// Returns the routes that replace Consul's table, if the handler has any.
-    pub(super) fn own_routes(&self) -> Option<&RouteTable> {
-        self.handler.application()?.routes()
+    /// Checks that the client may use a row: some are for servers only, if the configuration says so.
+    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS has a note"))]
+    fn authorize(&self, row: &Row, io: &Stream, entry: &Entry) -> Result<(), Reason> {
+        match (row.needs, &self.rules.settings().tls) {
+            _ if row.then == Then::Retired => Err(Reason::Retired),
+            (Needs::Tls, _) if !io.is_tls() => Err(Reason::NoCertificate),
+            #[cfg(feature = "tls")]
+            (Needs::ServerCertificate, Some(tls)) if io.is_tls() => {
+                let Err(why) = tls.authorize_server(io.peer_certificates()) else { return Ok(()) };
+                entry.note(why.to_string());
+                Err(Reason::NotAServer)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Waits until the listener stops.
@@ -217,70 +195,33 @@ impl<H: Serve> Dispatcher<H> {
         let _gone = stopping.wait_for(|stopping| *stopping).await;
     }
 
-    /// Detects the route of a connection.
-    async fn detect(&self, mut transport: Transport, entry: &Arc<Entry>) -> Result<Routed, Refusal> {
-        match self.settings.only {
-            Some(row) if row.needs == Needs::Tls => return self.enter_tls_port(row, transport, entry).await,
-            Some(row) => return Ok(Routed::by(row, Stream::plain(Bytes::new(), transport, Arc::clone(entry)))),
-            None => {}
-        }
+    /// Reads a connection's choice, and performs its TLS handshake if it begins one.
+    async fn detect(&self, mut transport: Transport, entry: &Arc<Entry>) -> Result<(Choice, Stream), Failed> {
         let deadline = self.deadline();
-        match read_verdict(&mut transport, self.posture(), self, deadline).await? {
-            (Choice::Table(verdict @ (Verdict::StartTls(_) | Verdict::NativeTls)), ahead) => {
-                // Boxed: the handshake's state is large, and is freed when it ends.
-                Box::pin(self.start_tls(verdict, ahead, transport, deadline, entry)).await
-            }
-            (choice, ahead) => decided(choice, ahead, |ahead| Stream::plain(ahead, transport, Arc::clone(entry))),
+        let (choice, ahead) = match self.rules.settings().only {
+            Some(row) => (Choice::Row(row), Bytes::new()),
+            None => read_choice(&mut transport, self.rules.posture(), &self.rules, deadline, entry).await?,
+        };
+        #[cfg(feature = "tls")]
+        if let Some(how) = over_tls::handshake_of(choice) {
+            // Boxed: the handshake's state is large, and is freed when it ends.
+            return Box::pin(self.start_tls((choice, ahead), how, transport, deadline, entry)).await;
         }
+        Ok((choice, Stream::plain(ahead, transport, Arc::clone(entry))))
     }
 
     fn deadline(&self) -> Deadline {
-        Deadline::now() + self.settings.detection_timeout()
-    }
-}
-
-/// Returns the route of a verdict that needs no handshake.
-fn decided(choice: Choice, mut ahead: Bytes, stream: impl FnOnce(Bytes) -> Stream) -> Result<Routed, Refusal> {
-    let verdict = match choice {
-        Choice::Table(verdict) => verdict,
-        Choice::Http1 => return Ok(Routed { row: &OWN_ROW, to: Destination::Http1, io: stream(ahead) }),
-        Choice::Recognized(index) => return Ok(Routed::own(index, stream(ahead))),
-        Choice::Own(index) => return Ok(Routed::own(index, stream(ahead.split_off(1)))),
-    };
-    let row = match verdict {
-        Verdict::Http2 => row_of_alpn(H2),
-        _ => ahead.first().and_then(|byte| row_of_byte(*byte)),
-    };
-    match (verdict, row) {
-        (Verdict::Serve(_), Some(row)) => {
-            ahead.advance(1);
-            Ok(Routed::by(row, stream(ahead)))
-        }
-        (Verdict::Http2, Some(row)) => Ok(Routed::by(row, stream(ahead))),
-        (Verdict::Refuse(reason), row) => {
-            let row = row.filter(|_| reason == Reason::Retired);
-            Err(Refusal { row, reason, detail: first_bytes(&ahead), io: Some(Box::new(stream(Bytes::new()))) })
-        }
-        // Not reached: handshakes are handled by the caller, and every verdict to serve has a row.
-        (_, row) => Err(Refusal { row, reason: Reason::UnknownByte, detail: first_bytes(&ahead), io: None }),
+        Deadline::now() + self.rules.settings().detection_timeout()
     }
 }
 
 /// Refuses a connection: answers the client if it can read that, then closes.
-async fn refuse(refusal: Refusal, entry: &Entry) -> Reason {
-    if let Some(detail) = refusal.detail {
-        entry.note(detail);
+async fn refuse(io: Stream, reason: Reason) -> Reason {
+    let answer = if let Reason::Stray(stray) = reason { stray.answer() } else { None };
+    if answer.is_some() || io.is_tls() {
+        lingering_close::close(io, answer.unwrap_or_default().as_bytes()).await;
     }
-    if let Some(io) = refusal.io {
-        match refusal.reason {
-            Reason::Stray(stray) if stray.answer().is_some() => {
-                lingering_close::close(*io, stray.answer().unwrap_or_default().as_bytes()).await;
-            }
-            _ if io.is_tls() => lingering_close::close(*io, &[]).await,
-            _ => {}
-        }
-    }
-    refusal.reason
+    reason
 }
 
 #[cfg(test)]
@@ -288,6 +229,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
+    use crate::driver::{ConsulRules, Serve, Settings, accept::Clients};
 
     struct Nobody;
 
@@ -305,10 +247,12 @@ mod tests {
     async fn a_connection_at_rest_is_little_more_than_its_handler() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        let dispatcher = Dispatcher::new(Settings::default(), Nobody, Registry::new());
+        let registry = Registry::new();
+        let dispatcher =
+            Dispatcher::new(ConsulRules::new(Settings::default(), Arc::clone(&registry), Nobody), registry);
         let registration = dispatcher.registry.register(address);
         let entry = Arc::clone(&registration.entry);
-        let slot = ClientSlot::take(&Arc::default(), address.ip(), 0).expect("a slot");
+        let slot = Clients::default().take(address.ip(), 0).expect("a slot");
         let guard = ConnectionGuard { registration, _slot: slot, _alive: watch::channel(()).1 };
         let (one, two) = (TcpStream::connect(address).await, TcpStream::connect(address).await);
         // The handler in this test is its argument, kept twice.

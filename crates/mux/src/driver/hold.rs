@@ -5,14 +5,11 @@ use proconsul_types::metric;
 use tokio::{io::AsyncReadExt, time::timeout};
 
 use super::{Entry, Stream};
-use crate::{Reason, Row, Then, Unserved};
+use crate::{Reason, Row, Unserved};
 
 /// Keeps the connection until the peer makes a request, is silent for longer than its route allows, or closes. `limit` is the
 /// handshake timeout, which still runs for a peer that wants TLS from a server without a certificate.
 pub(super) async fn hold(row: &'static Row, mut io: Stream, limit: Duration, entry: &Entry) -> Reason {
-    if row.then == Then::Retired {
-        return Reason::Retired;
-    }
     metrics::counter!(metric::RPC_ROUTE_UNSERVED.name, "route" => row.label).increment(1);
     tracing::debug!(peer = %entry.peer(), route = row.label, "this route is not served");
     let mut unserved = Unserved::new(row.then);

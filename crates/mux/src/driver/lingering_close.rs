@@ -14,6 +14,7 @@ pub const LINGERING_CLOSE_BYTES_MAX: usize = 64 * 1024;
 
 /// Time and bytes for a client whose certificate is refused. In TLS 1.3 its handshake is complete by then, and it sends its first
 /// requests before it reads the alert.
+#[cfg(feature = "tls")]
 const AFTER_CERTIFICATE_ALERT: (Duration, usize) = (Duration::from_secs(5), 1 << 20);
 
 /// Writes `answer`, shuts down writing, then reads and drops bytes until the client closes its side. TCP resets a connection that
@@ -23,8 +24,8 @@ pub async fn close<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, answer: &[u8]) {
 }
 
 /// Writes what remains of the `alert` that refuses a client's certificate, and closes so that the client reads it and not a reset.
-#[doc(hidden)]
-pub async fn close_after_certificate_alert<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, alert: &[u8]) {
+#[cfg(feature = "tls")]
+pub(super) async fn close_after_certificate_alert<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, alert: &[u8]) {
     close_within(io, alert, AFTER_CERTIFICATE_ALERT).await;
 }
 

@@ -36,9 +36,7 @@ impl OwnProtocol {
     /// Returns true if a port with this handler and these settings does not need the byte or name itself.
     pub(super) fn is_available(self, handler: &impl Serve, settings: &Settings) -> bool {
         let row = match self {
-            Self::TypeByte(TLS_BYTE | CLIENT_HELLO) => {
-                return settings.tls.is_none() && handler.application().is_none();
-            }
+            Self::TypeByte(TLS_BYTE | CLIENT_HELLO) => return settings.tls.is_none(),
             Self::TypeByte(byte) if byte == HTTP2_PREFACE[0] => {
                 return !(settings.http2_preface && handler.serves(Route::InternalGrpc));
             }
@@ -47,17 +45,4 @@ impl OwnProtocol {
         };
         row.and_then(|row| row.then.route()).is_none_or(|route| !handler.serves(route))
     }
-}
-
-/// Returns the position of the protocol that these first bytes choose.
-pub(super) fn by_first_byte(handler: &impl Serve, settings: &Settings, ahead: &[u8]) -> Option<usize> {
-    let chosen = OwnProtocol::TypeByte(*ahead.first()?);
-    handler.own_protocols().iter().position(|protocol| *protocol == chosen && protocol.is_available(handler, settings))
-}
-
-/// Returns the position of the protocol with this ALPN name.
-#[cfg(feature = "tls")]
-pub(super) fn by_alpn(handler: &impl Serve, settings: &Settings, agreed: &[u8]) -> Option<usize> {
-    let is_named = |protocol: &OwnProtocol| matches!(protocol, OwnProtocol::Alpn(name) if name.as_bytes() == agreed);
-    handler.own_protocols().iter().position(|protocol| is_named(protocol) && protocol.is_available(handler, settings))
 }

@@ -16,14 +16,13 @@ use tokio::{
 #[cfg(feature = "tls")]
 use {std::sync::Arc, tokio_rustls::rustls::ServerConfig};
 
-use self::hand_over::HandOver;
-pub(super) use self::table::RouteTable;
 pub use self::{
     connection::Connection,
     incoming::Incoming,
     source::Source,
     table::{Match, RouteError},
 };
+use self::{hand_over::HandOver, table::RouteTable};
 use super::{Admission, Registry, SERVICE_HANDSHAKE_TIMEOUT, Settings, serve_from};
 
 /// Default of [`Port::grace_period`].
@@ -56,7 +55,6 @@ pub struct Port {
     source: Source,
     handler: HandOver,
     queues: Vec<mpsc::Sender<Connection>>,
-    settings: Settings,
     grace_period: Duration,
     stop: watch::Sender<Stop>,
 }
@@ -66,6 +64,11 @@ impl Port {
     pub fn new(listener: impl Into<Source>) -> Self {
         let stop = watch::Sender::new(Stop::No);
         let handler = HandOver {
+            settings: Settings {
+                handshake_timeout: SERVICE_HANDSHAKE_TIMEOUT,
+                max_conns_per_client: 0,
+                ..Settings::default()
+            },
             table: RouteTable::default(),
             queues: Vec::new(),
             #[cfg(feature = "tls")]
@@ -74,9 +77,7 @@ impl Port {
             admission: Admission::new(None),
             stop: stop.subscribe(),
         };
-        let settings =
-            Settings { handshake_timeout: SERVICE_HANDSHAKE_TIMEOUT, max_conns_per_client: 0, ..Settings::default() };
-        Self { source: listener.into(), handler, queues: Vec::new(), settings, grace_period: GRACE_PERIOD, stop }
+        Self { source: listener.into(), handler, queues: Vec::new(), grace_period: GRACE_PERIOD, stop }
     }
 
     /// Requires TLS of every connection. `config` decides whether clients need certificates.
@@ -114,13 +115,13 @@ impl Port {
     /// A new connection closes the oldest unfinished handshake earlier if there are
     /// [10,000](super::UNFINISHED_HANDSHAKES_MAX), or if the process is near its limit of open files.
     pub fn handshake_timeout(mut self, limit: Duration) -> Self {
-        self.settings.handshake_timeout = limit;
+        self.handler.settings.handshake_timeout = limit;
         self
     }
 
     /// Limits the open connections of each IP address. The default, 0, is no limit.
     pub fn connections_per_client(mut self, limit: usize) -> Self {
-        self.settings.max_conns_per_client = limit;
+        self.handler.settings.max_conns_per_client = limit;
         self
     }
 
@@ -158,7 +159,7 @@ impl Port {
         let handler = self.handler;
         #[cfg(feature = "tls")]
         let handler = handler.offering_alpn_names();
-        let mut serving = pin!(serve_from(self.source.0, self.settings, Registry::without_advice(), handler, stopping));
+        let mut serving = pin!(serve_from(self.source.0, handler, Registry::without_advice(), stopping));
         tokio::select! {
             () = &mut serving => return Ok(()),
             _ = stop => {}

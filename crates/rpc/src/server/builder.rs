@@ -24,7 +24,7 @@ use super::{
     guard::Guard,
     listener::{NO_ADDRESS, SharedArrivals},
     netrpc::NetRpc,
-    port::{OwnHandler, ServerTls},
+    port::{ListenerRules, OwnHandler, ServerTls},
 };
 use crate::{BoxError, BuildError, Limits, Method, Next, Response, Service, layers::Layers};
 
@@ -415,13 +415,9 @@ impl Server {
         let arrivals = SharedArrivals::of(listener);
         self.listeners.push(arrivals.clone());
         let stopping = self.port.asked_to_stop(Stop::Drain);
-        self.port.spawn(driver::serve_from(
-            move |cx| arrivals.poll_next(cx),
-            settings,
-            Arc::clone(&self.registry),
-            Arc::clone(&self.port),
-            stopping,
-        ));
+        let rules = ListenerRules { port: Arc::clone(&self.port), settings };
+        let registry = Arc::clone(&self.registry);
+        self.port.spawn(driver::serve_from(move |cx| arrivals.poll_next(cx), rules, registry, stopping));
     }
 }
 

@@ -15,8 +15,11 @@ use futures_util::{
 };
 use proconsul_budget::standby;
 use proconsul_mux::{
-    Reason, Route,
-    driver::{Accepted, Admission, Application, Entry, OwnProtocol, Serve, ServingOwn, Stream},
+    Posture, Reason, Route,
+    driver::{
+        Accepted, Admission, Admit, Choice, Entry, OwnProtocol, PortRules, ServingOwn, Settings, Stream, begins_http1,
+    },
+    row_of_alpn,
 };
 use proconsul_netrpc::server::Connection;
 use proconsul_types::Stop;
@@ -42,6 +45,9 @@ pub(super) type ServerTls = std::convert::Infallible;
 
 /// Bytes that a connection in memory holds in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
+
+/// The position of HTTP/1 among a listener's own protocols, beyond those of the user.
+const HTTP1: usize = usize::MAX;
 
 /// Response to HTTP/1 of a server without the feature `grpc`.
 #[cfg(not(feature = "grpc"))]
@@ -151,41 +157,20 @@ impl Port {
         if accepted.route != Route::RpcSingle {
             let surface = if accepted.route == Route::ExternalGrpc { &self.grpc.external } else { &self.grpc.internal };
             let info = super::grpc::ConnectInfo::of(&self.grpc, caller, &mut accepted.io);
-            return crate::connections::serve_grpc(&self.grpc.open, surface, info, accepted, self.handshake_timeout)
-                .await;
+            return crate::connections::serve_grpc(
+                &self.grpc.open,
+                surface,
+                info,
+                accepted.entry.id(),
+                accepted,
+                self.handshake_timeout,
+            )
+            .await;
         }
         let Accepted { io, peer, entry, .. } = accepted;
         let connection = self.open.register(entry.id(), Connection::new(peer));
         let ended = self.netrpc.server_for(caller).single(io, Arc::clone(&connection)).await;
         record_end(&connection, ended, &entry)
-    }
-}
-
-impl Serve for Port {
-    /// Leaves out [`Route::RpcInsecure`], whose callers have no certificate.
-    fn serves(&self, route: Route) -> bool {
-        matches!(route, Route::RpcSingle | Route::RpcMulti)
-            || (cfg!(feature = "grpc") && matches!(route, Route::InternalGrpc | Route::ExternalGrpc))
-    }
-
-    /// This future is the memory of an idle connection. So it is no `async fn`, which would keep its argument twice, and other routes are
-    /// boxed.
-    fn serve(&self, accepted: Accepted) -> impl Future<Output = Reason> + Send {
-        if accepted.route != Route::RpcMulti {
-            return Either::Left(self.serve_rare(accepted).boxed());
-        }
-        let Accepted { mut io, peer, entry, .. } = accepted;
-        let connection = self.open.register(entry.id(), Connection::new(peer));
-        let session = self.netrpc.server_for(self.caller(&entry, &mut io)).session(io, Arc::clone(&connection));
-        Either::Right(session.map(move |ended| record_end(&connection, ended, &entry)))
-    }
-
-    fn application(&self) -> Option<&dyn Application> {
-        Some(self)
-    }
-
-    fn own_protocols(&self) -> &[OwnProtocol] {
-        &self.own_protocols
     }
 
     fn serve_own(&self, index: usize, mut io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
@@ -208,30 +193,6 @@ impl Serve for Port {
             })
         })
     }
-}
-
-impl Application for Port {
-    fn requires_tls(&self) -> bool {
-        self.tls.is_some()
-    }
-
-    #[cfg(feature = "tls")]
-    fn tls_config(&self, how: proconsul_tls::Incoming) -> Option<Arc<crate::rustls::ServerConfig>> {
-        self.tls.as_ref()?.config(how)
-    }
-
-    fn admission(&self) -> &Admission {
-        &self.admission
-    }
-
-    fn spawn(&self, connection: BoxFuture<'static, ()>) -> JoinHandle<()> {
-        standby::spawn(connection)
-    }
-
-    #[cfg(feature = "grpc")]
-    fn serves_plain_http(&self) -> bool {
-        self.grpc.plain_http.is_some()
-    }
 
     #[cfg(feature = "grpc")]
     fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
@@ -242,5 +203,80 @@ impl Application for Port {
     fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         entry.note("the client speaks HTTP/1, which needs `ServerBuilder::http`");
         Box::pin(proconsul_mux::driver::close_lingering(io, HTTP1_NOT_SERVED.as_bytes()).map(|()| Reason::NotServed))
+    }
+}
+
+/// The rules of one of the server's listeners.
+pub(super) struct ListenerRules {
+    pub(super) port: Arc<Port>,
+    pub(super) settings: Settings,
+}
+
+impl PortRules for ListenerRules {
+    fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    fn admission(&self) -> &impl Admit {
+        &self.port.admission
+    }
+
+    fn spawn(&self, connection: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+        standby::spawn(connection)
+    }
+
+    fn posture(&self) -> Posture {
+        let has_tls = self.port.tls.is_some();
+        Posture { inside_tls: false, native_tls: has_tls, require_tls: has_tls, http2_preface: true }
+    }
+
+    fn by_first_bytes(&self, ahead: &[u8], on: Posture) -> Option<Choice> {
+        let first = OwnProtocol::TypeByte(*ahead.first()?);
+        if let Some(index) = self.port.own_protocols.iter().position(|own| *own == first) {
+            return Some(Choice::TypeByte(index));
+        }
+        if begins_http1(ahead)? { Some(Choice::Http1(HTTP1)) } else { Choice::by_table(ahead, on) }
+    }
+
+    #[cfg(feature = "grpc")]
+    fn by_silence(&self) -> Option<Choice> {
+        self.port.grpc.plain_http.is_some().then_some(Choice::Http1(HTTP1))
+    }
+
+    /// HTTP/1 has no row, and many of its clients offer no name. So their first bytes decide.
+    fn by_alpn(&self, agreed: Option<&str>) -> Option<Choice> {
+        let is_agreed = |own: &OwnProtocol| matches!(own, OwnProtocol::Alpn(name) if Some(*name) == agreed);
+        match self.port.own_protocols.iter().position(is_agreed) {
+            Some(index) => Some(Choice::Own(index)),
+            None => row_of_alpn(agreed?).map(Choice::Row),
+        }
+    }
+
+    #[cfg(feature = "tls")]
+    fn tls_config(&self, how: proconsul_tls::Incoming) -> Option<Arc<crate::rustls::ServerConfig>> {
+        self.port.tls.as_ref()?.config(how)
+    }
+
+    /// Leaves out [`Route::RpcInsecure`], whose callers have no certificate.
+    fn serves(&self, route: Route) -> bool {
+        matches!(route, Route::RpcSingle | Route::RpcMulti)
+            || (cfg!(feature = "grpc") && matches!(route, Route::InternalGrpc | Route::ExternalGrpc))
+    }
+
+    /// This future is the memory of an idle connection. So it is no `async fn`, which would keep its argument twice, and other routes are
+    /// boxed.
+    fn serve(&self, accepted: Accepted) -> impl Future<Output = Reason> + Send {
+        let port = &*self.port;
+        if accepted.route != Route::RpcMulti {
+            return Either::Left(port.serve_rare(accepted).boxed());
+        }
+        let Accepted { mut io, peer, entry, .. } = accepted;
+        let connection = port.open.register(entry.id(), Connection::new(peer));
+        let session = port.netrpc.server_for(port.caller(&entry, &mut io)).session(io, Arc::clone(&connection));
+        Either::Right(session.map(move |ended| record_end(&connection, ended, &entry)))
+    }
+
+    fn serve_own(&self, index: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
+        if index == HTTP1 { self.port.serve_http1(io, entry) } else { self.port.serve_own(index, io, entry) }
     }
 }

@@ -1,5 +1,5 @@
-//! The handler of a [`Port`](super::Port): it passes each connection to its route's queue.
-use std::{future::ready, sync::Arc};
+//! The rules of a [`Port`](super::Port), which pass each connection to its route's queue.
+use std::sync::Arc;
 
 use proconsul_types::Stop;
 use tokio::sync::{mpsc, watch};
@@ -8,12 +8,13 @@ use tokio_rustls::rustls::ServerConfig;
 
 use super::{Connection, Match, RouteTable, reached};
 use crate::{
-    Reason, Route,
-    driver::{Accepted, Admission, Application, Entry, Serve, ServingOwn, Stream},
+    Posture, Reason,
+    driver::{Admission, Admit, Choice, Entry, PortRules, ServingOwn, Settings, Stream},
 };
 
 #[derive(Debug)]
 pub(super) struct HandOver {
+    pub(super) settings: Settings,
     pub(super) table: RouteTable,
     /// By route. They are weak, so that a route's stream ends when the port stops.
     pub(super) queues: Vec<mpsc::WeakSender<Connection>>,
@@ -34,13 +35,34 @@ impl HandOver {
     }
 }
 
-impl Serve for HandOver {
-    fn serves(&self, _: Route) -> bool {
-        false
+impl PortRules for HandOver {
+    fn settings(&self) -> &Settings {
+        &self.settings
     }
 
-    async fn serve(&self, _: Accepted) -> Reason {
-        Reason::NotServed
+    fn admission(&self) -> &impl Admit {
+        &self.admission
+    }
+
+    fn posture(&self) -> Posture {
+        Posture { native_tls: self.requires_tls, require_tls: self.requires_tls, ..Posture::default() }
+    }
+
+    fn by_first_bytes(&self, ahead: &[u8], on: Posture) -> Option<Choice> {
+        self.table.by_first_bytes(ahead, on)
+    }
+
+    fn by_silence(&self) -> Option<Choice> {
+        self.table.find(Match::Http1).map(Choice::Http1)
+    }
+
+    fn by_alpn(&self, agreed: Option<&str>) -> Option<Choice> {
+        self.table.by_alpn(agreed?).map(Choice::Own)
+    }
+
+    #[cfg(feature = "tls")]
+    fn tls_config(&self, _: proconsul_tls::Incoming) -> Option<Arc<ServerConfig>> {
+        self.tls.clone()
     }
 
     /// Lasts as long as the connection, which so counts towards the limits and delays a graceful stop.
@@ -63,39 +85,5 @@ impl Serve for HandOver {
                 () = reached(self.stop.clone(), Stop::Now) => Reason::Stopped,
             }
         })
-    }
-
-    fn application(&self) -> Option<&dyn Application> {
-        Some(self)
-    }
-}
-
-impl Application for HandOver {
-    fn requires_tls(&self) -> bool {
-        self.requires_tls
-    }
-
-    #[cfg(feature = "tls")]
-    fn tls_config(&self, _: proconsul_tls::Incoming) -> Option<Arc<ServerConfig>> {
-        self.tls.clone()
-    }
-
-    fn routes(&self) -> Option<&RouteTable> {
-        Some(&self.table)
-    }
-
-    fn admission(&self) -> &Admission {
-        &self.admission
-    }
-
-    fn serves_plain_http(&self) -> bool {
-        self.table.find(Match::Http1).is_some()
-    }
-
-    fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
-        match self.table.find(Match::Http1) {
-            Some(route) => self.serve_own(route, io, entry),
-            None => Box::pin(ready(Reason::NotServed)),
-        }
     }
 }

@@ -1,12 +1,12 @@
 //! The routes of a [`Port`](super::Port), and the decisions that follow from them.
 use crate::{
-    ForeignProtocol, H2, HTTP2_PREFACE, Posture, Reason, TlsPolicy, Verdict,
+    ForeignProtocol, H2, HTTP2_PREFACE, Posture, Reason, TLS_BYTE,
     driver::detect::{Choice, begins_http1},
+    row_of_byte,
     verdict::CLIENT_HELLO,
 };
 
 const HTTP1: &str = "http/1.1";
-#[cfg(feature = "tls")]
 const HTTP1_0: &str = "http/1.0";
 
 /// The first letters of HTTP's standard methods.
@@ -69,7 +69,7 @@ pub struct RouteError {
 
 /// The routes of a port, by their positions.
 #[derive(Debug, Default)]
-pub struct RouteTable {
+pub(super) struct RouteTable {
     pub(super) routes: Vec<(String, Vec<Match>)>,
     pub(super) has_tls: bool,
     pub(super) tls_byte: Option<u8>,
@@ -108,35 +108,33 @@ impl RouteTable {
     }
 
     /// Decides by the bytes that have arrived; `None` when more are needed.
-    pub(in crate::driver) fn by_first_bytes(&self, ahead: &[u8], on: Posture) -> Option<Choice> {
-        let (first, refuse) = (*ahead.first()?, |reason| Choice::Table(Verdict::Refuse(reason)));
-        let is_allowed = on.inside_tls || !on.require_tls;
-        let if_allowed = |choice| if is_allowed { choice } else { refuse(Reason::PlaintextForbidden) };
+    pub(super) fn by_first_bytes(&self, ahead: &[u8], on: Posture) -> Option<Choice> {
+        let first = *ahead.first()?;
         if let Some(route) = self.find(Match::Byte(first)) {
-            return Some(if_allowed(Choice::Own(route)));
+            return Some(Choice::TypeByte(route));
         }
         if first == CLIENT_HELLO || Some(first) == self.tls_byte {
             return Some(match first {
-                _ if on.inside_tls => refuse(Reason::TlsInTls),
-                _ if !self.has_tls => refuse(Reason::Stray(ForeignProtocol::Tls)),
-                _ if Some(first) == self.tls_byte => Choice::Table(Verdict::StartTls(TlsPolicy::Verify)),
-                _ => Choice::Table(Verdict::NativeTls),
+                _ if on.inside_tls => Choice::Refuse(Reason::TlsInTls),
+                _ if !self.has_tls => Choice::Refuse(Reason::Stray(ForeignProtocol::Tls)),
+                _ if Some(first) == self.tls_byte => Choice::Row(row_of_byte(TLS_BYTE)?),
+                _ => Choice::ClientHello,
             });
         }
         if let Some(route) = self.find(Match::Http2)
             && HTTP2_PREFACE.iter().zip(ahead).all(|(expected, byte)| expected == byte)
         {
-            return (ahead.len() >= HTTP2_PREFACE.len()).then(|| if_allowed(Choice::Recognized(route)));
+            return (ahead.len() >= HTTP2_PREFACE.len()).then_some(Choice::Own(route));
         }
-        // The dispatcher tells a client of HTTP/1 if it needs TLS.
-        let is_http1 = self.find(Match::Http1).is_some() && begins_http1(ahead)?;
-        Some(if is_http1 { Choice::Http1 } else { refuse(Reason::UnknownByte) })
+        match self.find(Match::Http1) {
+            Some(route) if begins_http1(ahead)? => Some(Choice::Http1(route)),
+            _ => Some(Choice::Refuse(Reason::UnknownByte)),
+        }
     }
 
-    #[cfg(feature = "tls")]
-    pub(in crate::driver) fn by_alpn(&self, agreed: &[u8]) -> Option<usize> {
-        let named = self.matches().find(|(_, way)| way.alpn().map(str::as_bytes) == Some(agreed)).map(|(at, _)| at);
-        named.or_else(|| self.find(Match::Http1).filter(|_| agreed == HTTP1_0.as_bytes()))
+    pub(super) fn by_alpn(&self, agreed: &str) -> Option<usize> {
+        let named = self.matches().find(|(_, way)| way.alpn() == Some(agreed)).map(|(at, _)| at);
+        named.or_else(|| self.find(Match::Http1).filter(|_| agreed == HTTP1_0))
     }
 
     /// Returns the names to offer, the preferred one first.
@@ -145,7 +143,7 @@ impl RouteTable {
     /// routes, preferring `http/1.1` keeps a browser away from the gRPC server.
     #[cfg(feature = "tls")]
     pub(super) fn alpn_names(&self) -> impl Iterator<Item = &'static str> {
-        let last = if self.by_alpn(HTTP1.as_bytes()) == self.by_alpn(H2.as_bytes()) { HTTP1 } else { H2 };
+        let last = if self.by_alpn(HTTP1) == self.by_alpn(H2) { HTTP1 } else { H2 };
         let names = || self.matches().filter_map(|(_, way)| way.alpn());
         let oldest = self.find(Match::Http1).map(|_| HTTP1_0);
         names().filter(move |name| *name != last).chain(names().filter(move |name| *name == last)).chain(oldest)
