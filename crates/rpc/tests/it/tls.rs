@@ -151,7 +151,9 @@ async fn a_protocol_of_the_user_has_the_tls_policy_of_the_port() {
 
     let [ca, of_server, of_client] = issue();
     let certificates = Certificates::from_pem(&ca.cert_pem, of_server.cert_pem, of_server.key_pem);
-    let server = with_own_protocols(Server::builder().tls(certificates), &protocols).bind(ANY_PORT).await.unwrap();
+    // The connection after byte 7 has no handler, and is closed at the timeout of a handshake.
+    let builder = Server::builder().tls(certificates).handshake_timeout(Duration::from_secs(5));
+    let server = with_own_protocols(builder, &protocols).bind(ANY_PORT).await.unwrap();
     assert_eq!(exchange(TcpStream::connect(server.address()).await.unwrap(), b"GE").await, "");
     for (preamble, own, alpn, request, expected) in [
         (&[3][..], Some(&of_client), "", "GE", "byte E true"),
