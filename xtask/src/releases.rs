@@ -21,6 +21,7 @@ pub(crate) const RELEASES: &[Release] = &[
     Release { version: "0.1.4", commit: "1651d7a3" },
     Release { version: "0.1.5", commit: "da2cfb2f" },
     Release { version: "0.1.6", commit: "095eb4e2" },
+    Release { version: "0.1.7", commit: "f7922011" },
 ];
 
 impl Release {
