@@ -17,8 +17,8 @@ use crate::{
     identity::ServiceName,
 };
 
-/// The `ConnectTimeout` that a compiled chain has if its resolver sets none.
-const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit of a connection with its handshake, unless the resolver has a `ConnectTimeout`.
+pub(crate) const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
 pub(crate) struct Chain {

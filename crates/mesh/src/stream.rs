@@ -29,6 +29,7 @@ use tracing::Instrument;
 use self::pooled::PooledConnection;
 use crate::{
     Error, Mesh,
+    chain::DEFAULT_CONNECT_TIMEOUT,
     http_client::error_of,
     identity::ClientTls,
     keepalive,
@@ -96,7 +97,7 @@ pub(crate) async fn dial(tls: &ClientTls, endpoint: Endpoint, alpn: Option<&str>
         keepalive::configure_stream(&tcp)?;
         TlsConnector::from(Arc::new(config)).connect(name, tcp).await
     };
-    let limit = endpoint.connect_timeout.unwrap_or(proconsul_router::SERVICE_DIAL_TIMEOUT);
+    let limit = endpoint.connect_timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT);
     let connected = timeout(limit, connecting).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let tls = connected.map_err(|error| io::Error::new(error.kind(), io_in_words(&error)))?;
     Ok(MeshStream { io: TokioIo::new(Transport { tls, pooled: None }), endpoint, _upstream: None })
