@@ -233,9 +233,9 @@ async fn a_write_that_consul_or_nomad_could_not_forward_is_retried() {
 }
 
 /// Servers in memory, whose handshake takes this long.
-struct Slow(Duration);
+struct SlowDialler(Duration);
 
-impl Dialler for Slow {
+impl Dialler for SlowDialler {
     fn dial<'a>(&'a self, server: &'a str, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
         Box::pin(async move {
             sleep(self.0).await;
@@ -255,7 +255,7 @@ async fn a_handshake_has_consuls_time_or_grpcs_or_that_of_the_setting() {
         (builder(&["a"]).connect_timeout(30 * SEC), 29, true),
         (of_service().connect_timeout(SEC), 2, false),
     ] {
-        let client = builder.dialler(Slow(seconds * SEC)).build().unwrap();
+        let client = builder.dialler(SlowDialler(seconds * SEC)).build().unwrap();
         assert_eq!(client.read::<()>("Status.Ping", &()).await.is_ok(), succeeds, "{seconds} s");
     }
 }
