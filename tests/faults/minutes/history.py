@@ -42,8 +42,8 @@ _CUT_OFF_SEEDS_ABOVE = 1000
 _CUT_OFF_SECONDS = 56
 """Longer than an agent stays with such a server, and than TCP's pauses within that time."""
 
-QUICK_SEEDS = (3, 7, 12, 13, 27, 29, 314, 1002)
-"""Seeds that together have every kind of fault. Seed 314 has a stall that delivers a given-up write late."""
+QUICK_SEEDS = (3, 7, 12, 13, 27, 29, 314, 1002, 1007)
+"""Seeds that together have every kind of fault. Seeds 314 and 1007 have stalls that deliver a given-up write late."""
 
 RESTARTS = ("outside-wan", "takeover")
 """The kinds that kill their server, and start it again."""

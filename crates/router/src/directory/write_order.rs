@@ -6,10 +6,10 @@
 //!
 //! | event | usually | while the server is pinned |
 //! |---|---|---|
-//! | a write fails there, other than by a denial | moves | moves |
+//! | a write fails there, other than by a denial or a rate limit | moves | moves |
 //! | gossip loses the server, or it has been cut off until its forwarded writes are gone | moves | moves |
 //! | the connection of the given-up write closes | | moves |
-//! | a read fails there, a call is denied, or the list is rebalanced | moves | stays |
+//! | a read fails there, a call is denied or rate limited, or the list is rebalanced | moves | stays |
 //! | the server has been cut off for Consul's hold time | moves | stays |
 //!
 //! A server is pinned for [`PIN_TIME`] after a write that was sent to it has been given up. Consul's agent cancels no

@@ -208,6 +208,12 @@ impl Cause {
         NOT_APPLIED.iter().any(|known| self.original_text() == Some(known.as_str()))
     }
 
+    /// Returns true if a server has rejected the call for its rate limit.
+    pub(crate) fn is_rate_limit(&self) -> bool {
+        let limits = [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER, WireText::RPC_RATE_EXCEEDED];
+        limits.iter().any(|limit| self.original_text() == Some(limit.as_str()))
+    }
+
     /// Returns true if the server that was called says that it cannot serve calls now, for another reason than a limit.
     fn is_unable_to_serve(&self) -> bool {
         let asks_for_another = matches!(self, Self::Answered(text) if text.advice() == Advice::AskAnother);

@@ -81,7 +81,8 @@ impl Attempt<'_> {
         let breaker_change = directory.attempt_ended(&self.pick, outcome, now);
         if let Some(list) = directory.list_of(&self.pick) {
             self.record_cause(list, cause, outcome, now);
-            if changes_server && self.call.is_ordered && !cause.is_acl_denial() {
+            // A denial or a rate limit comes at once, and so says nothing about the writes that the server still holds.
+            if changes_server && self.call.is_ordered && !cause.is_acl_denial() && !cause.is_rate_limit() {
                 list.leave(self.pick.id, now);
             } else if changes_server {
                 list.cycle(self.pick.id);

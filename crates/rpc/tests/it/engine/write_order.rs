@@ -2,6 +2,7 @@
 use std::sync::Arc;
 
 use proconsul_router::{Call, Peer, Router};
+use proconsul_types::WireText;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
@@ -112,6 +113,17 @@ async fn after_a_write_was_given_up_only_a_writes_error_moves_an_agent_for_40_se
             fail(&router, job.clone(), error).await;
             assert_eq!(write(&router).await, usize::from(moves), "{error} after {seconds} s");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rate_limit_sends_no_write_past_one_that_was_given_up() {
+    for limit in [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER, WireText::RPC_RATE_EXCEEDED] {
+        let (world, router) = caller(2, true).await;
+        give_up_write(&router).await;
+        fail(&router, Job::write(0), limit.as_str()).await;
+        assert_eq!(write(&router).await, 0, "{limit:?}");
+        assert!(world.machines[1].state.lock().runs.is_empty(), "{limit:?}");
     }
 }
 
