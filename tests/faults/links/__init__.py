@@ -24,7 +24,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--cases", nargs="*", choices=CASES, metavar="CASE", help="only these: " + ", ".join(CASES))
     parser.add_argument("--seeds", nargs="*", type=positive, metavar="SEED", help=f"only these (all: 1 to {SEEDS})")
     parser.add_argument("--tonic", action="store_true", help="put tonic in proconsul-rpc's place, to check the judge")
-    parser.add_argument("--jobs", type=positive, default=3, help="cases or seeds at a time (default: 3)")
+    parser.add_argument("--jobs", type=positive, default=4, help="cases or seeds at a time (default: 4)")
     parser.add_argument(
         "--peer", type=executable, metavar="PATH", help="the example `links_peer` (default: a debug build)"
     )
