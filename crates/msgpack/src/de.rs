@@ -37,6 +37,9 @@ pub const EXPANSION_FREE: usize = 16;
 /// Newtype name that requests the bytes of one raw value, as Go passes them to types with a binary form.
 pub const RAW_VALUE: &str = "proconsul_msgpack::RawValue";
 
+/// As [`RAW_VALUE`], and also accepts the content of the extension for timestamps.
+pub(crate) const TIME: &str = "proconsul_msgpack::Time";
+
 /// Decodes the one value in `bytes`.
 ///
 /// # Errors
@@ -431,8 +434,9 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     #[inline]
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
         match name {
-            RAW_VALUE => match self.r.byte()? {
+            RAW_VALUE | TIME => match self.r.byte()? {
                 m::NIL => visitor.visit_none(),
+                byte if name == TIME && self.r.is_timestamp(byte) => visitor.visit_borrowed_bytes(self.r.ext(byte)?.1),
                 byte => visitor.visit_borrowed_bytes(self.r.bytes(byte)?),
             },
             ANY_VALUE => self.any(visitor, Text::Exact),

@@ -260,6 +260,13 @@ impl<'de> Reader<'de> {
         })
     }
 
+    /// Returns true if `byte` begins a timestamp: the extension -1, with 4, 8 or 12 bytes.
+    pub(crate) fn is_timestamp(&self, byte: u8) -> bool {
+        const FIXEXT4: u8 = m::FIXEXT1 + 2;
+        const FIXEXT8: u8 = m::FIXEXT1 + 3;
+        matches!((byte, self.rest()), (FIXEXT4 | FIXEXT8, [0xff, ..]) | (m::EXT8, [12, 0xff, ..]))
+    }
+
     /// Reads tag and bytes of an extension; `byte` is known to begin one.
     pub(crate) fn ext(&mut self, byte: u8) -> Result<(u8, &'de [u8])> {
         let len = match byte {

@@ -21,6 +21,9 @@ const DAY_SECS: i64 = 86_400;
 /// Two times are equal if instant *and* offset are: compare [`Time::unix`] for the instant alone. Wire form: a raw of 15 bytes,
 /// version 1, seconds since year 1 (i64), nanoseconds (i32), offset in minutes (i16, -1 is UTC). An offset with seconds makes it
 /// 16 bytes of version 2, with the seconds last. Source: Go `time.Time.MarshalBinary`; `wire/README.md`.
+///
+/// Decoding also accepts MessagePack's timestamp of 4, 8 or 12 bytes, which go-msgpack 2 writes by default: as a string,
+/// or as the extension -1. Such a time is in UTC.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time {
     unix_secs: i64,
@@ -113,6 +116,21 @@ impl Time {
             nanos: (u32::from_be_bytes(*nanos) & NANOS_MASK).min(NANOS_MAX),
             offset,
         })
+    }
+
+    /// Reads the content of MessagePack's timestamp. Its lengths differ from those of Go's binary form.
+    fn from_timestamp(bytes: &[u8]) -> Option<Self> {
+        let (secs, nanos) = match bytes.len() {
+            4 => (u32::from_be_bytes(*bytes.first_chunk()?).into(), 0),
+            // The upper 30 bits are the nanoseconds.
+            8 => {
+                let bits = u64::from_be_bytes(*bytes.first_chunk()?);
+                ((bits & ((1 << 34) - 1)) as i64, (bits >> 34) as u32)
+            }
+            12 => (i64::from_be_bytes(*bytes.last_chunk()?), u32::from_be_bytes(*bytes.first_chunk()?)),
+            _ => return None,
+        };
+        (nanos <= NANOS_MAX).then(|| Self::from_unix(secs, nanos))
     }
 
     /// Returns Go's binary form and its length, 15 or 16. An offset that Go could not write (a minute west, or weeks) becomes
@@ -279,7 +297,7 @@ impl<'de> Deserialize<'de> for Time {
         if deserializer.is_human_readable() {
             deserializer.deserialize_str(TimeVisitor)
         } else {
-            deserializer.deserialize_newtype_struct(crate::de::RAW_VALUE, TimeVisitor)
+            deserializer.deserialize_newtype_struct(crate::de::TIME, TimeVisitor)
         }
     }
 }
@@ -294,6 +312,9 @@ impl<'de> Visitor<'de> for TimeVisitor {
     }
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Time, E> {
+        if let Some(time) = Time::from_timestamp(bytes) {
+            return Ok(time);
+        }
         Time::from_binary(bytes).map_err(|e| E::custom(crate::DecodeError::Time(e).wire_text()))
     }
 

@@ -23,6 +23,24 @@ fn binary_forms_and_their_text() {
 }
 
 #[test]
+fn timestamps_are_read_as_strings_and_as_extensions() {
+    for (headers, content, text) in [
+        (["a4", "d6ff"], "6553f100", "2023-11-14T22:13:20Z"),
+        (["a8", "d7ff"], "1d6f34546553f100", "2023-11-14T22:13:20.123456789Z"),
+        (["ac", "c70cff"], "00000001ffffffffffffffff", "1969-12-31T23:59:59.000000001Z"),
+    ] {
+        for header in headers {
+            let time: Time = crate::from_slice(&unhex(&format!("{header}{content}"))).unwrap();
+            assert_eq!(time.to_string(), text);
+        }
+    }
+    // Another extension, and more than a second of nanoseconds.
+    for hex in ["d6016553f100", "d7ffffffffff6553f100"] {
+        crate::from_slice::<Time>(&unhex(hex)).unwrap_err();
+    }
+}
+
+#[test]
 fn an_offset_with_seconds_takes_a_byte_more() {
     for east in [1, 59, 61, -1, -61 - 60, 27_030, -27_030] {
         let time = Time::from_unix(0, 0).with_offset(Offset::East(east));
