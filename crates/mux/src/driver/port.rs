@@ -82,8 +82,8 @@ impl Port {
 
     /// Requires TLS of every connection. `config` decides whether clients need certificates.
     ///
-    /// The port appends the ALPN names of its routes to the list in `config`. If a handshake agrees on no route's name, the
-    /// first bytes inside TLS choose the route.
+    /// The port appends the ALPN names of its routes to the list in `config`, from which it first removes HTTP's names.
+    /// If a handshake agrees on no route's name, the first bytes inside TLS choose the route.
     #[cfg(feature = "tls")]
     pub fn tls(mut self, config: impl Into<Arc<ServerConfig>>) -> Self {
         self.handler.tls = Some(config.into());

@@ -99,12 +99,33 @@ async fn a_port_that_requires_tls_serves_nothing_in_clear() {
 #[tokio::test]
 async fn a_browser_gets_http2_only_from_the_route_of_http1() {
     for (routes, expected) in [(vec![vec![Http2], vec![Http1]], "http/1.1"), (vec![vec![Http1, Http2]], "h2")] {
-        let (mut port, client) = in_memory();
-        let _routes: Vec<_> = routes.into_iter().map(|ways| port.route("web", ways)).collect();
-        start(port.tls(server_config()));
-        let client = handshake(client, &["h2", "http/1.1"]).await;
-        assert_eq!(client.get_ref().1.alpn_protocol(), Some(expected.as_bytes()));
+        // The second list is that of a program which has served HTTPS before.
+        for configured in [&[][..], &["h2", "http/1.1"]] {
+            let ((mut port, client), mut config) = (in_memory(), server_config());
+            config.alpn_protocols = configured.iter().map(|name| Vec::from(*name)).collect();
+            let _routes: Vec<_> = routes.iter().map(|ways| port.route("web", ways.clone())).collect();
+            start(port.tls(config));
+            let client = handshake(client, &["h2", "http/1.1"]).await;
+            assert_eq!(client.get_ref().1.alpn_protocol(), Some(expected.as_bytes()));
+        }
     }
+}
+
+#[tokio::test]
+async fn a_listener_supplies_the_address_that_routes_and_limits_see() {
+    let peers = ["192.0.2.7:1", "192.0.2.7:2", "192.0.2.8:1"].map(|peer| peer.parse().unwrap());
+    let (mut clients, servers): (Vec<_>, Vec<_>) = peers.iter().map(|_| duplex(4096)).unzip();
+    let accepts = futures_util::stream::iter(servers.into_iter().zip(peers).map(Ok));
+    let mut port = Port::new(Source::from_accepts(accepts)).connections_per_client(1);
+    let mut route = port.route("own", [Byte(1)]);
+    start(port);
+    let mut open = Vec::new();
+    for at in [0, 2] {
+        clients[at].write_u8(1).await.unwrap();
+        open.push(route.accept().await.unwrap());
+        assert_eq!(open.last().unwrap().peer_addr(), peers[at]);
+    }
+    assert_eq!(rest_of(&mut clients[1]).await, b"", "the address has its one connection");
 }
 
 #[tokio::test]
@@ -193,13 +214,13 @@ async fn a_handshake_has_two_minutes_and_does_not_delay_a_stop() {
 
 #[tokio::test(start_paused = true)]
 async fn one_handshake_too_many_closes_the_oldest_and_no_connection_that_has_a_route() {
-    let (arrivals, mut queue) = tokio::sync::mpsc::unbounded_channel();
+    let (arrivals, mut queue) = tokio::sync::mpsc::channel(2 * UNFINISHED_HANDSHAKES_MAX);
     let mut port = Port::new(Source::from_stream(futures_util::stream::poll_fn(move |cx| queue.poll_recv(cx))));
     let mut route = port.route("own", [Byte(1)]);
     start(port);
     let connect = || {
         let (client, server) = duplex(64);
-        arrivals.send(Ok(server)).unwrap();
+        arrivals.try_send(Ok(server)).unwrap();
         client
     };
     let mut routed = connect();

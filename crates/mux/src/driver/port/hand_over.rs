@@ -6,6 +6,8 @@ use tokio::sync::{mpsc, watch};
 #[cfg(feature = "tls")]
 use tokio_rustls::rustls::ServerConfig;
 
+#[cfg(feature = "tls")]
+use super::table::HTTP_NAMES;
 use super::{Connection, Match, RouteTable, reached};
 use crate::{
     Posture, Reason,
@@ -29,7 +31,10 @@ pub(super) struct HandOver {
 impl HandOver {
     pub(super) fn offering_alpn_names(mut self) -> Self {
         if let Some(config) = &mut self.tls {
-            Arc::make_mut(config).alpn_protocols.extend(self.table.alpn_names().map(Vec::from));
+            let names = &mut Arc::make_mut(config).alpn_protocols;
+            // The routes decide which versions of HTTP are offered, and in which order.
+            names.retain(|name| !HTTP_NAMES.iter().any(|http| http.as_bytes() == name));
+            names.extend(self.table.alpn_names().map(Vec::from));
         }
         self
     }

@@ -56,3 +56,29 @@ impl futures_core::Stream for Incoming {
         self.0.poll_recv(cx).map(|connection| connection.map(Ok))
     }
 }
+
+/// `axum::serve` takes a route as its listener. Give it [`Port::stopping`](super::Port::stopping) for a graceful shutdown.
+///
+/// ```
+/// # fn example(mut port: proconsul_mux::Port) {
+/// let site = axum::Router::new().route("/", axum::routing::get(async || "hello"));
+/// let route = port.route("site", [proconsul_mux::Match::Http1]);
+/// tokio::spawn(axum::serve(route, site).with_graceful_shutdown(port.stopping()).into_future());
+/// # }
+/// ```
+#[cfg(feature = "axum")]
+impl axum::serve::Listener for Incoming {
+    type Io = Connection;
+    type Addr = std::net::SocketAddr;
+
+    async fn accept(&mut self) -> (Connection, Self::Addr) {
+        // axum's listeners have no end.
+        let Some(connection) = self.0.recv().await else { return std::future::pending().await };
+        let peer = connection.peer_addr();
+        (connection, peer)
+    }
+
+    fn local_addr(&self) -> io::Result<Self::Addr> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "a route has no address: ask the port's listener"))
+    }
+}

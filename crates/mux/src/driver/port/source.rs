@@ -38,15 +38,47 @@ impl Source {
     where
         IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let mut connections = Some(Box::pin(connections));
+        Self::from_items(connections, |io| {
+            let peer = <dyn Any>::downcast_ref::<TcpStream>(&io).and_then(|tcp| tcp.peer_addr().ok());
+            (io, peer.unwrap_or(NO_ADDRESS))
+        })
+    }
+
+    /// As [`from_stream`](Self::from_stream), with the address of each connection's peer. Behind a load balancer, that
+    /// is the address in the header of the PROXY protocol. Limits, logs and `Connection::peer_addr` all use it.
+    ///
+    /// Read such headers concurrently and with a timeout, so that a silent peer does not hold up the stream.
+    ///
+    /// ```
+    /// use proconsul_mux::{Port, Source};
+    ///
+    /// let (_client, server) = tokio::io::duplex(4096);
+    /// let accepted = Ok((server, ([192, 0, 2, 7], 50_000).into()));
+    /// let port = Port::new(Source::from_accepts(futures_util::stream::iter([accepted])));
+    /// ```
+    pub fn from_accepts<IO>(connections: impl Stream<Item = io::Result<(IO, SocketAddr)>> + Send + 'static) -> Self
+    where
+        IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        Self::from_items(connections, |accepted| accepted)
+    }
+
+    fn from_items<T: 'static, IO>(
+        items: impl Stream<Item = io::Result<T>> + Send + 'static,
+        split: fn(T) -> (IO, SocketAddr),
+    ) -> Self
+    where
+        IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        let mut items = Some(Box::pin(items));
         Self(Box::new(move |cx| {
-            let Some(stream) = &mut connections else { return Poll::Pending };
-            let Some(io) = ready!(stream.as_mut().poll_next(cx)).transpose()? else {
-                connections = None;
+            let Some(stream) = &mut items else { return Poll::Pending };
+            let Some(item) = ready!(stream.as_mut().poll_next(cx)).transpose()? else {
+                items = None;
                 return Poll::Pending;
             };
-            let peer = <dyn Any>::downcast_ref::<TcpStream>(&io).and_then(|tcp| tcp.peer_addr().ok());
-            Poll::Ready(Ok((Transport::other(io, ()), peer.unwrap_or(NO_ADDRESS))))
+            let (io, peer) = split(item);
+            Poll::Ready(Ok((Transport::other(io, ()), peer)))
         }))
     }
 }

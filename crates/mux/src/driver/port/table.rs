@@ -9,6 +9,10 @@ use crate::{
 const HTTP1: &str = "http/1.1";
 const HTTP1_0: &str = "http/1.0";
 
+/// The ALPN names of all versions of HTTP.
+#[cfg(feature = "tls")]
+pub(super) const HTTP_NAMES: [&str; 3] = [H2, HTTP1, HTTP1_0];
+
 /// The first letters of HTTP's standard methods.
 const HTTP1_FIRST_BYTES: &[u8] = b"CDGHOPT";
 

@@ -1,12 +1,15 @@
 //! Connections that are cut off, silent or half-closed.
 use std::sync::Arc;
 
-use proconsul_mux::{HTTP2_PREFACE, Reason, Route, driver::dial::Via};
+use proconsul_mux::{
+    HTTP2_PREFACE, Reason, Route,
+    driver::{Entry, dial::Via},
+};
 use tokio::io::AsyncWriteExt;
 use tokio_rustls::rustls::{ClientConnection, client::Resumption};
 
 use super::{
-    lab::{Holder, Port, SHORT, ends, eventually, lab, open, plain, says, settings, strict, within},
+    lab::{Holder, LONG, Port, SHORT, ends, eventually, lab, open, plain, says, settings, strict, within},
     routing::raw_type_byte,
 };
 
@@ -91,7 +94,7 @@ async fn a_timeout_of_zero_is_none() {
 #[tokio::test]
 async fn a_connection_that_has_its_route_may_be_silent() {
     let mut limited = settings(Some(lab().load(Holder::Server, |_| {})));
-    limited.handshake_timeout = SHORT;
+    limited.handshake_timeout = LONG;
     let port = Port::start(limited);
     let mut ios = Vec::new();
     for (route, via) in [
@@ -103,8 +106,14 @@ async fn a_connection_that_has_its_route_may_be_silent() {
         ios.push(port.dial(route, &via).await.expect("a connection"));
     }
     // One that began after them is closed for its silence.
-    assert_eq!(port.refuses(b"").await, Reason::FirstByteTimeout);
-    assert_eq!(port.refuses(b"").await, Reason::FirstByteTimeout);
+    let silent = port.connect().await;
+    let has_route = |entry: &Arc<Entry>| entry.row().is_some_and(|row| matches!(row.byte, Some(4 | 7)));
+    let are_waiting = |entries: &Vec<_>| entries.len() == 5 && entries.iter().filter(|it| has_route(it)).count() == 4;
+    eventually(async || Some(port.registry.entries()).filter(are_waiting)).await;
+    tokio::time::pause();
+    tokio::time::advance(LONG * 2).await;
+    tokio::time::resume();
+    assert_eq!(port.reason(silent.local_addr().expect("an address")).await, Reason::FirstByteTimeout);
     for mut io in ios {
         io.write_all(b"still").await.expect("sent");
         let mut said = [0; 64];
