@@ -10,6 +10,7 @@ mod calls; // pending calls of one connection
 mod connection; // shared handle of a connection: wake, answer, stop, describe
 mod describe; // description of a connection: its streams and pending calls
 mod duplex; // a call that keeps its stream after its response
+mod extensions; // values that are attached to a request
 mod go_away; // go-away of a session, and the wait until its peer knows
 mod large_answers; // limits large answers, so that small calls are not delayed
 mod late_encoding; // encodes a long reply on the pool
@@ -26,6 +27,7 @@ mod spans; // tracing spans of a call
 mod stream; // state of one stream
 mod timer; // the only timer of a connection
 mod turn; // decodes, dispatches and answers calls, for either kind
+mod waiting; // the bound on the bytes of a built server's waiting calls
 
 use std::{
     fmt,
@@ -57,9 +59,10 @@ use reset::ResetObserver;
 pub use reset::{ResetCause, StreamReset};
 pub use serving::Serving;
 pub use session::{BACKLOG_BYTES_STOP_SERVING, HELD_BYTES_MAX, SessionServer};
-pub use single::SingleServer;
+pub use single::{CONCURRENT_CALLS_MAX, SingleServer};
 use tokio::task::coop;
 use tower_service::Service;
+pub use waiting::WAITING_BYTES_MAX;
 
 use crate::{Answer, Call, Fault, MethodTable, Registry};
 

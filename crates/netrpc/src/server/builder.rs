@@ -14,14 +14,14 @@ use serde::{Serialize, de::DeserializeOwned};
 use tower_layer::{Identity, Layer, Stack};
 use tower_service::Service;
 
-use super::{CallTasks, Limits, Request, Server};
+use super::{CallTasks, Limits, Request, Server, WAITING_BYTES_MAX};
 use crate::{Fault, Registry, Unknown, encoded};
 
 /// The error of a handler or a layer. The caller gets its text. `?` converts any error to it, and `.into()` a string.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A function from a request to its encoded reply.
-pub(super) type RawHandler = dyn Fn(Request) -> BoxFuture<'static, Result<Bytes, BoxError>> + Send + Sync;
+type RawHandler = dyn Fn(Request) -> BoxFuture<'static, Result<Bytes, BoxError>> + Send + Sync;
 
 /// An async function or closure from a [`Request`] and its decoded argument `A` to a `Result<R, BoxError>`.
 ///
@@ -56,6 +56,7 @@ pub struct ServerBuilder<L = Identity> {
     routes: Routes,
     layers: L,
     limits: Limits,
+    waiting_bytes_max: usize,
 }
 
 impl Server {
@@ -71,7 +72,12 @@ impl Server {
     ///     .build();
     /// ```
     pub fn builder() -> ServerBuilder {
-        ServerBuilder { routes: Routes::default(), layers: Identity::new(), limits: Limits::default() }
+        ServerBuilder {
+            routes: Routes::default(),
+            layers: Identity::new(),
+            limits: Limits::default(),
+            waiting_bytes_max: WAITING_BYTES_MAX,
+        }
     }
 }
 
@@ -133,12 +139,24 @@ impl<L> ServerBuilder<L> {
     /// A layer wraps a `Service<Request, Response = Bytes>`. All connections share one such service, so limits apply to
     /// the whole server, and the service need not be `Clone`. While it is not ready, calls wait in order of arrival.
     pub fn layer<T>(self, layer: T) -> ServerBuilder<Stack<T, L>> {
-        ServerBuilder { routes: self.routes, layers: Stack::new(layer, self.layers), limits: self.limits }
+        let Self { routes, layers, limits, waiting_bytes_max } = self;
+        ServerBuilder { routes, layers: Stack::new(layer, layers), limits, waiting_bytes_max }
     }
 
     /// Sets the timeouts and the yamux settings of each connection.
     pub fn limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
+    }
+
+    /// Limits the bytes of the requests that wait for the layers, as behind a concurrency limit. The default is 128 MiB.
+    ///
+    /// Beyond the limit, a call fails with `rpc: server is overloaded`, unless its connection has less than 64 KiB waiting.
+    ///
+    /// ```
+    /// let builder = proconsul_netrpc::Server::builder().waiting_bytes_max(16 << 20);
+    /// ```
+    pub fn waiting_bytes_max(self, waiting_bytes_max: usize) -> Self {
+        Self { waiting_bytes_max, ..self }
     }
 
     /// Creates the server. Pass it connections with [`Server::serve`].
@@ -147,7 +165,7 @@ impl<L> ServerBuilder<L> {
         L: Layer<Handlers>,
         L::Service: Service<Request, Response = Bytes, Error: Into<BoxError>, Future: Send> + Send + 'static,
     {
-        let service = CallTasks::new(self.layers.layer(Handlers(Arc::new(self.routes))));
+        let service = CallTasks::new(self.layers.layer(Handlers(Arc::new(self.routes))), self.waiting_bytes_max);
         Server::new(service, Arc::new(Registry::for_any_name()), self.limits).always_ready()
     }
 }

@@ -1,7 +1,7 @@
 //! Runs each call of a built server in a task of its own. Its connection keeps it as a parked call.
 use std::{
     fmt,
-    future::poll_fn,
+    future::{poll_fn, ready},
     panic::AssertUnwindSafe,
     sync::Arc,
     task::{Context, Poll},
@@ -15,7 +15,12 @@ use tokio::{sync::Mutex, task::JoinHandle};
 use tower_service::Service;
 use tracing::Instrument;
 
-use super::{BoxError, Request, builder::RawHandler, connection::Delivery};
+use super::{
+    BoxError, Request,
+    connection::Delivery,
+    extensions::Extensions,
+    waiting::{Charge, WaitingBytes},
+};
 use crate::{Answer, Call, Fault, HandlerFuture, Park, Parked, ReplyTo, client::CallError};
 
 /// Stands in for an empty error text, which a client would take for success.
@@ -23,25 +28,34 @@ const NO_TEXT: &str = "rpc: the handler failed without an error text";
 
 /// The low-level service of a server from [`Server::builder`](super::Server::builder). It starts a task for each call.
 #[derive(Clone)]
-pub struct CallTasks(Arc<RawHandler>);
+pub struct CallTasks {
+    run: Arc<RunCall>,
+    pub(super) waiting: WaitingBytes,
+    /// The values that each request of the connection gets.
+    pub(super) extensions: Extensions,
+}
+
+/// Passes a request to the layers once they are ready. The charge lasts until then.
+type RunCall = dyn Fn(Request, Charge) -> BoxFuture<'static, Result<Bytes, BoxError>> + Send + Sync;
 
 impl CallTasks {
-    pub(super) fn new<S>(service: S) -> Self
+    pub(super) fn new<S>(service: S, waiting_bytes_max: usize) -> Self
     where
         S: Service<Request, Response = Bytes, Error: Into<BoxError>, Future: Send> + Send + 'static,
     {
-        // The fair lock is the queue of the calls that wait for the service. Each stream has at most one call in it.
+        // The fair lock is the queue of the calls that wait for the service.
         let service = Arc::new(Mutex::new(service));
-        Self(Arc::new(move |request| {
+        let run: Arc<RunCall> = Arc::new(move |request, charge| {
             let service = Arc::clone(&service);
             Box::pin(async move {
                 let mut service = service.lock().await;
                 poll_fn(|cx| service.poll_ready(cx).map_err(Into::<BoxError>::into)).await?;
                 let reply = service.call(request);
-                drop(service);
+                drop((service, charge));
                 reply.await.map_err(Into::into)
             })
-        }))
+        });
+        Self { run, waiting: WaitingBytes::new(waiting_bytes_max), extensions: Extensions::default() }
     }
 }
 
@@ -56,9 +70,14 @@ impl Service<Call<'_>> for CallTasks {
 
     fn call(&mut self, call: Call<'_>) -> HandlerFuture {
         let name = call.name();
-        let request = Request::of(call, name.as_bytes());
+        let request = Request::of(call, name.as_bytes(), self.extensions.clone());
         let span = tracing::debug_span!("handler", method = request.method(), peer = %request.peer());
-        HandlerFuture::ready(Ok(Answer::Later(Box::new(NewCall { name, span, reply: (self.0)(request) }))))
+        let reply = match self.waiting.charge(name.len() + request.body().len()) {
+            Ok(charge) => (self.run)(request, charge),
+            // Only a parked call's response repeats a name that has no row.
+            Err(fault) => Box::pin(ready(Err(fault.into()))),
+        };
+        HandlerFuture::ready(Ok(Answer::Later(Box::new(NewCall { name, span, reply }))))
     }
 }
 

@@ -1,5 +1,6 @@
 //! A connection of a built server, with its graceful stop.
 use std::{
+    any::Any,
     fmt,
     future::poll_fn,
     io,
@@ -19,10 +20,34 @@ use super::{Connection, End, Server, Stop};
 use crate::{SESSION_BYTE, SINGLE_BYTE};
 
 impl Server {
+    /// Returns a clone whose requests have this [extension](super::Request::extension). Make one for each connection,
+    /// to give handlers and layers the identity of its caller. The clone shares the handlers and the limits.
+    ///
+    /// ```
+    /// # fn example(server: proconsul_netrpc::Server, io: tokio::io::DuplexStream, peer: std::net::SocketAddr) {
+    /// struct Caller(String);
+    ///
+    /// tokio::spawn(server.with_extension(Caller("alice".into())).serve(io, peer));
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_extension<T: Any + Send + Sync>(&self, value: T) -> Self {
+        let mut server = self.clone();
+        server.service.extensions.insert(value);
+        server
+    }
+
+    fn for_new_connection(&self) -> Self {
+        let mut server = self.clone();
+        server.service.waiting = self.service.waiting.for_new_connection();
+        server
+    }
+
     /// Serves a connection from `peer` that begins with one of Consul's type bytes: [`SINGLE_BYTE`] or [`SESSION_BYTE`].
+    /// After the first of them, calls run one at a time, as on a Consul server.
     /// The byte has to arrive within [`Limits::request_read_timeout`](super::Limits::request_read_timeout).
     pub fn serve(&self, mut io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, peer: SocketAddr) -> Serving {
-        let server = self.clone();
+        let server = self.for_new_connection();
         Serving::new(peer, |connection| async move {
             let limit = server.limits.request_read_timeout;
             match timeout(limit, type_byte(&mut io, &connection)).await.map_err(io::Error::from)?? {
@@ -42,12 +67,15 @@ impl Server {
 
     /// Serves concurrent calls over yamux, on a connection that has no type byte, or whose type byte has been read.
     pub fn serve_session(&self, io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, peer: SocketAddr) -> Serving {
-        Serving::new(peer, |connection| self.session(io, connection))
+        Serving::new(peer, |connection| self.for_new_connection().session(io, connection))
     }
 
-    /// Serves one call at a time, on a connection that has no type byte, or whose type byte has been read.
+    /// Serves a plain Go client, on a connection that has no type byte, or whose type byte has been read.
+    ///
+    /// As in Go's server, up to [`CONCURRENT_CALLS_MAX`](super::CONCURRENT_CALLS_MAX) calls run at once, and each is
+    /// answered when it finishes.
     pub fn serve_single(&self, io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, peer: SocketAddr) -> Serving {
-        Serving::new(peer, |connection| self.single(io, connection))
+        Serving::new(peer, |connection| self.for_new_connection().single(io, connection).concurrently())
     }
 }
 

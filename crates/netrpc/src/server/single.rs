@@ -26,6 +26,9 @@ use crate::{Answer, Fault};
 /// Bytes of requests held behind a pending call at which nothing further is read.
 const PIPELINED_BYTES_MAX: usize = 64 * 1024;
 
+/// Most calls that run at once on a connection of [`Server::serve_single`]. Further requests wait in the socket.
+pub const CONCURRENT_CALLS_MAX: usize = 1024;
+
 /// Number of reads in one turn before other connections get their turns.
 const READS_PER_TURN: usize = 16;
 
@@ -67,6 +70,14 @@ impl<S> Server<S> {
             flow: None,
             lingering_close: LingeringClose::default(),
         }
+    }
+}
+
+impl<IO, S, F> SingleServer<IO, S, F> {
+    /// Begins further calls while earlier ones are pending. No call of the service may take over its stream.
+    pub(super) fn concurrently(mut self) -> Self {
+        self.turn.is_concurrent = true;
+        self
     }
 }
 
@@ -225,7 +236,9 @@ where
         if self.turn.connection.stopping() == Stop::Drain && idle {
             self.stream.close();
         }
-        if self.stream.is_closed() && self.unsent.len() + self.long_reply.len() == 0 {
+        // Concurrent calls that began before the stream's end still get their responses.
+        let has_calls = self.turn.is_concurrent && self.turn.calls.len() > 0;
+        if self.stream.is_closed() && !has_calls && self.unsent.len() + self.long_reply.len() == 0 {
             if self.ended {
                 // The peer has closed its side, so no lingering close is needed.
                 return Pin::new(&mut self.io).poll_shutdown(cx).map_err(End::Io);

@@ -17,7 +17,7 @@ use proconsul_trace::{Entered, Hops, TraceParent};
 use proconsul_types::{CallInfo, MethodRow, Rejected, RequestSeq};
 
 use super::{
-    Connection, RpcService, Server,
+    CONCURRENT_CALLS_MAX, Connection, RpcService, Server,
     asked_hops::AskedHops,
     calls::{Calls, To, millis_since},
     connection::Delivery,
@@ -117,6 +117,8 @@ pub(super) struct Turn<S, F, K> {
     pub(super) errors: u64,
     /// A request was answered with an error that ended its stream.
     pub(super) refused: bool,
+    /// The connection's only stream goes on while calls are pending, up to [`CONCURRENT_CALLS_MAX`].
+    pub(super) is_concurrent: bool,
 }
 
 impl<S, F, K> Turn<S, F, K> {
@@ -152,6 +154,7 @@ where
             served: 0,
             errors: 0,
             refused: false,
+            is_concurrent: false,
         }
     }
 
@@ -225,6 +228,9 @@ where
                         Answered::Close => {
                             intake.closed();
                             return After::Close;
+                        }
+                        Answered::Later(_) if self.is_concurrent && self.calls.len() < CONCURRENT_CALLS_MAX => {
+                            intake.answered();
                         }
                         Answered::Later(number) => return After::Pending(number),
                     }

@@ -3,7 +3,8 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use futures_util::future::join_all;
 use proconsul_netrpc::{
-    BoxError, Client, MultiplexedClient, Request, RequestSeq, RpcMethod, SINGLE_BYTE, Server, server::ServerBuilder,
+    BoxError, Client, MultiplexedClient, Request, RequestSeq, RpcMethod, SINGLE_BYTE, Server,
+    server::{CONCURRENT_CALLS_MAX, ServerBuilder},
     write_error, write_request_header, write_response_header,
 };
 use tokio::{
@@ -168,4 +169,102 @@ async fn a_burst_of_several_accept_backlogs_runs_at_once() {
     let client = connect(&methods().build()).await;
     let results = timeout(SECOND * 3 / 2, join_all((0..2000).map(|_| client.call_typed::<Sleep>(&1)))).await;
     assert_eq!(results.unwrap().iter().flatten().count(), 2000);
+}
+
+/// Encodes calls of `T.Sleep` as Go's `rpc.Client` sends them, numbered from 0.
+fn sleeps(seconds: impl IntoIterator<Item = u8>) -> Vec<u8> {
+    let mut sent = Vec::new();
+    for (seq, seconds) in (0..).zip(seconds) {
+        write_request_header(&mut sent, "T.Sleep", RequestSeq(seq), None);
+        sent.push(seconds);
+    }
+    sent
+}
+
+fn slept(responses: impl IntoIterator<Item = (u64, u8)>) -> Vec<u8> {
+    let mut expected = Vec::new();
+    for (seq, seconds) in responses {
+        write_response_header(&mut expected, b"", RequestSeq(seq), b"T.Sleep");
+        expected.push(seconds);
+    }
+    expected
+}
+
+/// Sends all requests and closes its side. Returns the responses, and the seconds until the server has closed too.
+async fn exchange(mut io: DuplexStream, sent: &[u8]) -> (Vec<u8>, u64) {
+    let (mut received, began) = (Vec::new(), Instant::now());
+    io.write_all(sent).await.unwrap();
+    io.shutdown().await.unwrap();
+    io.read_to_end(&mut received).await.unwrap();
+    (received, began.elapsed().as_secs())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plain_go_client_has_concurrent_calls_and_consuls_type_byte_keeps_their_order() {
+    let server = methods().build();
+    let plain = || {
+        let (here, there) = duplex(1 << 20);
+        tokio::spawn(server.serve_single(there, peer()));
+        here
+    };
+    assert_eq!(exchange(plain(), &sleeps([3, 1, 2])).await, (slept([(1, 1), (2, 2), (0, 3)]), 3));
+    let after_byte = [vec![SINGLE_BYTE], sleeps([3, 1, 2])].concat();
+    assert_eq!(exchange(pipe_to(&server), &after_byte).await, (slept([(0, 3), (1, 1), (2, 2)]), 6));
+    for (count, seconds) in [(CONCURRENT_CALLS_MAX, 1), (2 * CONCURRENT_CALLS_MAX + 1, 3)] {
+        let (received, time) = exchange(plain(), &sleeps(vec![1; count])).await;
+        assert_eq!((received.len(), time), (slept((0..count as u64).map(|seq| (seq, 1))).len(), seconds));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_graceful_stop_waits_for_the_concurrent_calls_of_a_plain_client() {
+    let ((mut here, there), mut received) = (duplex(4096), Vec::new());
+    tokio::spawn(methods().build().serve_single(there, peer()).until(sleep(SECOND)));
+    here.write_all(&sleeps([3, 2])).await.unwrap();
+    here.read_to_end(&mut received).await.unwrap();
+    assert_eq!(received, slept([(1, 2), (0, 3)]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_connection_that_fills_the_queue_is_refused_and_another_one_is_not() {
+    let server = methods()
+        .method("T.Store", async |_, _: String| {
+            sleep(SECOND).await;
+            Ok(())
+        })
+        .layer(ConcurrencyLimitLayer::new(1))
+        .waiting_bytes_max(350_000)
+        .build();
+    let (flooder, other, large) = (connect(&server).await, connect(&server).await, "x".repeat(100_000));
+    for _ in 0..2 {
+        let flood = join_all((0..20).map(|_| flooder.call::<()>("T.Store", &large)));
+        let (results, small) = tokio::join!(flood, async {
+            sleep(SECOND / 2).await;
+            other.call::<()>("T.Store", "small").await
+        });
+        small.unwrap();
+        let errors = Vec::from_iter(results.into_iter().filter_map(Result::err));
+        // Four calls wait, and one more if the first has begun to run by then.
+        assert!((15..=16).contains(&errors.len()), "{}", errors.len());
+        assert!(errors.iter().all(|error| error.to_string().contains("waiting_bytes_max")), "{errors:?}");
+    }
+}
+
+#[tokio::test]
+async fn handlers_and_layers_read_what_their_connection_has_attached() {
+    struct Caller(&'static str);
+    struct Role(String);
+    let authorize = |mut request: Request| {
+        let Caller(name) = request.extension().ok_or("anonymous")?;
+        request.insert_extension(Role(format!("{name} is an admin")));
+        Ok::<_, BoxError>(request)
+    };
+    let server = Server::builder()
+        .method("T.Role", async |request: Request, (): ()| Ok(request.extension().map(|Role(role)| role.clone())))
+        .layer(ServiceBuilder::new().filter(authorize))
+        .build();
+    let role = async |server: &Server| connect(server).await.call::<String>("T.Role", &()).await;
+    assert_eq!(role(&server.with_extension(Caller("alice"))).await.unwrap(), "alice is an admin");
+    assert_eq!(role(&server).await.unwrap_err().to_string(), "anonymous");
+    authorize(Request::new("T.Role", &()).unwrap()).unwrap_err();
 }

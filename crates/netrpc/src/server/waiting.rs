@@ -1,0 +1,70 @@
+//! The bound on the memory of the calls that wait for a built server's layers.
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+use crate::Fault;
+
+/// Default of [`ServerBuilder::waiting_bytes_max`](super::ServerBuilder::waiting_bytes_max).
+pub const WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
+
+/// Bytes that a connection's calls may have waiting even in a full server. So the connections that have filled the
+/// server are refused, and the small calls of other connections keep their turns.
+const CONNECTION_SHARE_BYTES: usize = 64 * 1024;
+
+/// Memory of a waiting call beside its request: its task and its records.
+const CALL_OVERHEAD_BYTES: usize = 1024;
+
+/// Counts the bytes of waiting calls, for a whole server and for one of its connections.
+#[derive(Clone)]
+pub(super) struct WaitingBytes {
+    limit: usize,
+    of_server: Arc<AtomicUsize>,
+    of_connection: Arc<AtomicUsize>,
+}
+
+/// Counts a call until it is dropped.
+pub(super) struct Charge {
+    counts: WaitingBytes,
+    bytes: usize,
+}
+
+impl WaitingBytes {
+    pub(super) fn new(limit: usize) -> Self {
+        Self { limit, of_server: Arc::default(), of_connection: Arc::default() }
+    }
+
+    pub(super) fn for_new_connection(&self) -> Self {
+        Self { of_connection: Arc::default(), ..self.clone() }
+    }
+
+    /// Counts a call whose request has this size. A request of any size is admitted while the server is below its limit.
+    ///
+    /// # Errors
+    /// The server is full, and the call would take its connection beyond its share.
+    pub(super) fn charge(&self, request_bytes: usize) -> Result<Charge, Fault> {
+        let bytes = request_bytes + CALL_OVERHEAD_BYTES;
+        let in_server = self.of_server.fetch_add(bytes, Relaxed);
+        let in_connection = self.of_connection.fetch_add(bytes, Relaxed) + bytes;
+        let charge = Charge { counts: self.clone(), bytes };
+        if in_server > self.limit && in_connection > CONNECTION_SHARE_BYTES {
+            tracing::debug!(
+                waiting_bytes = in_server,
+                "a call is refused, because too many bytes of calls are waiting"
+            );
+            return Err(Fault::answer(format!(
+                "rpc: server is overloaded: more than {} bytes of calls are waiting; call later, or raise its waiting_bytes_max",
+                self.limit
+            )));
+        }
+        Ok(charge)
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.counts.of_server.fetch_sub(self.bytes, Relaxed);
+        self.counts.of_connection.fetch_sub(self.bytes, Relaxed);
+    }
+}
