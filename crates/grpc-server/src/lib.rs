@@ -47,8 +47,9 @@ pub use legacy::{ALSO, End};
 pub use mark::Mark;
 pub use message_buffer::PASSED_ON_BYTES_MAX;
 pub use method_filter::MethodFilter;
+pub use plain_http::HttpRoute;
 #[doc(hidden)]
-pub use plain_http::with_http_semantics;
+pub use plain_http::{HttpOrigin, with_http_semantics};
 #[cfg(feature = "reflection")]
 pub use reflection::reflection;
 #[doc(hidden)]

@@ -1,4 +1,5 @@
-//! Records the method and the status of each call of an application's server, as gRFC A66 describes.
+//! Records the method and the status of each call of an application's server, as gRFC A66 describes. The call's span gets
+//! the same status.
 //!
 //! A service that tonic has generated does not list its methods, and a caller can make up any path. An interceptor rejects a made-up path
 //! with the same status as a real one, so the status alone proves nothing. But a generated server reads the request only of a method that
@@ -18,14 +19,20 @@ use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode, Uri};
 use http_body::{Frame, SizeHint};
 use proconsul_http2::fields;
-use proconsul_layers::{CallTimer, MetricsByMethod};
+use proconsul_layers::{CallTimer, MetricsByMethod, RpcType, server_span, set_server_status};
+use proconsul_trace::Span;
 use tonic::{Code, Status, body::Body};
+
+use crate::{GrpcCall, Mark};
 
 /// The measurement of one call. Dropping it records the call as `CANCELLED`, unless it has a status.
 ///
 /// The default measures nothing. It stands for a call on one of Consul's ports, or for a request that is no call.
 #[derive(Default)]
-pub(crate) struct Measured(Stage);
+pub(crate) struct Measured {
+    stage: Stage,
+    span: Span,
+}
 
 #[derive(Default)]
 enum Stage {
@@ -49,21 +56,29 @@ impl Measured {
         let received = tokio::time::Instant::now().into_std();
         if let Some(method) = methods.get(uri.path()) {
             method.count_start();
-            return Self(Stage::Labelled(CallTimer::new(method, received)));
+            return Self { stage: Stage::Labelled(CallTimer::new(method, received)), span: Span::default() };
         }
         let was_read = Arc::default();
         *body = Body::new(NotingReads { body: std::mem::take(body), was_read: Arc::clone(&was_read) });
         let call = Unlabelled { methods: Arc::clone(methods), uri: uri.clone(), received, was_read };
-        Self(Stage::Unlabelled(Box::new(call)))
+        Self { stage: Stage::Unlabelled(Box::new(call)), span: Span::default() }
+    }
+
+    /// Begins the span of a measured call, within which its layers and its handler then run.
+    pub(crate) fn begin_span(&mut self, call: &mut GrpcCall) {
+        if !matches!(self.stage, Stage::Off) {
+            self.span = server_span(RpcType::Grpc, call);
+            call.trace = self.span.context().cloned();
+        }
     }
 
     /// Takes the head of the response, which may have the status.
     pub(crate) fn head(&mut self, response: &Response<Body>) {
-        if matches!(self.0, Stage::Off) {
+        if matches!(self.stage, Stage::Off) {
             return;
         }
         match code_in(response.headers()).or_else(|| code_of_page(response.status())) {
-            Some(code) => self.finish(code),
+            Some(code) => self.finish_as(code, response.extensions().get() == Some(&Mark::NotRun)),
             None if http_body::Body::is_end_stream(response.body()) => self.finish(Code::Ok),
             None => self.decide_label(Code::Ok),
         }
@@ -71,25 +86,30 @@ impl Measured {
 
     /// Takes the end of the response. gRPC-Web has its trailers inside the body, so such a response counts as `OK`.
     pub(crate) fn end(&mut self, trailers: Option<&HeaderMap>) {
-        if !matches!(self.0, Stage::Off) {
+        if !matches!(self.stage, Stage::Off) {
             self.finish(trailers.map_or(Code::Ok, |trailers| code_in(trailers).unwrap_or(Code::Unknown)));
         }
     }
 
     /// Records the call. Only the first status counts.
     pub(crate) fn finish(&mut self, code: Code) {
+        self.finish_as(code, false);
+    }
+
+    fn finish_as(&mut self, code: Code, is_refusal: bool) {
+        set_server_status(std::mem::take(&mut self.span).context(), code as usize, is_refusal);
         self.decide_label(code);
-        if let Stage::Labelled(timer) = &mut self.0 {
+        if let Stage::Labelled(timer) = &mut self.stage {
             timer.finish(code as usize);
         }
     }
 
     fn decide_label(&mut self, code: Code) {
-        let Stage::Unlabelled(call) = &self.0 else { return };
+        let Stage::Unlabelled(call) = &self.stage else { return };
         let exists = code == Code::Ok || call.was_read.load(Relaxed) && code != Code::Unimplemented;
         let method = if exists { call.methods.add(call.uri.path()) } else { call.methods.other() };
         method.count_start();
-        self.0 = Stage::Labelled(CallTimer::new(method, call.received));
+        self.stage = Stage::Labelled(CallTimer::new(method, call.received));
     }
 }
 

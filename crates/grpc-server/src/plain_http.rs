@@ -5,7 +5,8 @@
 //! body. The connection then resets the HTTP/2 stream, or closes the HTTP/1 socket.
 mod body; // a response's body, which fails unless it is whole
 mod isolated; // panics of the user's futures and bodies
-mod measured; // durations by method and status
+mod measured; // the metric and the span of a request
+mod route; // the route that a router has matched
 
 use std::{convert::Infallible, future::poll_fn, sync::Arc, task::Poll, time::SystemTime};
 
@@ -22,6 +23,7 @@ use self::{
     isolated::Isolated,
     measured::{RequestMetrics, RequestTimer},
 };
+pub use self::{measured::HttpOrigin, route::HttpRoute};
 use crate::{HEADER_LIST_BYTES_MAX, Handler};
 
 /// Gives the responses of `handler` HTTP's errors and a `Date`, and records them under the name of the `service`.
@@ -35,13 +37,14 @@ struct PlainHttp {
 }
 
 impl Handler for PlainHttp {
-    fn call(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible> {
-        let mut timer = RequestTimer::start(&self.metrics, request.method());
+    fn call(&self, mut request: Request<Body>) -> BoxFuture<Response<Body>, Infallible> {
+        let mut timer = RequestTimer::start(&self.metrics, &mut request);
         let is_head = request.method() == Method::HEAD;
         let handler = Arc::clone(&self.handler);
         let mut handling = Isolated::new(Box::pin(async move { handler.call(request).await }));
         Box::pin(async move {
             let handled = poll_fn(|cx| {
+                let _entered = timer.span.enter();
                 handling.run(|future| future.as_mut().poll(cx)).map_or(Poll::Ready(None), |polled| polled.map(Some))
             });
             let response = match handled.await {

@@ -117,7 +117,16 @@ impl Surface {
         slow: Arc<SlowCalls>,
         limits: Arc<RequestLimits>,
     ) -> Self {
-        let rows: Vec<_> = rows.into_iter().collect();
+        Self::traced_by(TraceLayer::new(RpcType::Grpc), rows.into_iter().collect(), listener, slow, limits)
+    }
+
+    fn traced_by(
+        trace: TraceLayer,
+        rows: Vec<&'static GrpcRow>,
+        listener: GrpcListener,
+        slow: Arc<SlowCalls>,
+        limits: Arc<RequestLimits>,
+    ) -> Self {
         Self {
             listener,
             methods: HashMap::default(),
@@ -126,13 +135,7 @@ impl Surface {
             unknown: None,
             server: None,
             settings: Arc::new(GrpcServerSettings::of_consul(listener)),
-            stack: ReturnHops(TraceLayer::new(RpcType::Grpc).layer(stack(
-                Dispatch,
-                rows.len(),
-                RpcType::Grpc,
-                slow,
-                limits,
-            ))),
+            stack: ReturnHops(trace.layer(stack(Dispatch, rows.len(), RpcType::Grpc, slow, limits))),
             rows,
             counts: Counts::new(listener),
         }
@@ -141,8 +144,7 @@ impl Surface {
     /// Creates a surface without services, for the methods of the table `rows`. It limits no request rates, and shares its list of slow
     /// calls with nobody; [`with_methods`](Self::with_methods) takes both.
     pub fn without_rate_limits(rows: impl IntoIterator<Item = &'static GrpcRow>, listener: GrpcListener) -> Self {
-        let limits = RequestLimits::new(RequestRates::default(), || true);
-        Self::with_methods(rows, listener, Arc::default(), Arc::new(limits))
+        Self::with_methods(rows, listener, Arc::default(), no_rate_limits())
     }
 
     /// Creates a surface with the services of a program other than Consul. `rules.rs` lists how it differs from Consul's.
@@ -153,6 +155,7 @@ impl Surface {
         let method =
             |index: u16, handler| Method { row: first_rows[usize::from(index)], index, is_implemented: true, handler };
         let own_rows = services.iter().filter(|(name, _)| !is_builtin(name)).map(|(name, _)| whole_service(name));
+        let rows = first_rows.into_iter().chain(own_rows).chain(&BUILTIN_METHODS).collect();
         let surface = Self {
             plain_http: plain_http.map(|handler| method(0, handler)),
             unknown: unknown.map(|handler| method(1, handler)),
@@ -164,7 +167,8 @@ impl Surface {
                 standby: Standby::default(),
                 metrics: Arc::new(MetricsByMethod::of_server()),
             }),
-            ..Self::without_rate_limits(first_rows.into_iter().chain(own_rows).chain(&BUILTIN_METHODS), listener)
+            // A call's span belongs to its measurement, which knows the final status.
+            ..Self::traced_by(TraceLayer::without_spans(), rows, listener, Arc::default(), no_rate_limits())
         };
         services.into_iter().fold(surface, |surface, (name, handler)| surface.with_named(name, handler))
     }
@@ -355,7 +359,10 @@ impl Surface {
         };
         let mut measured = self.measure(&head, &mut body);
         let (mut response, end) = match self.begin(head, body, peer, filter) {
-            Ok(call) => self.layers().call(call).await.map_or_else(|refusal| (*refusal.0, None), Answer::into_parts),
+            Ok(mut call) => {
+                measured.begin_span(&mut call);
+                self.layers().call(call).await.map_or_else(|refusal| (*refusal.0, None), Answer::into_parts)
+            }
             Err(response) => (*response, None),
         };
         measured.head(&response);
@@ -415,6 +422,10 @@ impl Surface {
     pub(crate) fn layers(&self) -> Layers {
         self.stack.clone()
     }
+}
+
+fn no_rate_limits() -> Arc<RequestLimits> {
+    Arc::new(RequestLimits::new(RequestRates::default(), || true))
 }
 
 fn is_builtin(service: &str) -> bool {

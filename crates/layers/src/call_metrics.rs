@@ -43,6 +43,11 @@ const STATUS_NAMES: [&str; 17] = [
 const CANCELLED: usize = 1;
 const UNKNOWN: usize = 2;
 
+/// Returns the name of the gRPC status with this number.
+pub(crate) fn status_name(status: usize) -> &'static str {
+    STATUS_NAMES.get(status).unwrap_or(&STATUS_NAMES[UNKNOWN])
+}
+
 /// The series of one method, on a server or on a client.
 pub struct MethodMetrics {
     /// The method, and on a client also the target.

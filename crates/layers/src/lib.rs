@@ -72,3 +72,5 @@ pub use stack::{Stack, StackLayer, stack};
 #[doc(hidden)]
 pub use standby::Standby;
 pub use trace::{Trace, TraceFuture, TraceLayer};
+#[doc(hidden)]
+pub use trace::{server_span, set_server_status};

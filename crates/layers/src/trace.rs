@@ -6,21 +6,27 @@ use std::{
 };
 
 use proconsul_trace::{Carrier, ErrorType, Span};
-use proconsul_types::{Call, Category, MethodRow, Outcome};
+use proconsul_types::{Call, Category, MethodRow, Outcome, status::is_server_fault};
 use tower_layer::Layer;
 use tower_service::Service;
 
-use crate::RpcType;
+use crate::{RpcType, call_metrics::status_name};
 
 /// Runs each call inside a [`Span::server`] that continues the caller's trace. Put it in front of the [`stack`](crate::stack), so that
 /// refused calls have spans too. While the process has no tracer, a call without a `traceparent` costs two loads.
 #[derive(Clone, Copy, Debug)]
-pub struct TraceLayer(RpcType);
+pub struct TraceLayer(Option<RpcType>);
 
 impl TraceLayer {
     /// Makes a layer for the calls of one RPC system.
     pub fn new(rpc_type: RpcType) -> Self {
-        Self(rpc_type)
+        Self(Some(rpc_type))
+    }
+
+    /// Makes a layer that only enters a call's context, for a server that begins and ends the [span](server_span) itself.
+    #[doc(hidden)]
+    pub fn without_spans() -> Self {
+        Self(None)
     }
 }
 
@@ -36,7 +42,8 @@ impl<S> Layer<S> for TraceLayer {
 #[derive(Clone, Debug)]
 pub struct Trace<S> {
     inner: S,
-    rpc_type: RpcType,
+    /// `None`: the layer begins no spans.
+    rpc_type: Option<RpcType>,
 }
 
 impl<S, R> Service<R> for Trace<S>
@@ -54,22 +61,40 @@ where
 
     #[inline]
     fn call(&mut self, request: R) -> Self::Future {
-        let info = request.info();
-        let caller = request.trace_context();
-        let name = || request.method_name().unwrap_or(info.method.name).to_owned();
-        let mut span = match caller {
-            None if is_probe(info.method) => Span::default(),
-            _ => Span::server(|| name().into(), caller),
+        let span = match self.rpc_type {
+            Some(rpc_type) => server_span(rpc_type, &request),
+            None => request.trace_context().map_or_else(Span::default, Span::carrying),
         };
-        if span.is_recording() {
-            span.set("rpc.system.name", if self.rpc_type == RpcType::Grpc { "grpc" } else { "netrpc" });
-            span.set("rpc.method", name());
-            span.set_client(info.peer);
-            // The outcome replaces this, unless the call is dropped first.
-            span.set_error(Some("cancelled"));
-        }
         let _entered = span.enter();
         TraceFuture { inner: self.inner.call(request), span }
+    }
+}
+
+/// Begins the span of a call, which continues its caller's trace.
+#[inline]
+pub fn server_span(rpc_type: RpcType, request: &(impl Call + Carrier)) -> Span {
+    let info = request.info();
+    let caller = request.trace_context();
+    let name = || request.method_name().unwrap_or(info.method.name).to_owned();
+    let mut span = match caller {
+        None if is_probe(info.method) => Span::default(),
+        _ => Span::server(|| name().into(), caller),
+    };
+    if span.is_recording() {
+        span.set("rpc.system.name", if rpc_type == RpcType::Grpc { "grpc" } else { "netrpc" });
+        span.set("rpc.method", name());
+        span.set_client(info.peer);
+        // The outcome replaces this, unless the call is dropped first.
+        span.set_error(Some("cancelled"));
+    }
+    span
+}
+
+/// Gives the [`server_span`] of a call the gRPC status with this number. Only a fault of the server is an error of the span.
+#[inline]
+pub fn set_server_status(call: Option<&proconsul_trace::Context>, status: usize, is_refusal: bool) {
+    if let Some(call) = call {
+        call.set_call_status(status_name(status), is_server_fault(status, is_refusal));
     }
 }
 

@@ -4,7 +4,7 @@ use std::{
     cell::RefCell,
     marker::PhantomData,
     panic::AssertUnwindSafe,
-    sync::{Arc, atomic::AtomicU32},
+    sync::{Arc, OnceLock, atomic::AtomicU32},
 };
 
 use crate::{Bridge, Hops, TraceParent};
@@ -19,14 +19,23 @@ pub struct Context {
     pub(crate) parent: TraceParent,
     pub(crate) state: Option<Arc<str>>,
     pub(crate) hops: Option<Arc<Hops>>,
-    /// Number of spans that the call may still record in this process. `None`: this process only passes the trace on.
-    pub(crate) spans_left: Option<Arc<AtomicU32>>,
+    /// `None`: this process only propagates the trace.
+    pub(crate) call: Option<Arc<RecordedCall>>,
+}
+
+/// What the spans of one call share within a process.
+#[derive(Debug)]
+pub(crate) struct RecordedCall {
+    /// Number of spans that the call may still record.
+    pub(crate) spans_left: AtomicU32,
+    /// The arguments of [`Context::set_call_status`].
+    pub(crate) status: OnceLock<(&'static str, bool)>,
 }
 
 impl Context {
     /// Creates the context of a caller. With `wants_hops`, the spans of its call are collected for the response.
     pub fn remote(parent: TraceParent, wants_hops: bool) -> Self {
-        Self { parent, state: None, hops: wants_hops.then(Arc::default), spans_left: None }
+        Self { parent, state: None, hops: wants_hops.then(Arc::default), call: None }
     }
 
     /// Adds the values of the caller's `tracestate` headers, up to [`STATE_BYTES_MAX`](crate::STATE_BYTES_MAX).
@@ -59,7 +68,7 @@ impl Context {
     /// Returns the current context if its spans are recorded.
     #[inline]
     pub fn recording() -> Option<Self> {
-        let records = |context: &Self| context.spans_left.is_some();
+        let records = |context: &Self| context.call.is_some();
         if CURRENT.with_borrow(|own| own.as_ref().is_some_and(records)) {
             Self::current().filter(records)
         } else {
@@ -81,6 +90,15 @@ impl Context {
     /// Returns the collector, if the caller wants the hops.
     pub fn hops(&self) -> Option<&Arc<Hops>> {
         self.hops.as_ref()
+    }
+
+    /// Gives the server's span of this call its status, as [`Span::set_status`](crate::Span::set_status) does. Only the
+    /// first status counts. A stream's task so reports its end, although it does not own that span.
+    #[doc(hidden)]
+    pub fn set_call_status(&self, code: &'static str, is_error: bool) {
+        if let Some(call) = &self.call {
+            call.status.get_or_init(|| (code, is_error));
+        }
     }
 
     /// Makes this the current context until the guard is dropped.

@@ -5,14 +5,14 @@ use std::{
     ops::Range,
     pin::Pin,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU32, Ordering::Relaxed},
     },
     task::{self, Poll},
     time::{Duration, Instant, SystemTime},
 };
 
-use crate::{Context, Entered, ErrorType, Kind, Record, TraceParent, Tracer, Value};
+use crate::{Context, Entered, ErrorType, Kind, Record, TraceParent, Tracer, Value, context::RecordedCall};
 
 /// Spans that one call records in one process, beside its own. A stream may otherwise add spans for days.
 pub const SPANS_PER_CALL_MAX: u32 = 128;
@@ -37,6 +37,13 @@ struct Open {
     began: Instant,
 }
 
+impl Open {
+    fn set_status(&mut self, code: &'static str, is_error: bool) {
+        self.record.attributes.push(("rpc.response.status_code", code.into()));
+        self.record.error_type = is_error.then_some(code);
+    }
+}
+
 impl Span {
     /// Begins the span of a request, and decides whether it is recorded. `name` runs only then.
     ///
@@ -50,7 +57,7 @@ impl Span {
         }
         let is_remote = caller.is_some();
         let mut context = caller.unwrap_or_else(|| Context::remote(TraceParent::random(), false));
-        if context.spans_left.is_some() {
+        if context.call.is_some() {
             return context.child(name(), Kind::Internal);
         }
         if let Some(tracer) = tracer {
@@ -128,6 +135,28 @@ impl Span {
         }
     }
 
+    /// Sets the final status of an RPC, such as `NOT_FOUND`: the attribute `rpc.response.status_code`, and the class of
+    /// the span's error if `is_error`.
+    #[inline]
+    pub fn set_status(&mut self, code: &'static str, is_error: bool) {
+        if let Some(open) = self.open() {
+            open.set_status(code, is_error);
+        }
+    }
+
+    /// Replaces the span's name, for example once the route of an HTTP request is known.
+    pub fn rename(&mut self, name: impl Into<Cow<'static, str>>) {
+        if let Some(open) = self.open() {
+            open.record.name = name.into();
+        }
+    }
+
+    /// Returns the span's place in its trace, unless the span is nothing.
+    #[inline]
+    pub fn context(&self) -> Option<&Context> {
+        self.0.as_ref().map(|active| &active.context)
+    }
+
     /// Makes the span current until the guard is dropped.
     #[inline]
     pub fn enter(&self) -> Option<Entered> {
@@ -165,15 +194,18 @@ impl Context {
 
     #[inline(never)]
     fn begin_call(mut self, name: Cow<'static, str>, is_remote: bool) -> Span {
-        self.spans_left = Some(Arc::new(AtomicU32::new(SPANS_PER_CALL_MAX)));
+        self.call =
+            Some(Arc::new(RecordedCall { spans_left: AtomicU32::new(SPANS_PER_CALL_MAX), status: OnceLock::new() }));
         let parent_id = if is_remote { self.parent.span_id } else { 0 };
         self.begin(name, Kind::Server, parent_id, is_remote)
     }
 
     #[inline(never)]
     fn child(self, name: Cow<'static, str>, kind: Kind) -> Span {
-        let take_one = |left: &Arc<AtomicU32>| left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok();
-        if !self.spans_left.as_ref().is_some_and(take_one) {
+        let take_one = |call: &Arc<RecordedCall>| {
+            call.spans_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
+        };
+        if !self.call.as_ref().is_some_and(take_one) {
             // The next process would record spans below a parent that nobody has.
             let parent = TraceParent { is_sampled: false, ..self.parent };
             return Span::carrying(Self { state: self.state, ..Self::remote(parent, false) });
@@ -217,7 +249,11 @@ impl Span {
 
 impl Drop for Active {
     fn drop(&mut self) {
-        if let Some(open) = self.open.take() {
+        if let Some(mut open) = self.open.take() {
+            let of_call = self.context.call.as_ref().and_then(|call| call.status.get());
+            if let (Kind::Server, Some(&(code, is_error))) = (open.record.kind, of_call) {
+                open.set_status(code, is_error);
+            }
             self.context.finish(Record { duration: open.began.elapsed(), ..open.record });
         }
     }

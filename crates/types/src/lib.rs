@@ -25,6 +25,8 @@ pub mod quick_set; // the cases that long tests run outside CI
 mod rejected; // refusals by a layer in front of a handler
 mod rpc_method; // a net/rpc method as a type
 mod secret; // texts that must never be printed
+#[doc(hidden)]
+pub mod status; // what the statuses of gRPC and HTTP mean for metrics and spans
 mod stop; // the urgency of a request to end a connection
 mod token_bucket; // the limiter of `limits.rpc_rate`
 mod uuid; // the text form of a UUID

@@ -268,8 +268,8 @@ impl Calls {
             };
             ((!is_complete).then_some(writer), body)
         };
-        let measured = surface.measure(&head, &mut body);
-        let call = match surface.begin(head, body, connection.peer, &*connection.filter) {
+        let mut measured = surface.measure(&head, &mut body);
+        let mut call = match surface.begin(head, body, connection.peer, &*connection.filter) {
             Ok(call) => call,
             Err(response) => {
                 connection.count_refusal();
@@ -278,6 +278,7 @@ impl Calls {
                 return None;
             }
         };
+        measured.begin_span(&mut call);
         let (row, received, wake) = (call.row, call.info.received, CallWaker::new(stream, wakeups));
         if call.own_task.is_some() {
             self.started_tasks = Some((self.started_tasks.map_or(0, |(count, _)| count) + 1, received));

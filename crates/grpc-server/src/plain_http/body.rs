@@ -59,6 +59,7 @@ impl http_body::Body for CheckedBody {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let _entered = self.timer.span.enter();
         let frame = match self.body.run(|body| Pin::new(body).poll_frame(cx)) {
             Some(polled) => ready!(polled).transpose().and_then(|frame| self.check(frame)),
             None => Err(Status::internal("the body panicked")),

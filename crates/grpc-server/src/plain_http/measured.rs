@@ -1,12 +1,33 @@
-//! Records plain HTTP requests as OpenTelemetry's `http.server.request.duration`.
-use std::sync::Arc;
+//! Records plain HTTP requests by OpenTelemetry's conventions: the metric `http.server.request.duration`, and a span.
+//!
+//! Neither has the request's path, which may hold IDs and secrets.
+use std::{net::SocketAddr, sync::Arc};
 
 use foldhash::HashMap;
-use http::{Method, StatusCode};
+use http::{Request, StatusCode, Version};
 use metrics::{Histogram, Label};
 use parking_lot::RwLock;
-use proconsul_types::metric::{HTTP_SERVER_REQUEST_DURATION as DURATION, http_method_label};
+use proconsul_trace::Span;
+use proconsul_types::{
+    metric::{HTTP_SERVER_REQUEST_DURATION as DURATION, http_method_label},
+    status::{http_error_type, http_span_name},
+};
 use tokio::time::Instant;
+
+use super::HttpRoute;
+use crate::traced;
+
+/// Number of series from which on new ones have no route. A program could report paths as routes.
+const ROUTED_SERIES_MAX: usize = 4096;
+
+/// An extension with the facts of a request's connection, for its span.
+#[derive(Clone, Copy, Debug)]
+pub struct HttpOrigin {
+    /// The remote address.
+    pub client: SocketAddr,
+    /// The connection is encrypted.
+    pub is_tls: bool,
+}
 
 /// The series of one server. Their number is limited, because all unknown methods share one label.
 pub(super) struct RequestMetrics {
@@ -14,16 +35,17 @@ pub(super) struct RequestMetrics {
     series: RwLock<HashMap<SeriesKey, Histogram>>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct SeriesKey {
     method: &'static str,
+    route: Option<Arc<str>>,
     /// `None`: the request has ended before its response began.
     status: Option<StatusCode>,
-    interruption: Option<Interruption>,
+    error_type: Option<&'static str>,
 }
 
 /// The reason why a response was not sent to its end.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy)]
 pub(super) enum Interruption {
     BodyFailed,
     Cancelled,
@@ -34,23 +56,23 @@ impl RequestMetrics {
         Self { service, series: RwLock::default() }
     }
 
-    fn record(&self, key: SeriesKey, started: Instant) {
+    fn record(&self, mut key: SeriesKey, started: Instant) {
         if let Some(histogram) = self.series.read().get(&key) {
             return histogram.record(started.elapsed());
         }
-        self.series.write().entry(key).or_insert_with(|| self.register(key)).record(started.elapsed());
+        let mut series = self.series.write();
+        if series.len() >= ROUTED_SERIES_MAX {
+            key.route = None;
+        }
+        series.entry(key).or_insert_with_key(|key| self.register(key)).record(started.elapsed());
     }
 
-    fn register(&self, SeriesKey { method, status, interruption }: SeriesKey) -> Histogram {
-        let error = match interruption {
-            Some(Interruption::BodyFailed) => Some("body"),
-            Some(Interruption::Cancelled) => Some("cancelled"),
-            None => status.as_ref().filter(|status| status.is_server_error()).map(StatusCode::as_str),
-        };
+    fn register(&self, SeriesKey { method, route, status, error_type }: &SeriesKey) -> Histogram {
         let labels = [
-            ("http.request.method", Some(method)),
+            ("http.request.method", Some(*method)),
+            ("http.route", route.as_deref()),
             ("http.response.status_code", status.as_ref().map(StatusCode::as_str)),
-            ("error.type", error),
+            ("error.type", *error_type),
             ("server.address", self.service.as_deref()),
         ];
         let labels: Vec<_> =
@@ -65,14 +87,31 @@ pub(super) struct RequestTimer {
     /// `None` once the request is recorded.
     metrics: Option<Arc<RequestMetrics>>,
     method: &'static str,
+    route: HttpRoute,
     status: Option<StatusCode>,
     started: Instant,
+    pub(super) span: Span,
 }
 
 impl RequestTimer {
-    pub(super) fn start(metrics: &Arc<RequestMetrics>, method: &Method) -> Self {
-        let method = http_method_label(method.as_str());
-        Self { metrics: Some(Arc::clone(metrics)), method, status: None, started: Instant::now() }
+    pub(super) fn start<B>(metrics: &Arc<RequestMetrics>, request: &mut Request<B>) -> Self {
+        let (method, route) = (http_method_label(request.method().as_str()), HttpRoute::default());
+        request.extensions_mut().insert(route.clone());
+        let mut span = Span::server(|| http_span_name(method).into(), traced::caller(request.headers()));
+        if span.is_recording() {
+            span.set("http.request.method", method);
+            let version = match request.version() {
+                Version::HTTP_10 => "1.0",
+                Version::HTTP_2 => "2",
+                _ => "1.1",
+            };
+            span.set("network.protocol.version", version);
+            if let Some(HttpOrigin { client, is_tls }) = request.extensions().get() {
+                span.set("url.scheme", if *is_tls { "https" } else { "http" });
+                span.set_client(*client);
+            }
+        }
+        Self { metrics: Some(Arc::clone(metrics)), method, route, status: None, started: Instant::now(), span }
     }
 
     pub(super) fn set_status(&mut self, status: StatusCode) {
@@ -81,9 +120,27 @@ impl RequestTimer {
 
     /// Records the request. Only the first call counts.
     pub(super) fn finish(&mut self, interruption: Option<Interruption>) {
-        if let Some(metrics) = self.metrics.take() {
-            metrics.record(SeriesKey { method: self.method, status: self.status, interruption }, self.started);
+        let Some(metrics) = self.metrics.take() else { return };
+        let of_status = self.status.filter(StatusCode::is_server_error).map(|status| http_error_type(status.as_u16()));
+        let (error_type, fault) = match interruption {
+            Some(Interruption::BodyFailed) => (Some("body"), Some("body")),
+            // A client that leaves is no fault of the server.
+            Some(Interruption::Cancelled) => (Some("cancelled"), of_status),
+            None => (of_status, of_status),
+        };
+        let key = SeriesKey { method: self.method, route: self.route.get(), status: self.status, error_type };
+        let mut span = std::mem::take(&mut self.span);
+        if span.is_recording() {
+            if let Some(route) = &key.route {
+                span.rename(format!("{} {route}", http_span_name(self.method)));
+                span.set("http.route", route.to_string());
+            }
+            if let Some(status) = self.status {
+                span.set("http.response.status_code", i64::from(status.as_u16()));
+            }
+            span.set_error(fault);
         }
+        metrics.record(key, self.started);
     }
 }
 

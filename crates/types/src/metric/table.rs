@@ -216,7 +216,7 @@ metrics! {
         ["http.request.method", "http.response.status_code", "error.type", "server.address"],
         "duration of a request of the HTTP client of `proconsul-mesh`";
     HTTP_SERVER_REQUEST_DURATION = "http.server.request.duration", Histogram, Seconds,
-        ["http.request.method", "http.response.status_code", "error.type", "server.address"],
+        ["http.request.method", "http.route", "http.response.status_code", "error.type", "server.address"],
         "duration of a plain HTTP request on a `proconsul-rpc` server, until the end of its response";
     INTENTION_APPLY = "intention.apply", Histogram, Milliseconds, [],
         "duration of `Intention.Apply` requests";
