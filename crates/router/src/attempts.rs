@@ -65,6 +65,8 @@ pub struct CallRules<'p> {
     pub timeout: Option<Duration>,
     /// The statuses after which the user wants another attempt.
     pub retry: Option<&'p RetryPolicy>,
+    /// Most attempts that may have reached a handler. Unlike the limit of a retry policy, it does not count refusals.
+    pub runs_max: Option<u32>,
 }
 
 /// An attempt that has failed, or has found no server.

@@ -22,20 +22,29 @@ pub struct RetryBudget {
     refilled: Option<Instant>,
     /// Whether the latest retry has succeeded, and when it ended.
     latest: Option<(bool, Instant)>,
-    /// Retries in flight that are refunded if they succeed.
-    pub(crate) refundable: u32,
+    /// The user has set the budget. As in gRFC A6, only then does it throttle the retries of a retry policy.
+    pub(crate) is_configured: bool,
 }
 
 impl Default for RetryBudget {
     fn default() -> Self {
-        Self::new(RETRIES_PER_CALL, RESERVE)
+        let mut budget = Self::new(RETRIES_PER_CALL, RESERVE);
+        budget.is_configured = false;
+        budget
     }
 }
 
 impl RetryBudget {
     pub(crate) fn new(per_call: f64, reserve: u32) -> Self {
         let reserve = f64::from(reserve);
-        Self { per_call: per_call.max(0.0), reserve, retries: reserve, refilled: None, latest: None, refundable: 0 }
+        Self {
+            per_call: per_call.max(0.0),
+            reserve,
+            retries: reserve,
+            refilled: None,
+            latest: None,
+            is_configured: true,
+        }
     }
 
     /// Counts a new call.
@@ -63,12 +72,6 @@ impl RetryBudget {
             self.retries -= 1.0;
         }
         is_granted
-    }
-
-    /// Returns true if there is no retry for such a call, and no refund is worth waiting for: no retry is in flight, or
-    /// the latest one has failed during the call.
-    pub(crate) fn is_exhausted(&mut self, began: Instant, now: Instant) -> bool {
-        !self.allows(false, began, now) && (self.refundable == 0 || self.latest.is_some_and(|(_, at)| at > began))
     }
 
     fn allows(&mut self, was_refused: bool, began: Instant, now: Instant) -> bool {

@@ -303,6 +303,9 @@ impl fmt::Display for ConnectError {
         for (i, error) in self.tried.iter().enumerate() {
             write!(f, "{} {}", if i == 0 { ":" } else { ";" }, ErrorChain(error))?;
         }
+        if self.tried.iter().any(|error| error.server.contains("://")) {
+            f.write_str("; give `host:port` with a server's RPC port, such as `10.0.0.1:8300`, and not a URL")?;
+        }
         Ok(())
     }
 }

@@ -27,6 +27,9 @@ use crate::{
     waits_for_news,
 };
 
+/// Most attempts of a read that may have run. A request that crashes its server would do the same to each further server.
+const RUNS_MAX: u32 = 3;
+
 /// A net/rpc client of several servers, with a pool of connections, load balancing and failover.
 ///
 /// Clones share the connections, which close with the last clone. Dropping a call's future cancels the call. The client is also
@@ -58,7 +61,8 @@ impl Client {
         ClientBuilder::default()
     }
 
-    /// Calls an idempotent method. If its server fails or is silent, the call also goes to another server.
+    /// Calls an idempotent method. If its server fails or is silent, the call also goes to another server. At most
+    /// three of its attempts may run.
     ///
     /// # Errors
     /// The server has returned an error, no attempt has succeeded in time, or the reply is no `R`.
@@ -71,6 +75,8 @@ impl Client {
     }
 
     /// Calls a method that must not run twice. The call is retried only while no server can have applied it.
+    ///
+    /// A write that has timed out, or whose future you have dropped, can still be applied after a later write.
     ///
     /// # Errors
     /// As for [`read`](Self::read). [`CallError::may_have_run`] says whether the write may have been applied.
@@ -116,7 +122,8 @@ impl Client {
         let call =
             Outgoing { method, body, repeatable: is_read, waits: waits_for_news(&row, body), timeout, caller: None };
         let to = Destination::Datacenter(&self.0.datacenter);
-        match Box::pin(self.0.router.send(to, call, SendOptions { key, ..SendOptions::default() })).await {
+        let options = SendOptions { key, runs_max: Some(RUNS_MAX), ..SendOptions::default() };
+        match Box::pin(self.0.router.send(to, call, options)).await {
             Ok(body) => Ok(Reply { method, body }),
             Err(error) => Err(CallError::of_router(method, error)),
         }

@@ -8,6 +8,7 @@ pub(crate) mod overload; // signal that a server sheds load
 pub(crate) mod replay; // request bodies that can be sent again
 pub(crate) mod settings; // settings of connections
 pub(crate) mod timeouts; // the timeouts of plain HTTP and of routes
+pub(crate) mod trace_headers; // the headers that carry a trace
 pub(crate) mod transport; // one attempt
 mod upload; // the body of a request, on its way
 

@@ -14,6 +14,7 @@ pub(crate) mod spans; // the span of an attempt
 mod table; // sessions and dials by server
 mod tcp; // connections over TCP
 mod time_limits; // default time limits of calls
+mod wrong_port; // errors of a port that is no RPC port
 
 use std::{
     fmt, io,

@@ -16,6 +16,7 @@ mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
 pub(crate) mod named; // servers that are dialled by name
 mod open_call; // a call whose final status is still to come
+mod open_span; // a span whose final status is still to come
 mod options; // settings
 mod record; // what the end of an attempt says about its server
 
@@ -47,6 +48,7 @@ pub(crate) use self::{
     call::RoutedCall,
     exchange::{Exchange, NetRpcCall},
     open_call::MethodName,
+    open_span::OpenSpan,
 };
 use self::{
     consul::{cut_off::CutOffs, stale_reads::SeenIndexes},

@@ -141,16 +141,7 @@ impl<'a> FinalStatus<'a> {
 /// assert!(!is_server_fault(&FinalStatus::new("/shop.Shop/Price", Code::NotFound)));
 /// ```
 pub fn is_server_fault(status: &FinalStatus<'_>) -> bool {
-    match status.code {
-        Code::Unknown
-        | Code::DeadlineExceeded
-        | Code::Unimplemented
-        | Code::Internal
-        | Code::Unavailable
-        | Code::DataLoss => true,
-        Code::ResourceExhausted => status.is_refusal,
-        _ => false,
-    }
+    proconsul_types::status::is_server_fault(status.code as usize, status.is_refusal)
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ where
         backoff: ATTEMPT_PAUSES,
         timeout: None,
         retry: None,
+        runs_max: None,
     });
     driver.run(&AgentCall(Mutex::new(attempt))).await.map_err(|error| match error.cause {
         Cause::Grpc(_, status) => status,

@@ -26,12 +26,6 @@ use crate::{
 /// Interval at which a suspected blocking query looks for a server to hedge with.
 const QUERY_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Longest time for which a retry by the user's policy waits for other retries to refill the budget.
-const REFUND_WAIT_MAX: Duration = Duration::from_secs(7);
-
-/// Interval at which it checks the budget meanwhile.
-const REFUND_RECHECK_INTERVAL: Duration = Duration::from_millis(50);
-
 /// Chooses the server of each attempt of one call, and hands the attempt to a transport.
 pub trait Picker: Sync {
     /// Result of an attempt that succeeds.
@@ -89,9 +83,6 @@ pub struct Driver<'p> {
 
 /// Counts an attempt as suspected until it is dropped.
 struct Suspicion<'d>(&'d AtomicUsize);
-
-/// Counts a retry as [refundable](RetryBudget::refundable) until it is dropped.
-struct Refundable<'p, P: Picker>(&'p P);
 
 type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 
@@ -161,6 +152,7 @@ impl<'p> Driver<'p> {
         mut running: Running<'a, P::Reply>,
     ) -> Result<P::Reply, SendError> {
         loop {
+            let mut uses_budget = true;
             match self.next_result(picker, &mut running).await {
                 Some((_, Ok(reply))) => return Ok(reply),
                 Some((position, Err(failure))) => {
@@ -171,28 +163,36 @@ impl<'p> Driver<'p> {
                         Decision::AwaitOthers => continue,
                         Decision::Resend => {}
                         Decision::RetryByPolicy(failure, backoff) => {
-                            self.wait_by_policy(picker, failure, backoff).await?
+                            uses_budget = picker.with_budget(|budget| budget.is_configured);
+                            // As in gRPC, a throttled call gets its status at once.
+                            if uses_budget && !self.withdraw(picker, Fact::Answered) {
+                                return Err(self.error(failure, false));
+                            }
+                            self.wait_by_policy(picker, failure, backoff).await?;
                         }
                         Decision::Retry(failure) => self.wait_for_retry(picker, failure).await?,
                     }
                 }
                 None => metrics::counter!(metric::ROUTER_HEDGED.name).increment(1),
             }
-            running.push(self.begin_another(picker));
+            running.push(self.begin_another(picker, uses_budget));
         }
     }
 
-    fn begin_another<'a, P: Picker>(&'a self, picker: &'a P) -> BoxFuture<'a, Result<P::Reply, FailedAttempt>> {
+    fn begin_another<'a, P: Picker>(
+        &'a self,
+        picker: &'a P,
+        uses_budget: bool,
+    ) -> BoxFuture<'a, Result<P::Reply, FailedAttempt>> {
         let is_retry = self.attempts().begin();
-        let refundable = (is_retry && self.rules.is_service_call()).then(|| Refundable::new(picker));
         Box::pin(async move {
             let result = picker.attempt(self).await;
-            if is_retry && result.as_ref().err().is_none_or(|failure| failure.was_sent) {
+            if is_retry && uses_budget && result.as_ref().err().is_none_or(|failure| failure.was_sent) {
                 // `NOT_FOUND` shows as well as a reply does that the server can take retries.
                 let is_served = |it: &FailedAttempt| it.is_answer && self.rules.ends_call(it, true);
                 let has_succeeded = result.as_ref().err().is_none_or(is_served);
                 picker.with_budget(|budget| budget.retried(has_succeeded, now()));
-                if has_succeeded && refundable.is_some() {
+                if has_succeeded && self.rules.is_service_call() {
                     picker.with_budget(RetryBudget::refund);
                 }
             }
@@ -264,34 +264,19 @@ impl<'p> Driver<'p> {
         }
     }
 
-    /// Waits out the backoff after a status that the user's retry policy lists, and pays for the retry.
-    ///
-    /// As in gRPC, a throttled call gets its status at once. But the calls of a busy server fail together, and may be
-    /// more than the budget. So while the first of their retries are in flight, the others wait to see if those succeed.
+    /// Waits out the backoff after a status that the user's retry policy lists.
     ///
     /// # Errors
-    /// The call's time or the retry budget is used up.
+    /// The call's time is used up.
     async fn wait_by_policy(
         &self,
         picker: &impl Picker,
         failure: FailedAttempt,
         backoff: Duration,
     ) -> Result<(), SendError> {
-        let (failed_at, mut pause) = (now(), backoff);
-        loop {
-            let is_overdue = now().saturating_duration_since(failed_at) > backoff + REFUND_WAIT_MAX;
-            if is_overdue || picker.with_budget(|budget| budget.is_exhausted(self.began, now())) {
-                metrics::counter!(metric::ROUTER_OVER_BUDGET.name).increment(1);
-                return Err(self.error(failure, false));
-            }
-            Span::child("pause before retry").instrument(sleep(pause.min(self.time_left()))).await;
-            if self.time_left().is_zero() {
-                return Err(self.error(failure, true));
-            }
-            if picker.with_budget(|budget| budget.withdraw(false, self.began, now())) {
-                break;
-            }
-            pause = REFUND_RECHECK_INTERVAL;
+        Span::child("pause before retry").instrument(sleep(backoff.min(self.time_left()))).await;
+        if self.time_left().is_zero() {
+            return Err(self.error(failure, true));
         }
         let has_fixed_server = picker.has_fixed_server();
         let mut attempts = self.attempts();
@@ -323,18 +308,5 @@ impl<'p> Driver<'p> {
 impl Drop for Suspicion<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
-    }
-}
-
-impl<'p, P: Picker> Refundable<'p, P> {
-    fn new(picker: &'p P) -> Self {
-        picker.with_budget(|budget| budget.refundable += 1);
-        Self(picker)
-    }
-}
-
-impl<P: Picker> Drop for Refundable<'_, P> {
-    fn drop(&mut self) {
-        self.0.with_budget(|budget| budget.refundable = budget.refundable.saturating_sub(1));
     }
 }

@@ -310,6 +310,12 @@ impl Attempts {
         } else {
             left <= Remaining::Untried && (fact != Fact::Answered || !self.hold_left(rules, cause, now).is_zero())
         };
+        // A lost attempt with a pushback is the `UNAVAILABLE` of a proxy, or of another library's server.
+        if fact == Fact::Lost
+            && let Some(Pushback::RetryAfter(pause)) = Pushback::of(cause)
+        {
+            return (pause <= self.hold_left(rules, cause, now)).then_some(pause);
+        }
         match remedy {
             Remedy::PauseOf(pause) => Some(pause),
             _ if left == Remaining::WithLeader && cause.is_own_lack_of_leader() => Some(Duration::ZERO),
@@ -365,7 +371,9 @@ impl Attempts {
     /// Returns true if the call may have another attempt, whether that is a retry or a hedged request.
     fn allows_another(&self, rules: &CallRules<'_>) -> bool {
         let limit = rules.retry.map(|retry| retry.max_attempts).or(rules.is_service_call().then_some(DEFAULT_ATTEMPTS));
-        !self.is_stopped && limit.is_none_or(|limit| self.received() + self.in_flight < limit)
+        !self.is_stopped
+            && limit.is_none_or(|limit| self.received() + self.in_flight < limit)
+            && rules.runs_max.is_none_or(|limit| self.sent + self.in_flight < limit)
     }
 
     /// Returns the pause after a status that the user's policy lists: the server's pushback, or else the policy's backoff.

@@ -23,6 +23,7 @@ fn read(policy: &Policy) -> CallRules<'_> {
         backoff: CALL_BACKOFF,
         timeout: None,
         retry: None,
+        runs_max: None,
     }
 }
 

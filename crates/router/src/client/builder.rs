@@ -5,6 +5,8 @@ use std::{fmt, sync::Arc, time::Duration};
 use proconsul_mux::rustls::{ClientConfig, pki_types::ServerName};
 use tokio::runtime::Handle;
 
+#[cfg(feature = "tls")]
+use super::dial::TlsStart;
 use super::{BuildError, Client, Inner, dial::PortDialler};
 use crate::{
     Balance, ConnectByName, Dialler, Directory, Order, Policy, Router, RouterOptions, SERVICE_DIAL_TIMEOUT, TimeLimits,
@@ -74,7 +76,22 @@ impl ClientBuilder {
     /// Sets the plaintext byte before the TLS handshake. The default is Consul's 3. Nomad's is 4.
     #[cfg(feature = "tls")]
     pub fn tls_after_byte(mut self, byte: u8) -> Self {
-        self.port.tls_byte = Some(byte);
+        self.port.tls_start = Some(TlsStart::AfterByte(byte));
+        self
+    }
+
+    /// Begins each connection with the TLS handshake, without a byte before it, as `Port::tls` of `proconsul-mux` expects.
+    ///
+    /// ```
+    /// use proconsul_router::{Client, rustls::ClientConfig};
+    ///
+    /// fn client(config: ClientConfig) -> Result<Client, Box<dyn std::error::Error>> {
+    ///     Ok(Client::builder().servers(["jobs.internal:7000"]).tls(config, "jobs.internal".try_into()?).tls_first().build()?)
+    /// }
+    /// ```
+    #[cfg(feature = "tls")]
+    pub fn tls_first(mut self) -> Self {
+        self.port.tls_start = Some(TlsStart::First);
         self
     }
 
@@ -104,7 +121,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Chooses how calls are spread. By default, reads go by latency and load, and writes stay with one server until it fails.
+    /// Chooses how calls are spread. By default, reads go by latency and load. Writes go to one server, and leave it
+    /// when it fails or is silent for about a second, so a write can overtake one that has timed out.
     pub fn balance(self, balance: Balance) -> Self {
         Self { balance: Some(balance), ..self }
     }
@@ -132,7 +150,7 @@ impl ClientBuilder {
         if has_own_dialler && (port.type_byte.is_some() || port.has_tls()) {
             return Err(BuildError::DiallerConflict);
         }
-        if port.tls_byte.is_some() && !port.has_tls() {
+        if port.tls_start.is_some() && !port.has_tls() {
             return Err(BuildError::NoTls);
         }
         if datacenter.is_empty() {

@@ -22,9 +22,17 @@ const CONSUL_TLS_BYTE: u8 = 3;
 #[derive(Default)]
 pub(super) struct PortDialler {
     pub(super) type_byte: Option<u8>,
-    pub(super) tls_byte: Option<u8>,
+    pub(super) tls_start: Option<TlsStart>,
     #[cfg(feature = "tls")]
     pub(super) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
+}
+
+/// Where a connection has its TLS handshake.
+#[derive(Clone, Copy)]
+#[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "only the settings of TLS choose it"))]
+pub(super) enum TlsStart {
+    First,
+    AfterByte(u8),
 }
 
 impl PortDialler {
@@ -54,9 +62,10 @@ impl Dialler for PortDialler {
             let dialler = proconsul_mux::Dialler::new(Match::Byte(byte.ok_or_else(no_way)?)).timeout(Duration::MAX);
             #[cfg(feature = "tls")]
             let dialler = match self.tls.clone() {
-                Some((config, name)) => {
-                    dialler.tls(config, name).tls_after_byte(self.tls_byte.unwrap_or(CONSUL_TLS_BYTE))
-                }
+                Some((config, name)) => match self.tls_start.unwrap_or(TlsStart::AfterByte(CONSUL_TLS_BYTE)) {
+                    TlsStart::First => dialler.tls(config, name),
+                    TlsStart::AfterByte(byte) => dialler.tls(config, name).tls_after_byte(byte),
+                },
                 None => dialler,
             };
             Ok(Box::new(dialler.connect(server).await?) as Box<dyn Io>)

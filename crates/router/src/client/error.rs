@@ -74,8 +74,8 @@ pub enum BuildError {
     /// There is a dialler, and also a setting that only the built-in dialler follows.
     #[error("`dialler` makes the whole connection, so it cannot be combined with `type_byte` or `tls`")]
     DiallerConflict,
-    /// There is a byte that starts TLS, but no TLS configuration.
-    #[error("`tls_after_byte` needs a configuration from `tls`")]
+    /// A setting says where TLS starts, but there is no TLS configuration.
+    #[error("`tls_after_byte` and `tls_first` need a configuration from `tls`")]
     NoTls,
     /// The client was built outside a tokio runtime.
     #[error("there is no tokio runtime: build the client in an async function, or after `Runtime::enter`")]

@@ -251,9 +251,10 @@ impl GrpcChannel {
     ) -> Result<Response<AnswerBody>, Status> {
         self.add_token(&mut request)?;
         let routed = &self.0.routed;
+        let is_forwarded = routed.policy.protocol() == Protocol::Consul;
         let (span, request) = {
             let (mut parts, body) = request.into_parts();
-            (span::begin(&mut parts, routed.policy.protocol() == Protocol::Consul), GrpcRequest::new(parts, body))
+            (span::begin(&mut parts, is_forwarded), GrpcRequest::new(parts, body))
         };
         let permit = match (Arc::clone(&self.0.permits).try_acquire_owned(), request.deadline) {
             (Ok(permit), _) => Ok(Some(permit)),
@@ -261,14 +262,14 @@ impl GrpcChannel {
             (Err(_), Some(at)) => routed.router.in_runtime(|| timeout_at(at, self.permit())).await,
         };
         let mut result = match permit {
-            Ok(_) => routed.send(&request, timeout).await,
+            Ok(_) => routed.send(&request, timeout, &span).await,
             Err(_) => Err(answer::deadline_exceeded(true)),
         };
         if let (Ok(response), Ok(permit)) = (&mut result, permit) {
             response.body_mut().permit = permit;
         }
         request.body.settle();
-        span::end(span, &mut result);
+        span::responded(&span, &mut result, is_forwarded);
         result
     }
 }

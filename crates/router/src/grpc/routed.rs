@@ -22,7 +22,7 @@ use crate::{
     },
     policy::{Protocol, service_config::is_subscription},
     pool::Progress,
-    router::{Attempt, CONNECT, Exchange, MethodName, OpenCall, RoutedCall},
+    router::{Attempt, CONNECT, Exchange, MethodName, OpenCall, OpenSpan, RoutedCall},
 };
 
 /// Extension of a request: the [hash](crate::key_of) of the key by which its server is chosen.
@@ -74,6 +74,7 @@ impl Routed {
         &self,
         request: &GrpcRequest,
         timeout: Option<Duration>,
+        span: &OpenSpan,
     ) -> Result<Response<AnswerBody>, Status> {
         let GrpcRequest { parts, deadline, is_repeatable, .. } = request;
         let timeout = deadline
@@ -95,6 +96,7 @@ impl Routed {
         let to = Destination::Datacenter(&self.datacenter);
         let mut call = RoutedCall::new(&self.router.0, &policy, to, &outgoing, &options);
         call.method = path;
+        call.span = span.clone();
         call.route_by(parts);
         call.run(&exchange).await.map_err(|error| status_of(error, policy))
     }

@@ -79,7 +79,9 @@ impl MessageCount {
     }
 }
 
-/// Body of a channel's response. The call counts as in progress until it is dropped.
+/// Body of a channel's response. The call counts as in progress until it is dropped. The default is an empty body,
+/// which tonic needs for `with_interceptor`.
+#[derive(Default)]
 pub struct AnswerBody {
     /// `None`: the response has ended.
     open: Option<Box<OpenStream>>,
@@ -94,6 +96,8 @@ struct OpenStream {
     read_ahead: VecDeque<Piece>,
     /// The caller has taken data.
     has_begun: bool,
+    /// The peer [may be a proxy](lost_behind_proxy).
+    may_be_proxy: bool,
     deadline: Option<Instant>,
     /// The timer of the deadline. A response that came whole with its head needs none.
     timer: Option<Pin<Box<Sleep>>>,
@@ -117,6 +121,7 @@ impl AnswerBody {
             stream,
             read_ahead: VecDeque::new(),
             has_begun: false,
+            may_be_proxy: false,
             deadline,
             timer,
             response_timer: None,
@@ -127,9 +132,9 @@ impl AnswerBody {
         Self { open: Some(Box::new(open)), overload: None, permit: None }
     }
 
-    pub(crate) fn timed_by(mut self, timer: Option<Box<ResponseTimer>>) -> Self {
+    pub(crate) fn followed_with(mut self, timer: Option<Box<ResponseTimer>>, may_be_proxy: bool) -> Self {
         if let Some(open) = &mut self.open {
-            open.response_timer = timer;
+            (open.response_timer, open.may_be_proxy) = (timer, may_be_proxy);
         }
         self
     }
@@ -147,8 +152,11 @@ impl AnswerBody {
                 let data = match polled.map_err(|status| Cause::Grpc(Fact::Lost, status))? {
                     Poll::Pending if missing.is_some() => return Poll::Pending,
                     Poll::Ready(Ok(Piece::Data(data))) => data,
-                    Poll::Ready(Ok(trailers @ Piece::End(Some(_)))) => {
-                        open.read_ahead.push_back(trailers);
+                    Poll::Ready(Ok(Piece::End(Some(trailers)))) => {
+                        if let Some(status) = open.lost_before_message(&trailers).filter(|_| missing.is_none()) {
+                            return Poll::Ready(Err(Cause::Grpc(Fact::Lost, status)));
+                        }
+                        open.read_ahead.push_back(Piece::End(Some(trailers)));
                         break;
                     }
                     Poll::Ready(Err(error)) if error.failure.is_of_connection() => {
@@ -188,6 +196,10 @@ impl AnswerBody {
 }
 
 impl OpenStream {
+    fn lost_before_message(&self, trailers: &HeaderMap) -> Option<Status> {
+        if self.may_be_proxy && !self.has_begun { lost_behind_proxy(trailers) } else { None }
+    }
+
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         // The deadline comes first, because a busy stream always has a frame ready.
         let has_expired = match &mut self.timer {
@@ -212,7 +224,10 @@ impl OpenStream {
             Poll::Ready(Ok(Piece::End(None))) if is_due(self.deadline) => Some(Err(deadline_exceeded(false))),
             Poll::Ready(Ok(Piece::End(trailers))) => trailers.map(|mut trailers| {
                 take_not_run_mark(&mut trailers);
-                Ok(Frame::trailers(trailers))
+                match self.lost_before_message(&trailers) {
+                    Some(status) => Err(status),
+                    None => Ok(Frame::trailers(trailers)),
+                }
             }),
             Poll::Ready(Err(error)) => Some(Err(status(&error.failure, self.deadline))),
             Poll::Pending => {
@@ -326,6 +341,15 @@ pub(crate) fn status_of_cause(cause: Cause, may_have_run: bool) -> Status {
 
 fn is_due(deadline: Option<Instant>) -> bool {
     deadline.is_some_and(|deadline| deadline <= Instant::now() + DEADLINE_SLACK)
+}
+
+/// Returns the status of a head or of trailers if it is `UNAVAILABLE`, as a status that is not a handler's.
+///
+/// Envoy reports its own failures to gRPC callers in that way, with the HTTP status 200. So before the first message of
+/// a peer that may be a proxy, this status does not say whether a handler has run.
+pub(crate) fn lost_behind_proxy(fields: &HeaderMap) -> Option<Status> {
+    fields::find(fields, "grpc-status").filter(|code| *code == "14")?;
+    Some(with_outcome(Status::from_header_map(fields)?, true))
 }
 
 /// Returns the status for the head of a response that is no gRPC server's, such as the error page of a proxy.

@@ -31,6 +31,8 @@ pub(crate) struct Connection {
     pub(crate) handshake: Duration,
     /// The server has announced itself as `proconsul-rpc`'s. No handler of such a server can mark a call as not run.
     pub(crate) marks_refusals: bool,
+    /// The peer is neither a server of `proconsul-rpc` nor a port of Consul, and so may be a proxy.
+    pub(crate) may_be_proxy: bool,
 }
 
 /// What the connection's task shares with its calls. It has no `Debug`, because its buffers hold tokens.
@@ -91,7 +93,7 @@ impl Connection {
             handshake,
             settings.keepalive_while_idle,
         ));
-        Ok(Self { shared, handshake, marks_refusals })
+        Ok(Self { shared, handshake, marks_refusals, may_be_proxy: !is_known })
     }
 
     /// Returns the number of concurrent streams that the server allows.

@@ -29,6 +29,8 @@ use crate::{Cause, cause::Fact, pool::Progress};
 const PREVIOUS_KEY: HeaderName = HeaderName::from_static("grpc-previous-rpc-attempts");
 /// A server marks its refusals only for this agent, because other clients would pass the mark on.
 const USER_AGENT: &str = concat!("grpc-rust-proconsul/", env!("CARGO_PKG_VERSION"));
+/// The `grpc-encoding` that a server with layers adds to its plain HTTP requests.
+pub const NOT_GRPC_ENCODING: &str = "not-a-grpc-request";
 /// Room in a request's header block for all but the values of its metadata.
 const USUAL_HEAD_BYTES: usize = 256;
 
@@ -150,8 +152,13 @@ impl GrpcRequest {
         }
         self.reject_page(&head)?;
         change_response(progress, head.headers_mut());
+        let may_be_proxy = connection.may_be_proxy && !self.is_plain_http;
+        if may_be_proxy && let Some(status) = answer::lost_behind_proxy(head.headers()) {
+            return Err(Cause::Grpc(Fact::Lost, status));
+        }
         reader.cancels_request = settings.cancels_upload_with_response;
-        Ok(head.map(|()| AnswerBody::new(reader, Some((connection, in_flight)), self.deadline).timed_by(timer)))
+        let body = AnswerBody::new(reader, Some((connection, in_flight)), self.deadline);
+        Ok(head.map(|()| body.followed_with(timer, may_be_proxy)))
     }
 
     /// Opens a stream, starts the upload, and waits for the head of the response. Dropping the future cancels the stream at once.
@@ -221,7 +228,7 @@ impl GrpcRequest {
             has_agent |= name == header::USER_AGENT;
             let is_replaced =
                 attempts_before > 0 && name == PREVIOUS_KEY || self.deadline.is_some() && name == deadline::TIMEOUT_KEY;
-            if !is_replaced {
+            if !is_replaced && !is_of_rest_request(&head.headers, name, value) {
                 hpack::put_field(block, name, value);
             }
         }
@@ -240,6 +247,14 @@ impl GrpcRequest {
             deadline::put_field(block, at.saturating_duration_since(Instant::now()));
         }
     }
+}
+
+/// Returns true for a header that a REST handler has forwarded as metadata, and that would make the gRPC call fail.
+fn is_of_rest_request(headers: &HeaderMap, name: &HeaderName, value: &HeaderValue) -> bool {
+    // A request of another type keeps the invalid encoding, which guards the layers of the server that has added it.
+    let is_grpc =
+        || headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+    (name == header::CONTENT_LENGTH || name == header::HOST || value == NOT_GRPC_ENCODING) && is_grpc()
 }
 
 /// Applies the header changes of the attempt's split, and then its route's, as Envoy does.

@@ -49,7 +49,7 @@ impl Connect for ConnectByName {
     fn connect<'a>(&'a self, to: &'a Peer) -> BoxFuture<'a, Result<Arc<dyn Session>, Arc<DialError>>> {
         Box::pin(async move {
             let session = RpcSession::dial(self.dial(&to.name, Route::RpcMulti), &self.session).await?;
-            Ok(Arc::new(session) as Arc<dyn Session>)
+            Ok(Arc::new(session.checking_port(&to.name)) as Arc<dyn Session>)
         })
     }
 

@@ -24,6 +24,7 @@ use tokio::{
 use super::{
     calls::Calls,
     connect::{Call, RequestExtras, Session},
+    wrong_port,
 };
 use crate::{
     Cause, Io,
@@ -75,6 +76,8 @@ pub struct RpcSession {
     is_compact: AtomicBool,
     idle_streams_max: usize,
     token: Option<Arc<Secret>>,
+    /// See [`checking_port`](Self::checking_port).
+    checked_server: Option<Arc<str>>,
     end: watch::Receiver<End>,
     /// The connection's task closes it when this is gone.
     _held: oneshot::Sender<()>,
@@ -113,6 +116,7 @@ impl RpcSession {
             is_compact: AtomicBool::new(false),
             idle_streams_max: options.idle_streams_max,
             token: None,
+            checked_server: None,
             end,
             _held: held,
         }
@@ -124,6 +128,13 @@ impl RpcSession {
         // Idle streams have the earlier token.
         self.calls.close_idle();
         Self { token, ..self }
+    }
+
+    /// Makes the calls to a port that is no RPC port fail at once, with an error that names the likely mistakes. No call
+    /// waits for this check, so a server that is slow or paused is treated as without it.
+    pub(super) fn checking_port(self, server: &Arc<str>) -> Self {
+        self.control.provoke_http_server();
+        Self { checked_server: Some(Arc::clone(server)), ..self }
     }
 
     /// Starts a session on the connection that `dial` makes, as [`start`](Self::start) does. The time that it takes tells how long the
@@ -240,7 +251,11 @@ impl RpcSession {
             }
             Err(error) => {
                 drop(progress);
-                Err(Box::pin(self.cause_of(error)).await)
+                let cause = Box::pin(self.cause_of(error)).await;
+                match &self.checked_server {
+                    Some(server) if !self.control.has_pong() => Err(wrong_port::explain(server, cause)),
+                    _ => Err(cause),
+                }
             }
         }
     }

@@ -3,7 +3,7 @@ use std::{
     future::poll_fn,
     pin::pin,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     task::{Poll, ready},
@@ -14,14 +14,14 @@ use futures_util::{FutureExt, future::OptionFuture};
 use parking_lot::Mutex;
 use proconsul_budget::SharedAlarm;
 
-use super::{RoutedCall, exchange::Exchange, finished::code_of_drop};
+use super::{OpenSpan, RoutedCall, exchange::Exchange, finished::code_of_drop};
 use crate::{
     Cause, Destination, FinalStatus, Outcome, Peer, Persistence, Pick, Pool,
     attempts::{DialPause, Driver, FailedAttempt},
     budget::QUERY_ACCEPTED_AFTER,
     liveness::{Liveness, PING_TIMEOUT, SILENCE, Standing, now, sleep_until},
     picker::Fitness,
-    policy::consul::SILENCE_DIAL_PAUSE,
+    policy::{Protocol, consul::SILENCE_DIAL_PAUSE},
     pool::Progress,
 };
 
@@ -60,6 +60,8 @@ pub(crate) struct Attempt<'c> {
     /// The transport has returned `Pending`. Until then, the time of the pick stands for the clock.
     has_waited: AtomicBool,
     has_ended: AtomicBool,
+    /// The span of an attempt at a user's service over net/rpc.
+    pub(super) span: OnceLock<OpenSpan>,
 }
 
 #[derive(Clone)]
@@ -90,9 +92,20 @@ impl<'c> Attempt<'c> {
         if let Some(reporter) = call.reporter() {
             reporter.attempt_started(call.method);
         }
+        call.span.set_server(&pick.server);
         let [has_dialled, has_waited, has_ended] = Default::default();
         let is_hedge = call.driver.is_hedging();
-        Self { call, pick, deadline, is_hedge, stage: Mutex::new(Stage::Starting), has_dialled, has_waited, has_ended }
+        Self {
+            call,
+            pick,
+            deadline,
+            is_hedge,
+            stage: Mutex::new(Stage::Starting),
+            has_dialled,
+            has_waited,
+            has_ended,
+            span: OnceLock::new(),
+        }
     }
 
     pub(crate) fn pool(&self) -> &Pool {
@@ -148,8 +161,14 @@ impl<'c> Attempt<'c> {
                 }
                 supervisor.get_or_insert_with(|| self.supervise().boxed()).poll_unpin(cx).map(Err)
             });
-            exchange.span(&self.pick.server).instrument_fallible(supervised).await
+            let mut span = exchange.span(&self.pick.server);
+            // Consul's errors have classes of their own, such as `no_leader`, which say more than a status code.
+            if span.is_recording() && self.call.driver.rules.policy.protocol() == Protocol::Service {
+                self.span.get_or_init(|| OpenSpan::take_over(&mut span));
+            }
+            span.instrument_fallible(supervised).await
         };
+        self.call.span.set_server(&self.pick.server);
         self.has_ended.store(true, Relaxed);
         let (cause, response) = match result {
             Ok(mut output) => match E::error_in(&output) {

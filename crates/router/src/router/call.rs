@@ -13,7 +13,7 @@ use proconsul_trace::Span;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    Attempt, Exchange, Inner,
+    Attempt, Exchange, Inner, OpenSpan,
     consul::stale_reads::{Query, datacenter_of},
     finished::{CallReporter, code_of_drop},
 };
@@ -54,6 +54,8 @@ pub(crate) struct RoutedCall<'c> {
     /// The call's final status has been reported, or is left to an [`OpenCall`](super::OpenCall).
     is_finished: AtomicBool,
     reporter: OnceLock<CallReporter>,
+    /// The span of a gRPC call. On net/rpc, each attempt has a span.
+    pub(crate) span: OpenSpan,
     /// What a read of Consul's asks for.
     pub(crate) query: Option<Query>,
     /// See [`SendOptions::seen_index`].
@@ -86,9 +88,18 @@ impl<'c> RoutedCall<'c> {
         let persistence = if has_choice { options.persistence } else { Persistence::Once };
         let query = (has_choice && is_repeatable && policy.protocol() == Protocol::Consul).then(|| Query::of(request));
         let is_sticky = options.is_sticky || query.is_some_and(|query| query.is_stale);
-        let retry = options.retry;
-        let driver =
-            Driver::new(CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout, retry });
+        let SendOptions { retry, runs_max, .. } = *options;
+        let driver = Driver::new(CallRules {
+            policy,
+            is_repeatable,
+            waits,
+            persistence,
+            hold,
+            backoff,
+            timeout,
+            retry,
+            runs_max,
+        });
         let mut call = Self {
             router,
             to,
@@ -103,6 +114,7 @@ impl<'c> RoutedCall<'c> {
             point: AtomicU16::new(0),
             is_finished: AtomicBool::new(false),
             reporter: OnceLock::new(),
+            span: OpenSpan::default(),
             query,
             seen_index: options.seen_index,
             key: options.key,
@@ -186,6 +198,7 @@ impl<'c> RoutedCall<'c> {
             && let Some(status) = status
             && let Some(reporter) = self.reporter()
         {
+            self.span.finish(status.code);
             reporter.call_finished(&status, now.saturating_duration_since(self.driver.began));
         }
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    Attempt, Inner,
+    Attempt, Inner, OpenSpan,
     finished::{CallReporter, code_of_drop},
 };
 use crate::{
@@ -31,6 +31,7 @@ pub struct OpenCall {
     router: Option<Weak<Inner>>,
     method: MethodName,
     reporter: Option<CallReporter>,
+    span: OpenSpan,
     pick: Pick,
     call_began: Instant,
     deadline: Option<Instant>,
@@ -45,6 +46,7 @@ impl OpenCall {
             router: Some(Arc::downgrade(router)),
             method,
             reporter: attempt.call.reporter().cloned(),
+            span: attempt.span.get().unwrap_or(&attempt.call.span).clone(),
             pick: attempt.pick.copy(),
             call_began: attempt.call.driver.began,
             deadline: None,
@@ -88,6 +90,7 @@ impl OpenCall {
         {
             router.judge(&self.pick, Finished { status, latency, says_unavailable }, now);
         }
+        self.span.finish(code);
         if let Some(reporter) = &self.reporter {
             reporter.attempt_finished(&status, now.saturating_duration_since(self.pick.began));
             reporter.call_finished(&status, now.saturating_duration_since(self.call_began));

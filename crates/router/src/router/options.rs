@@ -53,6 +53,8 @@ pub struct SendOptions<'a> {
     pub is_sticky: bool,
     /// The statuses after which the call is made again, even if it is not repeatable.
     pub retry: Option<&'a RetryPolicy>,
+    /// Most attempts that may have reached a handler.
+    pub(crate) runs_max: Option<u32>,
     /// Index that the caller of a sticky blocking query has seen. A hedged request whose reply has a lower `Index` does not win.
     #[doc(hidden)]
     pub seen_index: u64,

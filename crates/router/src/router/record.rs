@@ -160,8 +160,11 @@ impl Attempt<'_> {
         }
     }
 
-    /// Reports the attempt's final status to the metrics.
+    /// Reports the attempt's final status to its span and to the metrics.
     pub(super) fn report(&self, status: &FinalStatus<'_>, now: Instant) {
+        if let Some(span) = self.span.get() {
+            span.finish(status.code);
+        }
         if let Some(reporter) = self.call.reporter() {
             reporter.attempt_finished(status, now.saturating_duration_since(self.pick.began));
         }
@@ -230,7 +233,7 @@ impl Attempt<'_> {
             }
             (Stage::Starting | Stage::Connecting(_), Cause::TimedOut(_)) => Outcome::Abandoned,
             // A connection that has not read a request has retired in good order, unless it is a new session that nobody has greeted.
-            (Stage::Sent(_), Cause::Open(_))
+            (Stage::Sent(_), Cause::Open(_) | Cause::Dial(_))
                 if rules.policy.protocol() == Protocol::Consul && self.has_dialled.load(Relaxed) =>
             {
                 outcome

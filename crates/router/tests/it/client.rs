@@ -17,7 +17,7 @@ use proconsul_router::{
 };
 use serde::de::IgnoredAny;
 use tokio::{
-    io::{AsyncReadExt, duplex},
+    io::{AsyncReadExt, AsyncWriteExt, duplex},
     net::TcpListener,
     sync::watch,
     task::JoinSet,
@@ -52,14 +52,14 @@ async fn serve(name: String, calls: Arc<AtomicUsize>, io: impl Io + 'static) {
     let _end = server.serve_session(io, std::net::SocketAddr::from(([127, 0, 0, 1], 1))).await;
 }
 
-/// Servers in memory, of any name. The server `crashes` loses each connection after a second.
+/// Servers in memory, of any name. A server whose name begins with `crashes` loses each connection after a second.
 #[derive(Clone, Default)]
 struct InMemory(Arc<AtomicUsize>);
 
 impl Dialler for InMemory {
     fn dial<'a>(&'a self, server: &'a str, _: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
         let (here, there) = duplex(64 * 1024);
-        let lifetime = if server == "crashes" { SEC } else { 3600 * SEC };
+        let lifetime = if server.starts_with("crashes") { SEC } else { 3600 * SEC };
         tokio::spawn(timeout(lifetime, serve(server.to_owned(), Arc::clone(&self.0), there)));
         Box::pin(ready(Ok(Box::new(here) as Box<dyn Io>)))
     }
@@ -146,6 +146,62 @@ async fn a_read_that_was_lost_is_sent_again_and_a_write_is_not() {
     assert_eq!(servers.0.load(SeqCst), 2);
     assert!(client().read::<bool>("Test.Slow", &()).await.unwrap());
     assert!(client().call::<Slow<true>>(&()).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_that_crashes_its_servers_runs_three_times_and_refusals_do_not_count() {
+    let servers = InMemory::default();
+    let names = ["crashes-1", "crashes-2", "crashes-3", "crashes-4", "crashes-5", "crashes-6"];
+    let client = builder(&names).dialler(servers.clone()).build().unwrap();
+    assert!(client.read::<bool>("Test.Slow", &()).await.unwrap_err().may_have_run());
+    assert_eq!(servers.0.load(SeqCst), 3);
+    // The fourth attempt succeeds.
+    assert!(builder(&["a"]).build().unwrap().read::<bool>("Test.Elect", "No cluster leader").await.unwrap());
+}
+
+#[tokio::test]
+async fn the_error_of_a_wrong_port_or_setting_names_the_mistake() {
+    let error_at = async |address| {
+        let client = Client::builder().servers([address]).retry_for(SEC / 10).build().unwrap();
+        client.read::<()>("Status.Ping", &()).await.unwrap_err().to_string()
+    };
+    let other_byte = listen("127.0.0.1", 3, watch::Sender::default().subscribe()).await;
+    let error = error_at(other_byte).await;
+    assert!(["RPC port", "type byte", "TLS"].iter().all(|part| error.contains(part)), "{error}");
+
+    // Like Go's HTTP server, this one says nothing before the end of the request line.
+    let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = http.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        let mut open = Vec::new();
+        while let Ok((mut io, _)) = http.accept().await {
+            while io.read_u8().await.is_ok_and(|byte| byte != b'\n') {}
+            drop(io.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await);
+            open.push(io);
+        }
+    });
+    let error = error_at(address).await;
+    assert!(error.contains("this is an HTTP port: give the server's RPC port"), "{error}");
+}
+
+/// Accepts each connection at once, as the kernel of a paused process does, and serves it after this time.
+struct Paused(Duration);
+
+impl Dialler for Paused {
+    fn dial<'a>(&'a self, server: &'a str, _: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
+        let ((here, there), resumes, name) = (duplex(64 * 1024), sleep(self.0), server.to_owned());
+        tokio::spawn(async move {
+            resumes.await;
+            serve(name, Arc::default(), there).await;
+        });
+        Box::pin(ready(Ok(Box::new(here) as Box<dyn Io>)))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_is_paused_is_not_taken_for_a_wrong_port() {
+    let client = builder(&["a"]).dialler(Paused(35 * SEC)).build().unwrap();
+    client.write::<()>("Status.Ping", &()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -73,6 +73,18 @@ impl Control {
         self.shared.lock().session.has_extension()
     }
 
+    /// See [`Session::provoke_http_server`](crate::Session::provoke_http_server).
+    #[doc(hidden)]
+    pub fn provoke_http_server(&self) {
+        self.shared.lock().provoke_http_server();
+    }
+
+    /// Returns true if the peer has responded to any ping.
+    #[doc(hidden)]
+    pub fn has_pong(&self) -> bool {
+        self.shared.lock().session.has_pong()
+    }
+
     /// Pings the peer, and returns the round-trip time.
     ///
     /// # Errors

@@ -251,6 +251,11 @@ impl Inner {
         Some(answered)
     }
 
+    pub(super) fn provoke_http_server(&mut self) {
+        self.session.provoke_http_server();
+        self.wake_driver();
+    }
+
     pub(super) fn go_away(&mut self) {
         if self.is_running() && !self.session.is_local_gone() {
             self.session.go_away(crate::Code::Normal);

@@ -35,6 +35,19 @@ impl Extension {
 }
 
 impl<T> Session<T> {
+    /// Sends a ping whose ID is a blank line. An HTTP server waits silently for the end of a request line, and responds to
+    /// this one with an error. So it can be told from a yamux server that is paused.
+    #[doc(hidden)]
+    pub fn provoke_http_server(&mut self) {
+        self.control(Kind::Ping, Flags::SYN, 0, u32::from_be_bytes(*b"\r\n\r\n"));
+    }
+
+    /// Returns true if the peer has responded to any ping.
+    #[doc(hidden)]
+    pub fn has_pong(&self) -> bool {
+        self.has_pong
+    }
+
     /// Accepts the extension if a ping of the peer offers it.
     #[doc(hidden)]
     pub fn support_extension(&mut self) {

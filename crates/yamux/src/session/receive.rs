@@ -300,6 +300,7 @@ impl<T> Session<T> {
             return None;
         }
         let id = PingId(header.length);
+        self.has_pong = true;
         self.extension.on_pong(header.flags);
         self.on_keepalive_pong(id, now);
         let place = self.pings.iter().position(|(asked, _)| *asked == id)?;

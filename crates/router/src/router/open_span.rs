@@ -1,0 +1,45 @@
+//! A client's span, which gets the final status that the metrics get.
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use proconsul_trace::Span;
+
+use crate::{Code, Peer};
+
+/// The span of a gRPC call or of a net/rpc attempt. Clones are the same span, and the first status ends it.
+///
+/// It is a null pointer unless the span is recorded.
+#[derive(Clone, Default)]
+pub(crate) struct OpenSpan(Option<Arc<Mutex<Recording>>>);
+
+#[derive(Default)]
+struct Recording {
+    span: Span,
+    /// The server of a gRPC call's latest attempt.
+    server: Option<Arc<Peer>>,
+}
+
+impl OpenSpan {
+    /// Takes over a span that is recorded, and leaves in its place one that only carries its context.
+    pub(crate) fn take_over(span: &mut Span) -> Self {
+        let Some(context) = span.context().filter(|_| span.is_recording()).cloned() else { return Self(None) };
+        let span = std::mem::replace(span, Span::carrying(context));
+        Self(Some(Arc::new(Mutex::new(Recording { span, server: None }))))
+    }
+
+    pub(crate) fn set_server(&self, server: &Arc<Peer>) {
+        if let Some(recording) = &self.0 {
+            recording.lock().server = Some(Arc::clone(server));
+        }
+    }
+
+    /// Ends the span. On a client, every status but `OK` is an error.
+    pub(crate) fn finish(&self, code: Code) {
+        let Some(recording) = &self.0 else { return };
+        let Recording { mut span, server } = std::mem::take(&mut *recording.lock());
+        if let Some(server) = server {
+            span.set_server(server.address);
+        }
+        span.set_status(code.name(), code != Code::Ok);
+    }
+}
