@@ -1,4 +1,7 @@
-//! Registers a service with its check on a node of its own, finds it, and takes it away.
+//! Registers an external service in the catalog, on a node of its own, finds it, and deregisters it.
+//!
+//! The catalog only stores the entry. Nobody checks the service's health, and the entry stays if the program dies. A
+//! service that needs a health check registers with its agent, through the HTTP API or `proconsul-mesh`.
 //!
 //! `cargo run -p proconsul-client --example registration -- 127.0.0.1:8300`
 use anyhow::{Result, ensure};
@@ -6,7 +9,6 @@ use proconsul_client::{
     AskQuery, Client, Transport,
     structs::{
         catalog::{DeregisterRequest, RegisterRequest, ServiceSpecificRequest},
-        check::HealthCheck,
         methods::catalog,
         service::NodeService,
     },
@@ -28,19 +30,10 @@ pub(crate) async fn run(client: &Client) -> Result<()> {
         tags: Some(vec!["v1".into()]),
         ..NodeService::default()
     };
-    let check = HealthCheck {
-        node: NODE.into(),
-        check_id: "example-web-answers".into(),
-        name: "it answers".into(),
-        status: "passing".into(),
-        service_id: "example-web".into(),
-        ..HealthCheck::default()
-    };
     let registration = RegisterRequest {
         node: NODE.into(),
         address: "10.0.0.7".into(),
         service: Some(service),
-        check: Some(check),
         ..RegisterRequest::default()
     };
     client.call::<catalog::Register>(&registration).await?;

@@ -1,5 +1,10 @@
 //! The client.
-use std::{borrow::Cow, fmt, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    fmt,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use proconsul_router::{Destination, Outgoing, Persistence, SendError, waits_for_news};
@@ -11,6 +16,7 @@ use tokio::time::{Instant, timeout};
 use crate::{
     CallError, CallOptions, Cause, ConnectError, Dialler, Options, Transport, Watch, WatchOptions,
     cluster::{Found, HERE},
+    error::Failure,
     gate::Gates,
     is_repeatable, lifetime, persistence_of,
     servers::Servers,
@@ -28,6 +34,8 @@ struct Inner {
     way: Way,
     gates: Gates,
     options: Arc<Options>,
+    /// The warning about keys with a leading slash.
+    slash_warning: Once,
 }
 
 /// Way to the servers.
@@ -63,12 +71,22 @@ impl Client {
         let names: Vec<_> = servers.into_iter().map(Into::into).collect();
         let options = Arc::new(options);
         let servers = Servers::new(&names, dialler, &options);
-        Self(Arc::new(Inner { way: Way::Given(servers), gates: Gates::new(&options), options }))
+        Self(Arc::new(Inner {
+            way: Way::Given(servers),
+            gates: Gates::new(&options),
+            options,
+            slash_warning: Once::new(),
+        }))
     }
 
     /// The client of a cluster.
     pub(crate) fn of(cluster: Found, options: Options) -> Self {
-        Self(Arc::new(Inner { way: Way::Found(cluster), gates: Gates::new(&options), options: Arc::new(options) }))
+        Self(Arc::new(Inner {
+            way: Way::Found(cluster),
+            gates: Gates::new(&options),
+            options: Arc::new(options),
+            slash_warning: Once::new(),
+        }))
     }
 
     /// Calls a method.
@@ -92,9 +110,22 @@ impl Client {
         M::Request: Serialize,
         M::Reply: DeserializeOwned,
     {
-        let here = |cause| self.failed(M::ROW, cause);
+        self.call_with_outcome::<M>(request, options).await.map_err(|failure| failure.error)
+    }
+
+    /// As [`call_with`](Self::call_with), with an error that says whether the call may have run.
+    pub(crate) async fn call_with_outcome<M: Method>(
+        &self,
+        request: &M::Request,
+        options: CallOptions,
+    ) -> Result<M::Reply, Failure>
+    where
+        M::Request: Serialize,
+        M::Reply: DeserializeOwned,
+    {
+        let here = |cause: Cause| Failure { may_have_run: !cause.is_unsent(), error: self.failed(M::ROW, cause) };
         let body = proconsul_msgpack::to_vec(request).map_err(|error| here(Cause::Encode(Arc::new(error))))?;
-        let reply = self.call_raw(M::ROW, &body, options).await?;
+        let reply = self.send(M::ROW, &body, options).await?;
         proconsul_msgpack::from_bytes(&reply).map_err(|error| here(Cause::Decode(Arc::new(error))))
     }
 
@@ -126,12 +157,17 @@ impl Client {
         body: &[u8],
         options: CallOptions,
     ) -> Result<Bytes, CallError> {
+        self.send(row, body, options).await.map_err(|failure| failure.error)
+    }
+
+    async fn send(&self, row: &'static MethodRow, body: &[u8], options: CallOptions) -> Result<Bytes, Failure> {
         let limit = match options.timeout {
             None => lifetime(row, body, &self.0.options),
             Some(limit) => Some(limit).filter(|limit| !limit.is_zero()),
         };
         let body = &*self.0.options.token.as_ref().map_or(Cow::Borrowed(body), |token| token.add_to(body));
-        let unsent = |cause| CallError { attempts: 0, ..self.failed(row, cause) };
+        let unsent =
+            |cause| Failure { error: CallError { attempts: 0, ..self.failed(row, cause) }, may_have_run: false };
         let began = Instant::now();
         let gate = self.0.gates.of(body);
         let longest = limit.unwrap_or(Duration::MAX);
@@ -152,11 +188,16 @@ impl Client {
         // The router gives each attempt of a blocking query its full time, but a limit that the caller has set is for all of them.
         let overall = if call.waits && options.timeout.is_some() { call.timeout } else { None };
         let send = || router.send(Destination::Datacenter(HERE), call, persistence.into());
+        let timed_out = |_| Failure { error: self.failed(row, Cause::TimedOut(longest)), may_have_run: true };
         let result = match overall {
             None => send().await,
-            Some(left) => timeout(left, send()).await.map_err(|_| self.failed(row, Cause::TimedOut(longest)))?,
+            Some(left) => timeout(left, send()).await.map_err(timed_out)?,
         };
-        result.map_err(|error| self.0.call_error(row, error, longest))
+        result.map_err(|error| {
+            let has_reached_handler = error.may_have_run();
+            let error = self.0.call_error(row, error, longest);
+            Failure { may_have_run: has_reached_handler && !error.is_rejection(), error }
+        })
     }
 
     /// Repeats a blocking query, and yields every reply that differs from the previous reply: see [`Watch`].
@@ -193,6 +234,18 @@ impl Client {
         match &self.0.way {
             Way::Given(servers) => servers.close().await,
             Way::Found(cluster) => cluster.router.pool().close().await,
+        }
+    }
+
+    /// Warns once of a key or a prefix that begins with a slash.
+    pub(crate) fn check_key(&self, key: &[u8]) {
+        if key.starts_with(b"/") {
+            self.0.slash_warning.call_once(|| {
+                tracing::warn!(
+                    key = ?String::from_utf8_lossy(key),
+                    "a key begins with a slash, so Consul's other clients cannot read, delete or lock it: remove the slash"
+                );
+            });
         }
     }
 

@@ -21,6 +21,13 @@ pub struct CallError {
     pub cause: Cause,
 }
 
+/// A failed call, with what is known about all its attempts.
+pub(crate) struct Failure {
+    pub(crate) error: CallError,
+    /// False only if no server can have applied the call.
+    pub(crate) may_have_run: bool,
+}
+
 impl CallError {
     /// Advice on a retry. A write is not repeated once a server may have applied it.
     pub fn advice(&self, operation: Operation) -> Advice {
@@ -35,10 +42,24 @@ impl CallError {
         }
     }
 
-    /// Returns whether a server has refused the call for good, so that a retry is of no use.
-    pub(crate) fn is_final(&self) -> bool {
-        self.answered()
-            .is_some_and(|text| !text.advice().may_retry() && !WireText::is_token_limit(text.as_str().as_bytes()))
+    /// Returns true if a server has denied the call's token, so that the call has not run and a retry is of no use.
+    pub(crate) fn is_denial(&self) -> bool {
+        let denials = [WireText::PERMISSION_DENIED, WireText::ACL_NOT_FOUND];
+        self.original_text().is_some_and(|text| denials.iter().any(|denial| text.starts_with(denial.as_str())))
+    }
+
+    /// Returns true if a server's error shows that the call was not applied, although it has passed the dispatch.
+    pub(crate) fn is_rejection(&self) -> bool {
+        let without_route = [WireText::NO_PATH_TO_DATACENTER, WireText::DATACENTER_NOT_AVAILABLE];
+        self.is_denial()
+            || self.original_text().is_some_and(|text| {
+                WireText::is_token_limit(text.as_bytes()) || without_route.iter().any(|known| text == known.as_str())
+            })
+    }
+
+    /// Returns a server's error without the words of the servers that have forwarded the call.
+    fn original_text(&self) -> Option<&str> {
+        Some(self.answered()?.as_str().trim_start_matches("rpc error making call: "))
     }
 
     /// The error with its causes in one line, for logs.
@@ -50,6 +71,22 @@ impl CallError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_error_that_proves_it_counts_as_a_rejection() {
+        for (text, is_rejection) in [
+            ("Permission denied: token lacks key:write", true),
+            ("rpc error making call: ACL not found", true),
+            ("No path to datacenter", true),
+            ("leadership lost while committing log", false),
+            ("rpc error making call: EOF", false),
+            ("apply failed: Permission denied", false),
+        ] {
+            let cause = Cause::Answered(WireText::other(text));
+            let error = CallError { method: "KVS.Apply", peer: "a".into(), attempts: 1, cause };
+            assert_eq!(error.is_rejection(), is_rejection, "{text}");
+        }
+    }
 
     #[test]
     fn an_error_says_what_failed_where_and_why() {

@@ -13,6 +13,8 @@ pub const KV_VALUE_BYTES_MAX: usize = 512 * 1024;
 
 /// The key/value store of a cluster, from [`Client::kv`]. Keys and values are text or bytes.
 ///
+/// Do not begin a key with a slash. It stays a part of the key, which Consul's other clients then cannot reach.
+///
 /// ```
 /// # async fn example(client: proconsul_client::Client) -> Result<(), proconsul_client::KvError> {
 /// let kv = client.kv();
@@ -170,6 +172,7 @@ impl Kv {
     }
 
     fn query(&self, key: &[u8]) -> KeyRequest {
+        self.client.check_key(key);
         KeyRequest { key: key.into(), ..self.template.clone() }
     }
 
@@ -177,6 +180,7 @@ impl Kv {
         if value.len() > self.value_bytes_max {
             return Err(KvError::TooLarge { bytes: value.len(), limit: self.value_bytes_max });
         }
+        self.client.check_key(key);
         let mut request = KvsRequest { op, datacenter: self.template.datacenter.clone(), ..KvsRequest::default() };
         request.write_request.token = self.template.query_options.token.clone();
         request.dir_ent.key = key.into();

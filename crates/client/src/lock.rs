@@ -1,18 +1,20 @@
 //! A lock: a key that one session holds.
+mod key_use; // the writes that lock and release a key
+
 use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
-    kvs::{DirEntry, IndexedDirEntries, KeyRequest, KvOp, KvsRequest},
-    methods::kvs::{Apply, Get},
+    kvs::{DirEntry, IndexedDirEntries, KeyRequest},
+    methods::kvs::Get,
 };
 use tokio::{
-    runtime::Handle,
     sync::watch,
     time::{Instant, sleep},
 };
 
+use self::key_use::KeyUse;
 use crate::{
     AskQuery, CallError, Session, Watch,
     lease::{End, Lease},
@@ -35,7 +37,7 @@ const CONFIRMATIONS: u32 = 4;
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError {
-    /// A call failed. The session may hold the key all the same: try again, or close the session.
+    /// A call failed. If it was a write that may have been applied, the session has [ended](Session::is_ended) too.
     #[error("the lock could not be taken")]
     Call(#[from] CallError),
     /// The key exists and is no lock: its flags differ from [`LOCK_FLAGS`].
@@ -51,6 +53,9 @@ pub enum LockError {
 /// One task watches the key, and has the leader confirm the lock again and again. When the lock is dropped, also after a loss, another
 /// task releases the key as soon as a server can be reached; [`release`](Self::release) tells whether that worked. A key that a session
 /// has locked several times is released with the last of these locks.
+///
+/// If it is unknown whether a server has applied a write that locks or releases a key, the session ends. All its locks
+/// are then lost, and their keys are free after the lock delay.
 pub struct Lock {
     held: KeyUse,
     index: u64,
@@ -63,12 +68,6 @@ struct Acquired {
     /// When the confirmation was requested.
     asked: Instant,
     index: u64,
-}
-
-/// Use of a key by one lock, which exists or is being taken. Dropping the last use of a key releases the key.
-struct KeyUse {
-    session: Session,
-    entry: DirEntry,
 }
 
 impl Session {
@@ -95,16 +94,21 @@ impl Session {
         if self.is_ended() {
             return Err(LockError::Ended);
         }
-        let held = KeyUse::begin(self, self.lock_entry(key, value)).await;
+        let held = KeyUse::begin(self, self.lock_entry(key, value));
         let read = self.client().call::<Get>(&self.question(held.key())).await?;
         if !self.could_take(&read)? {
             return Ok(None);
         }
-        Ok(held.take().await?.map(|acquired| Lock::new(held, acquired)))
+        match self.acquire(&held).await? {
+            Some(acquired) => Ok(Some(Lock::new(held, acquired))),
+            None if self.is_ended() => Err(LockError::Ended),
+            None => Ok(None),
+        }
     }
 
     fn lock_entry(&self, key: impl Into<GoStr>, value: impl Into<Bytes>) -> DirEntry {
         let (key, session) = (key.into(), self.id().clone());
+        self.client().check_key(key.as_bytes());
         DirEntry { key, value: Some(value.into()), flags: LOCK_FLAGS, session, ..DirEntry::default() }
     }
 
@@ -114,12 +118,12 @@ impl Session {
     }
 
     async fn take(&self, entry: DirEntry) -> Result<Lock, LockError> {
-        let held = KeyUse::begin(self, entry).await;
+        let held = KeyUse::begin(self, entry);
         let mut watch = self.client().watch::<Get>(self.question(held.key()));
         let mut read = watch.next().await?;
         loop {
             let is_free = self.could_take(&read)?;
-            if is_free && let Some(acquired) = held.take().await? {
+            if is_free && let Some(acquired) = self.acquire(&held).await? {
                 return Ok(Lock::new(held, acquired));
             }
             // Another session was faster, which the watch reports, or the lock delay is not over.
@@ -144,9 +148,16 @@ impl Session {
         read.entries.iter().flatten().next().is_some_and(|entry| entry.session == *self.id())
     }
 
-    async fn apply(&self, op: KvOp, entry: &DirEntry) -> Result<bool, CallError> {
-        let request = KvsRequest { op, dir_ent: entry.clone(), ..KvsRequest::default() };
-        self.client().call::<Apply>(&self.sign(request)).await
+    /// Locks the key if that is possible now.
+    async fn acquire(&self, held: &KeyUse) -> Result<Option<Acquired>, CallError> {
+        if !held.lock().await? {
+            return Ok(None);
+        }
+        // The reply to a write has no index. While the session holds the key, the key's index lies within its tenure.
+        let asked = Instant::now();
+        let read = self.client().call::<Get>(&self.question(held.key())).await?;
+        let entry = read.entries.iter().flatten().find(|entry| entry.session == *self.id());
+        Ok(entry.map(|entry| Acquired { asked, index: entry.raft_index.modify_index }))
     }
 
     /// Follows a lock that was confirmed as of `asked`, until it is lost or its [`Lock`] is dropped.
@@ -218,103 +229,30 @@ impl Lock {
 
     /// Returns whether the lock is held, as far as can be known now. Check it right before an action that only the holder may take.
     pub fn is_held(&self) -> bool {
-        self.held_until.borrow().is_some_and(|until| Instant::now() < until)
+        !self.session().is_ended() && self.held_until.borrow().is_some_and(|until| Instant::now() < until)
     }
 
     /// Returns when the lock is lost: the session has ended, somebody deleted the key or took it away, or no server has confirmed the
     /// lock for [`LOCK_UNCONFIRMED`], so that its state is unknown. Dropping the future loses nothing.
     pub async fn lost(&mut self) {
-        // The task that follows the lock is gone only with the runtime.
-        let _ = self.held_until.wait_for(Option::is_none).await;
+        tokio::select! {
+            () = self.held.session.ended() => {}
+            // The task that follows the lock is gone only with the runtime.
+            _ = self.held_until.wait_for(Option::is_none) => {}
+        }
     }
 
     /// Releases the lock, so that others can take it at once. Returns false if it was lost before.
     /// While the session has another lock on the key, the key stays locked.
     ///
     /// # Errors
-    /// [`CallError`]: the key may still be held. The release is retried in the background, as for a dropped lock.
-    pub async fn release(self) -> Result<bool, CallError> {
-        let KeyUse { session, entry } = &self.held;
-        if !session.locked_keys().begin_release(&entry.key) {
-            return Ok(self.is_held());
-        }
-        let released = session.apply(KvOp::Unlock, entry).await?;
-        session.locked_keys().set_taken(&entry.key, false);
-        Ok(released)
-    }
-}
-
-impl KeyUse {
-    /// Counts a lock that is to be taken, once the key is not being released by the same session.
-    async fn begin(session: &Session, entry: DirEntry) -> Self {
-        session.locked_keys().add_lock(&entry.key).await;
-        Self { session: session.clone(), entry }
-    }
-
-    fn key(&self) -> &GoStr {
-        &self.entry.key
-    }
-
-    /// Locks the key if that is possible now.
-    async fn take(&self) -> Result<Option<Acquired>, CallError> {
-        let locked_keys = self.session.locked_keys();
-        // Without an answer the session may hold the key.
-        locked_keys.set_taken(self.key(), true);
-        let is_taken = self.session.apply(KvOp::Lock, &self.entry).await?;
-        locked_keys.set_taken(self.key(), is_taken);
-        if !is_taken {
-            return Ok(None);
-        }
-        // The reply to a write has no index. While the session holds the key, the key's index lies within its tenure.
-        let asked = Instant::now();
-        let read = self.session.client().call::<Get>(&self.session.question(self.key())).await?;
-        let entry = read.entries.iter().flatten().find(|entry| entry.session == *self.session.id());
-        Ok(entry.map(|entry| Acquired { asked, index: entry.raft_index.modify_index }))
-    }
-}
-
-impl Drop for KeyUse {
-    fn drop(&mut self) {
-        if !self.session.locked_keys().remove_lock(self.key()) {
-            return;
-        }
-        let release = Release { session: self.session.clone(), entry: self.entry.clone(), is_done: false };
-        // Without a runtime there is no connection either.
-        if let Ok(runtime) = Handle::try_current() {
-            runtime.spawn(release.run());
-        }
-    }
-}
-
-/// Release of a key that was dropped. When it ends, also without success, the session may lock the key again.
-struct Release {
-    session: Session,
-    entry: DirEntry,
-    is_done: bool,
-}
-
-impl Release {
-    /// Tries until a server has answered, the session has ended, or a new lock of the session waits for the key.
-    async fn run(mut self) {
-        let Self { session, entry, is_done } = &mut self;
-        while let Err(error) = session.apply(KvOp::Unlock, entry).await {
-            tracing::debug!(error = %error.in_full(), "a lock that was dropped could not be released");
-            if error.is_final() {
-                return;
-            }
-            tokio::select! {
-                () = session.ended() => return,
-                () = session.locked_keys().wanted(&entry.key) => return,
-                () = sleep(LOCK_RETRY) => {}
-            }
-        }
-        *is_done = true;
-    }
-}
-
-impl Drop for Release {
-    fn drop(&mut self) {
-        self.session.locked_keys().released(&self.entry.key, self.is_done);
+    /// [`CallError`]: the key may still be held. If the release may have been applied, the session ends. Otherwise the
+    /// release is retried in the background, as for a dropped lock.
+    pub async fn release(mut self) -> Result<bool, CallError> {
+        let Some(first_result) = self.held.end() else { return Ok(self.is_held()) };
+        // Nobody has to follow the key any longer.
+        drop(self);
+        first_result.await.unwrap_or(Ok(false))
     }
 }
 

@@ -1,96 +1,113 @@
-//! Keys of one session's locks. A key is released with the last of its locks, and locked again only after that.
-use std::{collections::HashMap, mem};
+//! The keys of one session's locks, and the order of the session's writes to each of them.
+//!
+//! A write that overtakes another one can undo it: a late release would free the next lock, and a late attempt would
+//! lock a key that was just released. So each write takes a ticket, and waits until all earlier writes to its key have ended.
+use std::collections::HashMap;
 
+use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
-/// State of every key that the session has locked or is locking; as large as the number of its locks.
+/// The state of every key that the session holds, is locking or is releasing.
 #[derive(Debug, Default)]
-pub(crate) struct LockedKeys(watch::Sender<HashMap<GoStr, KeyState>>);
+pub(crate) struct LockedKeys {
+    keys: Mutex<HashMap<GoStr, KeyState>>,
+    write_ended: Notify,
+}
 
-/// State of one key.
 #[derive(Debug, Default)]
 struct KeyState {
     /// Locks that exist or are being taken.
-    locks: usize,
-    /// The session may hold the key.
+    uses: usize,
+    /// The session has locked the key, and has not released it.
     is_taken: bool,
-    /// The key is being released.
-    is_releasing: bool,
-    /// A new lock waits for the end of the release.
-    is_wanted: bool,
+    /// The ticket of the next write that is queued.
+    next_ticket: u64,
+    /// The ticket of the write that may run. It equals `next_ticket` if no write is queued.
+    current_ticket: u64,
+}
+
+/// A write's place in the queue of its key. Each ticket has to be [returned](LockedKeys::end_write).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Ticket(u64);
+
+impl KeyState {
+    fn queue_write(&mut self) -> Ticket {
+        self.next_ticket += 1;
+        Ticket(self.next_ticket - 1)
+    }
+
+    fn has_writes(&self) -> bool {
+        self.current_ticket < self.next_ticket
+    }
 }
 
 impl LockedKeys {
-    /// Counts a lock that is to be taken, once the key is not being released.
-    pub(crate) async fn add_lock(&self, key: &GoStr) {
-        let mut changes = self.0.subscribe();
-        while !self.try_add_lock(key) {
-            // The sender is here.
-            let _ = changes.changed().await;
+    /// Counts a lock that is to be taken.
+    pub(crate) fn begin_use(&self, key: &GoStr) {
+        self.change(key, |state| state.uses += 1);
+    }
+
+    /// Takes a lock off the count. If it was the last one of a taken key, this returns the ticket for the key's release.
+    pub(crate) fn end_use(&self, key: &GoStr) -> Option<Ticket> {
+        self.change(key, |state| {
+            state.uses -= 1;
+            (state.uses == 0 && state.is_taken).then(|| state.queue_write())
+        })
+    }
+
+    pub(crate) fn queue_write(&self, key: &GoStr) -> Ticket {
+        self.change(key, KeyState::queue_write)
+    }
+
+    /// Queues a release again that has not run. There is no ticket if a newer lock or release has taken the key over.
+    pub(crate) fn queue_retry(&self, key: &GoStr, failed: Ticket) -> Option<Ticket> {
+        self.change(key, |state| {
+            let is_latest_write = state.next_ticket == failed.0 + 1;
+            (state.uses == 0 && state.is_taken && is_latest_write).then(|| state.queue_write())
+        })
+    }
+
+    /// Waits until all earlier writes to the key have ended.
+    pub(crate) async fn wait_for_turn(&self, key: &GoStr, ticket: Ticket) {
+        self.wait_until(|keys| keys.get(key).is_some_and(|state| state.current_ticket == ticket.0)).await;
+    }
+
+    /// Lets the next write to the key run.
+    pub(crate) fn end_write(&self, key: &GoStr, ticket: Ticket) {
+        self.change(key, |state| state.current_ticket = ticket.0 + 1);
+        self.write_ended.notify_waiters();
+    }
+
+    pub(crate) fn set_taken(&self, key: &GoStr, is_taken: bool) {
+        self.change(key, |state| state.is_taken = is_taken);
+    }
+
+    /// Waits until no write to any key is queued or in flight.
+    pub(crate) async fn wait_for_writes(&self) {
+        self.wait_until(|keys| !keys.values().any(KeyState::has_writes)).await;
+    }
+
+    async fn wait_until(&self, condition: impl Fn(&HashMap<GoStr, KeyState>) -> bool) {
+        loop {
+            // The future exists before the check, so that no end falls between the two.
+            let write_ended = self.write_ended.notified();
+            if condition(&self.keys.lock()) {
+                return;
+            }
+            write_ended.await;
         }
     }
 
-    fn try_add_lock(&self, key: &GoStr) -> bool {
-        let mut is_added = false;
-        self.0.send_if_modified(|keys| {
-            let state = keys.entry(key.clone()).or_default();
-            is_added = !state.is_releasing;
-            state.locks += usize::from(is_added);
-            !is_added && !mem::replace(&mut state.is_wanted, true)
-        });
-        is_added
-    }
-
-    /// Returns when a new lock waits for a key that is being released.
-    pub(crate) async fn wanted(&self, key: &GoStr) {
-        let mut changes = self.0.subscribe();
-        let _ = changes.wait_for(|keys| keys.get(key).is_none_or(|state| state.is_wanted)).await;
-    }
-
-    /// Notes whether the session may hold the key.
-    pub(crate) fn set_taken(&self, key: &GoStr, is_taken: bool) {
-        self.0.send_if_modified(|keys| {
-            keys.get_mut(key).into_iter().for_each(|state| state.is_taken = is_taken);
-            false
-        });
-    }
-
-    /// Returns true if the key has only one lock. New locks then wait until that lock is [removed](Self::remove_lock).
-    pub(crate) fn begin_release(&self, key: &GoStr) -> bool {
-        let mut is_last = false;
-        self.0.send_if_modified(|keys| {
-            if let Some(state) = keys.get_mut(key).filter(|state| state.locks == 1) {
-                (state.is_releasing, is_last) = (true, true);
-            }
-            false
-        });
-        is_last
-    }
-
-    /// Takes one lock off the count. True: the caller must release the key, and call [`released`](Self::released) after that.
-    pub(crate) fn remove_lock(&self, key: &GoStr) -> bool {
-        let mut must_release = false;
-        self.0.send_if_modified(|keys| {
-            let Some(state) = keys.get_mut(key) else { return false };
-            state.locks = state.locks.saturating_sub(1);
-            must_release = state.locks == 0 && state.is_taken;
-            state.is_releasing = must_release;
-            let is_wanted = state.is_wanted;
-            if state.locks == 0 && !must_release {
-                keys.remove(key);
-            }
-            is_wanted
-        });
-        must_release
-    }
-
-    /// Ends the release of a key, successful or not: a lock that waits for it may take the key.
-    pub(crate) fn released(&self, key: &GoStr, is_done: bool) {
-        self.0.send_modify(|keys| match keys.get_mut(key) {
-            Some(state) if !is_done && state.is_wanted => *state = KeyState { is_taken: true, ..KeyState::default() },
-            _ => drop(keys.remove(key)),
-        });
+    /// Changes a key's state, and forgets a key about which nothing remains to be known.
+    fn change<T>(&self, key: &GoStr, change: impl FnOnce(&mut KeyState) -> T) -> T {
+        let mut keys = self.keys.lock();
+        let state = keys.entry(key.clone()).or_default();
+        let result = change(state);
+        if state.uses == 0 && !state.is_taken && !state.has_writes() {
+            keys.remove(key);
+        }
+        result
     }
 }
 
@@ -103,22 +120,26 @@ mod tests {
     #[test]
     fn a_key_is_released_with_the_last_of_its_locks_and_taken_after_that() {
         let (keys, key) = (LockedKeys::default(), GoStr::from("k"));
-        let can_add = || keys.add_lock(&key).now_or_never().is_some();
-        assert!(can_add() && can_add());
+        let may_run = |ticket| keys.wait_for_turn(&key, ticket).now_or_never().is_some();
+        keys.begin_use(&key);
+        keys.begin_use(&key);
         keys.set_taken(&key, true);
-        assert!(!keys.remove_lock(&key), "there is another lock");
-        assert!(keys.remove_lock(&key));
-        assert!(keys.wanted(&key).now_or_never().is_none());
-        assert!(!can_add(), "it is on its way back");
-        assert!(keys.wanted(&key).now_or_never().is_some());
-        let mut waits = Box::pin(keys.add_lock(&key));
-        assert!(waits.as_mut().now_or_never().is_none());
-        keys.released(&key, false);
-        assert!(waits.now_or_never().is_some());
-        assert!(keys.remove_lock(&key), "the session may still hold it");
-        keys.released(&key, true);
-        assert!(can_add());
-        assert!(!keys.remove_lock(&key), "it was not taken");
-        assert!(keys.0.borrow().is_empty());
+        assert_eq!(keys.end_use(&key), None, "there is another lock");
+        let release = keys.end_use(&key).unwrap();
+
+        keys.begin_use(&key);
+        let lock = keys.queue_write(&key);
+        assert!(may_run(release) && !may_run(lock));
+        keys.end_write(&key, release);
+        assert_eq!(keys.queue_retry(&key, release), None, "the new lock has taken the key over");
+        assert!(may_run(lock) && keys.wait_for_writes().now_or_never().is_none());
+        keys.end_write(&key, lock);
+
+        let release = keys.end_use(&key).expect("the session still holds the key");
+        keys.end_write(&key, release);
+        let retry = keys.queue_retry(&key, release).unwrap();
+        keys.set_taken(&key, false);
+        keys.end_write(&key, retry);
+        assert!(keys.keys.lock().is_empty());
     }
 }

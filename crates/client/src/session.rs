@@ -26,7 +26,7 @@ pub const SESSION_TTL: Duration = Duration::from_secs(15);
 pub const LOCK_DELAY: Duration = Duration::from_secs(15);
 /// Lease of a session without a time to live: longer than any program runs.
 const WITHOUT_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
-/// Pause before another attempt to end a session without a time to live.
+/// Pause before another attempt to destroy a session.
 const END_RETRY: Duration = Duration::from_secs(5);
 /// End of the error for a session with `serfHealth` on a node that has no agent.
 const NO_SERF_CHECK: &str = "Missing check 'serfHealth' registration";
@@ -73,7 +73,8 @@ impl Default for SessionOptions {
 /// A session of a node in the catalog. It is renewed until the last clone is dropped, and then ended, if a server can be reached;
 /// [`close`](Self::close) tells whether that worked.
 ///
-/// It may end before that: with its node, with one of its checks, by an operator's request, or because it could not be renewed.
+/// It may end before that: with its node, with one of its checks, by an operator's request, because it could not be
+/// renewed, or after a write of a [`Lock`](crate::Lock) whose outcome is unknown.
 /// [`ended`](Self::ended) returns then, at the latest when the next renewal is due. Where no server can be reached it counts as ended
 /// when its time to live is over; the servers wait for twice as long, so that nobody has its locks by then.
 #[derive(Clone)]
@@ -86,7 +87,7 @@ struct Inner {
     datacenter: GoStr,
     lock_delay: Duration,
     locked_keys: LockedKeys,
-    ended: watch::Receiver<bool>,
+    ended: watch::Sender<bool>,
     /// Asks the task to end the session, with a sender for the result. When it is dropped, the task ends the session without a reply.
     close: Mutex<Option<oneshot::Sender<CloseReply>>>,
 }
@@ -123,11 +124,11 @@ impl Session {
         let request = request.with_token(token.reveal().clone()).in_datacenter(datacenter.clone());
         let made = Instant::now();
         let id = register(client, request).await?;
-        let (ended, is_ended) = watch::channel(false);
+        let ended = watch::Sender::new(false);
         let (close, closed) = oneshot::channel();
         let renewal = SessionSpecificRequest { session_id: id.clone(), ..SessionSpecificRequest::default() };
         let renewal = renewal.with_token(token.reveal().clone()).in_datacenter(datacenter.clone());
-        tokio::spawn(Renewer { client: client.clone(), renewal, ttl, ended }.run(made, closed));
+        tokio::spawn(Renewer { client: client.clone(), renewal, ttl, ended: ended.clone() }.run(made, closed));
         Ok(Self(Arc::new(Inner {
             client: client.clone(),
             id,
@@ -135,7 +136,7 @@ impl Session {
             datacenter,
             lock_delay,
             locked_keys: LockedKeys::default(),
-            ended: is_ended,
+            ended,
             close: Mutex::new(Some(close)),
         })))
     }
@@ -152,18 +153,17 @@ impl Session {
 
     /// Returns when it has ended, for whatever reason.
     pub async fn ended(&self) {
-        let mut ended = self.0.ended.clone();
-        // A task that is gone has ended the session, or cannot renew it.
-        let _ = ended.wait_for(|ended| *ended).await;
+        let _sender_is_here = self.0.ended.subscribe().wait_for(|ended| *ended).await.is_ok();
     }
 
     /// Ends it: its keys are released or deleted, and may be locked by others once the lock delay is over. Release locks before that.
-    /// Other clones see it ended.
+    /// It first waits for the releases that are under way, so a lock that was just dropped causes no delay. Other
+    /// clones see the session ended.
     ///
     /// # Errors
-    /// [`CallError`]: it could not be ended by a call, and ends when its time to live is over; without one, it is tried again for as
-    /// long as the program runs.
+    /// [`CallError`]: it could not be destroyed. That is tried again in the background, until it has expired.
     pub async fn close(&self) -> Result<(), CallError> {
+        self.0.locked_keys.wait_for_writes().await;
         let Some(close) = self.0.close.lock().take() else { return Ok(()) };
         let (told, result) = oneshot::channel();
         // A session that has ended already has no task.
@@ -171,6 +171,12 @@ impl Session {
             return Ok(());
         }
         result.await.unwrap_or(Ok(()))
+    }
+
+    /// Ends the session here, so that its locks report their loss, and then has it destroyed.
+    pub(crate) fn give_up(&self) {
+        self.0.ended.send_replace(true);
+        drop(self.0.close.lock().take());
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -218,27 +224,25 @@ impl fmt::Debug for Session {
 impl Renewer {
     /// Renews the session until it ends or is to end.
     async fn run(self, made: Instant, mut closed: oneshot::Receiver<CloseReply>) {
-        tokio::select! {
-            told = &mut closed => {
-                let mut result = self.destroy().await;
-                self.ended.send_replace(true);
-                if let Ok(told) = told {
-                    // The caller of `close` may have gone.
-                    let _ = told.send(result.clone());
-                }
-                while let Err(error) = result {
-                    tracing::debug!(error = %error.in_full(), "a session could not be destroyed");
-                    // One with a time to live ends by itself.
-                    if !self.ttl.is_zero() || error.is_final() {
-                        return;
-                    }
-                    sleep(END_RETRY).await;
-                    result = self.destroy().await;
-                }
+        let reply = tokio::select! {
+            reply = &mut closed => reply,
+            () = self.renew(made) => return,
+        };
+        let last_renewal = Instant::now();
+        let mut result = self.destroy().await;
+        self.ended.send_replace(true);
+        if let Ok(reply) = reply {
+            let _caller_has_gone = reply.send(result.clone());
+        }
+        while let Err(error) = result {
+            tracing::debug!(error = %error.in_full(), "a session could not be destroyed");
+            // Servers let a session expire after twice its time to live.
+            let has_expired = !self.ttl.is_zero() && last_renewal.elapsed() > self.ttl.saturating_mul(2);
+            if has_expired || error.is_denial() {
+                return;
             }
-            () = self.renew(made) => {
-                self.ended.send_replace(true);
-            }
+            sleep(END_RETRY).await;
+            result = self.destroy().await;
         }
     }
 
@@ -263,5 +267,12 @@ impl Renewer {
         let request = SessionRequest { op: SessionOp::Destroy, session, ..SessionRequest::default() };
         let request = request.with_token(self.renewal.query_options.token.reveal().clone());
         self.client.call::<Apply>(&request.in_datacenter(self.renewal.datacenter.clone())).await.map(drop)
+    }
+}
+
+/// Without its task, a session is not renewed. That includes a task whose runtime has shut down.
+impl Drop for Renewer {
+    fn drop(&mut self) {
+        self.ended.send_replace(true);
     }
 }

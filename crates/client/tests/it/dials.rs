@@ -69,6 +69,14 @@ async fn connect_takes_the_first_server_that_it_reaches_and_otherwise_lists_them
     assert_eq!(*client.server(), listening[0]);
 }
 
+#[tokio::test]
+async fn the_error_for_a_url_asks_for_the_rpc_port() {
+    let client =
+        Client::lazy(["http://localhost:8500"], Unreachable, Options { hold: Duration::ZERO, ..Options::default() });
+    let error = client.kv().get("k").await.unwrap_err().to_string();
+    assert!(error.contains("a server's RPC port"), "{error}");
+}
+
 #[cfg(feature = "grpc")]
 mod channel {
     use std::{
@@ -141,6 +149,13 @@ mod channel {
 
     async fn query(channel: &GrpcChannel) -> Status {
         DnsServiceClient::new(channel.clone()).query(QueryRequest::default()).await.unwrap_err()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn takes_an_interceptor() {
+        let token = proconsul_proto_public::Token::new("secret").unwrap();
+        let mut client = DnsServiceClient::with_interceptor(channel_to(&Arc::default()), token);
+        assert_eq!(client.query(QueryRequest::default()).await.unwrap_err().code(), Code::NotFound);
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! The key/value store against our own server.
-use proconsul_client::{Client, KV_VALUE_BYTES_MAX, KvError, Transport};
+use proconsul_client::{Client, KV_VALUE_BYTES_MAX, KvError, Session, SessionOptions, Transport};
 
 use crate::support::{ROOT, start, start_with_acls};
 
@@ -53,4 +53,26 @@ async fn reads_and_writes_have_the_token_and_the_datacenter() {
     for error in [elsewhere.get("k").await.unwrap_err(), elsewhere.delete("k").await.unwrap_err()] {
         assert!(error.to_string().contains("No path to datacenter"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_key_with_a_leading_slash_keeps_its_meaning_and_causes_one_warning() {
+    let (server, client) = start().await;
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(log.reopen().unwrap());
+    // With a single dispatcher, tracing would let the thread of another test decide that nobody wants these events.
+    let _second_dispatcher = tracing::Dispatch::new(tracing_subscriber::registry());
+    let _logging = tracing::subscriber::set_default(subscriber.finish());
+    let warnings = || std::fs::read_to_string(log.path()).unwrap().matches("a key begins with a slash").count();
+
+    client.kv().put("a", "1").await.unwrap();
+    assert_eq!(warnings(), 0);
+    assert_eq!((client.kv().get("/a").await.unwrap(), warnings()), (None, 1));
+    client.kv().put("/a", "2").await.unwrap();
+    assert_eq!((client.kv().get("/a").await.unwrap().unwrap(), warnings()), ("2".into(), 1));
+
+    let other = Client::connect([server.rpc_address().to_string()], Transport::Plain).await.unwrap();
+    let session = Session::create(&other, server.node_name(), SessionOptions::default()).await.unwrap();
+    session.lock("/lock", "").await.unwrap();
+    assert_eq!(warnings(), 2);
 }

@@ -13,6 +13,7 @@ mod grpc; // gRPC channels
 mod grpc_retries; // retries of gRPC calls
 mod kv; // the key/value store
 mod leaderless; // servers that have no leader
+mod lock_writes; // locks beside stalled servers and dropped futures
 mod locks; // sessions and locks
 mod methods; // the table of methods
 mod server; // calls to a real server

@@ -4,7 +4,7 @@ use std::{
     pin::pin,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
     time::Instant,
 };
@@ -120,22 +120,25 @@ impl Cluster {
         }
     }
 
-    async fn serve(self: Arc<Self>, io: DuplexStream) {
+    async fn serve(self: Arc<Self>, io: DuplexStream, link: Link) {
         let (_control, mut incoming, driver) = Connection::new(io, Side::Server, Config::default());
         let accepting = async {
             while let Some(stream) = incoming.accept().await {
-                tokio::spawn(Arc::clone(&self).serve_stream(stream));
+                tokio::spawn(Arc::clone(&self).serve_stream(stream, link.clone()));
             }
         };
         let _ = tokio::join!(driver, accepting);
     }
 
-    async fn serve_stream(self: Arc<Self>, mut stream: Stream) {
+    async fn serve_stream(self: Arc<Self>, mut stream: Stream, link: Link) {
         let mut input = Vec::new();
         while let Some(header) = value(&mut stream, &mut input).await {
             let Some(body) = value(&mut stream, &mut input).await else { return };
             let (header, _) = read_request_header(&header).expect("a header").expect("all of it");
             let method = std::str::from_utf8(&header.method).expect("a name");
+            if method == "KVS.Apply" {
+                link.stall_if_due().await;
+            }
             let mut out = Vec::new();
             match self.answer(method, &body).await {
                 Ok(reply) => {
@@ -171,12 +174,18 @@ struct LinkInner {
     state: watch::Sender<LinkState>,
     /// Number of freezes; connections that were made before the last one carry nothing any more.
     frozen: watch::Sender<u64>,
+    stalls_at_write: AtomicBool,
 }
 
 impl Link {
     pub(crate) fn new(cluster: &Arc<Cluster>) -> Self {
         let cluster = Arc::clone(cluster);
-        Self(Arc::new(LinkInner { cluster, state: watch::Sender::new(LinkState::Open), frozen: watch::Sender::new(0) }))
+        Self(Arc::new(LinkInner {
+            cluster,
+            state: watch::Sender::new(LinkState::Open),
+            frozen: watch::Sender::new(0),
+            stalls_at_write: false.into(),
+        }))
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -184,7 +193,21 @@ impl Link {
     }
 
     pub(crate) fn set(&self, state: LinkState) {
+        self.0.stalls_at_write.store(false, SeqCst);
         self.0.state.send_replace(state);
+    }
+
+    /// Lets the server stall when it has read the next write of a key. It applies that write once the link is open
+    /// again, whether or not the caller still waits.
+    pub(crate) fn stall_at_write(&self) {
+        self.0.stalls_at_write.store(true, SeqCst);
+    }
+
+    async fn stall_if_due(&self) {
+        if self.0.stalls_at_write.load(SeqCst) {
+            self.set(LinkState::Silent);
+            self.0.state.subscribe().wait_for(|state| *state != LinkState::Silent).await.expect("the link is here");
+        }
     }
 
     /// Stops the connections that exist, without closing them. New ones work.
@@ -219,7 +242,7 @@ impl Dialler for Link {
             }
             let ((here, near), (far, there)) = (duplex(64 * 1024), duplex(64 * 1024));
             tokio::spawn(self.clone().carry(near, far));
-            tokio::spawn(Arc::clone(&self.0.cluster).serve(there));
+            tokio::spawn(Arc::clone(&self.0.cluster).serve(there, self.clone()));
             Ok(Box::new(here) as Box<dyn Io>)
         })
     }

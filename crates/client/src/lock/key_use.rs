@@ -1,0 +1,124 @@
+//! The writes that lock and release a key. Each runs in a task, so that it reaches its end even if its caller goes.
+use proconsul_msgpack::GoStr;
+use proconsul_structs::{
+    kvs::{DirEntry, KvOp, KvsRequest},
+    methods::kvs::Apply,
+};
+use proconsul_trace::Span;
+use tokio::{runtime::Handle, sync::oneshot, time::sleep};
+
+use super::LOCK_RETRY;
+use crate::{CallError, CallOptions, Session, locked_keys::Ticket};
+
+/// The use of a key by one lock, which exists or is being taken. The last use of a key releases the key when it ends.
+pub(super) struct KeyUse {
+    pub(super) session: Session,
+    entry: DirEntry,
+    has_ended: bool,
+}
+
+/// What the server has responded to a write. It is false too if the session had ended, so that nothing was sent.
+type WriteResult = Result<bool, CallError>;
+
+impl KeyUse {
+    pub(super) fn begin(session: &Session, entry: DirEntry) -> Self {
+        session.locked_keys().begin_use(&entry.key);
+        Self { session: session.clone(), entry, has_ended: false }
+    }
+
+    pub(super) fn key(&self) -> &GoStr {
+        &self.entry.key
+    }
+
+    /// Locks the key if that is possible now.
+    pub(super) async fn lock(&self) -> WriteResult {
+        // The task has a use of its own. If the caller has gone, that use is the last one, and releases the key.
+        let own_use = Self::begin(&self.session, self.entry.clone());
+        let (session, entry) = (self.session.clone(), self.entry.clone());
+        let ticket = session.locked_keys().queue_write(&entry.key);
+        let writing = tokio::spawn(Span::current().instrument(async move {
+            let result = write_in_turn(&session, KvOp::Lock, &entry, ticket).await;
+            // That release is queued before this write ends, so that `Session::close` waits for it too.
+            drop(own_use);
+            session.locked_keys().end_write(&entry.key, ticket);
+            result
+        }));
+        // The task is cancelled only with its runtime.
+        writing.await.unwrap_or(Ok(false))
+    }
+
+    /// Ends this use. If that starts a release, the receiver gets the result of its first attempt.
+    pub(super) fn end(&mut self) -> Option<oneshot::Receiver<WriteResult>> {
+        if std::mem::replace(&mut self.has_ended, true) {
+            return None;
+        }
+        let ticket = self.session.locked_keys().end_use(self.key())?;
+        let (report, first_result) = oneshot::channel();
+        match Handle::try_current() {
+            Ok(runtime) => {
+                let releasing = release(self.session.clone(), self.entry.clone(), ticket, report);
+                runtime.spawn(Span::current().instrument(releasing));
+            }
+            // Without a runtime nothing can be sent, and only the session's end can free the key.
+            Err(_) => {
+                self.session.give_up();
+                self.session.locked_keys().end_write(self.key(), ticket);
+            }
+        }
+        Some(first_result)
+    }
+}
+
+impl Drop for KeyUse {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+/// Releases a key, and tries again while the release certainly has not run and the session lives.
+async fn release(session: Session, entry: DirEntry, mut ticket: Ticket, report: oneshot::Sender<WriteResult>) {
+    let mut report = Some(report);
+    loop {
+        let result = write_in_turn(&session, KvOp::Unlock, &entry, ticket).await;
+        session.locked_keys().end_write(&entry.key, ticket);
+        if let Some(report) = report.take() {
+            let _lock_was_dropped = report.send(result.clone());
+        }
+        let Err(error) = result else { return };
+        tracing::debug!(error = %error.in_full(), "a lock could not be released");
+        if error.is_denial() {
+            return;
+        }
+        tokio::select! {
+            () = session.ended() => return,
+            () = sleep(LOCK_RETRY) => {}
+        }
+        let Some(next) = session.locked_keys().queue_retry(&entry.key, ticket) else { return };
+        ticket = next;
+    }
+}
+
+/// Sends a write once all earlier writes to its key have ended. A write whose outcome is unknown may still be applied at
+/// any later time. Only the end of the session makes it harmless, so the session is given up then.
+async fn write_in_turn(session: &Session, op: KvOp, entry: &DirEntry, ticket: Ticket) -> WriteResult {
+    session.locked_keys().wait_for_turn(&entry.key, ticket).await;
+    if session.is_ended() {
+        return Ok(false);
+    }
+    let is_lock = op == KvOp::Lock;
+    let request = session.sign(KvsRequest { op, dir_ent: entry.clone(), ..KvsRequest::default() });
+    match Box::pin(session.client().call_with_outcome::<Apply>(&request, CallOptions::default())).await {
+        Ok(is_applied) => {
+            session.locked_keys().set_taken(&entry.key, is_lock && is_applied);
+            Ok(is_applied)
+        }
+        Err(failure) => {
+            if failure.may_have_run {
+                let (key, error) = (&entry.key, failure.error.in_full());
+                tracing::warn!(%key, %error, "the outcome of a lock's write is unknown, so its session is destroyed");
+                session.give_up();
+            }
+            Err(failure.error)
+        }
+    }
+}
