@@ -1,7 +1,7 @@
 //! An HTTP client that picks an instance for each request.
 mod bodies; // the bodies of requests and responses
 mod http1; // one HTTP/1 connection
-mod measured; // the metric of requests
+mod measured; // the metric and the span of a request
 pub(crate) mod pools; // the connections to the instances
 
 use std::{
@@ -111,10 +111,10 @@ impl HttpClient {
         Box::pin(self.clone().measure(request.map(|body| AnyBody::new(RequestBody(Box::pin(body))))))
     }
 
-    async fn measure(self, request: Request<AnyBody>) -> Result<Response<ResponseBody>, Error> {
+    async fn measure(self, mut request: Request<AnyBody>) -> Result<Response<ResponseBody>, Error> {
         let url = request.uri().clone();
         let service = service_of(&url)?;
-        let mut measurement = Measurement::begin(request.method(), self.mesh.upstreams.label_of(service));
+        let mut measurement = Measurement::begin(&mut request, self.mesh.upstreams.label_of(service));
         let sending =
             self.send(service, request, measurement.began).instrument(tracing::debug_span!("request", service));
         let response = sending.await.inspect_err(|error| {

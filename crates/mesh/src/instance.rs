@@ -115,7 +115,8 @@ impl Instance {
         drop(self.watches);
     }
 
-    /// Serves until the process gets SIGINT or SIGTERM, and then [stops](Self::stop) with a grace period of 10 s.
+    /// Serves until the process gets SIGINT or SIGTERM, and then [stops](Self::stop) with a grace period of 10 s. A second
+    /// signal closes the server at once.
     ///
     /// ```
     /// # async fn example(instance: proconsul_mesh::Instance) -> std::io::Result<()> {
@@ -126,19 +127,38 @@ impl Instance {
     /// # Errors
     /// Fails if the signal handlers cannot be installed.
     pub async fn run_until_signal(self) -> io::Result<()> {
-        #[cfg(unix)]
-        {
-            use tokio::signal::unix::{SignalKind, signal};
-            let mut terminate = signal(SignalKind::terminate())?;
-            tokio::select! {
-                interrupted = tokio::signal::ctrl_c() => interrupted?,
-                _ = terminate.recv() => {}
-            }
+        let mut signals = StopSignals::install()?;
+        signals.next().await;
+        tokio::select! {
+            () = self.stop(SIGNAL_GRACE) => {}
+            () = signals.next() => tracing::warn!("a second signal closes the server without waiting for its calls"),
         }
-        #[cfg(not(unix))]
-        tokio::signal::ctrl_c().await?;
-        self.stop(SIGNAL_GRACE).await;
         Ok(())
+    }
+}
+
+/// Ctrl-C, and on Unix also SIGTERM.
+struct StopSignals {
+    #[cfg(unix)]
+    signals: [tokio::signal::unix::Signal; 2],
+    #[cfg(windows)]
+    signals: [tokio::signal::windows::CtrlC; 1],
+}
+
+impl StopSignals {
+    #[cfg(unix)]
+    fn install() -> io::Result<Self> {
+        use tokio::signal::unix::{SignalKind, signal};
+        Ok(Self { signals: [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?] })
+    }
+
+    #[cfg(windows)]
+    fn install() -> io::Result<Self> {
+        Ok(Self { signals: [tokio::signal::windows::ctrl_c()?] })
+    }
+
+    async fn next(&mut self) {
+        futures_util::future::select_all(self.signals.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
     }
 }
 

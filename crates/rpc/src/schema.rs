@@ -1,6 +1,7 @@
 //! The methods of a service with their types, for tools and for a test of compatibility.
 mod compare; // the changes between two schemas that break a peer
 mod hidden; // the parts of types whose changes cannot be found
+mod lossy; // the places whose values can change on their way
 mod probe; // asks a type's `Deserialize` what it expects
 mod sample; // a value without a type
 mod sampler; // finds values that a type accepts
@@ -9,7 +10,7 @@ pub(crate) mod text; // the model of a schema, and its text
 mod tracer; // describes types by probing them
 mod written; // asks a type's `Serialize`
 
-use std::{env, fmt, fs, path::Path, str::FromStr};
+use std::{env, fmt, fs, io::Write, path::Path, str::FromStr};
 
 use self::{
     hidden::Notes,
@@ -98,8 +99,23 @@ impl Schema {
         compare::breaking_changes(earlier, self)
     }
 
+    /// Lists each `Option` whose `Some` can arrive as `None`, such as `Some(None)` in an `Option<Option<u32>>`. Use an enum
+    /// for such a value, or [exempt](Self::allow_unchecked) its place.
+    ///
+    /// ```
+    /// #[proconsul_rpc::service]
+    /// trait Songs {
+    ///     async fn set_year(&self, year: Option<Option<u32>>);
+    /// }
+    ///
+    /// assert!(proconsul_rpc::Schema::of::<SongsClient>().warnings()[0].starts_with("Songs.SetYear.year: "));
+    /// ```
+    pub fn warnings(&self) -> Vec<String> {
+        lossy::warnings(self)
+    }
+
     /// Asserts that this schema is compatible with the schema in `file`. With the environment variable `UPDATE_SCHEMA=1`, it writes the
-    /// file instead.
+    /// file instead. It prints the [warnings](Self::warnings) in either case.
     ///
     /// ```no_run
     /// # #[proconsul_rpc::service] trait Shop { async fn open(&self) -> proconsul_rpc::Result<()>; }
@@ -111,6 +127,10 @@ impl Schema {
     #[track_caller]
     pub fn assert_compatible(&self, file: impl AsRef<Path>) {
         let file = file.as_ref();
+        for warning in self.warnings() {
+            // The test harness would hide what `eprintln!` prints in a test that passes.
+            let _nobody_reads_it = writeln!(std::io::stderr(), "warning: {}: {warning}", file.display());
+        }
         if let Err(error) = self.check(file) {
             panic!(
                 "{}: {error}\nTo write the file from the current code, run this test with {UPDATE}=1.",

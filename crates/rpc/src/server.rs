@@ -13,6 +13,7 @@ mod listener; // sources of connections
 mod netrpc; // net/rpc calls, from the connection to the handler
 mod own_connection; // a connection of the user's own protocol
 mod port; // connections, once their route is known
+mod test_context; // contexts that tests construct
 
 use std::{fmt, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 

@@ -100,7 +100,7 @@ impl Transfers for Filler {
     }
 
     async fn upload(&self, chunks: Streaming<Bytes>) -> proconsul_rpc::Result<usize> {
-        Ok(sum(chunks.map_ok(|chunk| chunk.len())).await?)
+        sum(chunks.map_ok(|chunk| chunk.len())).await
     }
 }
 

@@ -1,15 +1,18 @@
 //! The program of `docs/develop/metrics.md`: a server of both RPC systems that serves its metrics to Prometheus.
 use std::time::Duration;
 
-use metrics_exporter_prometheus::PrometheusBuilder;
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
 use proconsul_rpc::{Method, Result, Server, ServerBuilder};
 
 /// Installs the recorder, and serves `/metrics` on the server's own port.
 fn with_prometheus(builder: ServerBuilder) -> Result<ServerBuilder> {
     // Without buckets, the exporter writes summaries, which Prometheus cannot add up over instances.
     let seconds = [0.0001, 0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 5.0, 20.0, 100.0];
-    let grpc = metrics_exporter_prometheus::Matcher::Prefix("grpc.".into());
-    let prometheus = PrometheusBuilder::new().set_buckets_for_metric(grpc, &seconds)?.install_recorder()?;
+    let mut prometheus = PrometheusBuilder::new();
+    for prefix in ["grpc.", "http."] {
+        prometheus = prometheus.set_buckets_for_metric(Matcher::Prefix(prefix.into()), &seconds)?;
+    }
+    let prometheus = prometheus.install_recorder()?;
 
     // The exporter keeps every sample until the next scrape or upkeep.
     let upkeep = prometheus.clone();
@@ -64,10 +67,13 @@ mod tests {
         client.call::<u32>("Shop.Price", &"cake").await.unwrap_err();
         HealthClient::new(client.channel()).check(HealthCheckRequest { service: "bank".into() }).await.unwrap_err();
 
-        let mut socket = tokio::net::TcpStream::connect(server.address()).await.unwrap();
-        socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n").await.unwrap();
+        // The second scrape has the request of the first.
         let mut scrape = String::new();
-        socket.read_to_string(&mut scrape).await.unwrap();
+        for _ in 0..2 {
+            let mut socket = tokio::net::TcpStream::connect(server.address()).await.unwrap();
+            socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n").await.unwrap();
+            socket.read_to_string(&mut scrape).await.unwrap();
+        }
         let shown = Vec::from_iter(blocks("text").flat_map(str::lines));
         assert!(!shown.is_empty());
         for line in shown {

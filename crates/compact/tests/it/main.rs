@@ -5,6 +5,7 @@ mod each_field; // each field is exact, or is what serde_json gives
 mod gaps; // byte strings that are left out of the output
 mod limits; // depth, memory and malformed messages
 mod lossy; // types that lose information
+mod matched_texts; // the texts of serde and of `type_name` that the code relies on
 mod neighbours; // no field pays for another
 mod older_peers; // recorded messages from and to earlier releases
 mod other_types; // a receiver whose type differs gets what serde_json gives it

@@ -101,7 +101,7 @@ struct Request<'r> {
 }
 
 impl Request<'_> {
-    /// Returns the values of a header, joined by commas.
+    /// Returns the values of a header, joined by commas. The parts of a cookie are joined by semicolons (RFC 9113, 8.2.3).
     fn header(&self, name: &str) -> Option<Vec<u8>> {
         let values: Vec<&[u8]> = match (&*name.to_ascii_lowercase(), self.head) {
             (":method", _) => return Some(self.method.into()),
@@ -117,7 +117,8 @@ impl Request<'_> {
             }
             (_, RequestHead::Connection) => Vec::new(),
         };
-        (!values.is_empty()).then(|| values.join(&b','))
+        let separator: &[u8] = if name.eq_ignore_ascii_case("cookie") { b"; " } else { b"," };
+        (!values.is_empty()).then(|| values.join(separator))
     }
 
     /// Returns the first value of a query parameter, without decoding it.
@@ -208,6 +209,14 @@ mod tests {
                 requests.split('|').for_each(|it| assert_eq!(select(&table, it).group, group, "{http}: {it}"));
             }
         }
+    }
+
+    #[test]
+    fn a_route_on_a_cookie_matches_its_parts() {
+        let table =
+            table(&json!({"Match": {"HTTP": {"Header": [{"Name": "Cookie", "Regex": "(.*; )?beta=1(;.*)?"}]}}}));
+        let head = http::Request::builder().header("cookie", "a=b").header("cookie", "beta=1").header("cookie", "c=d");
+        assert_eq!(table.select(RequestHead::Http(&head.body(()).unwrap().into_parts().0)).group, 1);
     }
 
     #[test]

@@ -1,7 +1,12 @@
-//! Records requests under OpenTelemetry's names.
-use http::{Method, StatusCode};
+//! Records requests by OpenTelemetry's conventions, in a metric and in a span. Neither has the URL, which may hold secrets.
+use http::{Request, StatusCode};
 use metrics::Label;
-use proconsul_types::metric;
+use proconsul_router::plain_http::propagate_trace;
+use proconsul_rpc::trace::Span;
+use proconsul_types::{
+    metric,
+    status::{http_error_type, http_span_name},
+};
 use tokio::time::Instant;
 
 /// One request, which is recorded when this is dropped.
@@ -9,26 +14,41 @@ pub(super) struct Measurement {
     pub(super) began: Instant,
     method: &'static str,
     service: String,
+    span: Span,
     pub(super) status: Option<StatusCode>,
     /// The kind of failure that has kept the response from the caller, or has cut its body.
     pub(super) failure: Option<&'static str>,
 }
 
 impl Measurement {
-    pub(super) fn begin(method: &Method, service: String) -> Self {
-        let method = metric::http_method_label(method.as_str());
-        Self { began: Instant::now(), method, service, status: None, failure: None }
+    /// Begins to record a request, and puts the current trace into its headers.
+    pub(super) fn begin<B>(request: &mut Request<B>, service: String) -> Self {
+        let method = metric::http_method_label(request.method().as_str());
+        let span = Span::client(|| http_span_name(method).into());
+        propagate_trace(&span, request.headers_mut(), false);
+        Self { began: Instant::now(), method, service, span, status: None, failure: None }
     }
 }
 
 impl Drop for Measurement {
     fn drop(&mut self) {
-        let status = self.status.as_ref().map(StatusCode::as_str);
-        let is_error = self.status.is_none_or(|status| status.as_u16() >= 400);
-        let error = self.failure.or(is_error.then(|| status.unwrap_or("cancelled")));
+        let error = match (self.failure, self.status.map(|status| status.as_u16())) {
+            (Some(failure), _) => Some(failure),
+            (None, Some(status @ 400..)) => Some(http_error_type(status)),
+            (None, Some(_)) => None,
+            (None, None) => Some("cancelled"),
+        };
+        if self.span.is_recording() {
+            self.span.set("http.request.method", self.method);
+            self.span.set("server.address", self.service.clone());
+            if let Some(status) = self.status {
+                self.span.set("http.response.status_code", i64::from(status.as_u16()));
+            }
+            self.span.set_error(error);
+        }
         let mut labels = vec![Label::new("http.request.method", self.method)];
-        labels.extend(status.map(|status| Label::new("http.response.status_code", status.to_owned())));
-        labels.extend(error.map(|error| Label::new("error.type", error.to_owned())));
+        labels.extend(self.status.map(|status| Label::new("http.response.status_code", status.as_str().to_owned())));
+        labels.extend(error.map(|error| Label::new("error.type", error)));
         labels.push(Label::new("server.address", std::mem::take(&mut self.service)));
         metrics::histogram!(metric::HTTP_CLIENT_REQUEST_DURATION.name, labels).record(self.began.elapsed());
     }

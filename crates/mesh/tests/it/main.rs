@@ -24,3 +24,4 @@ mod service; // the service of the tests, and its callers
 mod sidecars; // both directions through a real Envoy
 mod splits; // keys, errors, gateways, peers and header changes
 mod streams; // the dials of `Mesh::connect`
+mod traces; // one trace through HTTP, gRPC and net/rpc

@@ -1,5 +1,9 @@
 //! Settings of single methods and services, as in the `methodConfig` of gRPC's service config.
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use proconsul_router::RetryPolicy;
 
@@ -66,11 +70,18 @@ impl MethodConfig {
 
 /// The settings by name: of a method, of a service, or with the empty name of all methods.
 #[derive(Debug, Default)]
-pub(super) struct MethodConfigs(BTreeMap<Box<str>, MethodConfig>);
+pub(super) struct MethodConfigs(BTreeMap<Box<str>, Entry>);
+
+#[derive(Debug)]
+struct Entry {
+    config: MethodConfig,
+    /// The name has matched a call, or has had its warning.
+    is_checked: AtomicBool,
+}
 
 impl MethodConfigs {
     pub(super) fn insert(&mut self, name: &str, config: MethodConfig) {
-        self.0.insert(name.trim_matches('/').into(), config);
+        self.0.insert(name.trim_matches('/').into(), Entry { config, is_checked: AtomicBool::new(false) });
     }
 
     /// Returns the most specific settings for `Service.Method` or `/package.Service/Method`. As in gRPC, settings are not merged.
@@ -81,6 +92,28 @@ impl MethodConfigs {
         }
         let (method, separator) = method.strip_prefix('/').map_or((method, '.'), |path| (path, '/'));
         let service = method.rsplit_once(separator).map_or("", |(service, _)| service);
-        [method, service, ""].into_iter().find_map(|name| self.0.get(name))
+        // These are the parts of each name that remain without the package.
+        for (name, parts) in [(method, 2), (service, 1)] {
+            if let Some(entry) = self.0.get(name) {
+                entry.is_checked.store(true, Relaxed);
+                return Some(&entry.config);
+            }
+            self.warn_of_near_misses(name, parts);
+        }
+        self.0.get("").map(|entry| &entry.config)
+    }
+
+    /// Warns once of each configured name whose last `parts` equal those of a called name that has no settings.
+    fn warn_of_near_misses(&self, called: &str, parts: usize) {
+        for (configured, entry) in self.0.iter().filter(|(_, entry)| !entry.is_checked.load(Relaxed)) {
+            let is_near = configured.rsplit(['.', '/']).take(parts).eq(called.rsplit(['.', '/']).take(parts));
+            if is_near && !entry.is_checked.swap(true, Relaxed) {
+                tracing::warn!(
+                    %configured,
+                    called,
+                    "a method_config does not apply, because its name has another package or separator: use the called name"
+                );
+            }
+        }
     }
 }

@@ -74,6 +74,11 @@ impl Caller {
         self.entry()?.tls()?.certificate.as_ref()
     }
 
+    #[cfg(feature = "grpc")]
+    pub(super) fn is_tls(&self) -> bool {
+        self.entry().is_some_and(|entry| entry.tls().is_some())
+    }
+
     pub(super) fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         let stop = self.0.as_ref().map(|facts| facts.stop.clone());
         async move {

@@ -3,6 +3,7 @@ mod connect_info; // what tonic's `Request` tells about a connection
 mod descriptors; // the descriptors that one listener shows
 mod health; // the health service of one listener
 mod http1; // HTTP/1 connections
+mod http_facts; // the connection and the route of a plain HTTP request
 mod routes; // layers that see HTTP
 mod services; // the choice of a service, behind the layers
 mod unread; // whether a request was dropped unread
@@ -14,7 +15,7 @@ use proconsul_grpc_server::{
     Application, Connection, GrpcServerSettings, Handler, IsInline, Mark, Peer, Surface, reflection,
     with_http_semantics,
 };
-use proconsul_router::ErrorChain;
+use proconsul_router::{ErrorChain, grpc::NOT_GRPC_ENCODING};
 use proconsul_types::{GrpcListener, Stop};
 use tokio::sync::watch;
 use tonic::{Code, Status, body::Body, codegen::BoxFuture};
@@ -25,10 +26,12 @@ pub use self::routes::GrpcRoutes;
 pub(super) use self::{
     connect_info::{ConnectInfo, extensions_of, remote_address},
     health::overall_health,
+    http_facts::reporting_routes,
     http1::serve_http1,
 };
 use self::{
     health::{ListenerHealth, ListingHealth},
+    http_facts::WithOrigin,
     routes::{HttpLayer, ResponseFuture, Routed},
     services::ListenerServices,
 };
@@ -152,7 +155,8 @@ impl Shared<'_> {
 
         let guarded = |handler| guarded_if(all.is_guarded, handler, Protocol::Grpc);
         let for_plain_http = |handler| {
-            with_http_semantics(guarded_if(all.is_guarded, handler, Protocol::PlainHttp), all.http_service_name.clone())
+            let handler = guarded_if(all.is_guarded, handler, Protocol::PlainHttp);
+            Arc::new(WithOrigin(with_http_semantics(handler, all.http_service_name.clone()))) as Arc<dyn Handler>
         };
         // Health does not pass the layers, because the probes of load balancers have no token. Reflection shows the schema, and does.
         let entrance_of = |name| health.as_ref().filter(|_| name == HEALTH).unwrap_or(&entrance).clone();
@@ -224,7 +228,7 @@ impl Handler for PlainHttp {
         if self.has_layers {
             // A router may contain a generated server, which serves its paths whatever their content type. So a caller could pass the
             // layers by with `text/plain`. But before any handler, that server refuses a compression which it does not know.
-            request.headers_mut().insert("grpc-encoding", http::HeaderValue::from_static("not-a-grpc-request"));
+            request.headers_mut().insert("grpc-encoding", http::HeaderValue::from_static(NOT_GRPC_ENCODING));
         }
         self.service.call_when_ready(request)
     }

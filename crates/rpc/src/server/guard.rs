@@ -89,7 +89,7 @@ pub trait CallHead: Sync {
 
 /// A server's guard, and the service at the other end of one connection.
 pub(super) struct ConnectionGuard {
-    guard: Arc<dyn Guard>,
+    pub(super) guard: Arc<dyn Guard>,
     /// `None`: the connection has no service's certificate, and every call is denied.
     pub(super) service: Option<String>,
 }

@@ -1,7 +1,7 @@
 //! net/rpc calls, from their connection through the user's layers to their handlers.
 //!
 //! ```text
-//! the connection's task:  header ─▶ trace, panic, metrics, deadline ─▶ guard ─┐                      ┌─▶ one write for many replies
+//! the connection's task:  header ─▶ metrics, span, panic, deadline  ─▶ guard ─┐                      ┌─▶ one write for many replies
 //! the call's task:                                                            └▶ layers ─▶ decode ─▶ handler ─▶ encode
 //! ```
 //!
@@ -25,7 +25,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use proconsul_layers::{ConnectionMemory, RpcType, Stack, StackLayer, Trace, TraceLayer};
+use proconsul_layers::{ConnectionMemory, RpcType, Stack, StackLayer};
 use proconsul_netrpc::{Answer, Arity, Call, Fault, Form, Park, Parked, Registry, ReplyTo, server::Server};
 use proconsul_trace::Span;
 use proconsul_types::{Listener, MethodRow, Operation, Stop};
@@ -156,17 +156,16 @@ impl NetRpc {
     }
 
     /// Returns the server for the connection of `caller`.
-    pub(super) fn server_for(&self, caller: Caller) -> Server<Measured<Trace<Stack<Dispatch>>>> {
+    pub(super) fn server_for(&self, caller: Caller) -> Server<Measured<Stack<Dispatch>>> {
         let memory = self.methods.settings.memory.connection();
         let account = memory::account(memory.clone(), self.methods.settings.message_bytes_max);
-        let stack = self.stack.layer(Dispatch {
+        let inner = self.stack.layer(Dispatch {
             methods: Arc::clone(&self.methods),
             caller,
             allowance: None,
             tasks: None,
             memory,
         });
-        let inner = TraceLayer::new(RpcType::NetRpc).layer(stack);
         self.server.with_service(Measured { inner, series: Arc::clone(&self.methods.series) }).with_memory(account)
     }
 }

@@ -169,3 +169,22 @@ fn a_field_that_is_renamed_and_widened_is_reported_and_an_unrelated_one_can_be_a
     assert_eq!(report!(old to new), "Record: the field `days` seems renamed to `hours`");
     assert_eq!(report!(old to new allowing "Record.days to hours"), "");
 }
+
+#[test]
+fn an_option_whose_some_can_arrive_as_none_has_a_warning_and_its_file_still_passes() {
+    version!(updates {
+        #[derive(Serialize, Deserialize)]
+        pub(super) struct Record {
+            year: Option<Option<u32>>,
+            marks: Vec<Option<()>>,
+            extra: Option<Value>,
+            names: Option<Vec<Option<String>>>,
+        }
+    });
+    let schema = Schema::of::<updates::StoreClient>();
+    let places =
+        |schema: &Schema| Vec::from_iter(schema.warnings().iter().map(|it| it[..it.find(':').unwrap()].to_owned()));
+    assert_eq!(places(&schema), ["Record.year", "Record.marks", "Record.extra"]);
+    assert_eq!(places(&schema.allow_unchecked("Record.marks")), ["Record.year", "Record.extra"]);
+    assert_eq!(report!(updates to updates allowing "Value"), "");
+}

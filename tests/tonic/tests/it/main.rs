@@ -6,11 +6,13 @@ mod channel; // the channel against tonic's server, and against proxies
 mod dialling; // addresses, certificates and wrong servers
 mod distance; // receive windows on long and on narrow links
 mod fixture; // a service that obeys commands, and clients of it
+mod gateways; // REST handlers in front of gRPC services
 mod go; // grpc-go's interoperability suite, and h2spec
 mod health; // health and reflection
 mod interop; // the service and the client of the interoperability suite
 mod listeners; // listeners of the user, and plain HTTP
 mod metrics; // calls by method and status
+mod misspelt_names; // a `method_config` that misses its service
 mod overload; // both RPC systems at their limit on memory
 mod programs; // seeded programs, with tonic as the judge
 mod server; // the server under tonic's client, and under bare frames

@@ -341,3 +341,47 @@ async fn a_call_that_is_dropped_at_its_deadline_is_no_cancellation() {
     let expected = Vec::from_iter(expected.iter().map(String::as_str));
     recorded.assert_called(&expected, &expected);
 }
+
+/// A recorder of `metrics` 0.25 that keeps the counter of started calls.
+#[derive(Default)]
+struct NewerRecorder(Arc<metrics_0_25::atomics::AtomicU64>);
+
+mod newer_recorder {
+    use metrics_0_25::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+
+    impl Recorder for super::NewerRecorder {
+        fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+        fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+        fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+
+        fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
+            let is_of_say = key.labels().any(|label| (label.key(), label.value()) == ("grpc.method", "echo.Echo/Say"));
+            if key.name() == "grpc.server.call.started" && is_of_say {
+                Counter::from_arc(self.0.clone())
+            } else {
+                Counter::noop()
+            }
+        }
+
+        fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
+            Gauge::noop()
+        }
+
+        fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
+            Histogram::noop()
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recorder_of_the_newer_version_gets_the_metrics() {
+    let recorder = NewerRecorder::default();
+    let _installed = metrics_0_25::set_default_local_recorder(&recorder);
+    proconsul_rpc::forward_metrics_to_0_25().unwrap();
+    let (_server, channel) = in_memory(builder()).await;
+    for _ in 0..3 {
+        say(channel.clone(), "").await.unwrap();
+    }
+    assert_eq!(recorder.0.load(SeqCst), 3);
+    proconsul_rpc::forward_metrics_to_0_25().unwrap_err();
+}

@@ -78,8 +78,9 @@ impl ClientBuilder {
         Self { fault_test: Some(Box::new(is_fault)), ..self }
     }
 
-    /// Sets the [retry budget](crate::guide::calls#waiting-for-a-server-and-the-retry-budget), which all retries and
-    /// hedged requests of this client share. A retry that succeeds is refunded, so the budget limits only those that fail.
+    /// Sets the [retry budget](crate::guide::calls#waiting-for-a-server-and-the-retry-budget), which the failovers and
+    /// hedged requests of this client share. Once you have set it, it also throttles the retries of a
+    /// [`RetryPolicy`](crate::RetryPolicy), as gRPC's `retryThrottling` does. A retry that succeeds is refunded.
     ///
     /// Each call earns `ratio` retries; the default is 0.2, and a negative ratio counts as 0. The client also has a
     /// `reserve` of retries, which refills within 10 s; the default is 10. A reserve of `u32::MAX` turns throttling off.

@@ -175,14 +175,18 @@ impl ServerBuilder {
     ///
     /// The service also gets gRPC and gRPC-Web calls to services that the server does not know, and those calls do pass through the layers.
     /// A server with layers adds an invalid `grpc-encoding` header to plain HTTP requests. That keeps a caller from bypassing the layers by
-    /// calling a gRPC service in your router with another content type.
+    /// calling a gRPC service in your router with another content type. A [`Channel`](crate::Channel) drops that header,
+    /// so a handler can forward its headers as the metadata of a gRPC call.
+    ///
+    /// The metrics and spans of an `axum::Router` have its routes. Any other service reports them through
+    /// [`HttpRoute`](crate::HttpRoute), and so does a router that you have wrapped in another type.
     ///
     /// ```
     /// let page = tower::service_fn(|_: http::Request<tonic::body::Body>| async { Ok(http::Response::new("ok".to_owned())) });
     /// let builder = proconsul_rpc::Server::builder().http(page);
     /// ```
     pub fn http(mut self, service: impl Handler + 'static) -> Self {
-        self.grpc.plain_http = Some(Arc::new(service));
+        self.grpc.plain_http = Some(crate::server::grpc::reporting_routes(service));
         self
     }
 

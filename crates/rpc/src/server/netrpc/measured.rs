@@ -1,4 +1,5 @@
-//! Records the method and the status of each net/rpc call, under the names of gRFC A66.
+//! Records the method and the status of each net/rpc call, under the names of gRFC A66, and gives the call a span with
+//! that status.
 //!
 //! The layer is the outermost one, so it sees panics and deadlines as errors. It records a call at its response. A call whose stream has
 //! opened goes on after that, and its [task](super::streams) records it.
@@ -8,9 +9,11 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use proconsul_layers::{CallTimer, MethodMetrics};
+use proconsul_layers::{CallTimer, MethodMetrics, RpcType, server_span, set_server_status};
 use proconsul_netrpc::{Answer, Call, Fault};
 use proconsul_router::{Code, engine::code_of_error};
+use proconsul_trace::Span;
+use proconsul_types::Outcome;
 
 use crate::{Method, error_texts, method::Failure};
 
@@ -84,8 +87,11 @@ where
             method.metrics.count_start();
             CallTimer::new(Arc::clone(&method.metrics), call.info.received)
         });
+        let span = server_span(RpcType::NetRpc, &call);
+        let _entered = span.enter();
         MeasuredFuture {
             timer,
+            span,
             has_streams: method.is_some_and(|method| method.has_streams),
             inner: self.inner.call(call),
         }
@@ -95,6 +101,7 @@ where
 pub(in crate::server) struct MeasuredFuture<F> {
     inner: F,
     timer: Option<CallTimer>,
+    span: Span,
     has_streams: bool,
 }
 
@@ -103,15 +110,32 @@ impl<F: Future<Output = Result<Answer, Fault>> + Unpin> Future for MeasuredFutur
 
     #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let _entered = self.span.enter();
         let result = ready!(Pin::new(&mut self.inner).poll(cx));
-        let Some(mut timer) = self.timer.take() else { return Poll::Ready(result) };
-        match &result {
-            Ok(Answer::Now(_)) => timer.finish(Code::Ok as usize),
-            Ok(Answer::Later(_)) if self.has_streams => timer.discard(),
+        let (timer, span) = (self.timer.take(), std::mem::take(&mut self.span));
+        let (code, is_refusal) = match &result {
+            Ok(Answer::Now(_)) => (Code::Ok, false),
+            Ok(Answer::Later(_)) if self.has_streams => {
+                timer.into_iter().for_each(|mut timer| timer.discard());
+                // The stream reports its own status, and its span ends with it.
+                return Poll::Ready(if span.is_recording() {
+                    result.map(|it| it.when_done(|_| drop(span)))
+                } else {
+                    result
+                });
+            }
             // Without streams, only a typed error is parked.
-            Ok(Answer::Later(_)) => timer.finish(Code::FailedPrecondition as usize),
-            Err(fault) => timer.finish(status_of_fault(fault) as usize),
-        }
+            Ok(Answer::Later(_)) => (Code::FailedPrecondition, false),
+            Err(fault) => (status_of_fault(fault), error_texts::is_refused(fault)),
+        };
+        timer.into_iter().for_each(|mut timer| timer.finish(code as usize));
+        set_server_status(span.context(), code as usize, is_refusal);
         Poll::Ready(result)
+    }
+}
+
+impl<F> Drop for MeasuredFuture<F> {
+    fn drop(&mut self) {
+        set_server_status(self.span.context(), Code::Cancelled as usize, false);
     }
 }

@@ -15,7 +15,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, future::BoxFuture, stream};
 use parking_lot::Mutex;
-use proconsul_layers::{CallTimer, MethodMetrics, RequestMemory};
+use proconsul_layers::{CallTimer, MethodMetrics, RequestMemory, set_server_status};
 use proconsul_netrpc::{Answer, Fault, Park, Parked, ReplyTo, server::Duplex};
 use proconsul_router::Code;
 use proconsul_types::{MethodRow, Rejected};
@@ -72,6 +72,8 @@ struct Link {
     failed: Notify,
     /// Measures the call from the opening of its stream on. Until then, [the layer](super::measured) does.
     timer: Mutex<Option<CallTimer>>,
+    /// The call's trace, if it is recorded.
+    trace: Option<Box<proconsul_trace::Context>>,
 }
 
 /// The requests of a call, before their type is known.
@@ -146,6 +148,7 @@ impl Link {
 
     /// Records the end of the call. Only the first status counts.
     fn record(&self, code: Code) {
+        set_server_status(self.trace.as_deref(), code as usize, false);
         let timer = self.timer.lock().take();
         timer.into_iter().for_each(|mut timer| timer.finish(code as usize));
     }
@@ -198,6 +201,7 @@ impl StreamCall {
             failure: OnceLock::new(),
             failed: Notify::new(),
             timer: Mutex::new(None),
+            trace: proconsul_trace::Context::recording().map(Box::new),
         });
         let (held, released) = oneshot::channel();
         let reader = handler.signature.requests.map(|_| Arc::new(Reader { link: Arc::clone(&link), _held: held }));

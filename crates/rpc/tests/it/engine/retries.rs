@@ -112,11 +112,30 @@ async fn a_call_whose_response_has_begun_is_not_retried() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn configured_retries_stay_within_the_budget() {
+async fn a_policy_outlasts_an_outage_of_one_second() {
+    for system in SYSTEMS {
+        let stores = Stores::new(&[ABORTS]).await;
+        let client = client_with(
+            &stores,
+            Balance::default(),
+            MethodConfig::new().retry(retrying().max_attempts(5).backoff(MS * 100, SECOND, 2.0)),
+        )
+        .await;
+        let calls = futures_util::future::join_all((0..200).map(async |number| {
+            tokio::time::sleep(MS * 5 * number).await;
+            Ask::Hit.send_within(SECOND * 10, &client, system, number as usize).await
+        }));
+        assert_eq!(meanwhile(calls, SECOND, async || stores.set(0, Defect::None)).await, [Ending::Found; 200]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retries_of_a_policy_stay_within_a_budget_that_the_user_has_set() {
     for system in SYSTEMS {
         let stores = Stores::new(&[ABORTS; 2]).await;
         let config = MethodConfig::new().retry(retrying().max_attempts(5));
-        ask_many(&client_with(&stores, Balance::RoundRobin, config).await, system, 100, 100, |_| Ask::Hit).await;
+        let builder = stores.builder().balance(Balance::RoundRobin).retry_budget(0.2, 10).method_config("", config);
+        ask_many(&builder.build().await.unwrap(), system, 100, 100, |_| Ask::Hit).await;
         // A fifth of the calls, and the floor of 10.
         assert!((125..=131).contains(&stores.take_counts().iter().sum::<usize>()), "{system:?}");
     }

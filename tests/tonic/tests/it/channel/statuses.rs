@@ -1,9 +1,15 @@
 //! The statuses of a proxy's pages and of resets, and requests that a server has not read.
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
 use h2::Reason;
-use proconsul_rpc::CallError;
-use tokio::time::sleep;
+use proconsul_rpc::{Balance, CallError, MethodConfig, RetryPolicy};
+use tokio::time::{Instant, sleep};
 use tonic::{Code, Request};
 
 use super::peers::*;
@@ -33,6 +39,55 @@ async fn the_page_of_a_proxy_has_the_code_of_its_http_status_and_may_have_run() 
         assert!(status.code() == code && status.message().contains(&http_status.to_string()), "{status}");
         assert!(matches!(status.into(), CallError::MayHaveRun(_)));
     }
+}
+
+/// Returns a peer that responds as Envoy does without a backend, and the number of its requests.
+fn proxy_without_backend(pushback: Option<i32>, has_headers: bool) -> (Peer, Arc<AtomicUsize>) {
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&requests);
+    let peer = Peer::scripted(move |_, _request, mut respond| {
+        counted.fetch_add(1, SeqCst);
+        async move {
+            let mut status = head(Some(Code::Unavailable));
+            pushback.map(|millis| status.headers_mut().insert("grpc-retry-pushback-ms", millis.into()));
+            if has_headers {
+                respond.send_response(head(None), false).unwrap().send_trailers(status.headers().clone()).unwrap();
+            } else {
+                respond.send_response(status, true).unwrap();
+            }
+        }
+    });
+    (peer, requests)
+}
+
+#[tokio::test(start_paused = true)]
+async fn unavailable_from_a_server_that_may_be_a_proxy_is_a_lost_attempt() {
+    let on_unavailable = MethodConfig::new().retry(RetryPolicy::on([Code::Unavailable]).max_attempts(4));
+    let repeatable = MethodConfig::new().repeatable();
+    for (config, pushback, has_headers, attempts, least_time) in [
+        (MethodConfig::new(), None, false, 1, Duration::ZERO),
+        (MethodConfig::new(), None, true, 1, Duration::ZERO),
+        (on_unavailable, None, false, 4, Duration::ZERO),
+        (repeatable, None, false, 3, Duration::ZERO),
+        (repeatable, Some(-1), false, 1, Duration::ZERO),
+        (repeatable, Some(1000), false, 3, 2 * SECOND),
+        (repeatable, Some(60_000), false, 1, Duration::ZERO),
+    ] {
+        let ((proxy, requests), began) = (proxy_without_backend(pushback, has_headers), Instant::now());
+        let status = say(channel(proxy.client().method_config("", config)).await, "").await.unwrap_err();
+        assert_eq!((status.code(), requests.load(SeqCst)), (Code::Unavailable, attempts), "{config:?}, {pushback:?}");
+        assert!(matches!(status.into(), CallError::MayHaveRun(_)) && began.elapsed() >= least_time);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeatable_calls_leave_a_proxy_whose_server_is_down() {
+    let ((proxy, requests), (healthy, _server)) = (proxy_without_backend(None, false), Peer::ours(builder()).await);
+    let reads = channel(client_of(&[proxy, healthy]).balance(Balance::RoundRobin)).await.repeatable();
+    for _ in 0..200 {
+        say(reads.clone(), "").await.unwrap();
+    }
+    assert!((1..20).contains(&requests.load(SeqCst)), "{requests:?}");
 }
 
 /// The server's timer fires within the millisecond before the client's, or a second early.

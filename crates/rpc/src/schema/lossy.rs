@@ -1,0 +1,27 @@
+//! Finds each `Option` whose `Some` can arrive as `None`. As in JSON, `Some` is written as its content, which may be null.
+use super::{Schema, text::Type};
+
+pub(super) fn warnings(schema: &Schema) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for definition in &schema.definitions {
+        for member in &definition.members {
+            let place = member.place_in(&definition.name);
+            let has_json_value = schema.notes.types_at(&place).iter().any(|names| names.first() == Some(&"Value"));
+            if loses_some(&member.json_type(), has_json_value) && !schema.unchecked.contains(&place) {
+                warnings.push(format!(
+                    "{place}: a `Some` whose content is null, such as `Some(None)` or `Some(())`, arrives as `None`; \
+                     use an enum, or add `.allow_unchecked({place:?})`"
+                ));
+            }
+        }
+    }
+    warnings
+}
+
+/// `has_json_value`: a part of the type `any` is a `serde_json::Value`, which can be null.
+fn loses_some(ty: &Type, has_json_value: bool) -> bool {
+    let can_be_null =
+        |content: &Type| matches!((&*content.name, has_json_value), ("option" | "unit", _) | ("any", true));
+    ty.name == "option" && ty.parts.iter().any(can_be_null)
+        || ty.parts.iter().any(|part| loses_some(part, has_json_value))
+}
