@@ -17,6 +17,7 @@ mod hot_code; // the order of functions in the release binary
 mod interop; // tests with peers built on HashiCorp's Go modules
 mod licences; // licences, sources and advisories of dependencies
 mod metadata; // the workspace's packages, from `cargo metadata`
+mod outside; // programs of the READMEs, and tests with the newest dependencies
 mod package; // the crates' archives, checked outside the workspace
 mod pgo; // the release binary that a profile has optimized
 mod platforms; // type checks for other operating systems

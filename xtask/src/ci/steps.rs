@@ -1,7 +1,9 @@
 //! The table of CI's steps.
 use anyhow::Result;
 
-use crate::{codegen, dist, faults, interop, licences, package, platforms, signatures, supported, tidy, tutorial, ui};
+use crate::{
+    codegen, dist, faults, interop, licences, outside, package, platforms, signatures, supported, tidy, tutorial, ui,
+};
 
 /// The runs that have a step.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,6 +149,8 @@ pub(super) const STEPS: &[Step] = &[
     .with(&[("PROCONSUL_TIMED", "1")])
     .full(),
     ours("tutorial", "docs/develop/tutorial.md, in a new package outside the workspace", tutorial::follow).needs("openssl").full(),
+    ours("readmes", "the program of each README, with its own manifest, outside the workspace", outside::build_programs).full(),
+    ours("serde", "the tests of proconsul-compact, with the newest serde", outside::test_newest_serde).full(),
     ours("dist", "a Debian package of the debug binary", dist::check).full(),
     ours("systemd", "that package under systemd, in qemu", dist::check_under_systemd).needs("qemu").full(),
 ];

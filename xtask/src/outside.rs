@@ -1,0 +1,96 @@
+//! Packages outside the workspace and without its lock file, which get the newest dependencies, as a user's package does.
+use std::{fs, path::Path};
+
+use anyhow::{Context, Result};
+
+use crate::{
+    interop::servers::{cargo_at, workspace_root},
+    run::succeed,
+};
+
+/// The READMEs whose first Rust block is a program, and whose first TOML block is its manifest.
+const READMES: [&str; 6] = ["crates/mux", "crates/netrpc", "crates/router", "crates/client", "proto", "proto-public"];
+
+/// The guide with a manifest for each version of `metrics`, and the program that it shows in part.
+const METRICS_GUIDE: &str = "docs/develop/metrics.md";
+const METRICS_PROGRAM: &str = "tests/tonic/examples/prometheus.rs";
+
+/// The tests of the compact form, with the dependencies of its manifest.
+const VALUES_MANIFEST: &str = r#"
+[dev-dependencies]
+bytes = { version = "1", features = ["serde"] }
+bytesize = { version = "2", features = ["serde"] }
+fastrand = "2"
+proconsul-budget = { path = "../proconsul/crates/budget" }
+proconsul-compact = { path = "../proconsul/crates/compact" }
+proconsul-msgpack = { path = "../proconsul/crates/msgpack" }
+proconsul-types = { path = "../proconsul/crates/types" }
+serde = { version = "1", features = ["derive", "rc"] }
+serde_json = { version = "1", features = ["raw_value"] }
+uuid = { version = "1", features = ["serde"] }
+
+[[test]]
+name = "it"
+path = "../proconsul/crates/compact/tests/it/main.rs"
+"#;
+
+/// Builds the program of each README and of the guide to metrics, with the manifest that its page gives.
+///
+/// # Errors
+/// A manifest does not resolve, or a program does not compile.
+pub(crate) fn build_programs() -> Result<()> {
+    let outside = Outside::new()?;
+    for folder in READMES {
+        let page = fs::read_to_string(workspace_root().join(folder).join("README.md"))?;
+        let first = |language| blocks(&page, language).next().with_context(|| format!("{folder} has no {language}"));
+        outside.cargo("build", first("toml")?, first("rust")?).with_context(|| format!("{folder}/README.md"))?;
+    }
+    let guide = fs::read_to_string(workspace_root().join(METRICS_GUIDE))?;
+    let program = fs::read_to_string(workspace_root().join(METRICS_PROGRAM))?;
+    for manifest in blocks(&guide, "toml") {
+        let mut program = program.clone();
+        if manifest.contains("metrics-0-25") {
+            program = program
+                .replace("install_recorder()?;", "install_recorder()?;\nproconsul_rpc::forward_metrics_to_0_25()?;");
+        }
+        outside.cargo("build", manifest, &program).context(METRICS_GUIDE)?;
+    }
+    Ok(())
+}
+
+/// Runs the tests of the compact form with the newest serde, on whose texts and behaviour that form relies.
+///
+/// # Errors
+/// A test fails.
+pub(crate) fn test_newest_serde() -> Result<()> {
+    Outside::new()?.cargo("test", VALUES_MANIFEST, "fn main() {}")
+}
+
+/// Returns the code of a page's blocks in this language.
+fn blocks<'p>(page: &'p str, language: &'p str) -> impl Iterator<Item = &'p str> {
+    let all = page.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
+    all.filter(move |(info, _)| info.starts_with(language)).map(|(_, code)| code)
+}
+
+/// A folder in which `../proconsul` leads from a package to the workspace. Its packages share their builds.
+struct Outside(tempfile::TempDir);
+
+impl Outside {
+    fn new() -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        std::os::unix::fs::symlink(workspace_root(), folder.path().join("proconsul"))?;
+        Ok(Self(folder))
+    }
+
+    fn cargo(&self, command: &str, dependencies: &str, program: &str) -> Result<()> {
+        let package = tempfile::tempdir_in(self.0.path())?;
+        let write = |path: &str, text: &str| fs::write(package.path().join(Path::new(path)), text);
+        fs::create_dir(package.path().join("src"))?;
+        write("src/main.rs", program)?;
+        let header =
+            "[package]\nname = \"program\"\nedition = \"2024\"\n\n[profile.dev]\ndebug = false\nincremental = false\n";
+        write("Cargo.toml", &format!("{header}\n{dependencies}"))?;
+        let mut cargo = cargo_at("cargo");
+        succeed(cargo.arg(command).current_dir(package.path()).env("CARGO_TARGET_DIR", self.0.path().join("target")))
+    }
+}
