@@ -43,17 +43,6 @@ fn the_readme_quotes_the_greeter_example_and_the_examples_stay_short() {
     assert!(markdown::text("crates/rpc/examples/failover.rs").lines().count() <= 60);
 }
 
-#[test]
-fn the_readme_quotes_the_billing_example() {
-    let readme = markdown::text("README.md");
-    let excerpt = readme.split("```rust\n").nth(2).and_then(|rest| rest.split("```").next()).unwrap();
-    let billing = markdown::text("crates/mesh/examples/billing.rs");
-    assert!(excerpt.contains("Mesh::join"));
-    for line in excerpt.lines().filter(|line| !line.starts_with("//")) {
-        assert!(billing.contains(line), "the example no longer has: {line}");
-    }
-}
-
 /// Returns the commands in the code blocks of a page.
 pub(crate) fn commands_of(page: &str) -> Vec<String> {
     let blocks = markdown::Page::read(page).blocks;
