@@ -1,6 +1,6 @@
 //! The part of their seeds, mutations and repetitions that the workspace's longest tests run.
 //!
-//! `cargo test` runs every seventh case of those tests. With `PROCONSUL_ALL_CASES=1`, as in CI, it runs all of them.
+//! `cargo test` runs every seventh case of those tests. With `PROCONSUL_ALL_CASES=1`, as in CI's full tier, it runs all of them.
 use std::env;
 
 /// Distance between two cases of the quick set. It is a prime, so that cases which rotate through a few kinds still cover each kind.

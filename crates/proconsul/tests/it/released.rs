@@ -42,7 +42,6 @@ fn lines(releases: &[&str], file: &str) -> Vec<String> {
 
 /// Each line is a command with one of its flags. With `--help` behind it, the command line is read and nothing runs.
 #[test]
-#[ignore = "needs time"]
 fn every_released_command_and_flag_is_taken() {
     let mut helps = HashMap::new();
     for line in lines(RELEASES, "commands.txt") {
@@ -139,7 +138,6 @@ fn every_released_configuration_key_is_taken_with_its_type() {
 }
 
 #[test]
-#[ignore = "needs time"]
 fn every_released_snapshot_opens_whole() {
     for release in RELEASES {
         let file = released(release, "state.snap").display().to_string();

@@ -91,7 +91,6 @@ fn await_text(node: &Running, token: &str, path: &str, wanted: &str) {
 }
 
 #[test]
-#[ignore = "needs time"]
 fn a_released_server_and_its_client_agent_start_with_all_their_data() {
     let config = json!({
         "acl": {"enabled": true, "default_policy": "deny", "enable_token_persistence": true},
@@ -116,7 +115,6 @@ fn a_released_server_and_its_client_agent_start_with_all_their_data() {
 }
 
 #[test]
-#[ignore = "needs time"]
 fn a_released_client_agent_with_auto_config_starts_without_a_server() {
     for release in AGENT_RELEASES {
         let directories = Directories::unpack(release);
@@ -136,7 +134,6 @@ fn a_released_client_agent_with_auto_config_starts_without_a_server() {
 }
 
 #[test]
-#[ignore = "needs time"]
 fn a_check_starts_with_the_status_that_a_release_has_saved() {
     // Without the file `result` the script hangs, so the output can only be the saved one.
     let config = json!({
@@ -156,7 +153,6 @@ fn a_check_starts_with_the_status_that_a_release_has_saved() {
 }
 
 #[test]
-#[ignore = "needs time"]
 fn a_server_that_a_release_has_imported_starts_with_consuls_data_and_its_own() {
     let config =
         json!({"datacenter": "east", "server_rejoin_age_max": "876000h", "performance": {"raft_multiplier": 1}});
