@@ -80,7 +80,13 @@ impl Cluster {
         let founders = [3, 3, 5][rng.usize(..3)];
         count(&format!("cluster of {founders}"));
         let is_unequal = rng.u8(..5) == 0 || mutant == Some(Mutant::EqualMultipliers);
-        let (multipliers, drift_ms) = (if is_unequal { &[1, 1, 3, 5][..] } else { &[1] }, [0, 0, 40][rng.usize(..3)]);
+        let multipliers: &[u32] = match mutant {
+            // This bug shows only if a successor is elected, and writes, within the old leader's lease.
+            Some(Mutant::EqualMultipliers) => &[1, 1, 10],
+            _ if is_unequal => &[1, 1, 3, 5],
+            _ => &[1],
+        };
+        let drift_ms = [0, 0, 40][rng.usize(..3)];
         count(if is_unequal { "multipliers unequal" } else { "multipliers equal" });
         count(if drift_ms > 0 { "clocks drift" } else { "clocks agree" });
         let host = |host| Host {

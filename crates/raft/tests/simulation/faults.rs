@@ -6,7 +6,7 @@ use tokio::{sync::RwLock, task::JoinSet, time::sleep};
 
 use crate::{
     Mutant,
-    cluster::{Cluster, Process},
+    cluster::{Cluster, Process, TIMEOUT},
     coverage::count,
     disk::{Faults, Trap},
     foreign, recovery,
@@ -107,6 +107,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
     // Most runs have their first leader before their first fault.
     sleep(cluster.millis(0..700)).await;
+    if cluster.mutant == Some(Mutant::EqualMultipliers) {
+        isolate_a_chosen_leader(&cluster, &changing).await;
+    }
     let pause_ms_max = cluster.one_of(&[300, 800, 2000]);
     while cluster.storm.during(sleep(cluster.millis(0..cluster.one_of(&[20, 300, pause_ms_max])))).await.is_some() {
         let (fault, host) = (cluster.one_of(&kinds), if cluster.chance(40) { cluster.leader() } else { cluster.any() });
@@ -120,6 +123,21 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         *host.lock().drive.faults() = Faults { delay_ms_max: 2, refuses, ..Faults::default() };
     }
     pending.join_all().await;
+}
+
+/// Transfers the leadership, and cuts the new leader off for long enough that the others elect a successor. Random faults
+/// almost never do that to a server with a long timeout, which rarely wins an election.
+async fn isolate_a_chosen_leader(cluster: &Arc<Cluster>, changing: &Arc<RwLock<()>>) {
+    let host = cluster.any();
+    sleep(2 * TIMEOUT).await;
+    cause(cluster.clone(), Fault::Operator(Act::Transfer), host, changing.clone()).await;
+    sleep(TIMEOUT).await;
+    // That transfer is over, and no longer excuses an old read.
+    cluster.oracle().has_transfer = false;
+    let links = cluster.all().filter(|other| *other != host).flat_map(|other| [(host, other), (other, host)]);
+    cluster.network.lock().cut.extend(links);
+    cluster.storm.during(sleep(4 * TIMEOUT)).await;
+    cluster.network.lock().change(|network| network.cut.clear());
 }
 
 async fn cause(cluster: Arc<Cluster>, fault: Fault, host: usize, changing: Arc<RwLock<()>>) {

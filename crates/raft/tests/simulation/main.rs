@@ -95,7 +95,7 @@ fn the_checks_find_deliberate_bugs() {
         (Mutant::OwnLimit, "states differ", 2),
         (Mutant::ChangedId, "no progress", 0),
         (Mutant::NoRollback, "no progress", 10),
-        (Mutant::EqualMultipliers, "old default read", 242),
+        (Mutant::EqualMultipliers, "old default read", 3),
     ] {
         let found = (first..SEEDS)
             .chain(0..first)
