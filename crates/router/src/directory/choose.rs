@@ -26,7 +26,7 @@ pub(crate) struct Choice<'a> {
     pub(crate) is_sticky: bool,
     /// A server that is merely suspected counts as healthy.
     pub(crate) ignores_suspicion: bool,
-    /// The call goes to the first server whatever its health, until it has failed there.
+    /// The call goes to the first server whatever its health, until it has failed there and that server is not pinned.
     pub(crate) is_ordered: bool,
     /// A silent server ranks above those that the call has failed to reach. They are dialled too rarely for their breakers to open.
     pub(crate) waits_out_silence: bool,
@@ -255,7 +255,7 @@ impl ServerList {
     ) -> Option<&mut Listed> {
         let balance = balance_for(self.balance, choice);
         let mut turn_of = None;
-        let stays_at = |first: &Listed| !first.is_replaced && !choice.avoid.contains(&first.id);
+        let stays_at = |first: &Listed| !first.is_replaced && (self.is_pinned() || !choice.avoid.contains(&first.id));
         let at = if self.servers.len() == 1 || choice.is_ordered && self.servers.first().is_some_and(stays_at) {
             0
         } else {

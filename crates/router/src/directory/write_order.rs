@@ -77,6 +77,12 @@ impl Directory {
         }
     }
 
+    /// Returns true if the writes to a datacenter have to stay with this server.
+    pub(crate) fn is_pinned(&self, datacenter: &str, id: ServerId) -> bool {
+        let mut lists = self.datacenters.get(datacenter).into_iter().flatten();
+        lists.any(|list| list.is_pinned() && list.servers[0].id == id)
+    }
+
     /// Releases the servers whose given-up writes are old, or have lost their connection.
     pub(crate) fn release_pins(&mut self, now: Instant) {
         for list in self.datacenters.values_mut().flatten() {

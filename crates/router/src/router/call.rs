@@ -373,6 +373,8 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
         let has_other = directory.best_fitness(datacenter, untried, now()).is_some_and(Fitness::is_untried);
         let remaining = match (best, &failure.server) {
             (Some(Fitness::Down), _) => Remaining::Nothing,
+            // The retry of a write must not overtake a given-up write either.
+            (_, Some((id, _))) if self.0.is_ordered && directory.is_pinned(datacenter, *id) => Remaining::Tried,
             _ if failure.cause.fact() == Fact::Refused && has_fixed_server => Remaining::Tried,
             (_, Some((id, _))) if has_other && directory.is_behind(datacenter, *id) => Remaining::WithLeader,
             (Some(Fitness::Fresh), _) => Remaining::Healthy,
