@@ -453,7 +453,7 @@ async fn a_unix_socket_has_the_tls_policy_of_its_port_and_its_connections_count_
     let tls = proconsul_tls::Settings { grpc: config.tls.internal_rpc.clone(), ..config.tls.clone() };
     let grpc_tls_listen = vec![ListenAt::Unix(path.clone())];
     let server = start(Config { grpc: PortAt::At(0), grpc_tls: PortAt::At(0), grpc_tls_listen, tls, ..config }).await;
-    let _over_tcp = open_http2(&server).await;
+    let over_tcp = open_http2(&server).await;
     let call = async |name: &'static str, identity| {
         let connector = TlsConnector::from(std::sync::Arc::new(tls::client(identity)));
         let io = connector.connect(name.try_into()?, UnixStream::connect(&path).await?).await?;
@@ -471,6 +471,8 @@ async fn a_unix_socket_has_the_tls_policy_of_its_port_and_its_connections_count_
     let (is_denied, _) = call("server.dc1.peering.11111111-2222.consul", Some(&identity)).await.unwrap();
     assert!(is_denied);
     assert!(call("server.dc1.consul", None).await.is_err());
+    // This client would never acknowledge the ping of a graceful stop.
+    drop(over_tcp);
     promptly("the stop", server.stop(Duration::from_secs(600))).await;
     assert!(!path.exists());
 }

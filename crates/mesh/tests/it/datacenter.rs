@@ -65,13 +65,17 @@ impl Process {
         let output = || log.as_file().try_clone().unwrap();
         Self { child: command.stdout(output()).stderr(output()).spawn().unwrap(), log }
     }
+
+    pub(crate) fn output(&self) -> String {
+        fs::read_to_string(self.log.path()).unwrap_or_default()
+    }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
         let _ended = (self.child.kill(), self.child.wait());
         if std::thread::panicking() {
-            eprintln!("---- process {}\n{}", self.child.id(), fs::read_to_string(self.log.path()).unwrap_or_default());
+            eprintln!("---- process {}\n{}", self.child.id(), self.output());
         }
     }
 }
@@ -163,7 +167,11 @@ impl Node {
     }
 
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.process.as_ref().unwrap().log.path()).unwrap()
+        self.process.as_ref().unwrap().output()
+    }
+
+    pub(crate) fn freeze(&self) {
+        kill_process(Pid::from_child(&self.process.as_ref().unwrap().child), Signal::STOP).unwrap();
     }
 
     pub(crate) fn kill(&mut self) {

@@ -43,3 +43,23 @@ async fn billing_serves_shop_leaves_at_a_signal_and_turns_critical_when_it_is_ki
         datacenter.lists("billing", &[]).await;
     }
 }
+
+#[tokio::test]
+async fn a_second_signal_ends_a_stop_that_waits() {
+    let datacenter = Datacenter::start().await;
+    let mut serve = Command::new(built_program("examples/billing"));
+    remove_variables(&mut serve, &["CONSUL_"]);
+    serve.arg("serve").envs(datacenter.local.variables(&datacenter.token("billing").await));
+    let mut server = Process::start(&mut serve);
+    until("billing serves", async || server.output().contains("billing serves at")).await;
+    datacenter.lists("billing", &["passing"]).await;
+
+    // The stop waits 5 s for a frozen agent. Two signals of one kind could arrive as one.
+    datacenter.local.freeze();
+    for signal in [Signal::TERM, Signal::INT] {
+        kill_process(Pid::from_child(&server.child), signal).unwrap();
+    }
+    let exit = until("billing exits", async || server.child.try_wait().unwrap().is_some());
+    tokio::time::timeout(std::time::Duration::from_secs(5), exit).await.expect("the stop does not wait");
+    assert!(server.child.wait().unwrap().success());
+}

@@ -1,7 +1,7 @@
 //! A port with the user's routes, and its dialler.
 mod certs;
 
-use std::{future::pending, io::ErrorKind, sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use proconsul_mux::{
@@ -255,7 +255,7 @@ async fn a_dropped_route_or_port_closes_its_connections() {
     assert_eq!(rest_of(dial(2).await).await, b"");
     let (client, mut server) = (dial(1).await, kept.accept().await.unwrap());
     running.abort();
-    assert_eq!(server.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionAborted);
+    assert_eq!(server.read_u8().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionAborted);
     assert_eq!(rest_of(client).await, b"");
 }
 
