@@ -11,6 +11,7 @@ use crate::{
 
 /// Foreign crates that a signature may name. Moving to a new major version of one of them breaks programs.
 const FOREIGN: &[&str] = &[
+    "axum",
     "bytes",
     "futures_core",
     "futures_util",

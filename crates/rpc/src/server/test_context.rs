@@ -35,15 +35,8 @@ impl Context {
     /// or an HTTP handler, insert it into the request's extensions.
     ///
     /// ```
-    /// use proconsul_rpc::Context;
-    ///
-    /// let context = Context::for_test("Billing.Charge")
-    ///     .with_token("secret")
-    ///     .with_metadata("tenant", "bakery")
-    ///     .with_calling_service("shop");
-    /// assert_eq!(context.token(), Some("secret"));
-    /// assert_eq!(context.metadata("tenant"), Some("bakery"));
-    /// assert_eq!(context.calling_service(), Some("shop"));
+    /// let context = proconsul_rpc::Context::for_test("Billing.Charge");
+    /// assert_eq!(context.token(), None);
     /// assert!(!context.is_stopping());
     /// ```
     pub fn for_test(method: &'static str) -> Self {
@@ -52,6 +45,11 @@ impl Context {
     }
 
     /// Replaces the [token](Self::token) of a context [for a test](Self::for_test).
+    ///
+    /// ```
+    /// let context = proconsul_rpc::Context::for_test("Billing.Charge").with_token("secret");
+    /// assert_eq!(context.token(), Some("secret"));
+    /// ```
     #[must_use]
     pub fn with_token(mut self, secret: &str) -> Self {
         match &mut self.head {
@@ -63,6 +61,11 @@ impl Context {
     }
 
     /// Sets a value of the [metadata](Self::metadata) of a context [for a test](Self::for_test).
+    ///
+    /// ```
+    /// let context = proconsul_rpc::Context::for_test("Billing.Charge").with_metadata("tenant", "bakery");
+    /// assert_eq!(context.metadata("tenant"), Some("bakery"));
+    /// ```
     #[must_use]
     pub fn with_metadata(mut self, key: &str, value: &str) -> Self {
         // The first value of a key is the one that is read.
@@ -79,6 +82,11 @@ impl Context {
     }
 
     /// Replaces the caller of a context [for a test](Self::for_test) by this [service](Self::calling_service).
+    ///
+    /// ```
+    /// let context = proconsul_rpc::Context::for_test("Billing.Charge").with_calling_service("shop");
+    /// assert_eq!(context.calling_service(), Some("shop"));
+    /// ```
     #[must_use]
     pub fn with_calling_service(self, service: impl Into<String>) -> Self {
         let guard = Arc::new(ConnectionGuard { guard: Arc::new(AllowAll), service: Some(service.into()) });
