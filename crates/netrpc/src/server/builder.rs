@@ -150,7 +150,7 @@ impl<L> ServerBuilder<L> {
 
     /// Limits the bytes of the requests that wait for the layers, as behind a concurrency limit. The default is 128 MiB.
     ///
-    /// Beyond the limit, a call fails with `rpc: server is overloaded`, unless its connection has less than 64 KiB waiting.
+    /// Beyond the limit, a call fails with `rpc: server is overloaded`, unless its connection stays within 64 KiB with it.
     ///
     /// ```
     /// let builder = proconsul_netrpc::Server::builder().waiting_bytes_max(16 << 20);
