@@ -27,9 +27,12 @@ impl Parts {
         self.bytes
     }
 
+    /// Appends a part. An empty one is left out, because a write of only such parts would look like a closed connection.
     pub(super) fn push(&mut self, part: Bytes) {
-        self.bytes += part.len();
-        self.queue.push_back(part);
+        if !part.is_empty() {
+            self.bytes += part.len();
+            self.queue.push_back(part);
+        }
     }
 
     /// Removes all frames of a stream from the parts, and from the `frames` behind them. Nothing of them may have been written. Returns true
@@ -151,5 +154,29 @@ impl Batch {
             *slice = IoSlice::new(part);
         }
         io.poll_write_vectored(cx, &slices[..PARTS_PER_WRITE.min(self.parts.queue.len() + 1)])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    /// Returns a data frame with one byte.
+    fn frame(stream: u8) -> Vec<u8> {
+        vec![0, 0, 0, 0, 0, 0, 0, stream, 0, 0, 0, 1, b'x']
+    }
+
+    #[test]
+    fn the_frames_behind_many_withdrawn_ones_are_written() {
+        let mut batch = Batch::default();
+        (0..2 * PARTS_PER_WRITE).for_each(|_| batch.parts.push(frame(1).into()));
+        batch.parts.push(frame(3).into());
+        batch.parts.withdraw(&mut batch.frames, StreamId(1));
+
+        let mut written = Vec::new();
+        batch.write(&mut written, &mut Context::from_waker(Waker::noop())).unwrap();
+        assert_eq!(written, frame(3));
     }
 }
