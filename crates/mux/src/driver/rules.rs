@@ -36,9 +36,12 @@ pub trait PortRules: Send + Sync + 'static {
     /// Decides by the ALPN name of a handshake without a type byte; `None` leaves it to the first bytes inside TLS.
     fn by_alpn(&self, agreed: Option<&str>) -> Option<Choice>;
 
-    /// Returns the configuration for a handshake, if the listener has a certificate for it.
+    /// Returns the configuration for a handshake, if the listener has a certificate for it. The default serves a
+    /// crate that is built without TLS, beside another crate that turns on this crate's feature.
     #[cfg(feature = "tls")]
-    fn tls_config(&self, how: Incoming) -> Option<Arc<ServerConfig>>;
+    fn tls_config(&self, _how: Incoming) -> Option<Arc<ServerConfig>> {
+        None
+    }
 
     /// As [`Serve::serves`](super::Serve::serves). The default is for a listener without Consul's table.
     fn serves(&self, _: Route) -> bool {
