@@ -11,6 +11,7 @@ mod cluster; // three servers to play with
 mod codegen; // Rust from .proto files
 mod cross; // tests across crates
 mod dist; // an archive and a Debian package
+mod emulators; // the tests of the RPC crates, under Wine and qemu
 mod faults; // fault tests of whole servers
 mod fuzz; // the fuzz targets and their seeds
 mod hot_code; // the order of functions in the release binary

@@ -2,7 +2,8 @@
 use anyhow::Result;
 
 use crate::{
-    codegen, dist, faults, interop, licences, outside, package, platforms, signatures, supported, tidy, tutorial, ui,
+    codegen, dist, emulators, faults, interop, licences, outside, package, platforms, signatures, supported, tidy,
+    tutorial, ui,
 };
 
 /// The runs that have a step.
@@ -69,6 +70,8 @@ pub(super) const STEPS: &[Step] = &[
     .lint(),
     // The workspace turns on TLS and gRPC, so only this step lints the drivers without them.
     run("plain", "cargo clippy --locked -p proconsul-rpc -p xtask-pins -- -D warnings").lint(),
+    // The binary has `proconsul-rpc` without TLS, over a router with TLS.
+    run("mixed", "cargo clippy --locked -p proconsul-rpc -p proconsul-router -p xtask-pins -- -D warnings").lint(),
     run("echo", "cargo clippy --locked --manifest-path tests/echo/Cargo.toml -- -D warnings").lint(),
     run("lint-libs", "cargo clippy --locked --all-targets --manifest-path tests/libraries/Cargo.toml -- -D warnings").needs("protoc").lint(),
     ours("echo-go", "gofmt and go vet in tests/echo/go", || faults::lint_go("tests/echo/go")).needs("go").lint(),
@@ -100,6 +103,12 @@ pub(super) const STEPS: &[Step] = &[
         .lint()
         .full(),
     ours("package", "cargo xtask package", || package::run(&[])).needs("oldest_rust").lint().full(),
+    ours("wine", "cargo test --target x86_64-pc-windows-gnu, for the RPC crates, under Wine", emulators::test_under_wine)
+        .needs("wine")
+        .full(),
+    ours("arm", "cargo test --target aarch64-unknown-linux-gnu, for the RPC crates and a server, under qemu", emulators::test_under_qemu)
+        .needs("arm")
+        .full(),
     // `cargo test` simulates only a quick set of seeds.
     run(
         "seeds",
