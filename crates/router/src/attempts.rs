@@ -63,10 +63,22 @@ pub struct CallRules<'p> {
     pub backoff: Backoff,
     /// Time limit of all attempts together. A blocking query has it anew at each attempt.
     pub timeout: Option<Duration>,
+}
+
+/// The [`CallRules`] of a call, with the limits that only a router's calls have.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AttemptRules<'p> {
+    pub(crate) policy: &'p Policy,
+    pub(crate) is_repeatable: bool,
+    pub(crate) waits: bool,
+    pub(crate) persistence: Persistence,
+    pub(crate) hold: Duration,
+    pub(crate) backoff: Backoff,
+    pub(crate) timeout: Option<Duration>,
     /// The statuses after which the user wants another attempt.
-    pub retry: Option<&'p RetryPolicy>,
+    pub(crate) retry: Option<&'p RetryPolicy>,
     /// Most attempts that may have reached a handler. Unlike the limit of a retry policy, it does not count refusals.
-    pub runs_max: Option<u32>,
+    pub(crate) runs_max: Option<u32>,
 }
 
 /// An attempt that has failed, or has found no server.
@@ -97,7 +109,7 @@ pub enum Remaining {
     Nothing,
 }
 
-impl CallRules<'_> {
+impl AttemptRules<'_> {
     /// Returns true if the call follows gRFC A6: it belongs to a user's service, and is no watch.
     pub(crate) fn is_service_call(&self) -> bool {
         self.policy.protocol() == Protocol::Service && !self.waits

@@ -30,8 +30,6 @@ where
         hold: Duration::MAX,
         backoff: ATTEMPT_PAUSES,
         timeout: None,
-        retry: None,
-        runs_max: None,
     });
     driver.run(&AgentCall(Mutex::new(attempt))).await.map_err(|error| match error.cause {
         Cause::Grpc(_, status) => status,

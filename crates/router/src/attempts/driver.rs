@@ -16,7 +16,7 @@ use proconsul_trace::Span;
 use proconsul_types::metric;
 use tokio::time::sleep;
 
-use super::{Attempts, CallRules, Decision, FailedAttempt, Remaining, SendError};
+use super::{AttemptRules, Attempts, CallRules, Decision, FailedAttempt, Remaining, SendError};
 use crate::{
     budget::RetryBudget,
     cause::Fact,
@@ -71,7 +71,7 @@ pub trait Picker: Sync {
 /// Suspicion is a guess, so the driver never cancels an attempt for it. It only starts a hedged request beside the suspected attempts.
 #[derive(Debug)]
 pub struct Driver<'p> {
-    pub(crate) rules: CallRules<'p>,
+    pub(crate) rules: AttemptRules<'p>,
     pub(crate) began: Instant,
     /// Limits the time until the request is sent, beside the timeout of the whole call.
     pub(crate) send_within: Option<Duration>,
@@ -89,6 +89,21 @@ type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 impl<'p> Driver<'p> {
     /// Begins a call.
     pub fn new(rules: CallRules<'p>) -> Self {
+        let CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout } = rules;
+        Self::with_limits(AttemptRules {
+            policy,
+            is_repeatable,
+            waits,
+            persistence,
+            hold,
+            backoff,
+            timeout,
+            retry: None,
+            runs_max: None,
+        })
+    }
+
+    pub(crate) fn with_limits(rules: AttemptRules<'p>) -> Self {
         Self { rules, began: now(), send_within: None, suspected: AtomicUsize::new(0), attempts: OnceLock::new() }
     }
 

@@ -2,7 +2,9 @@
 //! numbers, and the driver carries out what it decides.
 use std::time::{Duration, Instant};
 
-use super::{CallRules, FailedAttempt, Persistence, Remaining, RetryPolicy, SendError, retry_policy::DEFAULT_ATTEMPTS};
+use super::{
+    AttemptRules, FailedAttempt, Persistence, Remaining, RetryPolicy, SendError, retry_policy::DEFAULT_ATTEMPTS,
+};
 use crate::{
     Backoff, Cause, Code, ServerId,
     cause::{Fact, Pushback},
@@ -182,7 +184,7 @@ impl Attempts {
     /// Decides what follows a failed attempt. `is_oldest`: no earlier attempt is in flight.
     pub(super) fn failed(
         &mut self,
-        rules: &CallRules<'_>,
+        rules: &AttemptRules<'_>,
         failure: FailedAttempt,
         is_oldest: bool,
         can_send_again: bool,
@@ -213,7 +215,7 @@ impl Attempts {
     }
 
     /// Returns the pause after which a hedged request may start beside suspected attempts. `None`: there is none.
-    pub(super) fn hedge_pause(&mut self, rules: &CallRules<'_>, random: impl FnOnce() -> u64) -> Option<Duration> {
+    pub(super) fn hedge_pause(&mut self, rules: &AttemptRules<'_>, random: impl FnOnce() -> u64) -> Option<Duration> {
         let pause = match (self.hedge_backoff.take(), self.failed_hedges) {
             (Some(backoff), _) => backoff,
             (None, 0) => Duration::ZERO,
@@ -228,7 +230,7 @@ impl Attempts {
     }
 
     /// Counts the end of an attempt. Returns false if it was no failure: the attempt was steered away, or has to be sent again.
-    fn count_end(&mut self, CallRules { policy, .. }: &CallRules<'_>, failure: &FailedAttempt) -> bool {
+    fn count_end(&mut self, AttemptRules { policy, .. }: &AttemptRules<'_>, failure: &FailedAttempt) -> bool {
         let FailedAttempt { cause, server, was_sent, code, .. } = failure;
         self.in_flight -= 1;
         self.is_stopped |= policy.protocol() == Protocol::Service && Pushback::of(cause) == Some(Pushback::DoNotRetry);
@@ -261,13 +263,13 @@ impl Attempts {
     /// server is asked at once. `None`: the call fails.
     pub(super) fn next(
         &mut self,
-        rules: &CallRules<'_>,
+        rules: &AttemptRules<'_>,
         cause: &Cause,
         left: Remaining,
         now: Instant,
         random: u64,
     ) -> Option<Duration> {
-        let CallRules { policy, waits, hold, .. } = *rules;
+        let AttemptRules { policy, waits, hold, .. } = *rules;
         let meaning = policy.rules().interpret(cause);
         let fact = meaning.fact;
         let remedy = policy.rules().remedy(cause, self.made, random);
@@ -349,7 +351,7 @@ impl Attempts {
     }
 
     /// Returns the error of a call that ends with this failure. `has_expired`: the call's time has run out since.
-    pub(super) fn error(&mut self, rules: &CallRules<'_>, failure: FailedAttempt, has_expired: bool) -> SendError {
+    pub(super) fn error(&mut self, rules: &AttemptRules<'_>, failure: FailedAttempt, has_expired: bool) -> SendError {
         let FailedAttempt { cause, server, .. } = failure;
         let attempts_sent = self.sent + self.in_flight;
         let is_timeout = matches!(cause, Cause::TimedOut(_));
@@ -369,7 +371,7 @@ impl Attempts {
     }
 
     /// Returns true if the call may have another attempt, whether that is a retry or a hedged request.
-    fn allows_another(&self, rules: &CallRules<'_>) -> bool {
+    fn allows_another(&self, rules: &AttemptRules<'_>) -> bool {
         let limit = rules.retry.map(|retry| retry.max_attempts).or(rules.is_service_call().then_some(DEFAULT_ATTEMPTS));
         !self.is_stopped
             && limit.is_none_or(|limit| self.received() + self.in_flight < limit)
@@ -389,7 +391,7 @@ impl Attempts {
     /// Prepares the retry that follows that pause. If it finds no server, it has the whole hold time.
     pub(super) fn retry_by_policy(
         &mut self,
-        rules: &CallRules<'_>,
+        rules: &AttemptRules<'_>,
         failure: FailedAttempt,
         has_fixed_server: bool,
         now: Instant,
@@ -408,7 +410,7 @@ impl Attempts {
     /// Ends a round of attempts, and returns the pause before the next round. `None`: the call fails.
     pub(super) fn pause(
         &mut self,
-        rules: &CallRules<'_>,
+        rules: &AttemptRules<'_>,
         cause: &Cause,
         left: Remaining,
         now: Instant,
@@ -434,7 +436,7 @@ impl Attempts {
     }
 
     /// Returns the time until the deadline of the call's retries.
-    fn hold_left(&self, rules: &CallRules<'_>, cause: &Cause, now: Instant) -> Duration {
+    fn hold_left(&self, rules: &AttemptRules<'_>, cause: &Cause, now: Instant) -> Duration {
         let held_since = self.held_since.unwrap_or(now);
         let waited = held_since.saturating_duration_since(self.began);
         let call = HeldCall {

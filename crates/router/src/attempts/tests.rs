@@ -12,9 +12,9 @@ const SEC: Duration = Duration::from_secs(1);
 const NOW: Option<Duration> = Some(Duration::ZERO);
 const LATER: Option<Duration> = Some(Duration::from_nanos(HOLD.as_nanos() as u64 / 16));
 
-fn read(policy: &Policy) -> CallRules<'_> {
+fn read(policy: &Policy) -> AttemptRules<'_> {
     let persistence = Persistence::Hold;
-    CallRules {
+    AttemptRules {
         policy,
         is_repeatable: true,
         waits: false,
@@ -40,7 +40,7 @@ fn closed() -> Cause {
 /// Returns what follows the first failure of a read, and of a write.
 fn next(policy: &Policy, cause: &Cause) -> [Option<Duration>; 2] {
     let now = Instant::now();
-    let rules = [true, false].map(|is_repeatable| CallRules { is_repeatable, ..read(policy) });
+    let rules = [true, false].map(|is_repeatable| AttemptRules { is_repeatable, ..read(policy) });
     rules.map(|rules| Attempts::new(now).next(&rules, cause, Remaining::Healthy, now, 0))
 }
 
@@ -102,7 +102,7 @@ fn an_agent_holds_a_call_for_as_long_as_consuls_agent_retries_it() {
         (Cause::Answered(WireText::NO_LEADER), [longer, wait]),
     ] {
         let held = [false, true].map(|waits| {
-            let rules = CallRules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
+            let rules = AttemptRules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
             let began = Instant::now();
             // What a query has waited before its first failure counts.
             let has_waited = waits && !expected[1].is_zero();
@@ -149,7 +149,7 @@ fn an_agent_asks_another_server_after_a_lost_leader_and_holds_only_a_blocking_qu
     for (left, waits, expected) in
         [(Remaining::Healthy, false, NOW), (Remaining::Tried, false, None), (Remaining::Tried, true, LATER)]
     {
-        let rules = CallRules { waits, timeout: Some(SEC * 300), ..read(&Policy::CONSUL_AGENT) };
+        let rules = AttemptRules { waits, timeout: Some(SEC * 300), ..read(&Policy::CONSUL_AGENT) };
         assert_eq!(Attempts::new(now).next(&rules, &cause, left, now, 0), expected);
     }
 }
@@ -172,7 +172,7 @@ fn a_read_that_has_outlasted_its_hold_time_on_a_stalled_connection_only_tries_th
 fn a_write_that_consul_resends_is_made_again_only_after_its_connection_has_closed() {
     let now = Instant::now();
     let persistence = Persistence::HoldAndResend;
-    let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
+    let rules = AttemptRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
     for (cause, expected) in [
         (Cause::ClosedByPeer, NOW),
         (Cause::Answered(WireText::other("rpc error making call: EOF")), NOW),
@@ -199,7 +199,7 @@ fn an_agent_reports_the_limit_of_the_leader_at_once() {
 fn an_agent_holds_a_write_only_briefly_while_all_servers_close_its_connections() {
     for cause in [closed(), Cause::Open(OpenError::Over)] {
         let held = [Persistence::Hold, Persistence::HoldAsRead].map(|persistence| {
-            let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
+            let rules = AttemptRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
             let began = Instant::now();
             let (mut attempts, mut now) = (Attempts::new(began), began);
             while let Some(pause) = attempts.next(&rules, &cause, Remaining::Tried, now, 0) {
@@ -219,6 +219,6 @@ fn a_servers_hold_time_counts_and_a_blocking_query_outlasts_failures_that_are_mi
     assert_eq!(Attempts::new(began).next(&rules, &no_leader, Remaining::Tried, began + HOLD, 0), None);
     let mut attempts = Attempts::new(began);
     for now in (1..4).map(|minute| began + SEC * 60 * minute) {
-        assert_eq!(attempts.next(&CallRules { waits: true, ..rules }, &no_leader, Remaining::Tried, now, 0), LATER);
+        assert_eq!(attempts.next(&AttemptRules { waits: true, ..rules }, &no_leader, Remaining::Tried, now, 0), LATER);
     }
 }

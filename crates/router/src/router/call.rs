@@ -20,7 +20,7 @@ use super::{
 use crate::{
     Cause, Code, Destination, FinalStatus, NoRoute, Outgoing, Persistence, Pick, Policy, RequestExtras, RouterOptions,
     SendError, SendOptions, ServerId,
-    attempts::{CallRules, Driver, FailedAttempt, Picker, Remaining},
+    attempts::{AttemptRules, Driver, FailedAttempt, Picker, Remaining},
     budget::RetryBudget,
     cause::Fact,
     directory::Choice,
@@ -89,7 +89,7 @@ impl<'c> RoutedCall<'c> {
         let query = (has_choice && is_repeatable && policy.protocol() == Protocol::Consul).then(|| Query::of(request));
         let is_sticky = options.is_sticky || query.is_some_and(|query| query.is_stale);
         let SendOptions { retry, runs_max, .. } = *options;
-        let driver = Driver::new(CallRules {
+        let driver = Driver::with_limits(AttemptRules {
             policy,
             is_repeatable,
             waits,

@@ -105,8 +105,6 @@ impl Forwarder {
             backoff,
             // Each attempt has its own time limit. Here the limit says for how long a blocking query is held.
             timeout: call.timeout.filter(|_| call.waits),
-            retry: None,
-            runs_max: None,
         });
         self.retry_budget.lock().deposit();
         let picker = LeaderCall { forwarder: self, transport, call, random, failed: Mutex::default() };
