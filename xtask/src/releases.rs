@@ -22,6 +22,7 @@ pub(crate) const RELEASES: &[Release] = &[
     Release { version: "0.1.5", commit: "da2cfb2f" },
     Release { version: "0.1.6", commit: "095eb4e2" },
     Release { version: "0.1.7", commit: "f7922011" },
+    Release { version: "0.1.8", commit: "637df8dc" },
 ];
 
 impl Release {

@@ -109,6 +109,12 @@ mod v0_1_7 {
     include!("../../released/0.1.7/names.in");
 }
 
+mod v0_1_8 {
+    use super::*;
+    include!("../../released/0.1.8/types.in");
+    include!("../../released/0.1.8/names.in");
+}
+
 #[test]
 fn every_folder_of_a_release_is_held() {
     let folders = std::fs::read_dir(sources::workspace().join("tests/released")).unwrap().map(|entry| entry.unwrap());
@@ -130,6 +136,7 @@ fn a_new_public_type_is_not_exhaustive() {
         v0_1_5::types(),
         v0_1_6::types(),
         v0_1_7::types(),
+        v0_1_8::types(),
     ]
     .concat()
     .into_iter()
