@@ -65,6 +65,17 @@ async fn a_release_with_an_unknown_outcome_ends_the_session_and_its_other_locks(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_planned_change_of_leader_costs_no_lock() {
+    let cluster = Cluster::new();
+    let (links, client) = two_servers(&cluster).await;
+    let worker = session(&client).await;
+    let held = worker.lock("other", "").await.unwrap();
+    links.iter().for_each(Link::transfer_leadership_at_write);
+    let taken = worker.lock(KEY, "").await.unwrap();
+    assert!(held.is_held() && taken.is_held() && is_locked(&client).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_abandoned_attempt_runs_to_its_end_and_is_released() {
     let cluster = Cluster::new();
     let ([stalling, _], client) = two_servers(&cluster).await;

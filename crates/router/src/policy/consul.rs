@@ -22,7 +22,13 @@ pub(crate) const SILENCE_DIAL_PAUSE: Duration = Duration::from_secs(5);
 const CLOSED_WRITE_HOLD: Duration = Duration::from_secs(1);
 
 /// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
-const NOT_LEADING: [&str; 2] = ["node is not the leader", "leadership transfer in progress"];
+const NOT_LEADING: [&str; 2] = ["node is not the leader", TRANSFERRING];
+
+/// The error of hashicorp/raft for a write that arrives during a planned change of leader. It comes only before the write is appended.
+const TRANSFERRING: &str = "leadership transfer in progress";
+
+/// What the methods of keys, transactions, queries and sessions, which append one entry each, put before an error of Raft.
+const APPLY_FAILED: [&str; 2] = ["raft apply failed: ", "apply failed: "];
 
 static DENIALS: [WireText; 2] = [WireText::PERMISSION_DENIED, WireText::ACL_NOT_FOUND];
 
@@ -184,10 +190,17 @@ impl Consul {
         matches!(self, Self::Client | Self::Named)
     }
 
-    /// Returns true if a follower's leader says that it no longer leads.
+    /// Returns true if the leader says that it has appended nothing, because it no longer leads.
     fn is_deposed(self, cause: &Cause) -> bool {
-        self == Self::Follower
-            && cause.original_text().is_some_and(|text| NOT_LEADING.iter().any(|end| text.ends_with(end)))
+        let Some(text) = cause.original_text() else { return false };
+        match self {
+            Self::Follower => NOT_LEADING.iter().any(|end| text.ends_with(end)),
+            // A program is told that its write has not run, so the whole text must match: other errors end with names that a user chose.
+            Self::Client | Self::Named => {
+                APPLY_FAILED.iter().any(|start| text.strip_prefix(start) == Some(TRANSFERRING))
+            }
+            Self::Agent | Self::Server => false,
+        }
     }
 }
 

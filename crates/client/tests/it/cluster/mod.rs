@@ -140,7 +140,11 @@ impl Cluster {
                 link.stall_if_due().await;
             }
             let mut out = Vec::new();
-            match self.answer(method, &body).await {
+            let answer = match method == "KVS.Apply" && link.0.rejects_write.swap(false, SeqCst) {
+                true => Err(Fault::answer("raft apply failed: leadership transfer in progress")),
+                false => self.answer(method, &body).await,
+            };
+            match answer {
                 Ok(reply) => {
                     write_response_header(&mut out, b"", header.seq, &header.method);
                     out.extend_from_slice(&reply);
@@ -175,6 +179,7 @@ struct LinkInner {
     /// Number of freezes; connections that were made before the last one carry nothing any more.
     frozen: watch::Sender<u64>,
     stalls_at_write: AtomicBool,
+    rejects_write: AtomicBool,
 }
 
 impl Link {
@@ -185,6 +190,7 @@ impl Link {
             state: watch::Sender::new(LinkState::Open),
             frozen: watch::Sender::new(0),
             stalls_at_write: false.into(),
+            rejects_write: false.into(),
         }))
     }
 
@@ -201,6 +207,11 @@ impl Link {
     /// again, whether or not the caller still waits.
     pub(crate) fn stall_at_write(&self) {
         self.0.stalls_at_write.store(true, SeqCst);
+    }
+
+    /// Lets the server reject the next write of a key, as Consul does while it transfers its leadership.
+    pub(crate) fn transfer_leadership_at_write(&self) {
+        self.0.rejects_write.store(true, SeqCst);
     }
 
     async fn stall_if_due(&self) {
