@@ -39,8 +39,14 @@ const WATCHES_MAX: usize = 16;
 const STREAMS_PER_WATCH: usize = 4;
 /// Size of the largest report.
 const REPORT_BYTES_MAX: usize = 127;
-/// Field 1 with the value `NOT_SERVING`.
-const NOT_SERVING: [u8; 2] = [0x08, 2];
+/// Tag of a report's only field, its status.
+const STATUS_TAG: u8 = 0x08;
+/// The status of a report without that field.
+const UNKNOWN: u8 = 0;
+const SERVING: u8 = 1;
+const NOT_SERVING: u8 = 2;
+/// The status of a name that the server does not know.
+const SERVICE_UNKNOWN: u8 = 3;
 
 /// The watches of one connection.
 #[derive(Debug, Default)]
@@ -77,7 +83,7 @@ impl HealthWatches {
         self.0.lock().running.len()
     }
 
-    /// Returns this service or the server's empty name, if one of them reports `NOT_SERVING`. A server without a health service is serving.
+    /// Returns this service or the server's empty name, if one of them is not healthy. A server without a health service is serving.
     pub(crate) async fn not_serving<'s>(
         &self,
         service: &'s str,
@@ -197,16 +203,29 @@ impl Watcher {
                 self.publish(true);
                 return;
             }
-            if decoder.is_serving.is_some() {
+            if decoder.status.is_some() {
                 failures = 0;
                 sleep_until((began + RESTART.first).into()).await;
             } else {
                 tracing::debug!(?status, "a health watch has ended without a report");
-                // A watch that the user has not asked for must not take calls from a server.
-                self.publish(!self.settings.watches_health_of_all_servers);
+                // tonic-health ends the watch of a name that it does not know, where other servers report `SERVICE_UNKNOWN`.
+                let is_unknown_name = status.is_some_and(|status| status.code() == Code::NotFound);
+                self.publish(self.is_healthy(if is_unknown_name { SERVICE_UNKNOWN } else { UNKNOWN }));
                 failures = failures.saturating_add(1);
                 sleep(RESTART.pause(failures, fastrand::u64(..))).await;
             }
+        }
+    }
+
+    /// Returns true if calls may go to a server with this status.
+    fn is_healthy(&self, status: u8) -> bool {
+        match status {
+            SERVING => true,
+            NOT_SERVING => false,
+            // The server's overall health, which has its own watch, stands for a service that it does not know.
+            SERVICE_UNKNOWN if !self.service.is_empty() => true,
+            // In gRFC A17 only `SERVING` is healthy. But a watch that the user has not asked for takes no calls from a server by a guess.
+            _ => !self.settings.watches_health_of_all_servers,
         }
     }
 
@@ -233,7 +252,7 @@ impl Watcher {
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await.transpose()? {
             if let Some(data) = frame.data_ref() {
                 decoder.feed(data).ok_or_else(|| Status::internal("a health report is compressed or too large"))?;
-                decoder.is_serving.into_iter().for_each(|is_serving| self.publish(is_serving));
+                decoder.status.into_iter().for_each(|status| self.publish(self.is_healthy(status)));
             }
             status = frame.trailers_ref().and_then(Status::from_header_map).or(status);
         }
@@ -245,7 +264,8 @@ impl Watcher {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct HealthReports {
     partial: Vec<u8>,
-    is_serving: Option<bool>,
+    /// The status of the latest report.
+    status: Option<u8>,
 }
 
 impl HealthReports {
@@ -255,7 +275,7 @@ impl HealthReports {
             self.partial.push(*byte);
             match self.partial.split_first_chunk::<PREFIX_BYTES>() {
                 Some((&[0, 0, 0, 0, length], message)) if usize::from(length) == message.len() => {
-                    self.is_serving = Some(!message.starts_with(&NOT_SERVING));
+                    self.status = Some(if let [STATUS_TAG, status, ..] = message { *status } else { UNKNOWN });
                     self.partial.clear();
                 }
                 Some((&[0, 0, 0, 0, length], _)) if usize::from(length) <= REPORT_BYTES_MAX => {}
@@ -280,7 +300,7 @@ mod tests {
             let bytes: Vec<_> = statuses.iter().flat_map(encode).collect();
             let mut reports = HealthReports::default();
             bytes.chunks(random.usize(1..9)).for_each(|chunk| reports.feed(chunk).unwrap());
-            assert_eq!(reports.is_serving, statuses.last().map(|status| *status != 2));
+            assert_eq!(reports.status, statuses.last().copied());
             assert_eq!(reports.feed(&[0, 0, 0, 1, 0]), None);
         }
     }

@@ -42,7 +42,7 @@ pub struct Http2Settings {
     pub adapts_windows: bool,
     /// Calls on one connection, unless the server allows fewer. A further call opens another connection. The default is 2,000.
     pub streams_max: usize,
-    /// Connections to one server. When all are full, calls wait. The default is 32.
+    /// Connections to one server. Further calls share them, and wait only at the server's own limit of streams. The default is 32.
     pub connections_max: usize,
     /// Size of the largest frame that the server may send. The default is 16 KiB.
     pub frame_bytes_max: u32,

@@ -102,8 +102,8 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Limits the connections to one server, from 1 to 1,024. The default is 32. While all connections are at their limit of streams, new
-    /// calls wait.
+    /// Limits the connections to one server, from 1 to 1,024. The default is 32. Further calls share those connections, beyond
+    /// [`max_concurrent_streams`](Self::max_concurrent_streams). They wait only at the server's own limit of streams.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;

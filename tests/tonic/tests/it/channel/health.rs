@@ -2,6 +2,7 @@
 use proconsul_rpc::{Balance, CallOptions, ClientBuilder, GrpcClientSettings, Outgoing};
 use tokio::{sync::watch, time::sleep};
 use tonic::Code;
+use tonic_health::ServingStatus;
 
 use super::peers::*;
 use crate::fixture::*;
@@ -68,5 +69,25 @@ async fn only_a_watch_that_is_unimplemented_means_healthy_and_others_are_retried
         assert_eq!(say(channel.clone(), "").await.is_err(), is_called);
         sleep(60 * SECOND).await;
         assert!(expected.contains(&watches.borrow().len()), "{code:?}: {}", watches.borrow().len());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_its_server_does_not_know_has_the_servers_health_and_only_serving_is_healthy() {
+    for (overall, of_service, is_healthy) in [
+        (ServingStatus::Serving, None, true),
+        (ServingStatus::NotServing, None, false),
+        (ServingStatus::Unknown, Some(ServingStatus::Serving), false),
+        (ServingStatus::Serving, Some(ServingStatus::Unknown), false),
+        (ServingStatus::Serving, Some(ServingStatus::Serving), true),
+    ] {
+        let (reporter, health) = tonic_health::server::health_reporter();
+        reporter.set_service_status("", overall).await;
+        if let Some(status) = of_service {
+            reporter.set_service_status("echo.Echo", status).await;
+        }
+        // This server has no other service, so a call that reaches it fails.
+        let channel = channel(watching(Peer::tonic(tonic::transport::Server::builder().add_service(health)))).await;
+        assert_eq!(say(channel, "").await.is_err(), is_healthy, "{overall:?}, {of_service:?}");
     }
 }
