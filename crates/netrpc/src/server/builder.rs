@@ -150,7 +150,8 @@ impl<L> ServerBuilder<L> {
 
     /// Limits the bytes of the requests that wait for the layers, as behind a concurrency limit. The default is 128 MiB.
     ///
-    /// Beyond the limit, a call fails with `rpc: server is overloaded`, unless its connection stays within 64 KiB with it.
+    /// Beyond the limit, a call fails with `rpc: server is overloaded`, unless its connection stays within 64 KiB with it. The
+    /// response is marked as a refusal, so `proconsul-router` knows that the call has not run, and tries another server.
     ///
     /// ```
     /// let builder = proconsul_netrpc::Server::builder().waiting_bytes_max(16 << 20);

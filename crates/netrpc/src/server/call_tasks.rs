@@ -1,7 +1,7 @@
 //! Runs each call of a built server in a task of its own. Its connection keeps it as a parked call.
 use std::{
     fmt,
-    future::{poll_fn, ready},
+    future::poll_fn,
     panic::AssertUnwindSafe,
     sync::Arc,
     task::{Context, Poll},
@@ -72,12 +72,12 @@ impl Service<Call<'_>> for CallTasks {
         let name = call.name();
         let request = Request::of(call, name.as_bytes(), self.extensions.clone());
         let span = tracing::debug_span!("handler", method = request.method(), peer = %request.peer());
-        let reply = match self.waiting.charge(name.len() + request.body().len()) {
-            Ok(charge) => (self.run)(request, charge),
+        let parked: Box<dyn Park> = match self.waiting.charge(name.len() + request.body().len()) {
+            Ok(charge) => Box::new(NewCall { name, span, reply: (self.run)(request, charge) }),
             // Only a parked call's response repeats a name that has no row.
-            Err(fault) => Box::pin(ready(Err(fault.into()))),
+            Err(fault) => Box::new(RefusedCall { name, fault }),
         };
-        HandlerFuture::ready(Ok(Answer::Later(Box::new(NewCall { name, span, reply }))))
+        HandlerFuture::ready(Ok(Answer::Later(parked)))
     }
 }
 
@@ -109,6 +109,19 @@ impl Park for NewCall {
             to.deliver(Delivery::Named(Box::new((name, result))));
         };
         Box::new(RunningCall(tokio::spawn(call.instrument(span))))
+    }
+}
+
+/// A call that has not reached the layers. No text marks it, because a handler may forward the refusal of another server.
+struct RefusedCall {
+    name: GoStr,
+    fault: Fault,
+}
+
+impl Park for RefusedCall {
+    fn park(self: Box<Self>, to: ReplyTo) -> Box<dyn Parked> {
+        let refusal = Delivery::Refusal(Box::new((self.name, self.fault)));
+        Box::new(RunningCall(tokio::spawn(async move { to.deliver(refusal) })))
     }
 }
 

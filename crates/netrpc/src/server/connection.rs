@@ -135,6 +135,8 @@ pub(super) enum Delivery {
     Answer(Result<Bytes, Fault>),
     /// The result of a method that has no row, with the name that its response repeats.
     Named(Box<(GoStr, Result<Bytes, Fault>)>),
+    /// The same for a call that the server has refused before any layer or handler, which the response's header says.
+    Refusal(Box<(GoStr, Fault)>),
     /// An error with a body.
     Failure(Box<(Fault, Bytes)>),
     /// A reply after which the call keeps its stream.

@@ -334,7 +334,7 @@ where
         let to = match &delivery {
             Delivery::Answer(answer) => self.calls.answered(number, answer.is_ok()),
             Delivery::Named(named) => self.calls.answered(number, named.1.is_ok()),
-            Delivery::Failure(_) => self.calls.answered(number, false),
+            Delivery::Refusal(_) | Delivery::Failure(_) => self.calls.answered(number, false),
             Delivery::Duplex(..) | Delivery::Progress => self.calls.destination(number),
         }?;
         let _spans = spans::enter(sink, &to);
@@ -351,9 +351,12 @@ where
                     sink.send_shared(to.stream, header, body);
                     Answered::Open
                 }
-                (name, Err(fault)) => self.fault_with(sink, to, name.as_bytes(), &fault, NO_BODY),
+                (name, Err(fault)) => self.fault_with(sink, to, name.as_bytes(), &fault, NO_BODY, false),
             },
-            Delivery::Failure(failure) => self.fault_with(sink, to, to.method.name.as_bytes(), &failure.0, &failure.1),
+            Delivery::Refusal(refusal) => self.fault_with(sink, to, refusal.0.as_bytes(), &refusal.1, NO_BODY, true),
+            Delivery::Failure(failure) => {
+                self.fault_with(sink, to, to.method.name.as_bytes(), &failure.0, &failure.1, false)
+            }
             Delivery::Duplex(reply, pipe) => {
                 self.late_reply(sink, to, Reply::Encoded(reply), 0);
                 self.calls.attach(number, pipe);
@@ -451,7 +454,7 @@ where
     }
 
     fn fault<L: AnswerSink<Stream = K>>(&mut self, sink: &mut L, to: To<K>, fault: &Fault) -> Answered {
-        self.fault_with(sink, to, to.method.name.as_bytes(), fault, NO_BODY)
+        self.fault_with(sink, to, to.method.name.as_bytes(), fault, NO_BODY, false)
     }
 
     fn fault_with<L: AnswerSink<Stream = K>>(
@@ -461,6 +464,7 @@ where
         name: &[u8],
         fault: &Fault,
         body: &[u8],
+        is_refusal: bool,
     ) -> Answered {
         self.errors += 1;
         // The text is not logged: it may repeat what the caller sent.
@@ -469,7 +473,7 @@ where
         // Together they must fit the header that a forwarding server reads.
         let hops = self.asked_hops.take(|| (sink.id(to.stream), to.seq));
         let hops = hops.filter(|hops| hops.len() + text.len() <= ERROR_TEXT_BYTES_MAX);
-        let is_refusal = self.has_own_services() && text.starts_with(Fault::REFUSED.as_bytes());
+        let is_refusal = is_refusal || self.has_own_services() && text.starts_with(Fault::REFUSED.as_bytes());
         let flags = ResponseFlags { is_refusal, is_token_kept: to.is_token_kept };
         sink.send(to.stream, |out| {
             write_extended_response(out, &text, to.seq, name, hops.as_deref(), flags);
