@@ -125,6 +125,12 @@ impl AttemptRules<'_> {
         !self.hold.is_zero() && self.persistence != Persistence::Once
     }
 
+    /// Returns true if an unsent call tries its untried servers even without a hold time, or after it (gRFC A61).
+    pub(crate) fn tries_all_addresses(&self) -> bool {
+        self.policy.protocol() == Protocol::Service
+            && !matches!(self.persistence, Persistence::Once | Persistence::UntilFailure)
+    }
+
     /// Returns true if a failed attempt may be followed by another.
     pub(crate) fn retries(&self) -> bool {
         !self.hold.is_zero() && (self.holds() || self.persistence == Persistence::EachServerOnce)

@@ -4,7 +4,7 @@ mod pushback; // a server's word on the next attempt
 
 use std::{fmt, io, sync::Arc, time::Duration};
 
-use proconsul_msgpack::{DecodeError, EncodeError};
+use proconsul_msgpack::{DecodeError, EncodeError, GoStr};
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError};
 use proconsul_netrpc::client;
 use proconsul_types::{Advice, Operation, RequestSeq, WireText};
@@ -132,6 +132,11 @@ const NOT_CONNECTED: &str = "rpc error getting client: ";
 const NOMAD_NOT_CONNECTED: &str = "rpc error: failed to get conn: ";
 
 impl Cause {
+    /// Returns the cause for the error of a net/rpc response whose header marks it as a refusal.
+    pub(crate) fn refused(error: &GoStr) -> Self {
+        Self::Refused(WireText::other(error.to_string()))
+    }
+
     /// Advice on a retry. A write is not repeated once a server may have applied it.
     pub fn advice(&self, operation: Operation) -> Advice {
         match (self, operation) {
@@ -223,6 +228,16 @@ impl Cause {
             Self::ClosedByPeer | Self::Lost(_) | Self::Open(OpenError::Over) => true,
             Self::Connection(error) => matches!(&**error, ConnectionError::Io(error) if is_close(error)),
             Self::Dial(error) => matches!(&error.cause, DialCause::Io(error) if is_close(error)),
+            _ => false,
+        }
+    }
+
+    /// Returns true for `UNAVAILABLE` before any message, from a gRPC server that may be a proxy. A handler may or may not have run.
+    pub(crate) fn is_of_possible_proxy(&self) -> bool {
+        match self {
+            // A status from the wire has no source, unless the transport has marked it as not certainly a handler's.
+            #[cfg(feature = "grpc")]
+            Self::Grpc(Fact::Answered, status) => std::error::Error::source(status).is_some(),
             _ => false,
         }
     }

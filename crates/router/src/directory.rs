@@ -40,7 +40,7 @@ pub use self::{
 };
 pub(crate) use self::{
     choose::Choice,
-    faults::Finished,
+    faults::{Finished, Origin},
     server_list::{Listed, ServerList},
 };
 use self::{choose::UserCode, faults::FaultChange, splits::Splits};
@@ -112,6 +112,10 @@ pub struct Pick {
     pub(crate) headers: Option<Arc<crate::routes::SplitHeaders>>,
     /// The attempt's route, if the list has routes.
     pub(crate) route: Option<Arc<crate::routes::RouteAction>>,
+    /// The server was chosen for a retry although it has refused its latest connection.
+    pub(crate) is_redial: bool,
+    /// Counts the attempt among [the sticky calls](server_list::Usage::sticky_calls) of its server.
+    pub(crate) sticky_call: Option<Arc<()>>,
     is_trial: bool,
     /// The call does not count as load. An upload becomes such a call while it is in flight.
     waits: AtomicBool,
@@ -337,9 +341,8 @@ impl Directory {
         let is_fault = self.is_server_fault(&it.status);
         // Only this crate's servers can mark a refusal for overload. So a handler's `RESOURCE_EXHAUSTED` moves sticky calls although it is
         // an answer, unless the user's function says which statuses count.
-        let is_unavailable = it.says_unavailable && (is_fault || self.fault_test.is_none());
-        let change =
-            self.list_of(pick).and_then(|list| list.count_finished(pick.id, it, is_fault, is_unavailable, now));
+        let is_unavailable = it.origin.says_unavailable() && (is_fault || self.fault_test.is_none());
+        let change = self.list_of(pick).and_then(|list| list.count_finished(pick, it, is_fault, is_unavailable, now));
         (is_fault, change.filter(|_| pick.has_peers))
     }
 
@@ -457,6 +460,8 @@ impl Pick {
             has_peers: false,
             headers: None,
             route: None,
+            is_redial: false,
+            sticky_call: None,
             is_trial,
             waits: AtomicBool::new(false),
         }
@@ -465,6 +470,7 @@ impl Pick {
     /// Counts the end of the call in its server's record.
     fn end(&self, Listed { health, load, usage, .. }: &mut Listed, outcome: Outcome, now: Instant) {
         health.end(outcome, self.began, self.is_trial, now);
+        load.has_latest_succeeded &= outcome != Outcome::Failed;
         if self.waits.load(Relaxed) {
             usage.waiting -= 1;
         } else {
@@ -484,6 +490,7 @@ impl Pick {
             server: Arc::clone(&self.server),
             headers: self.headers.clone(),
             route: self.route.clone(),
+            sticky_call: self.sticky_call.clone(),
             waits: self.waits.load(Relaxed).into(),
             ..*self
         }

@@ -139,6 +139,8 @@ pub(crate) enum Remedy {
     /// The same, and the next server is dialled even for a call that has no retries.
     DialOtherServer,
     OtherServerOrReport,
+    /// Ask an untried server that is healthy. The call waits for nothing, unless its server has sent a pushback.
+    HealthyServerOrReport,
     Pause,
     /// A pause that takes the place of the backoff and the hold time.
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only the service config has it"))]

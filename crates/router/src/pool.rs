@@ -43,7 +43,8 @@ use proconsul_trace::Span;
 use proconsul_yamux::OpenError;
 pub use retransmissions::Retransmissions;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions, call_alone};
-use table::{Dial, Dialled, Pooled, Table};
+pub(crate) use table::Pooled;
+use table::{Dial, Dialled, Table};
 pub use tcp::TcpConnect;
 pub use time_limits::{TimeLimits, waits_for_news};
 use tokio::{

@@ -125,6 +125,12 @@ impl Inner {
         }
     }
 
+    /// Returns the servers whose latest dial was refused, and whose pause between dials is over.
+    pub(crate) fn redialable(&self) -> Vec<ServerId> {
+        let (pauses, now) = (self.dial_pauses.lock(), now());
+        pauses.iter().filter(|(_, pause)| pause.cause.is_refused() && pause.until <= now).map(|(id, _)| *id).collect()
+    }
+
     /// Gives outlier detection the final status of an attempt, and returns true if it is the server's fault.
     pub(crate) fn judge(&self, pick: &Pick, finished: Finished<'_>, now: Instant) -> bool {
         let (is_fault, change) = self.directory.lock().finished(pick, finished, now);

@@ -47,12 +47,24 @@ pub struct GoAway {
     pub(super) debug: String,
 }
 
+impl GoAway {
+    /// Returns true if the frame has no error code, so that the calls in flight may finish.
+    pub fn is_graceful(&self) -> bool {
+        self.code == 0
+    }
+
+    /// Returns true if the server closes the connection because of its age. gRFC A9 gives that frame this debug data.
+    pub fn is_for_max_age(&self) -> bool {
+        self.debug == "max_age"
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Reset(code) => write!(f, "the server reset the stream with {}", code_name(*code)),
             Self::GoAway(go_away) => write!(f, "the server takes no more calls on this connection ({go_away})"),
-            Self::Disconnected { go_away: Some(go_away), .. } if go_away.code == 0 => write!(
+            Self::Disconnected { go_away: Some(go_away), .. } if go_away.is_graceful() => write!(
                 f,
                 "the server was shutting the connection down, and closed it before the call had finished ({go_away})"
             ),

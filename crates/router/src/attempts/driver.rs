@@ -254,6 +254,7 @@ impl<'p> Driver<'p> {
     /// # Errors
     /// There is no next attempt.
     async fn wait_for_retry(&self, picker: &impl Picker, mut failure: FailedAttempt) -> Result<(), SendError> {
+        self.attempts().check_hold(&self.rules, &failure.cause, now());
         let remaining = picker.remaining(&mut failure);
         let mut next = self.attempts().next(&self.rules, &failure.cause, remaining, now(), picker.random());
         let pacing = self.rules.pacing(&failure.cause);

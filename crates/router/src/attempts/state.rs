@@ -1,6 +1,9 @@
 //! The state machine of one call. It is pure: the driver and the attempts report events, with the time and with random
 //! numbers, and the driver carries out what it decides.
-use std::time::{Duration, Instant};
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
 
 use super::{
     AttemptRules, FailedAttempt, Persistence, Remaining, RetryPolicy, SendError, retry_policy::DEFAULT_ATTEMPTS,
@@ -30,6 +33,11 @@ pub(crate) struct Attempts {
     busy: Vec<ServerId>,
     /// Servers that have refused the call. That counts against them if another server accepts it.
     refusing: Vec<ServerId>,
+    /// The server of the latest dial that was overdue, with its address.
+    overdue: Option<(ServerId, IpAddr)>,
+    /// The call is unsent although its hold time is over, so it dials only the untried servers that are not suspected.
+    /// After those, it returns to a dial that it has left under way.
+    is_past_hold: bool,
     /// Attempts so far, without those that were steered elsewhere or resent.
     made: u32,
     in_flight: u32,
@@ -95,6 +103,32 @@ impl Attempts {
         &self.refusing
     }
 
+    pub(crate) fn overdue(&self) -> Option<(ServerId, IpAddr)> {
+        self.overdue
+    }
+
+    pub(crate) fn is_past_hold(&self) -> bool {
+        self.is_past_hold
+    }
+
+    /// Returns true if a server has received an earlier attempt, and has failed it.
+    pub(crate) fn has_failed_at_server(&self) -> bool {
+        self.received() > 0
+    }
+
+    /// Returns true if the call's limit leaves room for no further attempt once `starting` more have begun.
+    pub(crate) fn is_at_limit(&self, rules: &AttemptRules<'_>, starting: u32) -> bool {
+        let limit = rules.retry.map(|retry| retry.max_attempts).or(rules.is_service_call().then_some(DEFAULT_ATTEMPTS));
+        let in_flight = self.in_flight + starting;
+        limit.is_some_and(|limit| self.received() + in_flight >= limit)
+            || rules.runs_max.is_some_and(|limit| self.sent + in_flight >= limit)
+    }
+
+    /// Notes that the dial of this address is overdue.
+    pub(crate) fn dial_is_overdue(&mut self, server: ServerId, address: IpAddr) {
+        self.overdue = Some((server, address));
+    }
+
     pub(crate) fn has_waited(&self) -> bool {
         self.has_waited
     }
@@ -153,6 +187,8 @@ impl Attempts {
             excluded: Vec::new(),
             busy: Vec::new(),
             refusing: Vec::new(),
+            overdue: None,
+            is_past_hold: false,
             made: 1,
             in_flight: 1,
             has_waited: false,
@@ -259,6 +295,14 @@ impl Attempts {
         true
     }
 
+    /// Notes whether the only attempt in flight has failed unsent after the hold time. This comes before the search for the next server.
+    pub(super) fn check_hold(&mut self, rules: &AttemptRules<'_>, cause: &Cause, now: Instant) {
+        self.is_past_hold = rules.tries_all_addresses()
+            && cause.is_unsent()
+            && rules.policy.rules().remedy(cause, self.made, 0) == Remedy::OtherServer
+            && self.hold_left(rules, cause, now).is_zero();
+    }
+
     /// Decides what follows the failure of the only attempt in flight. Returns the pause before the next attempt, which is zero if another
     /// server is asked at once. `None`: the call fails.
     pub(super) fn next(
@@ -277,7 +321,7 @@ impl Attempts {
         if fact.may_have_run() && !rules.may_run_again(cause) || remedy == Remedy::Report {
             return None;
         }
-        if remedy == Remedy::DialOtherServer && left <= Remaining::Untried {
+        if (remedy == Remedy::DialOtherServer || self.is_past_hold) && left <= Remaining::Untried {
             return Some(Duration::ZERO);
         }
         if !rules.retries() || left == Remaining::Nothing {
@@ -306,14 +350,16 @@ impl Attempts {
         self.held_since.get_or_insert(if counts_attempt { attempted_at } else { now });
 
         // The list of tried servers limits the attempts without a pause, so a healthy server gets its turn even after the hold time.
-        let has_other = if meaning.is_paced {
+        let has_other = if remedy == Remedy::HealthyServerOrReport {
+            left <= Remaining::Healthy
+        } else if meaning.is_paced {
             left <= Remaining::Healthy
                 && (rules.is_service_call() || self.refusals < rules.pacing(cause).refusals_before_pause)
         } else {
             left <= Remaining::Untried && (fact != Fact::Answered || !self.hold_left(rules, cause, now).is_zero())
         };
-        // A lost attempt with a pushback is the `UNAVAILABLE` of a proxy, or of another library's server.
-        if fact == Fact::Lost
+        // A lost attempt with a pushback is the error page of a proxy.
+        if (fact == Fact::Lost || cause.is_of_possible_proxy())
             && let Some(Pushback::RetryAfter(pause)) = Pushback::of(cause)
         {
             return (pause <= self.hold_left(rules, cause, now)).then_some(pause);
@@ -321,7 +367,12 @@ impl Attempts {
         match remedy {
             Remedy::PauseOf(pause) => Some(pause),
             _ if left == Remaining::WithLeader && cause.is_own_lack_of_leader() => Some(Duration::ZERO),
-            Remedy::OtherServer | Remedy::DialOtherServer | Remedy::OtherServerOrReport if has_other => {
+            Remedy::OtherServer
+            | Remedy::DialOtherServer
+            | Remedy::OtherServerOrReport
+            | Remedy::HealthyServerOrReport
+                if has_other =>
+            {
                 Some(before_other)
             }
             _ => self.pause(rules, cause, left, now, random),
@@ -372,10 +423,7 @@ impl Attempts {
 
     /// Returns true if the call may have another attempt, whether that is a retry or a hedged request.
     fn allows_another(&self, rules: &AttemptRules<'_>) -> bool {
-        let limit = rules.retry.map(|retry| retry.max_attempts).or(rules.is_service_call().then_some(DEFAULT_ATTEMPTS));
-        !self.is_stopped
-            && limit.is_none_or(|limit| self.received() + self.in_flight < limit)
-            && rules.runs_max.is_none_or(|limit| self.sent + self.in_flight < limit)
+        !self.is_stopped && !self.is_at_limit(rules, 0)
     }
 
     /// Returns the pause after a status that the user's policy lists: the server's pushback, or else the policy's backoff.
@@ -396,14 +444,15 @@ impl Attempts {
         has_fixed_server: bool,
         now: Instant,
     ) {
-        let fails_over = rules.is_repeatable && failure.cause.fact() == Fact::Lost;
+        let fails_over =
+            rules.is_repeatable && (failure.cause.fact() == Fact::Lost || failure.cause.is_of_possible_proxy());
         let keeps_server = has_fixed_server && !fails_over;
         if let Some((server, _)) = failure.server.filter(|_| keeps_server || failure.is_answer) {
             self.tried.retain(|tried| *tried != server);
             self.answered.extend((!keeps_server).then_some(server));
         }
         (self.round_began, self.attempted_at) = (now, now);
-        (self.held_since, self.pauses) = (None, 0);
+        (self.held_since, self.pauses, self.is_past_hold) = (None, 0, false);
         self.last_cause = Some(failure.cause);
     }
 
@@ -421,7 +470,10 @@ impl Attempts {
         let hold_left = self.hold_left(rules, cause, now);
         let backoff = pacing.backoff.unwrap_or(rules.backoff);
         let pause = backoff.pause(self.pauses.saturating_add(1), random).min(hold_left);
-        let is_held = policy.remedy(cause, self.made, random) != Remedy::OtherServerOrReport;
+        let is_held = !matches!(
+            policy.remedy(cause, self.made, random),
+            Remedy::OtherServerOrReport | Remedy::HealthyServerOrReport
+        );
         let is_over = hold_left.is_zero() || pause == hold_left && !pacing.shortens_last_pause;
         if is_over || !is_held || !rules.holds() {
             return None;

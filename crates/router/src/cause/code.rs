@@ -7,6 +7,9 @@ use crate::status::{Code, FinalStatus, is_server_fault};
 /// Beginning of every error of the RPC system itself, in Go's net/rpc too. `proconsul-rpc` lets no handler's error begin so.
 const SYSTEM_PREFIX: &str = "rpc: ";
 
+/// Beginning of the refusal of a built net/rpc server at which too many calls wait.
+const OVERLOADED: &str = "rpc: server is overloaded";
+
 /// Beginning of a layer's `Status`, as tonic prints it.
 const STATUS_PREFIX: &str = "code: '";
 
@@ -66,6 +69,7 @@ impl Cause {
                 let known = REFUSALS.iter().find(|(start, _)| reason.starts_with(start));
                 known.map_or(Code::ResourceExhausted, |(_, code)| *code)
             }
+            None if text.starts_with(OVERLOADED) => Code::ResourceExhausted,
             // Without either prefix, it is the client that cannot send this argument to an older server.
             None if !text.starts_with(SYSTEM_PREFIX) => Code::InvalidArgument,
             None => Self::code_of_text(text, false),
@@ -123,6 +127,7 @@ mod tests {
             (refused("rpc: refused: permission denied: wrong password"), Code::PermissionDenied),
             (refused("rpc: refused: the argument of Shop.Buy cannot be decoded"), Code::InvalidArgument),
             (refused("rpc: refused: service overloaded"), Code::ResourceExhausted),
+            (refused("rpc: server is overloaded: more than 1 bytes of calls are waiting"), Code::ResourceExhausted),
             (Cause::ClosedByPeer, Code::Unavailable),
         ] {
             assert_eq!(cause.code(false), code, "{cause:?}");

@@ -123,6 +123,8 @@ impl ClientBuilder {
 
     /// Chooses how calls are spread. By default, reads go by latency and load. Writes go to one server, and leave it
     /// when it fails or is silent for about a second, so a write can overtake one that has timed out.
+    ///
+    /// With [`Policy::SERVICE`], the default is [`Balance::StickyWrites`], as in `proconsul-rpc`.
     pub fn balance(self, balance: Balance) -> Self {
         Self { balance: Some(balance), ..self }
     }
@@ -162,7 +164,7 @@ impl ClientBuilder {
         if policy.protocol() == Protocol::Consul {
             directory = directory.with_leader_checks();
         }
-        if let Some(balance) = balance {
+        if let Some(balance) = balance.or((policy.protocol() == Protocol::Service).then(Balance::default)) {
             directory = directory.with_balance(balance);
         }
         let mut connect = own_dialler.unwrap_or_else(|| ConnectByName::new(port));

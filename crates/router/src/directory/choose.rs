@@ -1,9 +1,9 @@
 //! Runs the [picker](crate::picker)'s four stages over the directory's records.
-use std::{sync::Arc, time::Instant};
+use std::{net::IpAddr, sync::Arc, time::Instant};
 
 use fastrand::Rng;
 
-use super::{Directory, Listed, NoRoute, Pick, SERVERS_MAX, ServerId, ServerList};
+use super::{Directory, Listed, NoRoute, Pick, SERVERS_MAX, ServerId, ServerList, faults::Routing};
 use crate::picker::{
     Balance, Balancer, Candidate, Fitness, Order, balancer,
     health::{Condition, Reachability},
@@ -47,12 +47,27 @@ pub(crate) struct Choice<'a> {
     pub(crate) answered: &'a [ServerId],
     /// Servers that must not get this attempt.
     pub(crate) exclude: &'a [ServerId],
+    /// No suspected server gets this attempt.
+    pub(crate) skips_suspected: bool,
+    /// The exception to that: the server whose dial the call has left under way.
+    pub(crate) dialling: Option<ServerId>,
+    /// Servers whose latest dial was refused, and which may be dialled again now.
+    pub(crate) redialable: &'a [ServerId],
+    /// The address of the call's latest dial that was overdue. Servers of the other address family come first (RFC 8305).
+    pub(crate) overdue: Option<IpAddr>,
     /// The directory's settings, which it fills in.
     pub(crate) order: Order,
     /// Servers that failed several times are left out.
     pub(crate) has_breaker: bool,
     /// Servers that are known to be down get no call, even if no other server is left.
     pub(crate) fails_fast: bool,
+}
+
+impl Choice<'_> {
+    /// Returns true for a retry or a hedged request.
+    fn follows_attempt(self) -> bool {
+        !(self.avoid.is_empty() && self.answered.is_empty() && self.exclude.is_empty())
+    }
 }
 
 impl Directory {
@@ -94,6 +109,7 @@ impl Directory {
         .ok_or(NoRoute::NoServer)?;
 
         let list = &mut lists[at];
+        list.renew_sticky_choice(&mut self.random);
         if choice.fails_fast && fitness >= Fitness::Suspected {
             list.servers.iter_mut().for_each(|listed| listed.health.hasten_trial(now));
         }
@@ -103,10 +119,13 @@ impl Directory {
         let area = list.area;
         let has_peers = list.servers.len() > 1 || choice.split.is_some();
         let own_balancer = self.balancer.as_ref().map(|balancer| &*balancer.0);
+        let is_sticky_write = !choice.any_server && choice.key.is_none() && list.balance == Some(Balance::StickyWrites);
         let listed = list.choose(fitness, choice, own_balancer, now, &mut self.random).ok_or(NoRoute::NoServer)?;
         listed.usage.is_recent = true;
         let headers = choice.split.and_then(|at| self.splits.all.get(at)?.headers.clone());
-        Ok(Pick { has_peers, headers, ..Pick::new(area, listed, now) })
+        let sticky_call = is_sticky_write.then(|| Arc::clone(&listed.usage.sticky_calls));
+        let is_redial = fitness == Fitness::Refused;
+        Ok(Pick { has_peers, headers, sticky_call, is_redial, ..Pick::new(area, listed, now) })
     }
 
     /// Returns the fitness of the best server that the call's next attempt could go to. `None`: there is no server.
@@ -193,7 +212,7 @@ fn balance_for(of_list: Option<Balance>, choice: Choice<'_>) -> Balance {
         None if choice.order == Order::Balanced && choice.any_server && !choice.is_sticky => Balance::LatencyAndLoad,
         None | Some(Balance::FirstListed) => Balance::FirstListed,
         Some(_) if choice.is_sticky => Balance::StickyWrites,
-        Some(Balance::StickyWrites) if choice.any_server => Balance::LatencyAndLoad,
+        Some(Balance::StickyWrites) if choice.any_server => Balance::LeastRequest,
         Some(balance) => balance,
     }
 }
@@ -214,13 +233,20 @@ impl ServerList {
         &self.servers[..self.servers.len().min(if choice.key.is_some() { usize::MAX } else { SERVERS_MAX })]
     }
 
+    /// Keys and `FirstListed` have a documented order, which only a server's health changes.
+    fn has_fixed_order(&self, choice: Choice<'_>) -> bool {
+        choice.key.is_some() || self.balance == Some(Balance::FirstListed)
+    }
+
     /// Stage 3: returns the positions of those servers, each with its fitness.
     fn rated<'a>(&'a self, choice: Choice<'a>, now: Instant) -> impl Iterator<Item = (usize, Fitness)> + Clone + 'a {
-        // Keys and `FirstListed` have a documented order, which only a server's health changes.
-        let counts_faults = choice.key.is_none() && self.balance != Some(Balance::FirstListed);
-        let is_sticky = matches!(balance_for(self.balance, choice), Balance::StickyWrites | Balance::FirstListed);
+        let routing = match balance_for(self.balance, choice) {
+            _ if self.has_fixed_order(choice) => Routing::Fixed,
+            Balance::StickyWrites | Balance::FirstListed => Routing::Sticky,
+            _ => Routing::Spread,
+        };
         let fitness_of = move |listed: &Listed| {
-            let is_outlier = counts_faults && listed.faults.repels(self.calls, choice.method, is_sticky);
+            let is_outlier = listed.repels(routing, self.calls, choice.method, now);
             let condition = Condition {
                 reachability: listed.reachability(choice, now),
                 is_serving: listed.is_serving(choice.method),
@@ -244,6 +270,29 @@ impl ServerList {
         best
     }
 
+    /// Returns the positions of the servers of this fitness. After an overdue dial, those of the other address family stand for all.
+    fn fittest<'a>(
+        &'a self,
+        fitness: Fitness,
+        choice: Choice<'a>,
+        now: Instant,
+    ) -> impl Iterator<Item = usize> + Clone + 'a {
+        let positions = self.rated(choice, now).filter(move |(_, rated)| *rated == fitness).map(|(at, _)| at);
+        let differs = |at: usize, from: IpAddr| self.servers[at].server.address.is_ipv6() != from.is_ipv6();
+        let overdue = (choice.overdue)
+            .filter(|overdue| !self.has_fixed_order(choice) && positions.clone().any(|at| differs(at, *overdue)));
+        positions.filter(move |at| overdue.is_none_or(|overdue| differs(*at, overdue)))
+    }
+
+    /// Keeps each server that has missed its turn at a random place in the round. If a server were next as soon as it returns, a rolling
+    /// restart would put the round robins of all clients in step.
+    fn place_returning_servers(&mut self, random: &mut Rng) {
+        let clock = self.clock;
+        for listed in self.active().iter_mut().filter(|listed| listed.turn.is_away(clock)) {
+            listed.turn.join(clock, random);
+        }
+    }
+
     /// Stage 4: chooses among the servers of this fitness, and counts the attempt.
     fn choose(
         &mut self,
@@ -254,12 +303,15 @@ impl ServerList {
         random: &mut Rng,
     ) -> Option<&mut Listed> {
         let balance = balance_for(self.balance, choice);
+        if balance == Balance::LeastRequest && self.servers.len() > 1 {
+            self.place_returning_servers(random);
+        }
         let mut turn_of = None;
         let stays_at = |first: &Listed| !first.is_replaced && (self.is_pinned() || !choice.avoid.contains(&first.id));
         let at = if self.servers.len() == 1 || choice.is_ordered && self.servers.first().is_some_and(stays_at) {
             0
         } else {
-            let positions = self.rated(choice, now).filter(|(_, rated)| *rated == fitness).map(|(at, _)| at);
+            let positions = self.fittest(fitness, choice, now);
             let mut servers = positions.clone().map(|at| self.servers[at].as_candidate(at, now));
             match (choice.key, balance, own_balancer) {
                 // The server whose last failure is the oldest.
@@ -274,12 +326,21 @@ impl ServerList {
                     turn_of = Some(in_turn.position);
                     balancer::latency_and_load(in_turn, servers, random).position
                 }
+                // A retry spends no turn. Otherwise each dead server would shift the round robins of its clients in the same way.
+                (None, Balance::LeastRequest, None) if choice.follows_attempt() => {
+                    balancer::least_request(balancer::any(servers.clone(), random)?, servers, random).position
+                }
+                (None, Balance::LeastRequest, None) => {
+                    let in_turn = balancer::round_robin(servers.clone())?;
+                    turn_of = Some(in_turn.position);
+                    balancer::least_request(in_turn, servers, random).position
+                }
             }
         };
         self.count_attempt(at, choice.method);
         if let Some(at) = turn_of {
             self.servers[at].turn.take(&mut self.clock);
-            self.limit_share_after_fault(at);
+            self.leave_outliers_turns_to_others(at);
         }
         if choice.key.is_none() && balance == Balance::StickyWrites {
             // Sticky calls do not return to a server that has asked them to leave. After a guess, they do.
@@ -312,9 +373,13 @@ impl Listed {
         };
         match is_usable {
             _ if choice.exclude.contains(&self.id) || choice.fails_fast && is_down() => Reachability::Down,
+            _ if choice.skips_suspected && self.health.is_suspected && choice.dialling != Some(self.id) => {
+                Reachability::Down
+            }
             _ if choice.waits_out_silence && self.was_unreachable(choice) => Reachability::LeftOut,
             true => Reachability::Reachable,
             false if self.is_merely_suspected() => Reachability::Suspected,
+            false if !self.health.is_suspected && choice.redialable.contains(&self.id) => Reachability::Refused,
             false => Reachability::LeftOut,
         }
     }

@@ -5,17 +5,24 @@
 //! | record | is set by | steers |
 //! |---|---|---|
 //! | outlier | a rate of faults far above the best sibling's | calls that a balancer spreads |
-//! | unavailable | `UNAVAILABLE` twice, three timeouts or late drops, or a refusal that a sibling did not give | sticky calls |
+//! | unavailable | `UNAVAILABLE` twice, three timeouts or given-up calls, or a refusal that a sibling did not give | sticky calls |
 //! | missing method | `UNIMPLEMENTED` | the calls of that method |
 //!
-//! Sticky calls need their own record, because the siblings get none of them, and so have no rate to compare with. No record moves a key or
-//! `FirstListed`. A marked server keeps about one in 16 of its turns, so that its recovery is noticed without a timer.
+//! An outlier returns after a time, as in gRFC A50. Sticky calls need their own record, because the siblings get none of them, and so have
+//! no rate to compare with. That record and a missing method leave their server about one in 16 of its turns, so that its recovery is noticed.
+//!
+//! Keys and `FirstListed` leave only an outlier that seems to be a proxy without its server.
 use std::time::{Duration, Instant};
 
 use super::{Directory, Listed, Pick, ServerId, ServerList};
 use crate::status::{Code, FinalStatus};
 
-/// Calls for each server of a list after which a marked server gets a trial call.
+/// Time of an outlier's first ejection. As in gRFC A50, each further ejection in a row lasts that much longer. A50's default is 30 s,
+/// but it judges by at least 50 calls, where six faults suffice here.
+const EJECTION_TIME: Duration = Duration::from_secs(10);
+/// Longest ejection, as in gRFC A50.
+const EJECTION_TIME_MAX: Duration = Duration::from_secs(300);
+/// Calls for each server of a list after which a server that is unavailable, or lacks a method, gets a trial call.
 const TRIAL_AFTER_ROUNDS: u64 = 16;
 /// Weight of a call in the moving average of faults. With it, six faults in a row make a rate above [`RATE_GAP_MAX`].
 const FAULT_WEIGHT: f64 = 0.125;
@@ -23,11 +30,15 @@ const FAULT_WEIGHT: f64 = 0.125;
 const RATE_GAP_MAX: f64 = 0.5;
 /// Responses in a row that say that the server is unavailable, after which sticky calls leave it.
 const UNAVAILABLE_MAX: u8 = 2;
-/// Timeouts with no success between them after which sticky calls leave a server.
+/// Such responses in a row, from a server that may be a proxy, after which keys and `FirstListed` leave an outlier. A working server that
+/// fails three calls in ten has such a run once in 20,000 calls.
+const PROXY_FAILURES_MAX: u8 = 8;
+/// Calls that time out or are given up, with no success between them, after which sticky calls leave a server.
 const TIMEOUTS_MAX: u8 = 3;
-/// Wait after which a dropped call counts as a timeout. It is a little under a second, because the timer of a caller's
-/// `timeout` of one second starts before the attempt does.
-const LATE_DROP_AFTER: Duration = Duration::from_millis(980);
+/// Least time that those calls must span if their callers have given them up, because a caller may do so for its own reasons.
+const GIVEN_UP_FOR: Duration = Duration::from_secs(3);
+/// Time within which calls count as given up together, as when their common caller is cancelled.
+const GIVEN_UP_TOGETHER: Duration = Duration::from_millis(20);
 /// Most methods that are remembered as missing on one server. A further one replaces the oldest.
 const MISSING_METHODS_MAX: usize = 16;
 
@@ -37,8 +48,40 @@ pub(crate) struct Finished<'a> {
     pub(crate) status: FinalStatus<'a>,
     /// The sample of latency, if this was a unary call. Only a success uses it.
     pub(crate) latency: Option<Duration>,
-    /// The server itself has said that it cannot take the call now. A lost connection has the same code, but is the breaker's matter.
-    pub(crate) says_unavailable: bool,
+    pub(crate) origin: Origin,
+}
+
+/// Where a final status comes from, as far as its code does not show that. `UNAVAILABLE` can have each of these origins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The code says all that is known.
+    Other,
+    /// The server itself has said that it cannot take the call now.
+    BusyServer,
+    /// The same, but the server may be a proxy that cannot reach the real server.
+    #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC has such proxies"))]
+    PossibleProxy,
+    LostConnection,
+}
+
+impl Origin {
+    /// Returns the origin of a server's response with this code.
+    pub(crate) fn of_response(code: Code) -> Self {
+        if matches!(code, Code::Unavailable | Code::ResourceExhausted) { Self::BusyServer } else { Self::Other }
+    }
+
+    pub(super) fn says_unavailable(self) -> bool {
+        matches!(self, Self::BusyServer | Self::PossibleProxy)
+    }
+}
+
+/// How a call finds its server, which decides the records that steer it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Routing {
+    Spread,
+    Sticky,
+    /// By a key, or by `FirstListed`.
+    Fixed,
 }
 
 /// A change in the calls that a server gets, for the log.
@@ -74,16 +117,49 @@ impl FaultChange {
 pub(crate) struct Faults {
     /// Moving average of the finished calls, in which a fault is 1. `None`: no call has finished.
     rate: Option<f64>,
-    is_latest_a_fault: bool,
-    pub(super) outlier_since: Option<Instant>,
+    /// The latest call that has finished was no fault, so the server may inherit the turns of outliers.
+    is_answering: bool,
+    pub(super) outlier: Option<Outlier>,
+    /// Time of the latest lost connection that has counted as a fault.
+    lost_at: Option<Instant>,
     unavailable_in_a_row: u8,
+    proxy_failures_in_a_row: u8,
     timeouts: u8,
-    /// Time of the latest drop that has counted as a timeout.
-    dropped_at: Option<Instant>,
+    given_up: Option<GivenUpCalls>,
     pub(super) unavailable_since: Option<Instant>,
     pub(super) missing_methods: Vec<MissingMethod>,
-    /// Number of the list's attempts from which a marked server gets a trial call. Each of its attempts postpones that.
+    /// Number of the list's attempts from which an unavailable server gets a trial call. Each of its attempts postpones that.
     trial_at: u64,
+}
+
+/// A server whose faults have ejected it, and which has not answered since.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outlier {
+    pub(super) since: Instant,
+    ejected_until: Instant,
+    ejections: u32,
+}
+
+impl Outlier {
+    /// Returns the record after another fault. The calls that were in flight at an ejection do not lengthen it.
+    fn after_fault(earlier: Option<Self>, now: Instant) -> Self {
+        let (since, ejections) = match earlier {
+            Some(earlier) if now < earlier.ejected_until => return earlier,
+            Some(earlier) => (earlier.since, earlier.ejections.saturating_add(1)),
+            None => (now, 1),
+        };
+        Self { since, ejections, ejected_until: now + EJECTION_TIME.saturating_mul(ejections).min(EJECTION_TIME_MAX) }
+    }
+}
+
+/// The calls that have timed out or were given up since the server's latest success.
+#[derive(Clone, Copy, Debug)]
+struct GivenUpCalls {
+    count: u8,
+    first_began: Instant,
+    first_ended: Instant,
+    /// They are enough to move the sticky calls.
+    shows_hang: bool,
 }
 
 #[derive(Debug)]
@@ -94,30 +170,64 @@ pub(super) struct MissingMethod {
     calls_to_trial: u64,
 }
 
-impl Faults {
+impl Listed {
     /// Returns true if the list's attempt with this number should prefer other servers.
-    pub(super) fn repels(&self, attempt: u64, method: &str, is_sticky: bool) -> bool {
-        let marked_since = if is_sticky { self.unavailable_since } else { self.outlier_since };
-        marked_since.is_some() && attempt < self.trial_at
-            || self.missing_methods.iter().any(|missing| missing.calls_to_trial > 0 && *missing.name == *method)
+    pub(super) fn repels(&self, routing: Routing, attempt: u64, method: &str, now: Instant) -> bool {
+        let faults = &self.faults;
+        // Until a returned outlier has answered, it gets one call at a time. So if it still hangs, it loses only that call.
+        let is_ejected = faults.outlier.is_some_and(|outlier| now < outlier.ejected_until || self.load.in_flight > 0);
+        let lacks_method = || faults.missing_methods.iter().any(|it| it.calls_to_trial > 0 && *it.name == *method);
+        match routing {
+            Routing::Spread => is_ejected || lacks_method(),
+            Routing::Sticky => faults.unavailable_since.is_some() && attempt < faults.trial_at || lacks_method(),
+            Routing::Fixed => is_ejected && faults.proxy_failures_in_a_row >= PROXY_FAILURES_MAX,
+        }
+    }
+}
+
+impl Faults {
+    fn is_marked(&self) -> bool {
+        self.outlier.is_some() || self.unavailable_since.is_some()
     }
 
-    fn is_marked(&self) -> bool {
-        self.outlier_since.is_some() || self.unavailable_since.is_some()
+    /// Counts a call that has had no response in time.
+    fn count_given_up(&mut self, began: Instant, now: Instant) {
+        let first = GivenUpCalls { count: 0, first_began: began, first_ended: now, shows_hang: false };
+        let calls = self.given_up.get_or_insert(first);
+        calls.count = calls.count.saturating_add(1);
+        calls.shows_hang = calls.count >= TIMEOUTS_MAX
+            && calls.first_began + GIVEN_UP_FOR <= now
+            && calls.first_ended + GIVEN_UP_TOGETHER < now;
+    }
+
+    fn update_unavailable(&mut self, now: Instant) {
+        let is_marked = self.unavailable_in_a_row >= UNAVAILABLE_MAX
+            || self.timeouts >= TIMEOUTS_MAX
+            || self.given_up.is_some_and(|calls| calls.shows_hang);
+        self.unavailable_since = is_marked.then(|| self.unavailable_since.unwrap_or(now));
     }
 
     /// Updates the record for sticky calls. Any answer ends a run of `UNAVAILABLE`, but only a success ends a run of timeouts: a server
     /// whose storage hangs may still reject bad requests at once.
-    fn count_for_sticky_calls(&mut self, code: Code, is_fault: bool, is_unavailable: bool, now: Instant) {
+    fn count_for_sticky_calls(
+        &mut self,
+        code: Code,
+        is_fault: bool,
+        is_unavailable: bool,
+        began: Instant,
+        now: Instant,
+    ) {
         match code {
             _ if is_unavailable => self.unavailable_in_a_row = self.unavailable_in_a_row.saturating_add(1),
-            Code::DeadlineExceeded if is_fault => self.timeouts = self.timeouts.saturating_add(1),
+            Code::DeadlineExceeded if is_fault => {
+                self.timeouts = self.timeouts.saturating_add(1);
+                self.count_given_up(began, now);
+            }
             _ if is_fault => {}
-            Code::Ok => (self.unavailable_in_a_row, self.timeouts) = (0, 0),
+            Code::Ok => (self.unavailable_in_a_row, self.timeouts, self.given_up) = (0, 0, None),
             _ => self.unavailable_in_a_row = 0,
         }
-        let is_marked = self.unavailable_in_a_row >= UNAVAILABLE_MAX || self.timeouts >= TIMEOUTS_MAX;
-        self.unavailable_since = is_marked.then(|| self.unavailable_since.unwrap_or(now));
+        self.update_unavailable(now);
     }
 
     /// Notes that the server lacks a method, and returns true if that is new.
@@ -135,19 +245,17 @@ impl Faults {
 }
 
 impl Directory {
-    /// Learns that the caller has dropped a unary call that had no response. After a long wait, that is probably the
-    /// caller's own timeout. It is only a guess, so it counts for sticky calls alone.
+    /// Learns that the caller has dropped a unary call that had no response. That may be the caller's own timeout. It is only a guess,
+    /// so it counts for sticky calls alone.
     pub(crate) fn gave_up(&mut self, pick: &Pick, timeout: &FinalStatus<'_>, now: Instant) -> Option<FaultChange> {
-        let is_fault = self.is_server_fault(timeout);
-        let faults = &mut self.listed(pick)?.faults;
-        // Calls that are dropped together, as when their common caller is cancelled, count once.
-        let waiting_since = faults.dropped_at.map_or(pick.began, |at| at.max(pick.began));
-        if !is_fault || now < waiting_since + LATE_DROP_AFTER {
+        if !self.is_server_fault(timeout) {
             return None;
         }
-        faults.dropped_at = Some(now);
-        faults.count_for_sticky_calls(timeout.code, is_fault, false, now);
-        (faults.unavailable_since == Some(now) && pick.has_peers).then_some(FaultChange::Unavailable)
+        let faults = &mut self.listed(pick)?.faults;
+        let was_unavailable = faults.unavailable_since.is_some();
+        faults.count_given_up(pick.began, now);
+        faults.update_unavailable(now);
+        (!was_unavailable && faults.unavailable_since.is_some() && pick.has_peers).then_some(FaultChange::Unavailable)
     }
 }
 
@@ -166,26 +274,26 @@ impl ServerList {
         }
     }
 
-    /// Leaves the turns of outliers to the servers that answer, if the server that has just had its turn is failing too. Until its own
-    /// ejection, it would otherwise get more calls than under plain round robin.
-    pub(super) fn limit_share_after_fault(&mut self, at: usize) {
-        if !self.servers[at].faults.is_latest_a_fault {
+    /// Leaves the turns of outliers to the servers that answer, unless the server that has just had its turn is one of those. If it fails or
+    /// hangs too, it would otherwise get more calls than under plain round robin until its own ejection.
+    pub(super) fn leave_outliers_turns_to_others(&mut self, at: usize) {
+        if self.servers[at].faults.is_answering {
             return;
         }
         let mut weight_of = |counts: fn(&Faults) -> bool| -> u64 {
             let servers = self.active().iter().filter(|listed| listed.takes_calls() && counts(&listed.faults));
             servers.map(|listed| u64::from(listed.turn.weight)).sum()
         };
-        let outliers = weight_of(|faults| faults.outlier_since.is_some());
-        let answering = weight_of(|faults| !faults.is_latest_a_fault);
+        let outliers = weight_of(|faults| faults.outlier.is_some());
+        let answering = weight_of(|faults| faults.is_answering);
         self.servers[at].turn.forgo(outliers, answering);
     }
 
     /// Learns from an attempt that has finished. `is_unavailable`: it counts towards moving sticky calls.
     pub(crate) fn count_finished(
         &mut self,
-        id: ServerId,
-        Finished { status, latency, .. }: Finished<'_>,
+        &Pick { id, began, .. }: &Pick,
+        Finished { status, latency, origin }: Finished<'_>,
         is_fault: bool,
         is_unavailable: bool,
         now: Instant,
@@ -206,6 +314,13 @@ impl ServerList {
             return None;
         }
         let faults = &mut listed.faults;
+        if origin == Origin::LostConnection {
+            // The calls that a crash takes with it count as one fault. Otherwise the server would be ejected after its restart.
+            if faults.lost_at.is_some_and(|lost_at| began < lost_at) {
+                return None;
+            }
+            faults.lost_at = Some(now);
+        }
         // An older server in a rolling upgrade lacks one method, and serves all others well.
         if is_fault && status.code == Code::Unimplemented {
             return faults.lacks(status.method, calls_to_trial, now).then_some(FaultChange::MissingMethod);
@@ -215,8 +330,10 @@ impl ServerList {
         let (was_marked, was_unavailable) = (faults.is_marked(), faults.unavailable_since.is_some());
         let earlier_rate = faults.rate.unwrap_or_default();
         faults.rate = Some(earlier_rate + (f64::from(u8::from(is_fault)) - earlier_rate) * FAULT_WEIGHT);
-        faults.is_latest_a_fault = is_fault;
-        faults.count_for_sticky_calls(status.code, is_fault, is_unavailable, now);
+        faults.is_answering = !is_fault;
+        faults.proxy_failures_in_a_row =
+            if origin == Origin::PossibleProxy { faults.proxy_failures_in_a_row.saturating_add(1) } else { 0 };
+        faults.count_for_sticky_calls(status.code, is_fault, is_unavailable, began, now);
         let becomes_unavailable = !was_unavailable && faults.unavailable_since.is_some();
         if is_fault && self.compare_rates(id, now) {
             return Some(FaultChange::Ejected);
@@ -224,7 +341,7 @@ impl ServerList {
         let faults = &mut self.by_id(id)?.faults;
         if !is_fault {
             // One answer returns an outlier. Its rate is still high, so its next fault ejects it again.
-            faults.outlier_since = None;
+            faults.outlier = None;
         }
         let has_recovered = was_marked && !faults.is_marked();
         if !is_fault && !is_unavailable && !was_unavailable {
@@ -250,9 +367,16 @@ impl ServerList {
         for listed in &mut self.servers {
             let faults = &mut listed.faults;
             if faults.rate.unwrap_or_default() - best <= RATE_GAP_MAX {
-                faults.outlier_since = None;
-            } else if listed.id == id && faults.outlier_since.is_none() {
-                (faults.outlier_since, is_new) = (Some(now), true);
+                faults.outlier = None;
+            } else if listed.id == id {
+                is_new = faults.outlier.is_none();
+                faults.outlier = Some(Outlier::after_fault(faults.outlier, now));
+            }
+        }
+        if is_new {
+            // A sibling with calls in flight may be hanging. It inherits the outlier's turns only once it has answered again.
+            for listed in &mut self.servers {
+                listed.faults.is_answering &= listed.load.in_flight == 0 && listed.usage.waiting == 0;
             }
         }
         is_new

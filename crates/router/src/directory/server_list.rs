@@ -1,6 +1,7 @@
 //! Servers of one datacenter in one area, in the order in which they are called.
 use std::{sync::Arc, time::Instant};
 
+use fastrand::Rng;
 use proconsul_members::ServerMeta;
 
 use super::{
@@ -52,6 +53,8 @@ pub(crate) struct Usage {
     pub(crate) busy_since: Option<Instant>,
     /// Earliest time of the next health check.
     pub(crate) next_check: Option<Instant>,
+    /// Each sticky call that is not repeatable holds a clone until its final status.
+    pub(crate) sticky_calls: Arc<()>,
 }
 
 /// Servers of one datacenter in one area, or of one priority of a split.
@@ -72,6 +75,8 @@ pub(crate) struct ServerList {
     pub(crate) balance: Option<Balance>,
     /// Server of the latest call that stays with one server.
     pub(crate) sticky: Option<ServerId>,
+    /// That server has closed a connection for its age, which asks its clients to choose a server anew.
+    pub(super) aged: Option<ServerId>,
     /// The virtual clock of the servers' [`Turn`]s.
     pub(crate) clock: u128,
     /// Number of attempts so far.
@@ -93,6 +98,7 @@ impl ServerList {
             rebalance_at: None,
             balance,
             sticky: None,
+            aged: None,
             clock: 0,
             calls: 0,
             budget: RetryBudget::default(),
@@ -175,6 +181,19 @@ impl ServerList {
         if position == 0 {
             self.skip_failing_servers();
         }
+    }
+
+    /// Draws a new server for the sticky calls, if theirs has [asked for that](Self::aged). This waits until that server has no sticky
+    /// call in flight, so that no call overtakes an earlier one.
+    pub(super) fn renew_sticky_choice(&mut self, random: &mut Rng) {
+        let Some(aged) = self.aged else { return };
+        match self.servers.first().filter(|first| first.id == aged) {
+            Some(first) if Arc::strong_count(&first.usage.sticky_calls) > 1 => return,
+            Some(_) => random.shuffle(self.active()),
+            // The calls have moved for another reason.
+            None => {}
+        }
+        self.aged = None;
     }
 
     /// Lets the next tick ping the servers that are left out because they refused connections. A caller that has to change its server

@@ -100,6 +100,17 @@ impl Directory {
         records.fold(false, |has_changed, listed| listed.set_serving(name, is_serving, now) | has_changed)
     }
 
+    /// Notes that a server has closed a connection for its age. If it has the sticky calls, they choose again.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn connection_aged(&mut self, server: &Peer) {
+        let lists = self.datacenters.get_mut(&server.datacenter).into_iter().flatten();
+        for list in lists.filter(|list| list.balance == Some(Balance::StickyWrites)) {
+            if let Some(first) = list.servers.first().filter(|it| *it.peer == *server && list.sticky == Some(it.id)) {
+                list.aged = Some(first.id);
+            }
+        }
+    }
+
     /// Chooses the servers whose health check is due. A client's only server is never checked.
     pub(crate) fn health_checks(&mut self, can_check: impl Fn(&Arc<Peer>) -> bool, now: Instant) -> Vec<Pick> {
         let mut due = Vec::new();

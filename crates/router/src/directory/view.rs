@@ -1,7 +1,7 @@
 //! Facts about the servers, for people.
 use std::{net::SocketAddr, sync::Arc, time::Duration, time::Instant};
 
-use super::{Area, Directory, Listed, ServerList};
+use super::{Area, Directory, Listed, ServerList, faults::Routing};
 
 /// The state of a server, as its client knows it. A client with a plain list of servers has one area and one datacenter.
 #[derive(Clone, Debug, PartialEq)]
@@ -82,13 +82,19 @@ impl Directory {
                 service => remark_since(&format!("it reports that {service:?} is not serving"), *since),
             }
         }
-        // Faults steer only among siblings, and never under `FirstListed`.
-        if list.servers.len() > 1 && !self.has_fixed_order() {
-            if let Some(since) = faults.outlier_since {
-                remark_since("it has far more faults than the other servers", since);
-            }
+        // Faults steer only among siblings.
+        let routing = if self.has_fixed_order() { Routing::Fixed } else { Routing::Spread };
+        if let Some(outlier) = faults.outlier
+            && list.servers.len() > 1
+            && listed.repels(routing, list.calls, "", now)
+        {
+            remark_since("it has far more faults than the other servers", outlier.since);
+        }
+        if list.servers.len() > 1 && routing != Routing::Fixed {
             // Sticky calls that have moved for good never clear this mark, so it counts only until its trial is due.
-            if let Some(since) = faults.unavailable_since.filter(|_| faults.repels(list.calls, "", true)) {
+            if let Some(since) =
+                faults.unavailable_since.filter(|_| listed.repels(Routing::Sticky, list.calls, "", now))
+            {
                 remark_since("it is unavailable, refuses or times out, so sticky calls avoid it", since);
             }
             for missing in &faults.missing_methods {

@@ -7,7 +7,8 @@ use tonic::Status;
 
 use crate::{
     cause::Cause,
-    http2::answer::{AnswerBody, BodyObserver, MessageCount},
+    directory::Origin,
+    http2::answer::{AnswerBody, BodyObserver, MessageCount, is_of_possible_proxy},
     liveness::now,
     router::OpenCall,
     status::Code,
@@ -50,17 +51,29 @@ impl BodyObserver for Follower {
     fn ended(&mut self, end: Result<Option<&HeaderMap>, &Status>) {
         let trailers = match end {
             Ok(trailers) => trailers,
-            Err(failure) => return self.call.report(Cause::code_of_status(failure), failure.message(), None, false),
+            Err(failure) => {
+                let code = Cause::code_of_status(failure);
+                let origin = match code {
+                    _ if is_of_possible_proxy(failure) => Origin::PossibleProxy,
+                    Code::Unavailable => Origin::LostConnection,
+                    _ => Origin::Other,
+                };
+                return self.call.report(code, failure.message(), None, origin);
+            }
         };
         if trailers.and_then(|trailers| fields::find(trailers, "grpc-status")).is_some_and(|code| code == "0") {
             // The wire does not say which methods are unary. A stream's head may come at once or with its first message, however late.
-            return self.call.report(Code::Ok, "", self.latency.filter(|_| self.messages.is_one()), false);
+            return self.call.report(Code::Ok, "", self.latency.filter(|_| self.messages.is_one()), Origin::Other);
         }
         let Some(status) = trailers.and_then(Status::from_header_map) else {
             return self.call.finish(self.code_without_status);
         };
         let code = Cause::code_of_status(&status);
-        self.call.report(code, status.message(), None, matches!(code, Code::Unavailable | Code::ResourceExhausted));
+        self.call.report(code, status.message(), None, Origin::of_response(code));
+    }
+
+    fn server_stops(&mut self) {
+        self.call.server_stops();
     }
 }
 

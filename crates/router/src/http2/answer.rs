@@ -52,6 +52,9 @@ pub(crate) trait BodyObserver: Send + Sync {
 
     /// The response has ended with these trailers, or has failed.
     fn ended(&mut self, end: Result<Option<&HeaderMap>, &Status>);
+
+    /// The response is about to end, after its server has announced a graceful stop.
+    fn server_stops(&mut self);
 }
 
 /// Tells a body with exactly one message from a stream, by the first message's prefix and the size of all data.
@@ -96,7 +99,7 @@ struct OpenStream {
     read_ahead: VecDeque<Piece>,
     /// The caller has taken data.
     has_begun: bool,
-    /// The peer [may be a proxy](lost_behind_proxy).
+    /// The peer [may be a proxy](unavailable_of_possible_proxy).
     may_be_proxy: bool,
     deadline: Option<Instant>,
     /// The timer of the deadline. A response that came whole with its head needs none.
@@ -105,7 +108,7 @@ struct OpenStream {
     /// The mutex only makes the body `Sync`.
     failure: Mutex<Option<BoxFuture<'static, Cause>>>,
     observer: Option<Box<dyn BodyObserver>>,
-    _call: Option<(Arc<Connection>, InFlight)>,
+    call: Option<(Arc<Connection>, InFlight)>,
 }
 
 impl AnswerBody {
@@ -127,7 +130,7 @@ impl AnswerBody {
             response_timer: None,
             failure: Mutex::new(None),
             observer: None,
-            _call: call,
+            call,
         };
         Self { open: Some(Box::new(open)), overload: None, permit: None }
     }
@@ -153,8 +156,8 @@ impl AnswerBody {
                     Poll::Pending if missing.is_some() => return Poll::Pending,
                     Poll::Ready(Ok(Piece::Data(data))) => data,
                     Poll::Ready(Ok(Piece::End(Some(trailers)))) => {
-                        if let Some(status) = open.lost_before_message(&trailers).filter(|_| missing.is_none()) {
-                            return Poll::Ready(Err(Cause::Grpc(Fact::Lost, status)));
+                        if let Some(status) = open.unavailable_before_message(&trailers).filter(|_| missing.is_none()) {
+                            return Poll::Ready(Err(Cause::Grpc(Fact::Answered, status)));
                         }
                         open.read_ahead.push_back(Piece::End(Some(trailers)));
                         break;
@@ -196,8 +199,8 @@ impl AnswerBody {
 }
 
 impl OpenStream {
-    fn lost_before_message(&self, trailers: &HeaderMap) -> Option<Status> {
-        if self.may_be_proxy && !self.has_begun { lost_behind_proxy(trailers) } else { None }
+    fn unavailable_before_message(&self, trailers: &HeaderMap) -> Option<Status> {
+        if self.may_be_proxy && !self.has_begun { unavailable_of_possible_proxy(trailers) } else { None }
     }
 
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
@@ -224,7 +227,7 @@ impl OpenStream {
             Poll::Ready(Ok(Piece::End(None))) if is_due(self.deadline) => Some(Err(deadline_exceeded(false))),
             Poll::Ready(Ok(Piece::End(trailers))) => trailers.map(|mut trailers| {
                 take_not_run_mark(&mut trailers);
-                match self.lost_before_message(&trailers) {
+                match self.unavailable_before_message(&trailers) {
                     Some(status) => Err(status),
                     None => Ok(Frame::trailers(trailers)),
                 }
@@ -249,7 +252,12 @@ impl HttpBody for AnswerBody {
         if let Some(observer) = &mut open.observer {
             match frame.as_ref().map(Result::as_ref).transpose() {
                 Ok(Some(frame)) if frame.is_data() => frame.data_ref().into_iter().for_each(|data| observer.data(data)),
-                end => observer.ended(end.map(|frame| frame.and_then(Frame::trailers_ref))),
+                end => {
+                    if open.call.as_ref().is_some_and(|(connection, _)| connection.is_going_away()) {
+                        observer.server_stops();
+                    }
+                    observer.ended(end.map(|frame| frame.and_then(Frame::trailers_ref)));
+                }
             }
         }
         if !matches!(&frame, Some(Ok(frame)) if frame.is_data()) {
@@ -283,26 +291,45 @@ pub(crate) fn take_not_run_mark(metadata: &mut HeaderMap) -> bool {
 
 /// Source of a status that is not a handler's. A source never crosses the wire, so no server and no handler can forge it.
 #[derive(Debug, thiserror::Error)]
-#[error("{}", if *is_refusal { "the server has refused the call" } else { "no server has answered" })]
+#[error("{kind}")]
 struct NoAnswer {
-    /// The last attempt was refused by a server's dispatch.
-    is_refusal: bool,
+    kind: NoAnswerKind,
     /// Some attempt may have reached a handler.
     may_have_run: bool,
+}
+
+/// What the last attempt has got in place of a handler's response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum NoAnswerKind {
+    #[error("no server has answered")]
+    Nothing,
+    #[error("the server has refused the call")]
+    Refusal,
+    #[error("the status is that of the server, or of a proxy before it")]
+    PossibleProxy,
 }
 
 fn facts(status: &Status) -> Option<&NoAnswer> {
     status.source()?.downcast_ref()
 }
 
+fn kind_of(status: &Status) -> Option<NoAnswerKind> {
+    facts(status).map(|facts| facts.kind)
+}
+
 /// Returns whether a server answered with this status; else a channel of this crate made it, since no answer came.
 pub fn is_answer(status: &Status) -> bool {
-    facts(status).is_none_or(|facts| facts.is_refusal)
+    kind_of(status) != Some(NoAnswerKind::Nothing)
 }
 
 /// Returns true if no server can have received the call that ended with this status, because none could be connected to.
 pub fn is_unsent(status: &Status) -> bool {
-    facts(status).is_some_and(|facts| !facts.is_refusal && !facts.may_have_run)
+    facts(status).is_some_and(|facts| facts.kind == NoAnswerKind::Nothing && !facts.may_have_run)
+}
+
+/// Returns true for a status from [`unavailable_of_possible_proxy`].
+pub(crate) fn is_of_possible_proxy(status: &Status) -> bool {
+    kind_of(status) == Some(NoAnswerKind::PossibleProxy)
 }
 
 /// Returns whether a handler may have run, if the status is not the response of a handler.
@@ -311,9 +338,13 @@ pub fn may_have_run(status: &Status) -> Option<bool> {
 }
 
 /// Marks a status as not the handler's, and records whether a handler may have run.
-pub fn with_outcome(mut status: Status, may_have_run: bool) -> Status {
-    let is_refusal = facts(&status).is_some_and(|facts| facts.is_refusal);
-    status.set_source(Arc::new(NoAnswer { is_refusal, may_have_run }));
+pub fn with_outcome(status: Status, may_have_run: bool) -> Status {
+    let kind = kind_of(&status).unwrap_or(NoAnswerKind::Nothing);
+    marked(status, kind, may_have_run)
+}
+
+fn marked(mut status: Status, kind: NoAnswerKind, may_have_run: bool) -> Status {
+    status.set_source(Arc::new(NoAnswer { kind, may_have_run }));
     status
 }
 
@@ -329,14 +360,13 @@ pub(crate) fn deadline_exceeded(is_unsent: bool) -> Status {
 
 /// Returns the status of a call whose last attempt has failed with this cause.
 pub(crate) fn status_of_cause(cause: Cause, may_have_run: bool) -> Status {
-    let is_refusal = cause.fact() == Fact::Refused;
-    let mut status = match cause {
+    let kind = if cause.fact() == Fact::Refused { NoAnswerKind::Refusal } else { NoAnswerKind::Nothing };
+    let status = match cause {
         Cause::Grpc(Fact::Answered, status) => return status,
         Cause::Grpc(_, status) => status,
         cause => Status::unavailable(ErrorChain(&cause).to_string()),
     };
-    status.set_source(Arc::new(NoAnswer { is_refusal, may_have_run }));
-    status
+    marked(status, kind, may_have_run)
 }
 
 fn is_due(deadline: Option<Instant>) -> bool {
@@ -347,9 +377,9 @@ fn is_due(deadline: Option<Instant>) -> bool {
 ///
 /// Envoy reports its own failures to gRPC callers in that way, with the HTTP status 200. So before the first message of
 /// a peer that may be a proxy, this status does not say whether a handler has run.
-pub(crate) fn lost_behind_proxy(fields: &HeaderMap) -> Option<Status> {
+pub(crate) fn unavailable_of_possible_proxy(fields: &HeaderMap) -> Option<Status> {
     fields::find(fields, "grpc-status").filter(|code| *code == "14")?;
-    Some(with_outcome(Status::from_header_map(fields)?, true))
+    Some(marked(Status::from_header_map(fields)?, NoAnswerKind::PossibleProxy, true))
 }
 
 /// Returns the status for the head of a response that is no gRPC server's, such as the error page of a proxy.

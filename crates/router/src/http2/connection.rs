@@ -5,7 +5,7 @@ mod stream; // the halves of a stream
 use std::{
     future::poll_fn,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     task::Waker,
@@ -13,11 +13,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_http2::client::Session;
+use proconsul_http2::client::{Failure, GoAway, Session};
 
 use self::driver::Driver;
 pub(crate) use self::stream::{RequestWriter, ResponseReader};
-use super::{Http2Settings, health::HealthWatches};
+use super::{Http2Settings, connections::OnMaxAge, health::HealthWatches};
 use crate::{
     Cause, Io,
     liveness::{Liveness, now},
@@ -42,6 +42,8 @@ pub(crate) struct Shared {
     pub(crate) health: HealthWatches,
     /// The connection has closed, or its server has sent GOAWAY.
     is_over: AtomicBool,
+    /// Learns that the server has sent GOAWAY because of the connection's age.
+    pub(crate) on_max_age: OnceLock<OnMaxAge>,
     /// The session's value, for the pool.
     streams_max: AtomicU32,
     /// The session holds resets back.
@@ -74,6 +76,7 @@ impl Connection {
             liveness: Arc::default(),
             health: HealthWatches::default(),
             is_over: AtomicBool::new(false),
+            on_max_age: OnceLock::new(),
             streams_max: AtomicU32::new(0),
             holds_resets: AtomicBool::new(false),
             request_header_bytes_max: AtomicU32::new(u32::MAX),
@@ -104,6 +107,11 @@ impl Connection {
     /// Returns true if the connection will never take a call again.
     pub(crate) fn is_over(&self) -> bool {
         self.shared.is_over.load(Relaxed)
+    }
+
+    /// Returns true if the server has sent a GOAWAY without an error, as it does when it stops gracefully.
+    pub(crate) fn is_going_away(&self) -> bool {
+        self.is_over() && self.shared.go_away().is_some_and(|go_away| go_away.is_graceful())
     }
 
     /// Returns false if the connection is over, or for as long as it is silent.
@@ -146,6 +154,18 @@ impl Shared {
     fn retire(&self) {
         if !self.is_over.swap(true, Relaxed) {
             self.health.stop();
+            if let (Some(go_away), Some(on_max_age)) = (self.go_away(), self.on_max_age.get())
+                && go_away.is_for_max_age()
+            {
+                on_max_age();
+            }
+        }
+    }
+
+    fn go_away(&self) -> Option<Arc<GoAway>> {
+        match self.state.lock().session.refusal()? {
+            Failure::GoAway(go_away) => Some(Arc::clone(go_away)),
+            _ => None,
         }
     }
 }

@@ -29,6 +29,9 @@ const EXTRA_DIAL_PAUSE: Duration = Duration::from_secs(1);
 /// Takes each health report: the name of a service, which is empty for the server itself, and whether it is serving.
 pub(crate) type OnHealth = Arc<dyn Fn(&str, bool) + Send + Sync>;
 
+/// Learns that the server has closed a connection because of its age.
+pub(crate) type OnMaxAge = Arc<dyn Fn() + Send + Sync>;
+
 /// The result of a dial, for all calls that wait for it.
 type Dial = Shared<oneshot::Receiver<Result<(), Cause>>>;
 
@@ -40,6 +43,7 @@ pub(crate) struct Connections {
     pub(crate) pool: Pool,
     pub(crate) peer: Arc<Peer>,
     pub(crate) on_health: OnHealth,
+    pub(crate) on_max_age: OnMaxAge,
     pub(crate) state: Mutex<State>,
 }
 
@@ -163,6 +167,7 @@ impl Connections {
             state.dial = None;
             state.failed_at = result.is_err().then(now);
             let _nobody_waits = tell.send(result.map(|successor| {
+                successor.shared.on_max_age.get_or_init(|| Arc::clone(&this.on_max_age));
                 let State { open, writes, .. } = &mut *state;
                 open.iter().filter(|it| !it.takes_calls()).for_each(|silent| silent.shared.liveness.replaced());
                 open.retain(|it| it.takes_calls() || Arc::as_ptr(it) == writes.as_ptr());

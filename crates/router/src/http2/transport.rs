@@ -153,8 +153,8 @@ impl GrpcRequest {
         self.reject_page(&head)?;
         change_response(progress, head.headers_mut());
         let may_be_proxy = connection.may_be_proxy && !self.is_plain_http;
-        if may_be_proxy && let Some(status) = answer::lost_behind_proxy(head.headers()) {
-            return Err(Cause::Grpc(Fact::Lost, status));
+        if may_be_proxy && let Some(status) = answer::unavailable_of_possible_proxy(head.headers()) {
+            return Err(Cause::Grpc(Fact::Answered, status));
         }
         reader.cancels_request = settings.cancels_upload_with_response;
         let body = AnswerBody::new(reader, Some((connection, in_flight)), self.deadline);

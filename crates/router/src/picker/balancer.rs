@@ -19,16 +19,24 @@ use super::{Load, Turn};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Balance {
-    /// Repeatable calls go by latency and load. The others stay with one server, chosen at random, until it leaves, fails, is unavailable,
-    /// refuses, or lets three calls time out with no success between them.
+    /// Repeatable calls go as under [`LeastRequest`](Self::LeastRequest). The others stay with one server, chosen at random, until it
+    /// leaves, fails, is unavailable, refuses, or lets three calls time out with no success between them. So they reach a server that
+    /// is added later only if their own server closes its connection for its `max_connection_age`.
     #[default]
     StickyWrites,
     /// The servers get calls in turn, but a random other server takes the call if it is clearly faster or less busy.
+    ///
+    /// This avoids a steadily slow server best, but it starves a server whose last calls were slow for any other reason: one that is
+    /// new, cold or restarted, or that has had two long calls in a row. Such a server can go without calls for 20 s, and a cold one
+    /// can stay cold for minutes. It also keeps feeding a server whose handlers hang, unless the calls reach their deadline.
     LatencyAndLoad,
     /// The servers get calls in turn, and in proportion to their weights if their list has weights.
     RoundRobin,
     /// Every call goes to the first server of the list that is healthy, and returns there when that server recovers.
     FirstListed,
+    /// The servers get calls in turn, but a server that is drawn at random takes the call if it has fewer calls in flight and its latest
+    /// call has succeeded (gRFC A48). Latency plays no part. This is the policy for a service whose servers are interchangeable.
+    LeastRequest,
 }
 
 /// A balancing policy of your own: the last of the picker's four stages.
@@ -40,9 +48,9 @@ pub enum Balance {
 /// use proconsul_router::{Balancer, Candidate};
 ///
 /// /// Prefers the server with the fewest calls in flight.
-/// struct LeastRequest;
+/// struct Idlest;
 ///
-/// impl Balancer for LeastRequest {
+/// impl Balancer for Idlest {
 ///     fn pick(&self, _method: &str, servers: &[Candidate<'_>]) -> usize {
 ///         (0..servers.len()).min_by_key(|at| servers[*at].in_flight()).unwrap_or(0)
 ///     }
@@ -116,6 +124,42 @@ pub(crate) fn latency_and_load<'a>(
     let mut others = servers.filter(|server| server.position != in_turn.position);
     let other = others.nth(random.usize(..others.clone().count().max(1)));
     other.filter(|other| other.load.outdoes(in_turn.load, in_turn.now)).unwrap_or(in_turn)
+}
+
+/// Returns the server whose turn it is, unless a random server [is less busy](is_less_busy).
+///
+/// As in gRFC A48, the draw includes the first choice itself. So even the busiest server keeps some of its turns.
+pub(crate) fn least_request<'a>(
+    in_turn: Candidate<'a>,
+    servers: impl Iterator<Item = Candidate<'a>> + Clone,
+    random: &mut Rng,
+) -> Candidate<'a> {
+    // No server has fewer calls than an idle one, which saves most calls the draw.
+    if in_turn.in_flight() == 0 {
+        return in_turn;
+    }
+    any(servers, random).filter(|drawn| is_less_busy(drawn, &in_turn)).unwrap_or(in_turn)
+}
+
+/// Returns a server that is drawn at random.
+pub(crate) fn any<'a>(
+    mut servers: impl Iterator<Item = Candidate<'a>> + Clone,
+    random: &mut Rng,
+) -> Option<Candidate<'a>> {
+    servers.nth(random.usize(..servers.clone().count().max(1)))
+}
+
+/// Returns true if `drawn` should take the turn of another server.
+fn is_less_busy(drawn: &Candidate<'_>, in_turn: &Candidate<'_>) -> bool {
+    // A server of a higher weight is meant to have more calls in flight. So the loads, each with the new call, are also compared in
+    // proportion to the weights.
+    let scaled = |server: &Candidate<'_>, by: &Candidate<'_>| {
+        (u64::from(server.in_flight()) + 1) * u64::from(by.weight().max(1))
+    };
+    // A server that fails fast has no calls in flight, and must not attract more by that.
+    drawn.load.has_latest_succeeded
+        && drawn.in_flight() < in_turn.in_flight()
+        && scaled(drawn, in_turn) < scaled(in_turn, drawn)
 }
 
 /// Rendezvous hashing: a key belongs to the server with the highest score, so a change of the list moves only the keys that have to move.

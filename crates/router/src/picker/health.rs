@@ -9,6 +9,8 @@ pub(crate) enum Reachability {
     Reachable,
     /// A ping or a dial is overdue, and no attempt has failed.
     Suspected,
+    /// It is left out because it has refused connections, and the pause between its dials is over. Only a retry tells it from `LeftOut`.
+    Refused,
     /// Several attempts in a row have got no response.
     LeftOut,
     /// The server must not get this attempt.
@@ -32,6 +34,8 @@ pub(crate) struct Condition {
 pub(crate) enum Fitness {
     /// It works, and this call has not tried it.
     Fresh,
+    /// It has refused connections, and may have restarted since. Finding out costs a retry one round trip and none of its attempts.
+    Refused,
     Tried,
     /// See [`Condition::is_last_resort`].
     LastResort,
@@ -52,7 +56,10 @@ impl Condition {
         let (untried, tried) = match self.reachability {
             Reachability::Down => (Fitness::Down, Fitness::Down),
             Reachability::Suspected if self.is_serving => (Fitness::Suspected, Fitness::LeftOutAndTried),
-            Reachability::Suspected | Reachability::LeftOut => (Fitness::LeftOut, Fitness::LeftOutAndTried),
+            Reachability::Refused if self.is_serving => (Fitness::Refused, Fitness::LeftOutAndTried),
+            Reachability::Suspected | Reachability::Refused | Reachability::LeftOut => {
+                (Fitness::LeftOut, Fitness::LeftOutAndTried)
+            }
             Reachability::Reachable if !self.is_serving => (Fitness::NotServing, Fitness::NotServingAndTried),
             Reachability::Reachable if self.is_last_resort => (Fitness::LastResort, Fitness::LastResortAndTried),
             Reachability::Reachable => (Fitness::Fresh, Fitness::Tried),
@@ -64,12 +71,15 @@ impl Condition {
 impl Fitness {
     /// Returns true if the server is reachable and serving. The first two stages ask only this, so that faults steer only among siblings.
     pub(crate) fn is_usable(self) -> bool {
-        self < Self::Suspected
+        self < Self::Suspected && self != Self::Refused
     }
 
     /// Returns true if the server may get an attempt, and the call has not tried it.
     pub(crate) fn is_untried(self) -> bool {
-        matches!(self, Self::Fresh | Self::LastResort | Self::Suspected | Self::NotServing | Self::LeftOut)
+        matches!(
+            self,
+            Self::Fresh | Self::Refused | Self::LastResort | Self::Suspected | Self::NotServing | Self::LeftOut
+        )
     }
 
     pub(crate) fn is_not_serving(self) -> bool {

@@ -38,6 +38,8 @@ pub(crate) struct Load {
     begun_since: u32,
     /// Moving average of the finished calls, in which a success is 0 and everything else is 1: a fault, `NOT_FOUND`, a cancellation.
     error_rate: f64,
+    /// The latest call that has ended was a success.
+    pub(crate) has_latest_succeeded: bool,
 }
 
 impl Load {
@@ -64,6 +66,7 @@ impl Load {
     /// Counts a success. `latency` is `None` for an upload or a stream, whose duration is up to the caller.
     pub(crate) fn succeeded(&mut self, latency: Option<Duration>, now: Instant) {
         self.error_rate *= 1.0 - ERROR_WEIGHT;
+        self.has_latest_succeeded = true;
         let Some(latency) = latency else { return };
         let (earlier, weight) = match self.measured.map(|measured| now.saturating_duration_since(measured)) {
             None => (0.0, 1.0),
@@ -77,6 +80,7 @@ impl Load {
     /// Counts a call that has not succeeded. It is no sample of latency, because an error may be fast for the worst of reasons.
     pub(crate) fn failed(&mut self) {
         self.error_rate += (1.0 - self.error_rate) * ERROR_WEIGHT;
+        self.has_latest_succeeded = false;
     }
 
     /// Returns the smoothed latency, or `None` before the first sample.

@@ -25,8 +25,18 @@ impl Turn {
     pub(crate) fn weigh(&mut self, weight: u32, clock: u128, random: &mut Rng) {
         if weight != self.weight || self.due == 0 {
             self.weight = weight;
-            self.due = clock + random.u128(1..=self.stride());
+            self.join(clock, random);
         }
+    }
+
+    /// Takes a random place in the round that begins at `clock`.
+    pub(crate) fn join(&mut self, clock: u128, random: &mut Rng) {
+        self.due = clock + random.u128(1..=self.stride());
+    }
+
+    /// Returns true if the turn has no place in the round, because the clock has passed it, or because it has never had one.
+    pub(crate) fn is_away(self, clock: u128) -> bool {
+        self.due < clock || self.due == 0
     }
 
     /// Takes a call, and advances the clock. Whoever was away does not make up for the turns that it has missed.

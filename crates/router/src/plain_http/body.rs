@@ -56,7 +56,7 @@ impl HttpBody {
     /// The time of a request is no sample of latency, because nothing tells a download from a short response.
     fn finish(&mut self) {
         if let Some(mut call) = self.call.take() {
-            call.report(self.code, "", None, self.code == Code::Unavailable);
+            call.finish_http(self.code);
         }
     }
 

@@ -16,6 +16,7 @@ impl CallerRules for Service {
         match cause.fact() {
             // A server that refuses a call is up, so there is no outage to wait out.
             Fact::Refused => Remedy::OtherServerOrReport,
+            Fact::Answered if cause.is_of_possible_proxy() => Remedy::HealthyServerOrReport,
             Fact::Answered => Remedy::Report,
             // Whether the call may run twice is the matter of `Attempts`, so this asks for the advice on a read.
             Fact::Unsent | Fact::Lost => cause.advice(Operation::Read).into(),

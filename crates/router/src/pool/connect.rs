@@ -115,7 +115,7 @@ impl<'a> CallExtras<'a> {
             return Ok(response.body);
         }
         if response.is_refusal {
-            return Err(Cause::Refused(WireText::other(response.error.to_string())));
+            return Err(Cause::refused(&response.error));
         }
         Err(CallError::Answered(self.failed.lock().insert(response).error.clone()).into())
     }

@@ -246,6 +246,7 @@ impl RpcSession {
                 progress.finish();
                 match extras {
                     Some(extras) => extras.reply_of(response),
+                    None if response.is_refusal => Err(Cause::refused(&response.error)),
                     None => Err(client::CallError::Answered(response.error).into()),
                 }
             }
@@ -284,6 +285,11 @@ impl RpcSession {
     /// See [`Session::is_over`].
     pub fn is_over(&self) -> bool {
         self.is_frozen() || !self.control.takes_streams()
+    }
+
+    /// Returns true if the server has sent a go-away, as it does when it stops gracefully.
+    pub(crate) fn is_going_away(&self) -> bool {
+        self.control.is_remote_gone()
     }
 
     /// Returns whether the server was given up for its silence.

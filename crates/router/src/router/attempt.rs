@@ -193,6 +193,11 @@ impl<'c> Attempt<'c> {
             return Ok(response);
         }
         let server = Some((self.pick.id, Arc::clone(&self.pick.server)));
+        if self.pick.is_redial && cause.is_unsent() {
+            // The server has not restarted, so the retry goes where it would have gone without this dial.
+            self.call.driver.attempts().passes_over(self.pick.id);
+            return Err(FailedAttempt { server, ..Cause::Avoided.into() });
+        }
         Err(FailedAttempt { cause, server, was_sent: self.is_sent(), code, is_answer })
     }
 
@@ -215,7 +220,7 @@ impl<'c> Attempt<'c> {
     /// Waits out the pause after the server's failed dial. A dial that has failed during this round of the call stands for its own dial.
     async fn wait_for_dial(&self) -> Result<(), Cause> {
         if let Some(pause) = self.dial_pause() {
-            if self.call.driver.rules.fails_fast() || self.call.is_final_in_split(&pause.cause) {
+            if self.call.driver.rules.fails_fast() || self.pick.is_redial || self.call.is_final_in_split(&pause.cause) {
                 return self.prefer_untried().and(Err(pause.cause));
             }
             let is_of_this_round = self.call.driver.attempts().round_began() < pause.since;
@@ -295,7 +300,7 @@ impl<'c> Attempt<'c> {
                     return Ok((self.call.stays && self.pick.is_suspected, Some(overdue_at)));
                 }
                 // The dial goes on, and another server may become usable at any time.
-                self.steer_away()?;
+                self.leave_overdue_dial()?;
                 Ok((self.call.stays, (!self.call.stays).then_some(now + SILENCE)))
             }
             Stage::Sent(liveness) => {
@@ -333,9 +338,15 @@ impl<'c> Attempt<'c> {
     /// Suspects the server of an unsent attempt, and leaves it for a server that is not suspected, unless the call stays with its server.
     fn steer_away(&self) -> Result<(), Cause> {
         self.call.router.suspect(&self.pick);
-        let leaves =
-            !self.call.stays && !self.call.is_ordered && self.call.alternative_to(&[self.pick.id]) < Fitness::Suspected;
+        let leaves = !self.call.stays && !self.call.is_ordered && self.call.can_steer_from(self.pick.id);
         if leaves { Err(Cause::Avoided) } else { Ok(()) }
+    }
+
+    fn leave_overdue_dial(&self) -> Result<(), Cause> {
+        if self.call.driver.rules.tries_all_addresses() {
+            self.call.driver.attempts().dial_is_overdue(self.pick.id, self.server().address.ip());
+        }
+        self.steer_away()
     }
 
     /// Ends an unsent attempt if the call has a healthy server left to try.
@@ -403,7 +414,7 @@ impl Progress for Attempt<'_> {
     fn connecting(&self, since: Instant) -> Result<(), Cause> {
         *self.stage.lock() = Stage::Connecting(since);
         self.has_dialled.store(true, Relaxed);
-        if now() < self.dial_overdue_at(since) { Ok(()) } else { self.steer_away() }
+        if now() < self.dial_overdue_at(since) { Ok(()) } else { self.leave_overdue_dial() }
     }
 
     fn sending(&self, liveness: Option<&Arc<Liveness>>) -> Result<(), Cause> {
@@ -416,6 +427,9 @@ impl Progress for Attempt<'_> {
         self.check_send_deadline(&Stage::Starting, self.pick.began)?;
         if liveness.is_some_and(|liveness| liveness.standing() != Standing::Responsive) {
             self.steer_away()?;
+            if self.call.is_last_hedge(0) {
+                return Err(Cause::Avoided);
+            }
         }
         if self.call.is_ordered
             && let Some(retransmissions) = self.pool().retransmissions()

@@ -236,6 +236,9 @@ impl<'c> RoutedCall<'c> {
         let Self { request, key, is_sticky, stays, .. } = *self;
         let attempts = self.driver.earlier_attempts();
         let joined = attempts.as_ref().map(|attempts| attempts.excluded_with(other_than));
+        let is_retry = attempts.as_ref().is_some_and(|attempts| attempts.has_failed_at_server());
+        let redialable =
+            if is_retry && self.driver.rules.tries_all_addresses() { self.router.redialable() } else { Vec::new() };
         let exclude = joined.as_deref().unwrap_or(other_than);
         choose(Choice {
             any_server: request.repeatable,
@@ -251,8 +254,39 @@ impl<'c> RoutedCall<'c> {
             avoid: attempts.as_ref().map_or(&[], |attempts| attempts.tried()),
             answered: attempts.as_ref().map_or(&[], |attempts| attempts.answered()),
             exclude,
+            redialable: &redialable,
+            overdue: attempts.as_ref().and_then(|attempts| attempts.overdue()).map(|(_, address)| address),
             ..Choice::default()
         })
+    }
+
+    /// As [`with_choice`](Self::with_choice), for an attempt that has begun and is not yet sent.
+    fn with_unsent_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
+        let past_hold =
+            self.driver.earlier_attempts().filter(|attempts| attempts.is_past_hold() && !attempts.is_hedging());
+        let Some(excluded) = past_hold.map(|attempts| [attempts.tried(), other_than].concat()) else {
+            let skips_suspected = self.is_last_hedge(0);
+            return self.with_choice(other_than, |choice| choose(Choice { skips_suspected, ..choice }));
+        };
+        let dialling = self.driver.attempts().overdue().map(|(server, _)| server);
+        self.with_choice(&excluded, |choice| choose(Choice { skips_suspected: true, dialling, ..choice }))
+    }
+
+    /// Returns true if the newest attempt, once `starting` more have begun, is a hedged request that uses up the call's limit. It goes to
+    /// no suspected server, because the call could then not reach the successor of its silent servers.
+    pub(crate) fn is_last_hedge(&self, starting: u32) -> bool {
+        let rules = &self.driver.rules;
+        let attempts = self.driver.earlier_attempts().filter(|_| rules.is_service_call());
+        attempts
+            .is_some_and(|attempts| (starting > 0 || attempts.is_hedging()) && attempts.is_at_limit(rules, starting))
+    }
+
+    /// Returns true if an unsent attempt could leave this server for one that is not suspected.
+    pub(crate) fn can_steer_from(&self, server: ServerId) -> bool {
+        let rules = &self.driver.rules;
+        let best = |choice: Choice<'_>| self.router.directory.lock().alternative(self.datacenter(), choice, now());
+        (rules.may_move() || rules.tries_all_addresses())
+            && self.with_unsent_choice(&[server], best) < Fitness::Suspected
     }
 
     fn pick(&self, now: Instant) -> Result<Pick, Cause> {
@@ -260,7 +294,7 @@ impl<'c> RoutedCall<'c> {
         let mut span = Span::child("choose server");
         let made = self.driver.earlier_attempts().map_or(1, |attempts| attempts.made());
         span.set("consul.attempt", i64::from(made));
-        let picked = self.with_choice(&[], |choice| {
+        let picked = self.with_unsent_choice(&[], |choice| {
             let mut directory = self.router.directory.lock();
             let mut pick = match self.to {
                 Destination::Datacenter(name) => {
@@ -375,8 +409,10 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
             return Remaining::Nothing;
         }
         let best = self.0.with_choice(&[], |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
+        let skips_suspected = driver.attempts().is_past_hold();
         let waits_out_silence = self.0.waits_out_silence();
         let tried = driver.attempts().tried().to_vec();
+        let dialling = driver.attempts().overdue().map(|(server, _)| server);
         let has_fixed_server = self.has_fixed_server();
         let directory = router.directory.lock();
         let untried = Choice {
@@ -385,6 +421,9 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
             group: self.0.group.load(Relaxed),
             split: self.0.split(),
             waits_out_silence,
+            skips_suspected,
+            dialling,
+            exclude: if skips_suspected { &tried } else { &[] },
             ..Choice::default()
         };
         let has_other = directory.best_fitness(datacenter, untried, now()).is_some_and(Fitness::is_untried);
@@ -394,7 +433,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
             (_, Some((id, _))) if self.0.is_ordered && directory.is_pinned(datacenter, *id) => Remaining::Tried,
             _ if failure.cause.fact() == Fact::Refused && has_fixed_server => Remaining::Tried,
             (_, Some((id, _))) if has_other && directory.is_behind(datacenter, *id) => Remaining::WithLeader,
-            (Some(Fitness::Fresh), _) => Remaining::Healthy,
+            (Some(Fitness::Fresh | Fitness::Refused), _) if has_other || !skips_suspected => Remaining::Healthy,
             _ if has_other => Remaining::Untried,
             _ => Remaining::Tried,
         };
@@ -416,7 +455,10 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
 
     fn can_hedge(&self) -> bool {
         let (call, exchange) = *self;
-        let alternative = call.alternative_to(&[]);
+        let skips_suspected = call.is_last_hedge(1);
+        let alternative = call.with_choice(&[], |choice| {
+            call.router.directory.lock().alternative(call.datacenter(), Choice { skips_suspected, ..choice }, now())
+        });
         // Suspicion is a guess, and does not override a health report: the suspected server may well be serving.
         let is_none_serving = || {
             let choice = Choice { method: call.method, group: call.group.load(Relaxed), ..Choice::default() };

@@ -117,15 +117,16 @@ where
         spans::attempt(to, self.method)
     }
 
-    fn follow(&self, (_, open): &mut Self::Output, attempt: &Attempt<'_>) -> bool {
-        *open = Some(OpenCall::new(self.router, attempt, MethodName::NetRpc(self.method)));
+    fn follow(&self, _has_its_open_call: &mut Self::Output, _: &Attempt<'_>) -> bool {
         true
     }
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
         let lease = attempt.pool().lease(attempt.server(), attempt).await?;
         let result = (self.begin)(RpcStream::open(Arc::clone(&lease.pooled))?, attempt.time_left()).await;
-        Ok((result.inspect_err(|cause| attempt.pool().failed(attempt.server(), &lease, cause))?, None))
+        let stream = result.inspect_err(|cause| attempt.pool().failed(attempt.server(), &lease, cause))?;
+        let open = OpenCall::new(self.router, attempt, MethodName::NetRpc(self.method)).on_session(&lease.pooled);
+        Ok((stream, Some(open)))
     }
 }
 

@@ -61,6 +61,8 @@ impl GrpcPool {
             return Arc::clone(connections);
         }
         let peer = attempt.server();
+        let (weak, aging) = (Arc::downgrade(router), Arc::clone(peer));
+        let on_max_age = move || weak.upgrade().into_iter().for_each(|it| it.directory.lock().connection_aged(&aging));
         let (router, watched) = (Arc::downgrade(router), Arc::clone(peer));
         let on_health = move |service: &str, is_serving| {
             router.upgrade().into_iter().for_each(|it| it.set_serving(&watched, &format!("/{service}"), is_serving));
@@ -75,6 +77,7 @@ impl GrpcPool {
             pool: attempt.pool().clone(),
             peer: Arc::clone(peer),
             on_health: Arc::new(on_health),
+            on_max_age: Arc::new(on_max_age),
             state: Mutex::default(),
         };
         Arc::clone(servers.entry(Arc::clone(attempt.server())).or_insert(Arc::new(connections)))

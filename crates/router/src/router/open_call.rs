@@ -10,10 +10,12 @@ use super::{
     finished::{CallReporter, code_of_drop},
 };
 use crate::{
+    RpcSession,
     cause::Cause,
-    directory::{Finished, Pick},
+    directory::{Finished, Origin, Pick},
     liveness::now,
     policy::Protocol,
+    pool::Pooled,
     status::{Code, FinalStatus},
 };
 
@@ -38,6 +40,10 @@ pub struct OpenCall {
     /// The final status counts for or against the server. Otherwise the head of the response has counted.
     judges_server: bool,
     has_messages: bool,
+    /// The server has announced a graceful stop, so an error at the end of this call is no fault.
+    is_server_stopping: bool,
+    /// The session of a net/rpc stream, which knows that.
+    session: Weak<Pooled>,
 }
 
 impl OpenCall {
@@ -52,7 +58,19 @@ impl OpenCall {
             deadline: None,
             judges_server: attempt.call.driver.rules.policy.protocol() == Protocol::Service,
             has_messages: false,
+            is_server_stopping: false,
+            session: Weak::new(),
         }
+    }
+
+    pub(crate) fn on_session(mut self, session: &Arc<Pooled>) -> Self {
+        self.session = Arc::downgrade(session);
+        self
+    }
+
+    /// Notes that the server has announced a graceful stop.
+    pub(crate) fn server_stops(&mut self) {
+        self.is_server_stopping = true;
     }
 
     /// Sets the deadline of the whole response.
@@ -70,25 +88,47 @@ impl OpenCall {
         }
     }
 
-    /// Reports an end that is not the server's error: `OK`, the deadline, or a lost connection. Only the first report counts.
+    /// Reports an end that is not the server's error, such as `OK` or the deadline. Only the first report counts.
     pub fn finish(&mut self, code: Code) {
-        self.report(code, "", None, false);
+        self.report(code, "", None, Origin::Other);
+    }
+
+    /// Reports the end of a response of plain HTTP.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn finish_http(&mut self, code: Code) {
+        self.report(code, "", None, if code == Code::Unavailable { Origin::BusyServer } else { Origin::Other });
+    }
+
+    /// Reports that a net/rpc stream was cut before its end.
+    pub fn cut(&mut self) {
+        self.check_session();
+        self.report(Code::Unavailable, "", None, Origin::LostConnection);
     }
 
     /// Reports the error with which a net/rpc server has ended the stream. `is_declared`: the error has a value of the method's own type.
     pub fn fail(&mut self, text: &str, is_declared: bool) {
-        self.report(Cause::code_of_text(text, is_declared), text, None, false);
+        self.check_session();
+        self.report(Cause::code_of_text(text, is_declared), text, None, Origin::Other);
+    }
+
+    fn check_session(&mut self) {
+        let pooled = self.session.upgrade();
+        if pooled.is_some_and(|pooled| pooled.session.as_rpc_session().is_some_and(RpcSession::is_going_away)) {
+            self.server_stops();
+        }
     }
 
     /// Reports the final status, with the fields of [`Finished`].
-    pub(crate) fn report(&mut self, code: Code, message: &str, latency: Option<Duration>, says_unavailable: bool) {
+    pub(crate) fn report(&mut self, code: Code, message: &str, latency: Option<Duration>, origin: Origin) {
         let Some(router) = self.router.take() else { return };
         let now = now();
         let status = FinalStatus { message, ..FinalStatus::new(self.method.as_str(), code) };
+        self.pick.sticky_call = None;
         if self.judges_server
+            && (code == Code::Ok || !self.is_server_stopping)
             && let Some(router) = router.upgrade()
         {
-            router.judge(&self.pick, Finished { status, latency, says_unavailable }, now);
+            router.judge(&self.pick, Finished { status, latency, origin }, now);
         }
         self.span.finish(code);
         if let Some(reporter) = &self.reporter {

@@ -12,7 +12,7 @@ use crate::{
     BreakerChange, Cause, Code, FinalStatus, Outcome, ServerId,
     attempts::DialPause,
     cause::Fact,
-    directory::{Finished, ServerList},
+    directory::{Finished, Origin, ServerList},
     liveness::{Standing, now},
     policy::{Protocol, ServerEffect},
 };
@@ -62,8 +62,8 @@ impl Attempt<'_> {
             }
             self.blame(&refusing, list, now);
             if is_judged_now {
-                let finished = Finished { status, latency: (!rules.waits).then_some(latency), says_unavailable: false };
-                fault_change = list.count_finished(self.pick.id, finished, is_fault, false, now);
+                let finished = Finished { status, latency: (!rules.waits).then_some(latency), origin: Origin::Other };
+                fault_change = list.count_finished(&self.pick, finished, is_fault, false, now);
             }
         }
         drop(directory);
@@ -106,12 +106,16 @@ impl Attempt<'_> {
         }
         let mut is_answer = false;
         if self.is_judged(cause, outcome) {
-            let says_unavailable = match status.is_refusal {
+            let origin = match status.code {
                 // A refusal moves sticky calls once another server has accepted the call, unless no other server may be asked.
-                true => !rules.retries() && !cause.is_layers_answer(),
-                false => has_response && matches!(status.code, Code::Unavailable | Code::ResourceExhausted),
+                _ if status.is_refusal && !rules.retries() && !cause.is_layers_answer() => Origin::BusyServer,
+                _ if status.is_refusal => Origin::Other,
+                _ if cause.is_of_possible_proxy() => Origin::PossibleProxy,
+                code if has_response => Origin::of_response(code),
+                Code::Unavailable => Origin::LostConnection,
+                _ => Origin::Other,
             };
-            let is_fault = router.judge(&self.pick, Finished { status, latency: None, says_unavailable }, now);
+            let is_fault = router.judge(&self.pick, Finished { status, latency: None, origin }, now);
             is_answer = has_response && !is_fault;
         }
         let refusing = if is_answer && !status.is_refusal { self.refusing_servers() } else { Vec::new() };

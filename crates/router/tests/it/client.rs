@@ -1,6 +1,6 @@
 //! The typed client, and its example.
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     future::{pending, ready},
     sync::{
         Arc,
@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use proconsul_netrpc::Server;
 use proconsul_router::{
     Area, Balance, BuildError, Cause, Client, ClientBuilder, DialError, Dialler, Io, Policy, Request, Route, RpcMethod,
@@ -23,7 +23,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
-use tower::ServiceExt;
+use tower::{ServiceExt, limit::ConcurrencyLimitLayer};
 
 #[path = "../../examples/three_servers.rs"]
 #[expect(dead_code, reason = "the test has its own main")]
@@ -213,6 +213,82 @@ async fn a_write_waits_for_a_leader_unless_the_settings_say_otherwise() {
     assert_eq!(error.to_string(), "Test.Elect to a failed: it answered: No cluster leader");
     assert!(!error.may_have_run());
     assert_eq!(write(builder(&["a"]).policy(Policy::SERVICE)).await.unwrap_err().answered(), Some("No cluster leader"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_a_leadership_transfer_has_rejected_is_held_and_has_not_run() {
+    let write =
+        async |builder: ClientBuilder, error: &str| builder.build().unwrap().write::<bool>("Test.Elect", error).await;
+    for (error, is_unapplied) in [
+        ("raft apply failed: leadership transfer in progress", true),
+        ("rpc error making call: apply failed: leadership transfer in progress", true),
+        ("raft apply failed: leadership lost while committing log", false),
+        ("raft apply failed: invalid session: leadership transfer in progress", false),
+    ] {
+        assert_eq!(write(builder(&["a"]), error).await.is_ok(), is_unapplied, "{error}");
+        let failure = write(builder(&["a"]).retry_for(Duration::ZERO), error).await.unwrap_err();
+        assert_eq!(failure.may_have_run(), !is_unapplied, "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_of_a_service_choose_their_server_at_random_and_starve_none_for_a_slow_read() {
+    proconsul_testkit::ensure_seeded();
+    let client = || {
+        Client::builder().servers(["a", "b", "c"]).dialler(InMemory::default()).policy(Policy::SERVICE).build().unwrap()
+    };
+    let mut written = BTreeSet::new();
+    for _ in 0..20 {
+        written.insert(client().write::<Vec<String>>("Status.Peers", &()).await.unwrap());
+    }
+    assert_eq!(written.len(), 3);
+
+    let client = client();
+    client.read::<bool>("Test.Slow", &()).await.unwrap();
+    let read = BTreeSet::from([name(&client).await, name(&client).await, name(&client).await]);
+    assert_eq!(read.len(), 3);
+}
+
+/// Servers that run one call at a time. The server `full` lets no call wait.
+struct OneAtATime;
+
+impl Dialler for OneAtATime {
+    fn dial<'a>(&'a self, server: &'a str, _: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>> {
+        let name = server.to_owned();
+        let builder = Server::builder().method("Status.Ping", async |_, _: IgnoredAny| Ok(())).method(
+            "Test.Store",
+            move |_, forwarded: String| {
+                let name = name.clone();
+                async move {
+                    sleep(SEC / 10).await;
+                    if forwarded.starts_with("rpc") { Err(forwarded.into()) } else { Ok(name) }
+                }
+            },
+        );
+        let waiting_bytes_max = if server == "full" { 0 } else { usize::MAX };
+        let server = builder.layer(ConcurrencyLimitLayer::new(1)).waiting_bytes_max(waiting_bytes_max).build();
+        let (here, there) = duplex(1 << 20);
+        tokio::spawn(async move { server.serve_session(there, std::net::SocketAddr::from(([127, 0, 0, 1], 1))).await });
+        Box::pin(ready(Ok(Box::new(here) as Box<dyn Io>)))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_an_overloaded_server_refuses_has_not_run_and_goes_to_another_server() {
+    let large = "x".repeat(70_000);
+    let flood = async |client: &Client| join_all((0..6).map(|_| client.write::<String>("Test.Store", &large))).await;
+    for policy in [Policy::SERVICE, Policy::CONSUL_NAMED] {
+        let client = |servers| Client::builder().servers(servers).dialler(OneAtATime).policy(policy);
+        let alone = client(&["full"][..]).build().unwrap();
+        let refused = Vec::from_iter(flood(&alone).await.into_iter().filter_map(Result::err));
+        assert!(!refused.is_empty() && refused.iter().all(|error| !error.may_have_run()), "{refused:?}");
+
+        let forwarded = alone.write::<String>("Test.Store", refused[0].answered().unwrap()).await.unwrap_err();
+        assert!(forwarded.may_have_run(), "a handler that forwards this error has run");
+
+        let both = client(&["full", "idle"][..]).balance(Balance::RoundRobin).build().unwrap();
+        assert!(flood(&both).await.iter().all(Result::is_ok), "{policy:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -254,7 +254,7 @@ impl Replies {
         match &item {
             Poll::Ready(Ok(None)) => self.report(|call| call.finish(Code::Ok)),
             // A server's error has been reported with its text, so this counts only for a stream that was cut.
-            Poll::Ready(Err(_)) => self.report(|call| call.finish(Code::Unavailable)),
+            Poll::Ready(Err(_)) => self.report(OpenCall::cut),
             _ => {}
         }
         item

@@ -3,6 +3,8 @@ mod attempt_limit; // requests that harm their servers, and calls that fail at o
 mod balance; // policies, lists and health
 mod balancing_simulation; // seeded traffic, judged by round robin
 mod consul; // the policies of Consul's callers
+mod deployment_simulation; // seeded deployments, after which no server may starve
+mod deployments; // servers that are added, cold, restarted or replaced
 mod dropped_calls; // callers that give up, and long polls
 mod errors; // errors that count against a server
 mod faults; // server faults, and answers that are none
@@ -16,6 +18,7 @@ mod slow; // slow and frozen servers
 mod splits; // splits and failover priorities
 mod stores; // replicas with defects, for balancing and retries
 mod time_limits; // several time limits, and inherited ones
+mod unsent; // calls that have not reached a server yet
 mod watches; // blocking queries
 mod world; // the servers, and the record of their handlers
 mod write_order; // the writes of agents and forwarding servers

@@ -132,6 +132,12 @@ impl Control {
         self.shared.lock().takes_streams()
     }
 
+    /// Returns true if the peer has sent a go-away, also after the session has ended.
+    #[doc(hidden)]
+    pub fn is_remote_gone(&self) -> bool {
+        self.shared.lock().session.is_remote_gone()
+    }
+
     /// Returns when the peer's last bytes came; before the first ones, when the session began.
     pub fn last_input(&self) -> Instant {
         self.shared.lock().session.last_input()

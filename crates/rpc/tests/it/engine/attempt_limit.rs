@@ -100,15 +100,54 @@ async fn without_a_hold_a_dead_peer_fails_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_hold_only_the_calls_that_dial_a_dead_server_fail_beside_a_healthy_one() {
+async fn without_a_hold_no_call_fails_at_a_dead_server_beside_a_healthy_one() {
     for system in SYSTEMS {
         let world = World::new(2).await;
         world.machines[0].kill();
         let client = world.builder().balance(Balance::RoundRobin).hold(Duration::ZERO).build().await.unwrap();
-        let mut failed = 0;
         for _ in 0..40 {
-            failed += usize::from(timeout(MS * 10, Job::write(1).send(&client, system)).await.unwrap().is_err());
+            timeout(MS * 10, Job::write(1).send(&client, system)).await.unwrap().unwrap();
         }
-        assert!(failed <= world.machines[0].state.lock().dials, "{system:?}: {failed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_dials_a_server_that_has_refused_connections_but_not_within_its_pause() {
+    let config = MethodConfig::new().repeatable().retry(RetryPolicy::on([Code::Unavailable, Code::Unknown]));
+    for system in SYSTEMS {
+        let world = World::new(2).await;
+        let client = world.builder().method_config("", config).build().await.unwrap();
+        let failures = async |calls| {
+            let results = at_intervals(MS * 100, (0..calls).map(|_| Job::read(1).send(&client, system))).await;
+            results.iter().filter(|result| result.is_err()).count()
+        };
+        world.machines[0].kill();
+        // The pings of the dead server are 10 s apart after this.
+        assert_eq!(failures(170).await, 0);
+
+        world.machines[1].state.lock().fails = true;
+        world.take_counts();
+        let dials = world.machines[0].state.lock().dials;
+        assert_eq!(failures(20).await, 20);
+        assert_eq!(world.take_counts(), [0, 60], "a refused dial costs no attempt");
+        assert!(world.machines[0].state.lock().dials - dials <= 5, "{system:?}");
+
+        world.machines[0].start().await;
+        sleep(SECOND).await;
+        assert_eq!(failures(20).await, 0, "{system:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hedged_call_keeps_its_last_attempt_for_the_successors_of_silent_servers() {
+    for system in SYSTEMS {
+        let world = World::new(4).await;
+        world.list(&[0, 1, 2]);
+        let client = world.client().await;
+        at_intervals(MS * 10, (0..9).map(|_| Job::read(1).send(&client, system))).await;
+        (0..3).for_each(|number| world.machines[number].freeze(true));
+        let calls = at_intervals(MS * 25, (0..60).map(|_| Job::read(1).send(&client, system)));
+        let (results, time) = timed(meanwhile(calls, SECOND * 3, async || world.list(&[3]))).await;
+        assert!(results.iter().all(Result::is_ok) && time < SECOND * 6, "{system:?}, {time:?}: {results:?}");
     }
 }

@@ -101,7 +101,7 @@ impl Plan {
         let mut servers: Vec<_> =
             (0..count).map(|it| pick_kind(it).unwrap_or((Health::Serving, Defect::None))).collect();
         servers[random.usize(..count)].0 = Health::Serving;
-        let balances = [Balance::LatencyAndLoad, Balance::LatencyAndLoad, Balance::RoundRobin, Balance::FirstListed];
+        let balances = [Balance::LeastRequest, Balance::LatencyAndLoad, Balance::RoundRobin, Balance::FirstListed];
         Self {
             system: random.choice(SYSTEMS).unwrap(),
             balance: random.choice(balances).unwrap(),
@@ -354,6 +354,12 @@ fn retries_do_not_distort_the_shares_of_priorities() {
 #[test]
 fn a_failing_server_does_not_inherit_the_turns_of_an_ejected_one() {
     assert_eq!([2300, 3069, 17431].map(|seed| run(seed, None)), [Ok(()), Ok(()), Ok(())]);
+}
+
+/// In this run a server hangs, and so has no fault yet while two others are ejected.
+#[test]
+fn a_hanging_server_does_not_inherit_the_turns_of_ejected_ones() {
+    assert_eq!(run(107208, None), Ok(()));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! An error is not a fast answer: it counts against its server, as far as the other servers do not give it.
 use futures_util::{StreamExt, stream};
 use proconsul_rpc::{Balance, CallOptions, Client};
+use tokio::time::sleep;
 
 use super::world::*;
 
@@ -21,6 +22,7 @@ async fn a_server_that_fails_fast_gets_few_calls_until_it_works_again() {
             assert!(failed <= 30, "{failed} calls have failed: {system:?}, {balance:?}, {at_once} at once");
 
             world.machines[0].state.lock().fails = false;
+            sleep(FIRST_EJECTION).await;
             let before = world.machines[0].state.lock().runs.len();
             assert_eq!(failures(&client, system, Job::read(50), 200, at_once).await, 0);
             assert!(world.machines[0].state.lock().runs.len() - before >= 60);
@@ -47,6 +49,7 @@ async fn a_server_that_refuses_costs_no_call_and_gets_calls_again_afterwards() {
         assert_eq!(failures(&client, system, Job::write(1), 300, 100).await, 0, "{system:?}, {balance:?}");
 
         world.machines[first].state.lock().refuses = false;
+        sleep(FIRST_EJECTION).await;
         failures(&client, system, Job::write(0), 100, 1).await;
         assert_eq!(world.machines[first].state.lock().runs.len() > 1, balance == Balance::RoundRobin);
     }

@@ -5,7 +5,7 @@ use tokio::time::sleep;
 
 use super::{stores::*, world::*};
 
-const SPREADING: [Balance; 2] = [Balance::LatencyAndLoad, Balance::RoundRobin];
+const SPREADING: [Balance; 3] = [Balance::LeastRequest, Balance::LatencyAndLoad, Balance::RoundRobin];
 
 fn mostly_misses(number: usize) -> Ask {
     if number % 10 == 9 { Ask::Hit } else { Ask::Miss }
@@ -33,6 +33,7 @@ async fn a_faulty_server_gets_few_calls_among_misses_and_all_its_calls_after_its
             assert_eq!(remark_of(&client, 0), None);
 
             stores.set(2, Defect::None);
+            sleep(FIRST_EJECTION).await;
             ask_many(&client, system, 60, 1, |_| Ask::Miss).await;
             stores.take_counts();
             ask_many(&client, system, 30, 1, |_| Ask::Miss).await;
@@ -42,11 +43,31 @@ async fn a_faulty_server_gets_few_calls_among_misses_and_all_its_calls_after_its
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_outlier_returns_after_a_time_that_grows_and_loses_one_call_each_time() {
+    for (system, defect) in SYSTEMS.into_iter().flat_map(|it| [(it, Defect::Hangs), (it, Defect::UNAVAILABLE)]) {
+        let stores = Stores::new(&[Defect::None, defect]).await;
+        let client = client_of(&stores, Balance::RoundRobin).await;
+        ask_many(&client, system, 14, 1, |_| Ask::Hit).await;
+        assert_eq!(stores.take_counts()[1], 6, "{system:?}, {defect:?}");
+        // It returns after 10 s, and 20 s after its next fault. Its third ejection lasts 30 s.
+        at_intervals(MS * 200, (0..200).map(|number| Ask::Hit.send(&client, system, number))).await;
+        assert_eq!(stores.take_counts()[1], 2, "{system:?}, {defect:?}");
+
+        stores.set(1, Defect::None);
+        sleep(FIRST_EJECTION * 3).await;
+        assert_eq!(remark_of(&client, 1), None);
+        ask_many(&client, system, 10, 1, |_| Ask::Hit).await;
+        assert_eq!(stores.take_counts(), [5, 5], "{system:?}, {defect:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_error_at_the_end_of_a_stream_is_a_fault() {
     for system in SYSTEMS {
         let stores = Stores::new(&[Defect::None, Defect::FailsInTrailers]).await;
         ask_many(&client_of(&stores, Balance::RoundRobin).await, system, 40, 1, |_| Ask::Stream).await;
-        assert_eq!(stores.take_counts(), [34, 6], "{system:?}");
+        // Six faults eject the server. The streams take minutes, in which it returns a few times.
+        assert!(matches!(stores.take_counts()[1], 7..=12), "{system:?}");
     }
 }
 

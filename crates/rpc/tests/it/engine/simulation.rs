@@ -13,13 +13,14 @@ use super::{consul, world::*};
 /// Runs of `cargo test`. CI's step `seeds` makes more.
 const QUICK_SEEDS: u64 = 60;
 /// Runs within which each deliberate bug must show.
-const SEEDS: u64 = 400;
+const SEEDS: u64 = 4000;
 /// Time in which calls begin and faults happen.
 const FAULTS_MILLIS: u32 = 3000;
 /// Time that a caller waits, unless it is an impatient one.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Limit of attempts of a call without a retry policy.
 const DEFAULT_ATTEMPTS: u32 = 3;
+/// The default, `StickyWrites`, spreads the repeatable calls as `LeastRequest` does.
 const BALANCES: [Balance; 4] =
     [Balance::StickyWrites, Balance::LatencyAndLoad, Balance::RoundRobin, Balance::FirstListed];
 
@@ -282,7 +283,8 @@ impl Simulation {
         require(world.runs().is_empty() || !says_not_run, Invariant::NotRunMeansNoHandlerRan, &seen)
     }
 
-    /// Callers drop batches of sticky calls. The client must move after three late drops in a row, and no sooner.
+    /// Callers drop batches of sticky calls. The client must move once they have given up three calls in a row over three seconds,
+    /// and no sooner. A single batch may have been cancelled as a whole, and moves nothing.
     async fn drop_calls(&mut self) -> Result<(), Violation> {
         let Self { world, random, bug, log, .. } = self;
         let round_trip = MS * random.u32(1..=50);
@@ -291,18 +293,24 @@ impl Simulation {
         let client = world.builder().balance(balance).build().await.unwrap();
         let system = random.choice(SYSTEMS).unwrap();
         let own = Job::write(1).send(&client, system).await.unwrap();
-        let mut late_drops = 0;
+        let mut given_up: Vec<(usize, Duration)> = Vec::new();
         for _ in 0..8 {
-            let (hangs, is_late) = (random.u8(..5) > 0, random.u8(..4) > 0);
-            let patience = MS * random.u32(if is_late { 1000..3000 } else { 500..950 });
+            let (hangs, is_late) = (random.u8(..5) > 0, random.bool());
+            let patience = MS * random.u32(if is_late { 1000..4000 } else { 250..1000 });
             world.machines[own].state.lock().hangs = hangs;
             let calls = (0..random.u8(1..=4)).map(|_| timeout(patience, Job::write(1).send(&client, system)));
             let results = join_all(calls).await;
             log.push(format!("hangs: {hangs}, within {patience:?}: {results:?}"));
-            let must_move = late_drops >= 3;
+            let count: usize = given_up.iter().map(|(calls, _)| calls).sum();
+            let time: Duration = given_up.iter().map(|(_, patience)| patience).sum();
+            let must_move = given_up.len() > 1 && count >= 3 && time >= SECOND * 3;
             let holds = results.iter().all(|it| matches!(it, Ok(Ok(server)) if *server != own) == must_move);
             require(holds, Invariant::StickyCallsLeaveOnlyHungServer, &(system, own))?;
-            late_drops = if hangs || must_move { late_drops + u32::from(is_late) } else { 0 };
+            match (must_move, hangs) {
+                (true, _) => {}
+                (false, true) => given_up.push((results.len(), patience)),
+                (false, false) => given_up.clear(),
+            }
         }
         require(eventually(|| world.running() == 0).await, Invariant::HandlersGoWithTheirCaller, &system)
     }

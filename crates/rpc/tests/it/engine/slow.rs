@@ -160,7 +160,7 @@ async fn a_server_that_becomes_slow_is_avoided_before_its_first_slow_response() 
     for system in SYSTEMS {
         proconsul_testkit::seed(1);
         let world = World::new(3).await;
-        let client = world.client().await;
+        let client = world.builder().balance(Balance::LatencyAndLoad).build().await.unwrap();
         let calls = join_all((0..80).map(async |number| {
             sleep(MS * 5 * number).await;
             timed(Job::read(10).send(&client, system)).await.1

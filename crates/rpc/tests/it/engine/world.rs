@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::join_all, stream};
 use parking_lot::Mutex;
 use proconsul_proto_public::pbdns::{
     QueryRequest, QueryResponse,
@@ -16,7 +16,8 @@ use proconsul_proto_public::pbdns::{
     dns_service_server::{DnsService, DnsServiceServer},
 };
 use proconsul_rpc::{
-    CallError, Changes, Channel, Client, ClientBuilder, Incoming, Method, Route, Server, Streaming, Watched,
+    CallError, Changes, Channel, Client, ClientBuilder, GrpcServerSettings, Incoming, Method, Route, Server, Streaming,
+    Watched,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -35,6 +36,12 @@ pub(crate) const SYSTEMS: [System; 2] = [System::NetRpc, System::Grpc];
 
 /// Time in which a client hears of a stop over a fast link.
 pub(crate) const STOP_HEARD_AFTER: Duration = Duration::from_millis(100);
+
+/// Time after which a new outlier returns.
+pub(crate) const FIRST_EJECTION: Duration = Duration::from_secs(10);
+
+/// Time that a handler of a cold server takes longer.
+const COLD_DELAY: Duration = Duration::from_millis(100);
 
 /// Errors that a handler may have got from its own calls, and that once meant something to a client.
 pub(crate) const PASSED_ON: [&str; 4] = [
@@ -154,6 +161,10 @@ pub(crate) struct State {
     pub(crate) hangs: bool,
     /// Every handler fails at once.
     pub(crate) fails: bool,
+    /// So many further handlers take longer by [`COLD_DELAY`].
+    pub(crate) cold_calls: u32,
+    /// The age at which the next server closes its gRPC connections.
+    pub(crate) max_connection_age: Option<Duration>,
     /// Index of the state that stale reads see.
     pub(crate) index: u64,
     /// Index of the leader, which gets the reads that are not stale, and a blocking query whose index this server lacks.
@@ -206,6 +217,11 @@ impl Machine {
             .service(EchoServer::from_arc(Arc::clone(self)))
             .grpc(DnsServiceServer::from_arc(Arc::clone(self)))
             .layer(FilterLayer::new(admit));
+        let max_age = self.state.lock().max_connection_age;
+        let server = match max_age {
+            Some(age) => server.grpc_settings(GrpcServerSettings::default().max_connection_age(age)),
+            None => server,
+        };
         let server = server.in_memory().await.unwrap();
         self.kill();
         let mut state = self.state.lock();
@@ -258,7 +274,9 @@ impl Machine {
         if self.state.lock().hangs {
             return pending().await;
         }
-        sleep(MS * job.millis).await;
+        let still_cold = self.state.lock().cold_calls.checked_sub(1);
+        self.state.lock().cold_calls = still_cold.unwrap_or(0);
+        sleep(MS * job.millis + still_cold.map_or(Duration::ZERO, |_| COLD_DELAY)).await;
         job.error.map_or(Ok(self.number), Err)
     }
 
@@ -365,6 +383,11 @@ impl World {
         self.machines.iter().flat_map(|machine| machine.state.lock().runs.clone()).collect()
     }
 
+    /// Returns the number of handlers that each server has run since the last count.
+    pub(crate) fn take_counts(&self) -> Vec<usize> {
+        self.machines.iter().map(|machine| std::mem::take(&mut machine.state.lock().runs).len()).collect()
+    }
+
     /// Returns the number of attempts that have reached a handler, or that a layer has refused.
     pub(crate) fn attempts(&self) -> usize {
         self.runs().len() + self.machines.iter().map(|machine| machine.state.lock().refusals).sum::<usize>()
@@ -388,6 +411,15 @@ pub(crate) fn address(number: usize) -> SocketAddr {
 
 pub(crate) fn watch_value(client: &Client) -> Changes<u64> {
     client.watch("Jobs.Value", 0_u8)
+}
+
+/// Begins a call at each interval, whatever the earlier calls take, and returns their results.
+pub(crate) async fn at_intervals<F: Future>(interval: Duration, calls: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+    let calls = calls.into_iter().zip(0..).map(async |(call, number)| {
+        sleep(interval * number).await;
+        Box::pin(call).await
+    });
+    join_all(calls).await
 }
 
 pub(crate) async fn timed<T>(future: impl Future<Output = T>) -> (T, Duration) {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use h2::Reason;
-use proconsul_rpc::{Balance, CallError, MethodConfig, RetryPolicy};
+use proconsul_rpc::{Balance, CallError, Channel, MethodConfig, RetryPolicy};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Request};
 
@@ -61,14 +61,14 @@ fn proxy_without_backend(pushback: Option<i32>, has_headers: bool) -> (Peer, Arc
 }
 
 #[tokio::test(start_paused = true)]
-async fn unavailable_from_a_server_that_may_be_a_proxy_is_a_lost_attempt() {
+async fn unavailable_from_a_server_that_may_be_a_proxy_may_have_run_and_waits_only_for_a_pushback() {
     let on_unavailable = MethodConfig::new().retry(RetryPolicy::on([Code::Unavailable]).max_attempts(4));
     let repeatable = MethodConfig::new().repeatable();
-    for (config, pushback, has_headers, attempts, least_time) in [
+    for (config, pushback, has_headers, attempts, pauses) in [
         (MethodConfig::new(), None, false, 1, Duration::ZERO),
         (MethodConfig::new(), None, true, 1, Duration::ZERO),
         (on_unavailable, None, false, 4, Duration::ZERO),
-        (repeatable, None, false, 3, Duration::ZERO),
+        (repeatable, None, false, 1, Duration::ZERO),
         (repeatable, Some(-1), false, 1, Duration::ZERO),
         (repeatable, Some(1000), false, 3, 2 * SECOND),
         (repeatable, Some(60_000), false, 1, Duration::ZERO),
@@ -76,7 +76,8 @@ async fn unavailable_from_a_server_that_may_be_a_proxy_is_a_lost_attempt() {
         let ((proxy, requests), began) = (proxy_without_backend(pushback, has_headers), Instant::now());
         let status = say(channel(proxy.client().method_config("", config)).await, "").await.unwrap_err();
         assert_eq!((status.code(), requests.load(SeqCst)), (Code::Unavailable, attempts), "{config:?}, {pushback:?}");
-        assert!(matches!(status.into(), CallError::MayHaveRun(_)) && began.elapsed() >= least_time);
+        assert!(matches!(status.into(), CallError::MayHaveRun(_)));
+        assert_eq!(began.elapsed().as_secs(), pauses.as_secs(), "{config:?}, {pushback:?}");
     }
 }
 
@@ -88,6 +89,64 @@ async fn repeatable_calls_leave_a_proxy_whose_server_is_down() {
         say(reads.clone(), "").await.unwrap();
     }
     assert!((1..20).contains(&requests.load(SeqCst)), "{requests:?}");
+}
+
+/// Returns a server of another library that fails three calls in ten with `UNAVAILABLE`, and the others with `NOT_FOUND`.
+fn with_a_broken_shard() -> (Peer, Arc<AtomicUsize>) {
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&requests);
+    let peer = Peer::scripted(move |_, request, mut respond| {
+        counted.fetch_add(1, SeqCst);
+        let code = if request.headers().contains_key("broken") { Code::Unavailable } else { Code::NotFound };
+        async move { drop(respond.send_response(head(Some(code)), true).unwrap()) }
+    });
+    (peer, requests)
+}
+
+async fn ask_shard(channel: Channel, number: usize) -> Code {
+    let mut request = Request::new(Text::from(""));
+    if number % 10 < 3 {
+        request.metadata_mut().insert("broken", 1.into());
+    }
+    EchoClient::new(channel).say(request).await.unwrap_err().code()
+}
+
+#[tokio::test(start_paused = true)]
+async fn unavailable_from_other_libraries_servers_delays_no_call_and_moves_no_key() {
+    for balance in [Balance::default(), Balance::FirstListed] {
+        let (peers, requests): (Vec<_>, Vec<_>) = (0..3).map(|_| with_a_broken_shard()).unzip();
+        let client = client_of(&peers).balance(balance).build().await.unwrap();
+        let channel = if balance == Balance::FirstListed { client.channel() } else { client.channel().repeatable() };
+        let began = Instant::now();
+        for number in 0..300 {
+            assert_eq!(ask_shard(channel.clone(), number).await == Code::Unavailable, number % 10 < 3);
+        }
+        assert!(began.elapsed() < SECOND / 10, "{:?}", began.elapsed());
+        let counts = Vec::from_iter(requests.iter().map(|requests| requests.load(SeqCst)));
+        match balance {
+            Balance::FirstListed => assert_eq!(counts, [300, 0, 0]),
+            _ => assert!(counts.iter().all(|count| (90..=150).contains(count)), "{counts:?}"),
+        }
+        assert!(client.servers().iter().all(|server| !server.is_left_out));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_and_first_listed_leave_a_proxy_whose_server_is_down_and_return_later() {
+    for (has_keys, has_headers) in [(false, false), (false, true), (true, false)] {
+        let ((proxy, requests), (healthy, _server)) =
+            (proxy_without_backend(None, has_headers), Peer::ours(builder()).await);
+        let writes = channel(client_of(&[proxy, healthy]).balance(Balance::FirstListed)).await;
+        let call_often = async || {
+            for key in 0..50_u8 {
+                let _either = say(if has_keys { writes.clone().with_key([key]) } else { writes.clone() }, "").await;
+            }
+            requests.load(SeqCst)
+        };
+        assert_eq!(call_often().await, 8, "keys: {has_keys}, headers: {has_headers}");
+        sleep(11 * SECOND).await;
+        assert_eq!(call_often().await, 9, "keys: {has_keys}, headers: {has_headers}");
+    }
 }
 
 /// The server's timer fires within the millisecond before the client's, or a second early.
