@@ -32,6 +32,10 @@ impl Fact {
     pub(crate) fn may_have_run(self) -> bool {
         matches!(self, Self::Answered | Self::Lost)
     }
+
+    pub(crate) fn is_response(self) -> bool {
+        matches!(self, Self::Answered | Self::Refused)
+    }
 }
 
 /// Cause of an attempt's failure.

@@ -2,10 +2,10 @@
 #[cfg(feature = "grpc")]
 pub use crate::attempts::agent_retries::with_agent_retries;
 pub use crate::{
-    attempts::{CallRules, Driver, FailedAttempt, Picker, Remaining},
+    attempts::{Driver, FailedAttempt, Picker, Remaining},
     budget::{QUERY_ACCEPTED_AFTER, RetryBudget},
     cause::{Fact, code_of_error},
-    policy::{NOT_SERVING, NOT_SERVING_KEY, Policy, consul::SILENCE_WAIT},
+    policy::{CallRules, NOT_SERVING, NOT_SERVING_KEY, Policy, consul::SILENCE_WAIT},
     router::{
         CallObserver, Observe, OpenCall,
         named::{dial_errors, named_server, open_session},

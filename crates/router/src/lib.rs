@@ -43,7 +43,7 @@ pub mod routes;
 mod status; // final statuses, and which of them are a server's fault
 
 #[cfg(feature = "driver")]
-pub use attempts::{Persistence, RetryPolicy, RouteError, SendError};
+pub use attempts::{RouteError, SendError};
 pub use backoff::Backoff;
 #[cfg(feature = "driver")]
 pub use cause::{Cause, ConnectError};
@@ -63,7 +63,7 @@ pub use no_route::NoRoute;
 pub use peer::{Peer, ServerId};
 pub use picker::{Balance, Balancer, Candidate, Order, Priority, Split, key_of};
 #[cfg(feature = "driver")]
-pub use policy::Policy;
+pub use policy::{Persistence, Policy, RetryPolicy};
 #[cfg(feature = "driver")]
 pub use pool::{
     Call, Connect, ConnectByName, Opened, Pool, PoolOptions, Retransmissions, RpcSession, RpcSessionOptions, Session,

@@ -77,8 +77,8 @@ impl HttpChannel {
         let (router, outgoing) = (&*self.router.0, Outgoing::default());
         let to = Destination::Datacenter(&self.datacenter);
         let mut call = RoutedCall::new(router, &router.policy, to, &outgoing, &SendOptions::default());
-        call.driver.send_within = timeout.map(|timeout| timeout.saturating_sub(waited));
-        call.fails_with_split = true;
+        call.driver.plan.send_within = timeout.map(|timeout| timeout.saturating_sub(waited));
+        call.driver.plan.fails_with_split = true;
         call.route_by(&exchange.request.parts);
         let result = call.run(&exchange).await;
         exchange.request.body.settle();
@@ -99,9 +99,9 @@ impl HttpChannel {
         let outgoing = Outgoing { repeatable: true, waits: true, ..Outgoing::default() };
         let (router, to) = (&*self.router.0, Destination::Datacenter(&self.datacenter));
         let mut call = RoutedCall::new(router, &router.policy, to, &outgoing, &SendOptions::default());
-        call.driver.send_within = Some(limit);
-        call.fails_with_split = true;
-        call.stays = true;
+        call.driver.plan.send_within = Some(limit);
+        call.driver.plan.fails_with_split = true;
+        call.driver.plan.stays = true;
         call.run(&BareDial(dial)).await
     }
 }

@@ -121,7 +121,7 @@ impl Pool {
     pub async fn call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
         let PoolOptions { dial_patience, connect_timeout, .. } = self.0.options;
         let patience = if call.repeatable { dial_patience } else { connect_timeout };
-        self.send(to, call, Unrouted { patience, is_ordered: false }).await
+        self.send(to, call, Unrouted { patience, follows_writes: false }).await
     }
 
     /// As [`call`](Self::call), but even a write waits no longer than [`PoolOptions::dial_patience`] for its connection. This is for a
@@ -130,7 +130,7 @@ impl Pool {
     /// # Errors
     /// As [`call`](Self::call).
     pub async fn try_call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
-        self.send(to, call, Unrouted { patience: self.0.options.dial_patience, is_ordered: false }).await
+        self.send(to, call, Unrouted { patience: self.0.options.dial_patience, follows_writes: false }).await
     }
 
     /// As [`try_call`](Self::try_call), for a write that must not overtake earlier writes. It takes their session for as
@@ -139,12 +139,12 @@ impl Pool {
     /// # Errors
     /// As [`call`](Self::call).
     pub async fn call_in_order(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
-        self.send(to, call, Unrouted { patience: self.0.options.dial_patience, is_ordered: true }).await
+        self.send(to, call, Unrouted { patience: self.0.options.dial_patience, follows_writes: true }).await
     }
 
     async fn send(&self, to: &Arc<Peer>, call: Call<'_>, progress: Unrouted) -> Result<Bytes, Cause> {
         // No router steers this call away from a suspected server. It waits unsent for a new session, which has to respond first.
-        if !progress.is_ordered
+        if !progress.follows_writes
             && let Some(session) = self.0.table.lock().session(to).as_ref().and_then(|it| it.session.as_rpc_session())
         {
             session.give_up_if_suspected();
@@ -189,13 +189,13 @@ impl Pool {
 
     /// Returns the session for one attempt at a server. Report the attempt's failure to [`failed`](Self::failed).
     pub(crate) async fn lease(&self, to: &Arc<Peer>, progress: &impl Progress) -> Result<Lease, Cause> {
-        let (place, ready) = self.0.enter(to, progress.is_ordered())?;
+        let (place, ready) = self.0.enter(to, progress.follows_writes())?;
         let pooled = match ready {
             Some(pooled) => pooled,
             // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
             None => Box::pin(Span::child("connect").instrument_fallible(Inner::session(&self.0, to, progress))).await?,
         };
-        pooled.used(progress.is_ordered());
+        pooled.used(progress.follows_writes());
         progress.sending(pooled.session.as_rpc_session().map(RpcSession::liveness))?;
         Ok(Lease { pooled, _place: place })
     }
@@ -277,17 +277,17 @@ impl Inner {
     }
 
     /// Takes a place for a call, and the session with the server if there is one that takes the call.
-    fn enter(&self, to: &Arc<Peer>, is_ordered: bool) -> Result<(Arc<()>, Option<Arc<Pooled>>), Cause> {
+    fn enter(&self, to: &Arc<Peer>, follows_writes: bool) -> Result<(Arc<()>, Option<Arc<Pooled>>), Cause> {
         let mut table = self.table.lock();
         let place = table.call(&to.datacenter, &self.options)?;
-        Ok((place, table.session_for(to, is_ordered)))
+        Ok((place, table.session_for(to, follows_writes)))
     }
 
     /// Waits for a session with a server: from a dial in progress, or from a new dial.
     async fn session(this: &Arc<Self>, to: &Arc<Peer>, progress: &dyn Progress) -> Result<Arc<Pooled>, Cause> {
         let dial = {
             let mut table = this.table.lock();
-            if let Some(pooled) = table.session_for(to, progress.is_ordered()) {
+            if let Some(pooled) = table.session_for(to, progress.follows_writes()) {
                 return Ok(pooled);
             }
             match table.dial(to) {

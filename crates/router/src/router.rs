@@ -1,10 +1,11 @@
 //! Calls servers of any datacenter. Every call takes these steps:
 //!
-//! 1. [`Router::send`] makes a `RoutedCall` (`call.rs`), with the `Exchange` of its transport (`exchange.rs`).
+//! 1. [`Router::send`] makes a `RoutedCall` (`call.rs`), with the `Exchange` of its transport (`exchange.rs`). The policy decides the
+//!    call's rules, once (`policy/plan.rs`).
 //! 2. The driver (`attempts/driver.rs`) asks that call for an attempt, and the call picks a server from the directory.
-//! 3. The `Attempt` (`attempt.rs`) runs the exchange, and records what its end says about the server (`record.rs`).
-//! 4. A reply ends the call. After a failure or a suspicion, `Attempts` (`attempts/state.rs`) decides whether and when
-//!    the driver returns to step 2.
+//! 3. The `Attempt` (`attempt.rs`) runs the exchange, and may move the call to another server (`steering.rs`).
+//! 4. A reply ends the call. A failure is classified, once (`policy/classify.rs`), and recorded for its server (`record.rs`).
+//! 5. After a failure or a suspicion, `Attempts` (`attempts/state.rs`) decides whether and when the driver returns to step 2.
 mod attempt; // one attempt at a listed server
 mod call; // one call, which takes the server of each attempt from the directory
 pub(crate) mod consul; // leader checks and stale reads
@@ -19,6 +20,8 @@ mod open_call; // a call whose final status is still to come
 mod open_span; // a span whose final status is still to come
 mod options; // settings
 mod record; // what the end of an attempt says about its server
+mod steering; // what moves a call to another server
+mod write_order; // keeps a write from overtaking an earlier one
 
 use std::{
     collections::BTreeMap,
@@ -65,11 +68,11 @@ pub use self::{
 use crate::{
     Area, Cause, Connect, DatacenterMap, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, RpcStream,
     SendError, ServerId, ServerView,
-    attempts::{DialPause, Persistence},
+    attempts::DialPause,
     directory::{Choice, Finished, removes_server},
     liveness::now,
     picker::{Fitness, Priority, Split},
-    policy::Protocol,
+    policy::Persistence,
 };
 
 /// Calls servers of any datacenter. Clones are the same router.
@@ -117,7 +120,7 @@ impl Inner {
     }
 
     pub(crate) fn suspect(&self, pick: &Pick) {
-        if !self.policy.has_one_server() && self.directory.lock().suspect(pick, now()) {
+        if self.directory.lock().suspect(pick, now()) {
             self.has_silent_server.store(true, Relaxed);
             self.metrics.suspected.increment(1);
             self.unreachable.notify_one();
@@ -193,13 +196,14 @@ impl Router {
         options: RouterOptions,
         policy: Policy,
     ) -> Self {
-        if policy.rules().keeps_write_order() {
+        let upkeep = policy.upkeep();
+        if upkeep.keeps_write_order {
             directory.keep_write_order();
         }
         Self(Arc::new(Inner {
             metrics: Metrics::new(directory.own_datacenter()),
             directory: Mutex::new(directory),
-            pool: Pool::greeting(connect, options.pool, policy.protocol() == Protocol::Service),
+            pool: Pool::greeting(connect, options.pool, upkeep.greets),
             random: Mutex::new(Rng::with_seed(options.seed)),
             own_random: OnceLock::new(),
             cut_offs: CutOffs::default(),

@@ -29,7 +29,7 @@ const IMPORTS: [(&str, &[&str]); 15] = [
     // What joins them.
     ("router", &["picker", "directory", "cause", "liveness", "dialler", "pool", "http2", "policy", "attempts"]),
     ("client", &["picker", "directory", "cause", "dialler", "pool", "policy", "attempts", "router"]),
-    ("legacy", &["cause", "dialler", "pool", "attempts", "router"]),
+    ("legacy", &["cause", "dialler", "pool", "policy", "attempts", "router"]),
     (
         "grpc",
         &[
@@ -48,6 +48,19 @@ const IMPORTS: [(&str, &[&str]); 15] = [
     ),
     ("plain_http", &["cause", "liveness", "pool", "http2", "attempts", "router"]),
     ("engine", &["cause", "policy", "attempts", "router"]),
+];
+
+/// Ways to ask who is calling. Only `policy` may: it gives the other modules a call's plan, whose properties say what they do.
+const QUESTIONS_FOR_THE_CALLER: [&str; 9] = [
+    "protocol()",
+    "is_service_call(",
+    "has_one_server(",
+    "is_consuls(",
+    ".caller.",
+    "Caller::",
+    "== Policy::",
+    "!= Policy::",
+    "Policy::SERVICE",
 ];
 
 pub(super) fn check(checkout: &Checkout) -> Result<Complaints> {
@@ -87,6 +100,10 @@ fn faults(module: &str, text: &str, homes: &BTreeMap<&str, &str>) -> Vec<String>
         })
         .collect();
     faults.dedup();
+    let asked = QUESTIONS_FOR_THE_CALLER.iter().filter(|question| own != "policy" && code.contains(**question));
+    faults.extend(
+        asked.map(|it| format!("asks who is calling, by `{it}`: add a property to `CallPlan` or `Upkeep` instead")),
+    );
     faults
 }
 
@@ -141,6 +158,14 @@ mod tests {
         for (at, (module, allowed)) in IMPORTS.iter().enumerate() {
             let is_earlier = |name: &&str| IMPORTS[..at].iter().any(|(earlier, _)| earlier == name);
             assert!(allowed.iter().all(is_earlier), "{module}");
+        }
+    }
+
+    #[test]
+    fn only_the_policy_asks_who_is_calling() {
+        for text in ["if policy.protocol() == Service {", "rules.is_service_call()", "*policy == Policy::CONSUL"] {
+            let count = |module| faults(module, text, &BTreeMap::new()).len();
+            assert_eq!([count("router/call"), count("policy/plan")], [1, 0], "{text}");
         }
     }
 

@@ -6,10 +6,13 @@ use tonic::Status;
 
 use crate::{
     Cause, Persistence,
-    attempts::{CallRules, Driver, FailedAttempt, Picker},
+    attempts::{Driver, FailedAttempt, Picker},
     budget::RetryBudget,
     cause::Fact,
-    policy::service_config::{ATTEMPT_PAUSES, ServiceConfig},
+    policy::{
+        CallRules,
+        service_config::{ATTEMPT_PAUSES, GrpcMethod, ServiceConfig},
+    },
 };
 
 /// Calls the method with this path under the service config of Consul's agents. `attempt` is told whether it is a retry.
@@ -20,7 +23,7 @@ pub async fn with_agent_retries<T: Send, F>(path: &str, attempt: impl FnMut(bool
 where
     F: Future<Output = Result<T, Status>> + Send,
 {
-    let (policy, is_repeatable) = ServiceConfig::policy_of_agent(path);
+    let GrpcMethod { policy, is_repeatable, .. } = ServiceConfig::method_of_agent(path);
     let driver = Driver::new(CallRules {
         policy: &policy,
         is_repeatable,

@@ -16,11 +16,15 @@ use proconsul_trace::Span;
 use proconsul_types::metric;
 use tokio::time::sleep;
 
-use super::{AttemptRules, Attempts, CallRules, Decision, FailedAttempt, Remaining, SendError};
+use super::{
+    Attempts, Decision, FailedAttempt, Remaining, SendError,
+    state::{costs_budget, ends_call},
+};
 use crate::{
     budget::RetryBudget,
     cause::Fact,
     liveness::{SILENCE, now},
+    policy::{CallPlan, CallRules, PlanOptions, Remedy},
 };
 
 /// Interval at which a suspected blocking query looks for a server to hedge with.
@@ -71,10 +75,8 @@ pub trait Picker: Sync {
 /// Suspicion is a guess, so the driver never cancels an attempt for it. It only starts a hedged request beside the suspected attempts.
 #[derive(Debug)]
 pub struct Driver<'p> {
-    pub(crate) rules: AttemptRules<'p>,
+    pub(crate) plan: CallPlan<'p>,
     pub(crate) began: Instant,
-    /// Limits the time until the request is sent, beside the timeout of the whole call.
-    pub(crate) send_within: Option<Duration>,
     /// Attempts in flight that are suspected. Only attempts that are being polled change this, so it needs no waker.
     suspected: AtomicUsize,
     /// A call whose first attempt succeeds promptly never has this.
@@ -89,22 +91,11 @@ type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 impl<'p> Driver<'p> {
     /// Begins a call.
     pub fn new(rules: CallRules<'p>) -> Self {
-        let CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout } = rules;
-        Self::with_limits(AttemptRules {
-            policy,
-            is_repeatable,
-            waits,
-            persistence,
-            hold,
-            backoff,
-            timeout,
-            retry: None,
-            runs_max: None,
-        })
+        Self::with_plan(rules.plan(PlanOptions::default()))
     }
 
-    pub(crate) fn with_limits(rules: AttemptRules<'p>) -> Self {
-        Self { rules, began: now(), send_within: None, suspected: AtomicUsize::new(0), attempts: OnceLock::new() }
+    pub(crate) fn with_plan(plan: CallPlan<'p>) -> Self {
+        Self { plan, began: now(), suspected: AtomicUsize::new(0), attempts: OnceLock::new() }
     }
 
     /// Makes the call, with as many attempts as it may have.
@@ -148,17 +139,17 @@ impl<'p> Driver<'p> {
 
     /// Returns the deadline of an attempt that begins `now`.
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
-        if self.rules.waits { now } else { self.began }.checked_add(self.rules.timeout?)
+        if self.plan.waits { now } else { self.began }.checked_add(self.plan.timeout?)
     }
 
     /// Returns the time after which a request is no longer sent.
     pub(crate) fn send_deadline(&self) -> Option<Instant> {
-        self.began.checked_add(self.send_within?)
+        self.began.checked_add(self.plan.send_within?)
     }
 
     /// Returns true if several attempts of the call are in flight.
     pub(crate) fn is_hedging(&self) -> bool {
-        self.earlier_attempts().is_some_and(|attempts| attempts.is_hedging())
+        self.earlier_attempts().is_some_and(|attempts| attempts.count.is_hedging())
     }
 
     async fn retry_and_hedge<'a, P: Picker>(
@@ -172,7 +163,7 @@ impl<'p> Driver<'p> {
                 Some((_, Ok(reply))) => return Ok(reply),
                 Some((position, Err(failure))) => {
                     let (can_send_again, random) = (picker.can_send_again(), || picker.random());
-                    let decision = self.attempts().failed(&self.rules, failure, position == 0, can_send_again, random);
+                    let decision = self.attempts().failed(&self.plan, failure, position == 0, can_send_again, random);
                     match decision {
                         Decision::Fail(error) => return Err(error),
                         Decision::AwaitOthers => continue,
@@ -199,15 +190,16 @@ impl<'p> Driver<'p> {
         picker: &'a P,
         uses_budget: bool,
     ) -> BoxFuture<'a, Result<P::Reply, FailedAttempt>> {
-        let is_retry = self.attempts().begin();
+        self.attempts().count.begin();
+        let is_retry = self.attempts().count.is_retry();
         Box::pin(async move {
             let result = picker.attempt(self).await;
             if is_retry && uses_budget && result.as_ref().err().is_none_or(|failure| failure.was_sent) {
                 // `NOT_FOUND` shows as well as a reply does that the server can take retries.
-                let is_served = |it: &FailedAttempt| it.is_answer && self.rules.ends_call(it, true);
+                let is_served = |it: &FailedAttempt| it.is_answer && ends_call(&self.plan, it, true);
                 let has_succeeded = result.as_ref().err().is_none_or(is_served);
                 picker.with_budget(|budget| budget.retried(has_succeeded, now()));
-                if has_succeeded && self.rules.is_service_call() {
+                if has_succeeded && self.plan.takes_first_result {
                     picker.with_budget(RetryBudget::refund);
                 }
             }
@@ -221,7 +213,7 @@ impl<'p> Driver<'p> {
         picker: &P,
         running: &mut Running<'_, P::Reply>,
     ) -> Option<(usize, Result<P::Reply, FailedAttempt>)> {
-        let pause = self.attempts().hedge_pause(&self.rules, || picker.random());
+        let pause = self.attempts().hedge_pause(&self.plan, || picker.random());
         let mut timer = pause.filter(|pause| !pause.is_zero()).map(|pause| Box::pin(sleep(pause)));
         poll_fn(move |cx| {
             for at in 0..running.len() {
@@ -239,10 +231,10 @@ impl<'p> Driver<'p> {
                 if picker.can_hedge() && self.withdraw(picker, Fact::Lost) {
                     return Poll::Ready(None);
                 }
-                // Another server may become usable at any time. Blocking queries check more rarely, because they are many.
-                self.attempts().hedge_postponed();
+                // Any server may become usable, even one that is excluded. Blocking queries check more rarely, because they are many.
+                self.attempts().servers.excluded.clear();
                 timer =
-                    Some(Box::pin(sleep(pause.max(if self.rules.waits { QUERY_RECHECK_INTERVAL } else { SILENCE }))));
+                    Some(Box::pin(sleep(pause.max(if self.plan.waits { QUERY_RECHECK_INTERVAL } else { SILENCE }))));
             }
             Poll::Pending
         })
@@ -254,30 +246,37 @@ impl<'p> Driver<'p> {
     /// # Errors
     /// There is no next attempt.
     async fn wait_for_retry(&self, picker: &impl Picker, mut failure: FailedAttempt) -> Result<(), SendError> {
-        self.attempts().check_hold(&self.rules, &failure.cause, now());
+        let plan = &self.plan;
+        self.attempts().set_scope(plan, failure.class(plan), now());
         let remaining = picker.remaining(&mut failure);
-        let mut next = self.attempts().next(&self.rules, &failure.cause, remaining, now(), picker.random());
-        let pacing = self.rules.pacing(&failure.cause);
+        let class = *failure.class(plan);
+        let mut next = self.attempts().next(plan, &failure, remaining, now(), picker.random());
         loop {
-            let fits = |pause: &Duration| !pacing.reports_last_error || *pause < self.time_left();
+            let fits = |pause: &Duration| !plan.reports_last_error || *pause < self.time_left();
             let Some(pause) = next.filter(fits) else { return Err(self.error(failure, false)) };
-            let mut is_new_server = false;
-            if !pause.is_zero() {
-                let paused = picker.pause(pause.min(self.time_left()));
-                is_new_server = Span::child(pacing.span_name).instrument(paused).await;
-            }
+            let is_new_server = !pause.is_zero() && self.pause(picker, pause, class.remedy).await;
             if self.time_left().is_zero() {
                 return Err(self.error(failure, true));
             }
+            let is_paid_by_pause = plan.refusals_are_free && class.is_paced && !pause.is_zero();
+            let is_free = !costs_budget(plan, &failure.cause) || is_new_server || is_paid_by_pause;
             let mut attempts = self.attempts();
-            if attempts.paused(pacing, pause, is_new_server, now()).is_none_or(|fact| self.withdraw(picker, fact)) {
-                tracing::debug!(cause = %failure.cause, attempts = attempts.made(), "retrying a call");
-                attempts.retry(failure);
+            if is_free || self.withdraw(picker, class.fact) {
+                tracing::debug!(cause = %failure.cause, attempts = attempts.count.made, "retrying a call");
+                attempts.last_cause = Some(failure.cause);
                 return Ok(());
             }
             // The budget is empty, so the call waits for another round.
-            next = attempts.pause(&self.rules, &failure.cause, remaining, now(), picker.random());
+            next = attempts.pause(plan, &class, remaining, now(), picker.random());
         }
+    }
+
+    /// Pauses before another round of attempts. Returns true if a new server has cut the pause short.
+    async fn pause(&self, picker: &impl Picker, pause: Duration, remedy: Remedy) -> bool {
+        let span = Span::child(if remedy == Remedy::AwaitLeader { "wait for a leader" } else { "pause before retry" });
+        let is_new_server = span.instrument(picker.pause(pause.min(self.time_left()))).await;
+        self.attempts().schedule.round_began = now();
+        is_new_server
     }
 
     /// Waits out the backoff after a status that the user's retry policy lists.
@@ -296,8 +295,12 @@ impl<'p> Driver<'p> {
         }
         let has_fixed_server = picker.has_fixed_server();
         let mut attempts = self.attempts();
-        tracing::debug!(code = failure.code.name(), attempts = attempts.made(), "retrying a call by its retry policy");
-        attempts.retry_by_policy(&self.rules, failure, has_fixed_server, now());
+        tracing::debug!(
+            code = failure.class(&self.plan).code.name(),
+            attempts = attempts.count.made,
+            "retrying a call by its retry policy"
+        );
+        attempts.retry_by_policy(&self.plan, failure, has_fixed_server, now());
         Ok(())
     }
 
@@ -317,7 +320,7 @@ impl<'p> Driver<'p> {
     }
 
     fn error(&self, failure: FailedAttempt, has_expired: bool) -> SendError {
-        self.attempts().error(&self.rules, failure, has_expired)
+        self.attempts().error(&self.plan, failure, has_expired)
     }
 }
 

@@ -5,7 +5,7 @@ use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
 use proconsul_types::WireText;
 use proconsul_yamux::OpenError;
 
-use crate::{Cause, ErrorChain, NoRoute, Peer};
+use crate::{Cause, Code, ErrorChain, NoRoute, Peer};
 
 /// A call that failed, or whose success is unknown.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -42,6 +42,8 @@ pub struct SendError {
     pub attempts_sent: u32,
     /// The call's time limit has expired. If nothing was sent by then, `cause` may say why.
     pub is_timeout: bool,
+    /// The status of the last failure.
+    pub(crate) code: Code,
 }
 
 impl SendError {

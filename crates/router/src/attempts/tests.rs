@@ -1,29 +1,38 @@
 //! What follows a failed attempt, for each policy.
-use std::{io, time::Instant};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
 use proconsul_types::WireText;
 use proconsul_yamux::OpenError;
 
 use super::*;
-use crate::{CALL_BACKOFF, HOLD};
+use crate::{
+    CALL_BACKOFF, HOLD, Persistence, Policy,
+    policy::{CallRules, PlanOptions},
+};
 
 const SEC: Duration = Duration::from_secs(1);
 const NOW: Option<Duration> = Some(Duration::ZERO);
 const LATER: Option<Duration> = Some(Duration::from_nanos(HOLD.as_nanos() as u64 / 16));
 
-fn read(policy: &Policy) -> AttemptRules<'_> {
-    let persistence = Persistence::Hold;
-    AttemptRules {
-        policy,
-        is_repeatable: true,
-        waits: false,
-        persistence,
-        hold: HOLD,
-        backoff: CALL_BACKOFF,
-        timeout: None,
-        retry: None,
-        runs_max: None,
+pub(super) fn read(policy: &Policy) -> CallRules<'_> {
+    let (persistence, hold, backoff) = (Persistence::Hold, HOLD, CALL_BACKOFF);
+    CallRules { policy, is_repeatable: true, waits: false, persistence, hold, backoff, timeout: None }
+}
+
+impl Attempts {
+    fn after(
+        &mut self,
+        rules: &CallRules<'_>,
+        cause: &Cause,
+        left: Remaining,
+        now: Instant,
+        random: u64,
+    ) -> Option<Duration> {
+        self.next(&rules.plan(PlanOptions::default()), &cause.clone().into(), left, now, random)
     }
 }
 
@@ -40,8 +49,8 @@ fn closed() -> Cause {
 /// Returns what follows the first failure of a read, and of a write.
 fn next(policy: &Policy, cause: &Cause) -> [Option<Duration>; 2] {
     let now = Instant::now();
-    let rules = [true, false].map(|is_repeatable| AttemptRules { is_repeatable, ..read(policy) });
-    rules.map(|rules| Attempts::new(now).next(&rules, cause, Remaining::Healthy, now, 0))
+    let rules = [true, false].map(|is_repeatable| CallRules { is_repeatable, ..read(policy) });
+    rules.map(|rules| Attempts::new(now).after(&rules, cause, Remaining::Healthy, now, 0))
 }
 
 #[test]
@@ -83,7 +92,7 @@ fn pauses_grow_until_the_hold_time_is_over() {
     let began = Instant::now();
     let (mut now, mut pauses) = (began, 0);
     let mut attempts = Attempts::new(now);
-    while let Some(pause) = attempts.next(&read(&Policy::SERVICE), &refused(), Remaining::Tried, now, 0) {
+    while let Some(pause) = attempts.after(&read(&Policy::SERVICE), &refused(), Remaining::Tried, now, 0) {
         now += pause;
         pauses += 1;
     }
@@ -102,12 +111,12 @@ fn an_agent_holds_a_call_for_as_long_as_consuls_agent_retries_it() {
         (Cause::Answered(WireText::NO_LEADER), [longer, wait]),
     ] {
         let held = [false, true].map(|waits| {
-            let rules = AttemptRules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
+            let rules = CallRules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
             let began = Instant::now();
             // What a query has waited before its first failure counts.
             let has_waited = waits && !expected[1].is_zero();
             let (mut attempts, mut now) = (Attempts::new(began), began + wait / 3 * u32::from(has_waited));
-            while let Some(pause) = attempts.next(&rules, &cause, Remaining::Tried, now, 0) {
+            while let Some(pause) = attempts.after(&rules, &cause, Remaining::Tried, now, 0) {
                 now += pause;
             }
             now - began
@@ -120,7 +129,7 @@ fn an_agent_holds_a_call_for_as_long_as_consuls_agent_retries_it() {
 fn an_agent_does_not_hold_a_call_again_that_its_server_has_held() {
     let (began, no_leader) = (Instant::now(), Cause::Answered(WireText::NO_LEADER));
     let rules = read(&Policy::CONSUL_AGENT);
-    assert_eq!(Attempts::new(began).next(&rules, &no_leader, Remaining::Tried, began + HOLD * 3 / 2, 0), None);
+    assert_eq!(Attempts::new(began).after(&rules, &no_leader, Remaining::Tried, began + HOLD * 3 / 2, 0), None);
 }
 
 #[test]
@@ -135,7 +144,7 @@ fn retries_for_a_leader_last_one_and_a_half_hold_times_whatever_the_pauses_and_t
         for random in [0, u64::MAX] {
             let began = Instant::now();
             let (mut attempts, mut now) = (Attempts::new(began), began + first_attempt);
-            while let Some(pause) = attempts.next(&read(&policy), &no_leader, Remaining::Tried, now, random) {
+            while let Some(pause) = attempts.after(&read(&policy), &no_leader, Remaining::Tried, now, random) {
                 now += pause;
             }
             assert_eq!(now - began, expected, "{policy:?}");
@@ -149,8 +158,8 @@ fn an_agent_asks_another_server_after_a_lost_leader_and_holds_only_a_blocking_qu
     for (left, waits, expected) in
         [(Remaining::Healthy, false, NOW), (Remaining::Tried, false, None), (Remaining::Tried, true, LATER)]
     {
-        let rules = AttemptRules { waits, timeout: Some(SEC * 300), ..read(&Policy::CONSUL_AGENT) };
-        assert_eq!(Attempts::new(now).next(&rules, &cause, left, now, 0), expected);
+        let rules = CallRules { waits, timeout: Some(SEC * 300), ..read(&Policy::CONSUL_AGENT) };
+        assert_eq!(Attempts::new(now).after(&rules, &cause, left, now, 0), expected);
     }
 }
 
@@ -164,7 +173,7 @@ fn only_a_library_holds_a_call_that_its_server_could_not_forward() {
 #[test]
 fn a_read_that_has_outlasted_its_hold_time_on_a_stalled_connection_only_tries_the_other_servers() {
     let (began, rules) = (Instant::now(), read(&Policy::CONSUL_AGENT));
-    let next = |left| Attempts::new(began).next(&rules, &Cause::ClosedByPeer, left, began + HOLD * 2, 0);
+    let next = |left| Attempts::new(began).after(&rules, &Cause::ClosedByPeer, left, began + HOLD * 2, 0);
     assert_eq!([Remaining::Healthy, Remaining::Tried].map(next), [NOW, None]);
 }
 
@@ -172,14 +181,14 @@ fn a_read_that_has_outlasted_its_hold_time_on_a_stalled_connection_only_tries_th
 fn a_write_that_consul_resends_is_made_again_only_after_its_connection_has_closed() {
     let now = Instant::now();
     let persistence = Persistence::HoldAndResend;
-    let rules = AttemptRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
+    let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
     for (cause, expected) in [
         (Cause::ClosedByPeer, NOW),
         (Cause::Answered(WireText::other("rpc error making call: EOF")), NOW),
         (Cause::Answered(WireText::other("invalid name: No cluster leader")), None),
         (Cause::TimedOut(SEC), None),
     ] {
-        assert_eq!(Attempts::new(now).next(&rules, &cause, Remaining::Healthy, now, 0), expected, "{cause}");
+        assert_eq!(Attempts::new(now).after(&rules, &cause, Remaining::Healthy, now, 0), expected, "{cause}");
     }
 }
 
@@ -199,10 +208,10 @@ fn an_agent_reports_the_limit_of_the_leader_at_once() {
 fn an_agent_holds_a_write_only_briefly_while_all_servers_close_its_connections() {
     for cause in [closed(), Cause::Open(OpenError::Over)] {
         let held = [Persistence::Hold, Persistence::HoldAsRead].map(|persistence| {
-            let rules = AttemptRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
+            let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
             let began = Instant::now();
             let (mut attempts, mut now) = (Attempts::new(began), began);
-            while let Some(pause) = attempts.next(&rules, &cause, Remaining::Tried, now, 0) {
+            while let Some(pause) = attempts.after(&rules, &cause, Remaining::Tried, now, 0) {
                 now += pause;
             }
             now - began
@@ -216,9 +225,9 @@ fn a_servers_hold_time_counts_and_a_blocking_query_outlasts_failures_that_are_mi
     let began = Instant::now();
     let no_leader = Cause::Answered(WireText::NO_LEADER);
     let rules = read(&Policy::CONSUL);
-    assert_eq!(Attempts::new(began).next(&rules, &no_leader, Remaining::Tried, began + HOLD, 0), None);
+    assert_eq!(Attempts::new(began).after(&rules, &no_leader, Remaining::Tried, began + HOLD, 0), None);
     let mut attempts = Attempts::new(began);
     for now in (1..4).map(|minute| began + SEC * 60 * minute) {
-        assert_eq!(attempts.next(&AttemptRules { waits: true, ..rules }, &no_leader, Remaining::Tried, now, 0), LATER);
+        assert_eq!(attempts.after(&CallRules { waits: true, ..rules }, &no_leader, Remaining::Tried, now, 0), LATER);
     }
 }

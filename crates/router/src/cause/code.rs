@@ -53,6 +53,11 @@ impl Cause {
         }
     }
 
+    /// Returns true for an error of the RPC system itself, and not of a handler.
+    pub(crate) fn is_of_dispatch(&self) -> bool {
+        matches!(self, Self::Answered(text) if text.as_str().starts_with(SYSTEM_PREFIX))
+    }
+
     /// Returns true if a layer has rejected the caller or the request itself, as every server would.
     pub(crate) fn is_layers_answer(&self) -> bool {
         let status = FinalStatus { is_refusal: true, ..FinalStatus::new("", self.code(false)) };

@@ -8,10 +8,7 @@ use tokio::runtime::Handle;
 #[cfg(feature = "tls")]
 use super::dial::TlsStart;
 use super::{BuildError, Client, Inner, dial::PortDialler};
-use crate::{
-    Balance, ConnectByName, Dialler, Directory, Order, Policy, Router, RouterOptions, SERVICE_DIAL_TIMEOUT, TimeLimits,
-    policy::Protocol,
-};
+use crate::{Balance, ConnectByName, Dialler, Directory, Order, Policy, Router, RouterOptions, TimeLimits};
 
 /// Settings of a [`Client`], from [`Client::builder`].
 #[must_use]
@@ -161,15 +158,15 @@ impl ClientBuilder {
         let runtime = Handle::try_current().map_err(|_| BuildError::NoRuntime)?;
 
         let mut directory = Directory::new(&datacenter, "", Order::Balanced, options.seed);
-        if policy.protocol() == Protocol::Consul {
+        let upkeep = policy.upkeep();
+        if upkeep.checks_leaders {
             directory = directory.with_leader_checks();
         }
-        if let Some(balance) = balance.or((policy.protocol() == Protocol::Service).then(Balance::default)) {
+        if let Some(balance) = balance.or(upkeep.has_default_balance.then(Balance::default)) {
             directory = directory.with_balance(balance);
         }
         let mut connect = own_dialler.unwrap_or_else(|| ConnectByName::new(port));
-        let of_policy = (policy.protocol() == Protocol::Service).then_some(SERVICE_DIAL_TIMEOUT);
-        if let Some(timeout) = connect_timeout.or(of_policy) {
+        if let Some(timeout) = connect_timeout.or(upkeep.dial_timeout) {
             (connect.dial_timeout, options.pool.connect_timeout) = (timeout, timeout);
         }
         let router = Router::with_policy(directory, connect, options, policy);

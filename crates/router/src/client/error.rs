@@ -17,7 +17,8 @@ impl CallError {
 
     pub(super) fn of_codec(method: &'static str, cause: Cause) -> Self {
         let attempts = u32::from(matches!(cause, Cause::Decode(_)));
-        Self::of_router(method, SendError { cause, server: None, attempts, attempts_sent: attempts, is_timeout: false })
+        let (code, is_timeout) = (cause.code(false), false);
+        Self::of_router(method, SendError { cause, server: None, attempts, attempts_sent: attempts, is_timeout, code })
     }
 
     /// Returns false only if no server can have applied the call, so that a write is safe to send again.

@@ -27,7 +27,7 @@ pub(crate) struct Choice<'a> {
     /// A server that is merely suspected counts as healthy.
     pub(crate) ignores_suspicion: bool,
     /// The call goes to the first server whatever its health, until it has failed there and that server is not pinned.
-    pub(crate) is_ordered: bool,
+    pub(crate) keeps_first_server: bool,
     /// A silent server ranks above those that the call has failed to reach. They are dialled too rarely for their breakers to open.
     pub(crate) waits_out_silence: bool,
     pub(crate) key: Option<u64>,
@@ -308,7 +308,7 @@ impl ServerList {
         }
         let mut turn_of = None;
         let stays_at = |first: &Listed| !first.is_replaced && (self.is_pinned() || !choice.avoid.contains(&first.id));
-        let at = if self.servers.len() == 1 || choice.is_ordered && self.servers.first().is_some_and(stays_at) {
+        let at = if self.servers.len() == 1 || choice.keeps_first_server && self.servers.first().is_some_and(stays_at) {
             0
         } else {
             let positions = self.fittest(fitness, choice, now);

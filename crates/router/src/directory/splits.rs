@@ -143,11 +143,12 @@ impl Directory {
         list.is_offline &= list.servers.is_empty();
 
         // A random order spreads the sticky calls of many clients. The server that has this client's sticky calls stays first.
-        let is_ordered = self.balance.is_none() || self.has_fixed_order();
-        let kept = list.sticky.filter(|id| !is_ordered && list.servers.first().is_some_and(|first| first.id == *id));
+        let keeps_list_order = self.balance.is_none() || self.has_fixed_order();
+        let kept =
+            list.sticky.filter(|id| !keeps_list_order && list.servers.first().is_some_and(|first| first.id == *id));
         let place_of = |listed: &Listed| places.get(&*listed.server.name).copied().unwrap_or_default();
         list.servers.cold_sort_by_key(|listed| (Some(listed.id) != kept, place_of(listed).0));
-        if !is_ordered {
+        if !keeps_list_order {
             self.random.shuffle(&mut list.active()[usize::from(kept.is_some())..]);
         }
         for listed in &mut list.servers {

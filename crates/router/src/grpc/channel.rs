@@ -29,7 +29,7 @@ use crate::{
         overload::Overload,
         transport::GrpcRequest,
     },
-    policy::{Protocol, service_config::ServiceConfig},
+    policy::service_config::ServiceConfig,
     pool::DATACENTER_CALLS_MAX,
     router::named::named_server,
 };
@@ -251,7 +251,7 @@ impl GrpcChannel {
     ) -> Result<Response<AnswerBody>, Status> {
         self.add_token(&mut request)?;
         let routed = &self.0.routed;
-        let is_forwarded = routed.policy.protocol() == Protocol::Consul;
+        let is_forwarded = routed.policy.forwards_grpc_calls();
         let (span, request) = {
             let (mut parts, body) = request.into_parts();
             (span::begin(&mut parts, is_forwarded), GrpcRequest::new(parts, body))

@@ -20,7 +20,7 @@ use crate::{
         overload::Overload,
         transport::{GrpcRequest, retryable_status},
     },
-    policy::{Protocol, service_config::is_subscription},
+    policy::service_config::GrpcMethod,
     pool::Progress,
     router::{Attempt, CONNECT, Exchange, MethodName, OpenCall, OpenSpan, RoutedCall},
 };
@@ -82,17 +82,17 @@ impl Routed {
             .into_iter()
             .chain(timeout)
             .min();
-        let (path, has_choice) = (parts.uri.path(), !self.policy.has_one_server());
-        let (policy, repeatable) = self.policy.of_grpc_method(path, *is_repeatable);
-        let is_consul = has_choice && policy.protocol() == Protocol::Consul;
-        let is_subscription = is_consul && is_subscription(path);
-        // Consul's gRPC calls are subscriptions and blocking queries above all, whose time says nothing about their server.
-        let waits = is_subscription || is_consul && timeout.is_none();
+        let path = parts.uri.path();
+        let method = self.policy.grpc_method(path, *is_repeatable);
+        let GrpcMethod { policy, is_repeatable: repeatable, is_subscription, .. } = method;
+        let waits = is_subscription || method.may_block && timeout.is_none();
         let outgoing = Outgoing { repeatable, timeout, waits, ..Outgoing::default() };
         let key = parts.extensions.get::<BalanceKey>().map(|key| key.0);
-        let retry = parts.extensions.get::<RetryPolicy>().filter(|_| has_choice);
+        let retry = parts.extensions.get::<RetryPolicy>().filter(|_| method.has_choice);
         let options = SendOptions { key, retry, is_sticky: is_subscription, ..self.persistence.into() };
-        let exchange = GrpcCall { routed: self, request, may_move: repeatable && has_choice, is_subscription };
+        let GrpcMethod { has_choice, follows_leader, .. } = method;
+        let exchange =
+            GrpcCall { routed: self, request, may_move: repeatable && has_choice, is_subscription, follows_leader };
         let to = Destination::Datacenter(&self.datacenter);
         let mut call = RoutedCall::new(&self.router.0, &policy, to, &outgoing, &options);
         call.set_method(path);
@@ -102,10 +102,12 @@ impl Routed {
     }
 
     pub(super) async fn connect(&self) -> Result<(), Status> {
-        // The only server gets one dial, which has its own time limit.
-        let outgoing = Outgoing { timeout: CONNECT.timeout.filter(|_| !self.policy.has_one_server()), ..CONNECT };
         let to = Destination::Datacenter(&self.datacenter);
-        let call = RoutedCall::new(&self.router.0, &self.policy, to, &outgoing, &SendOptions::default());
+        let mut call = RoutedCall::new(&self.router.0, &self.policy, to, &CONNECT, &SendOptions::default());
+        if call.driver.plan.is_direct {
+            // The only server gets one dial, which has its own time limit.
+            call.driver.plan.timeout = None;
+        }
         call.run(self).await.map_err(|error| status_of(error, self.policy))
     }
 }
@@ -118,7 +120,7 @@ fn status_of(error: SendError, policy: Policy) -> Status {
         cause if error.is_timeout => {
             Status::deadline_exceeded(format!("context deadline exceeded: {}", ErrorChain(&cause)))
         }
-        Cause::NoRoute(reason) => match policy.rules().text_without_server(reason) {
+        Cause::NoRoute(reason) => match policy.text_without_server(reason) {
             Some(text) => Status::unavailable(text),
             None => return status_of_cause(Cause::NoRoute(reason), may_have_run),
         },
@@ -133,6 +135,7 @@ struct GrpcCall<'a> {
     /// The call is repeatable, and its channel may have other servers.
     may_move: bool,
     is_subscription: bool,
+    follows_leader: bool,
 }
 
 impl Exchange for GrpcCall<'_> {
@@ -185,8 +188,7 @@ impl Exchange for GrpcCall<'_> {
         if self.may_move {
             response.body_mut().complete_first_message().await?;
         }
-        // The reader of a subscription starts it again on another server.
-        if self.may_move && self.routed.policy.protocol() == Protocol::Consul {
+        if self.follows_leader {
             let (router, server) = (Arc::clone(router), Arc::clone(attempt.server()));
             let connection = attempt.liveness();
             let moves = async move { router.until_stream_moves(&server, connection.as_deref()).await };

@@ -75,8 +75,8 @@ impl Connections {
                 let mut state = self.state.lock();
                 state.idle_since = None;
                 state.open.retain(|connection| !connection.is_over());
-                if let Some(connection) = self.choose(&mut state, progress.is_ordered()) {
-                    if progress.is_ordered() {
+                if let Some(connection) = self.choose(&mut state, progress.follows_writes()) {
+                    if progress.follows_writes() {
                         state.writes = Arc::downgrade(&connection);
                     }
                     return Ok(connection);
@@ -123,12 +123,12 @@ impl Connections {
     }
 
     /// Returns the connection for a call, unless the call has to wait for a dial.
-    fn choose(self: &Arc<Self>, state: &mut State, is_ordered: bool) -> Option<Arc<Connection>> {
+    fn choose(self: &Arc<Self>, state: &mut State, follows_writes: bool) -> Option<Arc<Connection>> {
         let has_room = |connection: &&Arc<Connection>| {
             let allowed = connection.streams_max().saturating_sub(connection.shared.health.count());
             Arc::strong_count(connection) <= allowed.min(self.settings.streams_max).max(1)
         };
-        let of_writes = state.open.iter().filter(|it| is_ordered && Arc::as_ptr(it) == state.writes.as_ptr());
+        let of_writes = state.open.iter().filter(|it| follows_writes && Arc::as_ptr(it) == state.writes.as_ptr());
         if let Some(connection) = of_writes.chain(state.usable()).find(has_room) {
             return Some(Arc::clone(connection));
         }

@@ -1,12 +1,13 @@
-//! The service config of Consul's agents as a policy of the engine, for [`GrpcOptions::retries`](crate::grpc::GrpcOptions::retries). Pure.
+//! What a gRPC method is to each caller, and the service config of Consul's agents for
+//! [`GrpcOptions::retries`](crate::grpc::GrpcOptions::retries). Pure.
 use std::time::Duration;
 
 use proconsul_types::{Operation, WireText};
 use tonic::{Code, Status};
 
-use super::{Caller, CallerRules, Meaning, Policy, Protocol, Remedy, Upkeep};
+use super::{Caller, Policy, Remedy};
 use crate::{
-    Backoff,
+    Backoff, NoRoute,
     cause::{Cause, Fact, Pushback},
 };
 
@@ -42,7 +43,7 @@ fn only_reads(path: &str) -> bool {
 }
 
 /// Returns true if the response of one of Consul's reads is a stream of changes.
-pub(crate) fn is_subscription(path: &str) -> bool {
+fn is_subscription(path: &str) -> bool {
     only_reads(path) && (path.contains("/Watch") || path.ends_with("/Subscribe"))
 }
 
@@ -75,18 +76,52 @@ pub(crate) struct ServiceConfig {
     skips_lasting_errors: bool,
 }
 
+/// What a caller makes of a gRPC call.
+#[derive(Clone, Copy)]
+pub(crate) struct GrpcMethod {
+    pub(crate) policy: Policy,
+    pub(crate) is_repeatable: bool,
+    /// The response is a stream of changes, which stays with one server.
+    pub(crate) is_subscription: bool,
+    /// Without a deadline, the call may be a blocking query, whose time says nothing about its server.
+    pub(crate) may_block: bool,
+    /// The channel may have other servers, and so takes a user's retry policy.
+    pub(crate) has_choice: bool,
+    /// The response fails once its server is cut off from its leader, and its reader starts it again on another server.
+    pub(crate) follows_leader: bool,
+}
+
 impl Policy {
-    /// Returns the policy of a gRPC call, and whether the call is repeatable.
-    pub(crate) fn of_grpc_method(self, path: &str, is_declared: bool) -> (Self, bool) {
-        match self.caller {
-            Caller::Service(_) => (self, is_declared),
-            Caller::Consul(_) => (self, is_declared || only_reads(path)),
-            Caller::ServiceConfig(config) => {
+    /// Returns the rules for the method with this path. `is_declared`: the caller has declared that the request may run twice.
+    pub(crate) fn grpc_method(self, path: &str, is_declared: bool) -> GrpcMethod {
+        let is_consuls = self.caller.is_consuls();
+        let (caller, is_repeatable) = match self.caller {
+            Caller::Channel(config) => {
                 let is_listed = REPEATABLE.contains(&path);
-                let caller = Caller::ServiceConfig(ServiceConfig { is_listed, is_declared, ..config });
-                (Self { caller, ..self }, is_declared || is_listed)
+                (Caller::Channel(ServiceConfig { is_listed, is_declared, ..config }), is_declared || is_listed)
             }
+            caller => (caller, is_declared || is_consuls && only_reads(path)),
+        };
+        GrpcMethod {
+            policy: Self { caller, ..self },
+            is_repeatable,
+            is_subscription: is_consuls && is_subscription(path),
+            may_block: is_consuls,
+            has_choice: !caller.is_channel(),
+            follows_leader: is_consuls && is_repeatable,
         }
+    }
+
+    /// Returns true if a gRPC call may be forwarded for another caller, whose trace headers then give way to this hop's.
+    pub(crate) fn forwards_grpc_calls(self) -> bool {
+        self.caller != Caller::Service
+    }
+
+    /// Returns the text that the caller's own peers expect of a gRPC call that has found no server.
+    pub(crate) fn text_without_server(self, reason: NoRoute) -> Option<WireText> {
+        self.caller
+            .is_consuls()
+            .then(|| if self.caller == Caller::Agent { WireText::NO_SERVERS } else { reason.text() })
     }
 }
 
@@ -94,60 +129,37 @@ impl ServiceConfig {
     /// Returns the policy of a channel to one server.
     pub(crate) fn of_channel(retries: bool) -> Policy {
         let config = Self { retries, is_listed: false, is_declared: false, skips_lasting_errors: false };
-        Policy::of(Caller::ServiceConfig(config))
+        Policy::of(Caller::Channel(config))
     }
 
-    /// Returns the policy of a call of an agent's own HTTP API, and whether the call is repeatable.
-    pub(crate) fn policy_of_agent(path: &str) -> (Policy, bool) {
+    /// Returns the rules for a call of an agent's own HTTP API.
+    pub(crate) fn method_of_agent(path: &str) -> GrpcMethod {
         let config = Self { retries: true, is_listed: false, is_declared: false, skips_lasting_errors: true };
-        Policy::of(Caller::ServiceConfig(config)).of_grpc_method(path, false)
+        Policy::of(Caller::Channel(config)).grpc_method(path, false)
     }
 
-    /// Returns the pause before the next attempt after `made` ones; `None`: there is none. `random` is any number.
-    fn pause(self, cause: &Cause, made: u32, random: u64) -> Option<Duration> {
+    pub(super) fn remedy(self, cause: &Cause) -> Remedy {
         let code = match cause {
-            Cause::NoRoute(_) | Cause::TimedOut(_) => return None,
-            _ if made >= ATTEMPTS_MAX => return None,
-            _ if cause.fact() == Fact::Lost && self.is_declared => return Some(Duration::ZERO),
-            Cause::Grpc(_, status) if self.skips_lasting_errors && !is_transient(status) => return None,
+            Cause::NoRoute(_) | Cause::TimedOut(_) => return Remedy::Report,
+            _ if cause.fact() == Fact::Lost && self.is_declared => return Remedy::ServiceConfig(Some(Duration::ZERO)),
+            Cause::Grpc(_, status) if self.skips_lasting_errors && !is_transient(status) => return Remedy::Report,
             Cause::Grpc(_, status) => status.code(),
             _ => Code::Unavailable,
         };
-        if !self.retries || !may_retry(self.is_listed, code) {
-            return None;
-        }
         match Pushback::of(cause) {
-            Some(Pushback::RetryAfter(pause)) => Some(pause),
-            Some(Pushback::DoNotRetry) => None,
-            None => pause_after_attempts(made, random),
+            _ if !self.retries || !may_retry(self.is_listed, code) => Remedy::Report,
+            Some(Pushback::RetryAfter(pause)) => Remedy::ServiceConfig(Some(pause)),
+            Some(Pushback::DoNotRetry) => Remedy::Report,
+            None => Remedy::ServiceConfig(None),
         }
     }
 }
 
-/// Returns one of the [`ATTEMPT_PAUSES`]; `None`: the call has had all its attempts.
-pub(super) fn pause_after_attempts(made: u32, random: u64) -> Option<Duration> {
+/// Returns the pause of [`Remedy::ServiceConfig`] after `made` attempts: the `fixed` one, or one of the [`ATTEMPT_PAUSES`]. `None`: the
+/// call has had all its attempts. `random` is any number.
+pub(crate) fn pause_after_attempts(fixed: Option<Duration>, made: u32, random: u64) -> Option<Duration> {
     let nanos = u64::try_from(ATTEMPT_PAUSES.pause(made, 0).as_nanos()).unwrap_or(u64::MAX);
-    (made < ATTEMPTS_MAX).then(|| Duration::from_nanos(random % nanos.max(1)))
-}
-
-impl CallerRules for ServiceConfig {
-    fn upkeep(&self) -> Upkeep {
-        Upkeep { protocol: Protocol::Consul, rebalances: false, waits_out_silence: false }
-    }
-
-    fn remedy(&self, cause: &Cause, made: u32, random: u64) -> Remedy {
-        self.pause(cause, made, random).map_or(Remedy::Report, Remedy::PauseOf)
-    }
-
-    fn interpret(&self, cause: &Cause) -> Meaning {
-        // A Consul server sends this code before it does anything.
-        let is_limited = matches!(cause, Cause::Grpc(Fact::Answered, it) if it.code() == Code::ResourceExhausted);
-        Meaning::of(if is_limited { Fact::Refused } else { cause.fact() })
-    }
-
-    fn keeps_write_order(&self) -> bool {
-        true
-    }
+    (made < ATTEMPTS_MAX).then(|| fixed.unwrap_or(Duration::from_nanos(random % nanos.max(1))))
 }
 
 /// Returns whether a method that ended with `code` may be attempted again. A server sends `RESOURCE_EXHAUSTED` before it does anything,
@@ -208,10 +220,11 @@ mod tests {
 
     #[test]
     fn pauses_are_any_up_to_one_that_doubles_and_end_after_five_attempts() {
-        let cause = Cause::Grpc(Fact::Answered, Status::unavailable(""));
+        assert_eq!(LISTED.remedy(&Cause::Grpc(Fact::Answered, Status::unavailable(""))), Remedy::ServiceConfig(None));
         let randoms = || (0..2000_u64).map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let longest =
-            |made| Some(randoms().filter_map(|it| LISTED.pause(&cause, made, it)).max()?.as_millis().div_ceil(1000));
+        let longest = |made| {
+            Some(randoms().filter_map(|it| pause_after_attempts(None, made, it)).max()?.as_millis().div_ceil(1000))
+        };
         assert_eq!([1, 2, 3, 4, 5].map(longest), [Some(1), Some(2), Some(4), Some(5), None]);
     }
 
@@ -220,8 +233,11 @@ mod tests {
         let said = |text: &'static str| {
             let mut status = Status::resource_exhausted("");
             status.metadata_mut().insert("grpc-retry-pushback-ms", text.parse().unwrap());
-            LISTED.pause(&Cause::Grpc(Fact::Answered, status), 1, 7)
+            LISTED.remedy(&Cause::Grpc(Fact::Answered, status))
         };
-        assert_eq!(["250", "-1", "soon"].map(said), [Some(Duration::from_millis(250)), None, None]);
+        assert_eq!(
+            ["250", "-1", "soon"].map(said),
+            [Remedy::ServiceConfig(Some(Duration::from_millis(250))), Remedy::Report, Remedy::Report]
+        );
     }
 }

@@ -14,7 +14,7 @@ pub(crate) trait Progress: Sync {
     }
 
     /// Returns true for a write that must not overtake earlier writes. It takes their connection even if that is silent.
-    fn is_ordered(&self) -> bool {
+    fn follows_writes(&self) -> bool {
         false
     }
 
@@ -65,12 +65,12 @@ pub(crate) trait Progress: Sync {
 /// The progress of an attempt outside a router.
 pub(crate) struct Unrouted {
     pub(crate) patience: Duration,
-    pub(crate) is_ordered: bool,
+    pub(crate) follows_writes: bool,
 }
 
 impl Progress for Unrouted {
-    fn is_ordered(&self) -> bool {
-        self.is_ordered
+    fn follows_writes(&self) -> bool {
+        self.follows_writes
     }
 
     fn patience(&self) -> Option<Duration> {

@@ -34,9 +34,9 @@ impl Pooled {
     }
 
     /// Notes that a call is made.
-    pub(super) fn used(&self, is_ordered: bool) {
+    pub(super) fn used(&self, follows_writes: bool) {
         self.used.store(true, Relaxed);
-        if is_ordered {
+        if follows_writes {
             self.has_writes.store(true, Relaxed);
         }
     }
@@ -168,9 +168,9 @@ impl Table {
     }
 
     /// Returns the session that takes a new call. Silence does not keep an ordered write from a session.
-    pub(super) fn session_for(&self, of: &Peer, is_ordered: bool) -> Option<Arc<Pooled>> {
+    pub(super) fn session_for(&self, of: &Peer, follows_writes: bool) -> Option<Arc<Pooled>> {
         let slot = self.slots.get(of)?;
-        if is_ordered {
+        if follows_writes {
             slot.predecessor.iter().chain(&slot.session).find(|pooled| pooled.is_open()).cloned()
         } else {
             slot.session.as_ref().filter(|pooled| !pooled.session.is_over()).cloned()

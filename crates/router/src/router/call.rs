@@ -17,19 +17,17 @@ use tokio::{
 
 use super::{
     Attempt, Exchange, Inner, OpenSpan,
-    consul::stale_reads::{Query, datacenter_of},
     finished::{CallReporter, code_of_drop},
 };
 use crate::{
-    CallExtras, Cause, Code, Destination, FinalStatus, NoRoute, Outgoing, Persistence, Pick, Policy, RouterOptions,
-    SendError, SendOptions, ServerId,
-    attempts::{AttemptRules, Driver, FailedAttempt, Picker, Remaining},
+    CallExtras, Cause, Code, Destination, FinalStatus, Outgoing, Persistence, Pick, Policy, RouterOptions, SendError,
+    SendOptions, ServerId,
+    attempts::{Driver, FailedAttempt, Picker, Remaining, Scope},
     budget::RetryBudget,
-    cause::Fact,
-    directory::Choice,
+    directory::{Choice, Directory},
     liveness::now,
     picker::Fitness,
-    policy::Protocol,
+    policy::{CallKind, CallRules, Classification, PlanOptions},
     routes::{Metadata, RequestHead},
 };
 
@@ -49,7 +47,7 @@ pub(crate) struct RoutedCall<'c> {
     #[cfg(feature = "grpc")]
     http_head: Option<&'c http::request::Parts>,
     /// The group of splits that the latest attempt's route has led to.
-    group: AtomicUsize,
+    pub(super) group: AtomicUsize,
     /// Position of the call's split.
     split: AtomicUsize,
     /// The point at which the call chooses among the priorities of that split.
@@ -60,21 +58,9 @@ pub(crate) struct RoutedCall<'c> {
     pub(crate) reporter: Option<CallReporter>,
     /// The span of a gRPC call. On net/rpc, each attempt has a span.
     pub(crate) span: OpenSpan,
-    /// What a read of Consul's asks for.
-    pub(crate) query: Option<Query>,
     /// See [`SendOptions::seen_index`].
     pub(crate) seen_index: u64,
     key: Option<u64>,
-    is_sticky: bool,
-    /// An overdue dial goes on beside a hedged request. A watch or a subscription even begins at its own server if
-    /// that is suspected, because it would stay elsewhere.
-    pub(crate) stays: bool,
-    /// The call is a write that must not overtake an earlier write, so it ignores suspicion.
-    pub(crate) is_ordered: bool,
-    /// The call is a ping or a check of one server.
-    pub(crate) is_probe: bool,
-    /// The call does not wait for the servers of a split that [keeps its share](crate::Split::keeping_share).
-    pub(crate) fails_with_split: bool,
 }
 
 impl<'c> RoutedCall<'c> {
@@ -90,20 +76,11 @@ impl<'c> RoutedCall<'c> {
         // A caller that has chosen the server also chooses the next one.
         let has_choice = matches!(to, Destination::Datacenter(_));
         let persistence = if has_choice { options.persistence } else { Persistence::Once };
-        let query = (has_choice && is_repeatable && policy.protocol() == Protocol::Consul).then(|| Query::of(request));
-        let is_sticky = options.is_sticky || query.is_some_and(|query| query.is_stale);
-        let SendOptions { retry, runs_max, is_probe, .. } = *options;
-        let driver = Driver::with_limits(AttemptRules {
-            policy,
-            is_repeatable,
-            waits,
-            persistence,
-            hold,
-            backoff,
-            timeout,
-            retry,
-            runs_max,
-        });
+        let SendOptions { retry, runs_max, is_probe, is_sticky, .. } = *options;
+        let routed = has_choice.then_some((request.method, request.body));
+        let rules = CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout };
+        let driver =
+            Driver::with_plan(rules.plan(PlanOptions { retry, runs_max, is_probe, is_sticky, request: routed }));
         let mut call = Self {
             router,
             to,
@@ -119,18 +96,12 @@ impl<'c> RoutedCall<'c> {
             is_finished: AtomicBool::new(false),
             reporter: None,
             span: OpenSpan::default(),
-            query,
             seen_index: options.seen_index,
             key: options.key,
-            is_sticky,
-            stays: is_sticky && waits,
-            is_ordered: !is_repeatable && policy.rules().keeps_write_order(),
-            is_probe,
-            fails_with_split: false,
         };
         call.set_method(request.method);
         if has_choice && !waits && !request.method.is_empty() {
-            call.driver.rules.timeout = call.within_route_timeout(timeout);
+            call.driver.plan.timeout = call.within_route_timeout(timeout);
         }
         call
     }
@@ -138,14 +109,15 @@ impl<'c> RoutedCall<'c> {
     /// Names the call, which makes it one that is reported.
     pub(crate) fn set_method(&mut self, method: &'c str) {
         self.method = method;
-        self.reporter = (!self.is_probe && !method.is_empty()).then(|| CallReporter::new(self.router, method));
+        let is_reported = self.driver.plan.kind != CallKind::Probe && !method.is_empty();
+        self.reporter = is_reported.then(|| CallReporter::new(self.router, method));
     }
 
     /// Lets routes match on this head. The transport applies their timeouts once the request is sent.
     #[cfg(feature = "grpc")]
     pub(crate) fn route_by(&mut self, head: &'c http::request::Parts) {
         self.http_head = Some(head);
-        self.driver.send_within = self.within_route_timeout(self.driver.send_within);
+        self.driver.plan.send_within = self.within_route_timeout(self.driver.plan.send_within);
     }
 
     /// Returns the shorter of `limit` and the timeout of the call's route.
@@ -191,20 +163,14 @@ impl<'c> RoutedCall<'c> {
             if let (Cause::NoRoute(_), Some(name)) = (&error.cause, &self.router.directory.lock().service_name) {
                 error.cause = Cause::NoInstance(Arc::clone(name));
             }
-            let status = self.status_of(&error.cause);
-            self.finish(
-                Some(if error.is_timeout { FinalStatus::new(self.method, Code::DeadlineExceeded) } else { status }),
-                now(),
-            );
+            let code = if error.is_timeout { Code::DeadlineExceeded } else { error.code };
+            self.finish(Some(FinalStatus::new(self.method, code)), now());
             error
         })
     }
 
-    /// Returns the final status of an attempt that has failed.
-    pub(crate) fn status_of<'a>(&'a self, cause: &'a Cause) -> FinalStatus<'a> {
-        let meaning = self.driver.rules.policy.rules().interpret(cause);
-        let code = meaning.code.unwrap_or_else(|| cause.code(self.extras.is_some_and(|it| it.is_declared(cause))));
-        FinalStatus { method: self.method, code, message: cause.message(), is_refusal: meaning.is_refusal }
+    pub(super) fn classify(&self, cause: &Cause) -> Classification {
+        self.driver.plan.classify(cause, self.extras.is_some_and(|extras| extras.is_declared(cause)))
     }
 
     /// Reports the call's final status, once. `None`: an [`OpenCall`](super::OpenCall) reports it.
@@ -220,106 +186,71 @@ impl<'c> RoutedCall<'c> {
         }
     }
 
-    /// Returns true if this failure ends the call as soon as its split has no untried server.
-    pub(crate) fn is_final_in_split(&self, cause: &Cause) -> bool {
-        self.fails_with_split
-            && matches!(cause, Cause::Dial(_))
-            && self.router.directory.lock().error_of_split(self.split()).is_some()
-    }
-
-    fn split(&self) -> Option<usize> {
+    pub(super) fn split(&self) -> Option<usize> {
         Some(self.split.load(Relaxed)).filter(|split| *split != NO_SPLIT)
     }
 
     /// Lends what the call asks of its next server.
-    fn with_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
-        let Self { request, key, is_sticky, stays, .. } = *self;
-        let attempts = self.driver.earlier_attempts();
-        let joined = attempts.as_ref().map(|attempts| attempts.excluded_with(other_than));
-        let is_retry = attempts.as_ref().is_some_and(|attempts| attempts.has_failed_at_server());
-        let redialable =
-            if is_retry && self.driver.rules.tries_all_addresses() { self.router.redialable() } else { Vec::new() };
-        let exclude = joined.as_deref().unwrap_or(other_than);
-        choose(Choice {
-            any_server: request.repeatable,
-            is_sticky,
-            ignores_suspicion: stays && is_sticky && exclude.is_empty(),
-            is_ordered: self.is_ordered,
+    pub(super) fn with_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
+        let plan = &self.driver.plan;
+        let first = Choice {
+            any_server: plan.is_repeatable(),
+            is_sticky: plan.is_sticky,
+            ignores_suspicion: plan.stays && plan.is_sticky && other_than.is_empty(),
+            keeps_first_server: plan.kind == CallKind::OrderedWrite,
             waits_out_silence: self.waits_out_silence(),
-            key,
+            key: self.key,
             method: self.method,
             group: self.group.load(Relaxed),
             split: self.split(),
-            is_new: attempts.is_none(),
-            avoid: attempts.as_ref().map_or(&[], |attempts| attempts.tried()),
-            answered: attempts.as_ref().map_or(&[], |attempts| attempts.answered()),
-            exclude,
-            redialable: &redialable,
-            overdue: attempts.as_ref().and_then(|attempts| attempts.overdue()).map(|(_, address)| address),
+            is_new: true,
+            exclude: other_than,
             ..Choice::default()
+        };
+        let Some(attempts) = self.driver.earlier_attempts() else { return choose(first) };
+        let exclude = attempts.servers.excluded_with(other_than);
+        let may_redial = plan.tries_all_addresses && attempts.count.received() > 0;
+        choose(Choice {
+            ignores_suspicion: first.ignores_suspicion && exclude.is_empty(),
+            is_new: false,
+            avoid: &attempts.servers.tried,
+            answered: &attempts.servers.answered,
+            exclude: &exclude,
+            redialable: &if may_redial { self.router.redialable() } else { Vec::new() },
+            overdue: attempts.servers.overdue.map(|(_, address)| address),
+            ..first
         })
     }
 
     /// As [`with_choice`](Self::with_choice), for an attempt that has begun and is not yet sent.
-    fn with_unsent_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
-        let past_hold =
-            self.driver.earlier_attempts().filter(|attempts| attempts.is_past_hold() && !attempts.is_hedging());
-        let Some(excluded) = past_hold.map(|attempts| [attempts.tried(), other_than].concat()) else {
-            let skips_suspected = self.is_last_hedge(0);
-            return self.with_choice(other_than, |choice| choose(Choice { skips_suspected, ..choice }));
-        };
-        let dialling = self.driver.attempts().overdue().map(|(server, _)| server);
-        self.with_choice(&excluded, |choice| choose(Choice { skips_suspected: true, dialling, ..choice }))
-    }
-
-    /// Returns true if the newest attempt, once `starting` more have begun, is a hedged request that uses up the call's limit. It goes to
-    /// no suspected server, because the call could then not reach the successor of its silent servers.
-    pub(crate) fn is_last_hedge(&self, starting: u32) -> bool {
-        let rules = &self.driver.rules;
-        let attempts = self.driver.earlier_attempts().filter(|_| rules.is_service_call());
-        attempts
-            .is_some_and(|attempts| (starting > 0 || attempts.is_hedging()) && attempts.is_at_limit(rules, starting))
-    }
-
-    /// Returns true if an unsent attempt could leave this server for one that is not suspected.
-    pub(crate) fn can_steer_from(&self, server: ServerId) -> bool {
-        let rules = &self.driver.rules;
-        let best = |choice: Choice<'_>| self.router.directory.lock().alternative(self.datacenter(), choice, now());
-        (rules.may_move() || rules.tries_all_addresses())
-            && self.with_unsent_choice(&[server], best) < Fitness::Suspected
+    pub(super) fn with_unsent_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
+        let (mut tried, mut dialling, mut skips_suspected) = (None, None, self.is_last_hedge());
+        if let Some(attempts) = self.driver.earlier_attempts()
+            && attempts.servers.scope == Scope::Untried
+            && !attempts.count.is_hedging()
+        {
+            tried = Some([&attempts.servers.tried, other_than].concat());
+            (dialling, skips_suspected) = (attempts.servers.overdue.map(|(server, _)| server), true);
+        }
+        self.with_choice(tried.as_deref().unwrap_or(other_than), |it| {
+            choose(Choice { skips_suspected, dialling, ..it })
+        })
     }
 
     fn pick(&self, now: Instant) -> Result<Pick, Cause> {
         self.router.activity.note();
         let mut span = Span::child("choose server");
-        let made = self.driver.earlier_attempts().map_or(1, |attempts| attempts.made());
+        let made = self.driver.earlier_attempts().map_or(1, |attempts| attempts.count.made);
         span.set("consul.attempt", i64::from(made));
         let picked = self.with_unsent_choice(&[], |choice| {
             let mut directory = self.router.directory.lock();
             let mut pick = match self.to {
-                Destination::Datacenter(name) => {
-                    let route = directory.route(|| self.head());
-                    let choice = Choice { group: route.as_ref().map_or(0, |route| route.group), ..choice };
-                    self.group.store(choice.group, Relaxed);
-                    let split = directory.assign_split(choice, now);
-                    self.split.store(split.unwrap_or(NO_SPLIT), Relaxed);
-                    let point = choice.split.filter(|_| choice.split == split).map(|_| self.point.load(Relaxed));
-                    let mut chosen = directory.choose(name, Choice { split, point, ..choice }, now);
-                    if let Ok(pick) = &mut chosen {
-                        pick.route = route;
-                    }
-                    if let (Some(split), None) = (split, point) {
-                        self.point.store(directory.last_point(split), Relaxed);
-                    }
-                    chosen.map_err(|reason| {
-                        directory.error_of_split(split).map_or(Cause::NoRoute(reason), Cause::EmptySplit)
-                    })
-                }
+                Destination::Datacenter(name) => self.choose(&mut directory, name, choice, now),
                 Destination::Server { datacenter, address } => {
                     directory.pick_at(datacenter, address, now).map_err(Cause::NoRoute)
                 }
             }?;
-            if self.request.waits {
+            if self.driver.plan.waits {
                 directory.waits(&mut pick);
             }
             Ok(pick)
@@ -335,37 +266,44 @@ impl<'c> RoutedCall<'c> {
         picked
     }
 
-    /// Returns the fitness of the best server that the call could move to from these.
-    pub(crate) fn alternative_to(&self, servers: &[ServerId]) -> Fitness {
-        if self.driver.rules.may_move() { self.best_other_than(servers) } else { Fitness::Down }
+    /// Follows the call's route to a split, which later attempts keep while it is usable, and chooses a server there.
+    fn choose(
+        &self,
+        directory: &mut Directory,
+        datacenter: &str,
+        choice: Choice<'_>,
+        now: Instant,
+    ) -> Result<Pick, Cause> {
+        let route = directory.route(|| self.head());
+        let choice = Choice { group: route.as_ref().map_or(0, |route| route.group), ..choice };
+        self.group.store(choice.group, Relaxed);
+        let split = directory.assign_split(choice, now);
+        self.split.store(split.unwrap_or(NO_SPLIT), Relaxed);
+        let point = choice.split.filter(|_| choice.split == split).map(|_| self.point.load(Relaxed));
+        let mut chosen = directory.choose(datacenter, Choice { split, point, ..choice }, now);
+        if let Ok(pick) = &mut chosen {
+            pick.route = route;
+        }
+        if let (Some(split), None) = (split, point) {
+            self.point.store(directory.last_point(split), Relaxed);
+        }
+        chosen.map_err(|reason| directory.error_of_split(split).map_or(Cause::NoRoute(reason), Cause::EmptySplit))
     }
 
-    /// Returns the fitness of the best other server, even if the call has no hold time.
-    pub(crate) fn best_other_than(&self, servers: &[ServerId]) -> Fitness {
-        self.with_choice(servers, |choice| self.router.directory.lock().alternative(self.datacenter(), choice, now()))
+    pub(super) fn waits_out_silence(&self) -> bool {
+        self.driver.plan.waits_out_silence && self.router.has_silent_server.load(Relaxed)
     }
 
-    pub(crate) fn waits_out_silence(&self) -> bool {
-        !self.is_ordered
-            && self.router.has_silent_server.load(Relaxed)
-            && self.driver.rules.policy.rules().upkeep().waits_out_silence
+    /// Keys and `FirstListed` have a documented order, which only a server's health changes.
+    pub(super) fn has_fixed_server(&self) -> bool {
+        self.key.is_some() || self.router.directory.lock().has_fixed_order()
     }
 
     pub(crate) fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T {
         use_budget(self.router.directory.lock().budget(self.datacenter()).unwrap_or(&mut RetryBudget::default()))
     }
 
-    /// Returns true if a server that could not connect onwards may have tried another datacenter, and not its leader.
-    /// No election helps then. A client need not know its datacenter's name, so a listed address in the error decides too.
-    fn may_be_for_other_datacenter(&self, error: &str) -> bool {
-        let directory = self.router.directory.lock();
-        // A change of the keyring goes to all datacenters, and some of them may have applied it.
-        self.driver.rules.persistence == Persistence::HoldAsRead && !self.request.repeatable
-            || datacenter_of(self.request.body).is_some_and(|named| named.to_str_lossy() != self.datacenter())
-                && !directory.has_server_named_in(self.datacenter(), error)
-    }
-
-    fn datacenter(&self) -> &str {
+    pub(super) fn datacenter(&self) -> &str {
         let (Destination::Datacenter(datacenter) | Destination::Server { datacenter, .. }) = self.to;
         datacenter
     }
@@ -400,76 +338,15 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     }
 
     fn remaining(&self, failure: &mut FailedAttempt) -> Remaining {
-        let RoutedCall { router, to, driver, .. } = self.0;
-        let Destination::Datacenter(datacenter) = *to else { return Remaining::Tried };
-        if failure.cause.is_not_connected()
-            && driver.rules.policy.rules().interpret(&failure.cause).fact == Fact::Refused
-            && self.0.may_be_for_other_datacenter(failure.cause.message())
-        {
-            return Remaining::Nothing;
-        }
-        let best = self.0.with_choice(&[], |choice| router.directory.lock().best_fitness(datacenter, choice, now()));
-        let skips_suspected = driver.attempts().is_past_hold();
-        let waits_out_silence = self.0.waits_out_silence();
-        let tried = driver.attempts().tried().to_vec();
-        let dialling = driver.attempts().overdue().map(|(server, _)| server);
-        let has_fixed_server = self.has_fixed_server();
-        let directory = router.directory.lock();
-        let untried = Choice {
-            avoid: &tried,
-            method: self.0.method,
-            group: self.0.group.load(Relaxed),
-            split: self.0.split(),
-            waits_out_silence,
-            skips_suspected,
-            dialling,
-            exclude: if skips_suspected { &tried } else { &[] },
-            ..Choice::default()
-        };
-        let has_other = directory.best_fitness(datacenter, untried, now()).is_some_and(Fitness::is_untried);
-        let remaining = match (best, &failure.server) {
-            (Some(Fitness::Down), _) => Remaining::Nothing,
-            // The retry of a write must not overtake a given-up write either.
-            (_, Some((id, _))) if self.0.is_ordered && directory.is_pinned(datacenter, *id) => Remaining::Tried,
-            _ if failure.cause.fact() == Fact::Refused && has_fixed_server => Remaining::Tried,
-            (_, Some((id, _))) if has_other && directory.is_behind(datacenter, *id) => Remaining::WithLeader,
-            (Some(Fitness::Fresh | Fitness::Refused), _) if has_other || !skips_suspected => Remaining::Healthy,
-            _ if has_other => Remaining::Untried,
-            _ => Remaining::Tried,
-        };
-        drop(directory);
-        if remaining == Remaining::Tried && self.0.is_final_in_split(&failure.cause) {
-            return Remaining::Nothing;
-        }
-        // Peers repeat a read after the text of a lost connection. If each attempt would wait, they are told that the datacenter is down.
-        let is_harmless = driver.rules.is_repeatable || failure.cause.is_unsent();
-        if remaining == Remaining::Nothing && !failure.cause.is_refused_or_closed() && is_harmless {
-            *failure = Cause::NoRoute(NoRoute::NoServer).into();
-        }
-        if !driver.rules.policy.holds_empty_list() && matches!(failure.cause, Cause::NoRoute(NoRoute::NoServer)) {
-            router.metrics.unavailable.increment(1);
-            tracing::debug!(datacenter, "a call fails at once, because no server of its datacenter is reachable");
-        }
-        remaining
+        self.0.remaining(failure)
     }
 
     fn can_hedge(&self) -> bool {
-        let (call, exchange) = *self;
-        let skips_suspected = call.is_last_hedge(1);
-        let alternative = call.with_choice(&[], |choice| {
-            call.router.directory.lock().alternative(call.datacenter(), Choice { skips_suspected, ..choice }, now())
-        });
-        // Suspicion is a guess, and does not override a health report: the suspected server may well be serving.
-        let is_none_serving = || {
-            let choice = Choice { method: call.method, group: call.group.load(Relaxed), ..Choice::default() };
-            call.router.directory.lock().alternative(call.datacenter(), choice, now()) >= Fitness::NotServing
-        };
-        exchange.can_hedge() && alternative < Fitness::Down && (!alternative.is_not_serving() || is_none_serving())
+        self.1.can_hedge() && self.0.can_hedge()
     }
 
-    /// Keys and `FirstListed` have a documented order, which only a server's health changes.
     fn has_fixed_server(&self) -> bool {
-        self.0.key.is_some() || self.0.router.directory.lock().has_fixed_order()
+        self.0.has_fixed_server()
     }
 
     fn can_send_again(&self) -> bool {
@@ -478,13 +355,13 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
 
     async fn pause(&self, time: Duration) -> bool {
         // A server's pushback may have set the pause of the service config, so a new server does not cut it short.
-        if self.0.driver.rules.policy.has_one_server() {
+        if self.0.driver.plan.is_direct {
             sleep(time).await;
             return false;
         }
         let listed = self.0.router.listed.notified();
         // A server may have been listed since the call has found none.
-        let is_listed = self.0.driver.attempts().made() == 0 && self.0.alternative_to(&[]) < Fitness::Down;
+        let is_listed = self.0.driver.attempts().count.made == 0 && self.0.alternative_to(&[]) < Fitness::Down;
         is_listed || timeout(time, listed).await.is_ok()
     }
 }

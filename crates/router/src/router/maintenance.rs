@@ -17,7 +17,7 @@ use tokio::{
 use super::{Inner, NetRpcCall, OpenRoute, consul::cut_off, now};
 use crate::{
     Cause, Outcome, Pick, Rebalance, Route,
-    policy::{NOT_SERVING, NOT_SERVING_KEY, Protocol},
+    policy::{NOT_SERVING, NOT_SERVING_KEY},
     pool::{PING, REAP_INTERVAL},
 };
 
@@ -94,13 +94,13 @@ pub(super) async fn run(inner: &Inner) {
                 directory.release_pins(now());
                 inner.has_silent_server.store(directory.has_silent_server(), Relaxed);
                 let mut pings = directory.trials(now());
-                if inner.policy.protocol() == Protocol::Service {
+                if inner.policy.upkeep().checks_health {
                     pings.extend(directory.health_checks(|server| inner.pool.has_session(server), now()));
                     // A ping does not run a handler, so its latency would flatter a slow server.
                     pings.iter_mut().for_each(|pick| directory.waits(pick));
                 }
                 jobs.extend(pings.into_iter().map(|pick| answers(inner, pick).map(drop).boxed()));
-                if inner.policy.rules().upkeep().rebalances {
+                if inner.policy.upkeep().rebalances {
                     jobs.extend(directory.rebalances(now()).into_iter().map(|due| rebalance(inner, due).boxed()));
                 }
             }
@@ -113,7 +113,7 @@ pub(super) async fn run(inner: &Inner) {
 
 /// Returns true if nothing has happened since the last tick, and nothing will become due before the next call.
 fn is_idle(inner: &Inner) -> bool {
-    if inner.policy.protocol() != Protocol::Service || inner.activity.take() {
+    if !inner.policy.upkeep().checks_health || inner.activity.take() {
         return false;
     }
     let is_connected = !inner.pool.sessions().is_empty();
@@ -148,7 +148,7 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
     };
     // The server may speak nothing but gRPC.
     #[cfg(feature = "grpc")]
-    if inner.policy.protocol() == Protocol::Service
+    if inner.policy.upkeep().checks_health
         && let has_session = inner.pool.has_session(&pick.server)
         && (!has_session || !of_grpc.is_empty())
         && let Some(probe) = inner.grpc.probe(&pick.server, of_grpc)

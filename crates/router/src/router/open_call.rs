@@ -14,7 +14,6 @@ use crate::{
     cause::Cause,
     directory::{Finished, Origin, Pick},
     liveness::now,
-    policy::Protocol,
     pool::Pooled,
     status::{Code, FinalStatus},
 };
@@ -56,7 +55,7 @@ impl OpenCall {
             pick: attempt.pick.copy(),
             call_began: attempt.call.driver.began,
             deadline: None,
-            judges_server: attempt.call.driver.rules.policy.protocol() == Protocol::Service,
+            judges_server: attempt.plan().follows_final_status,
             has_messages: false,
             is_server_stopping: false,
             session: Weak::new(),

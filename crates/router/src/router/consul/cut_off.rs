@@ -3,17 +3,18 @@ use std::{collections::BTreeMap, future::pending, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proconsul_msgpack::{GoStr, Wire, from_slice};
+use proconsul_msgpack::{GoStr, from_slice};
 use tokio::{
     sync::{Notify, futures::OwnedNotified},
     time::sleep,
 };
 
 use crate::{
-    Call, Cause, Outcome, Outgoing, Peer, Pick, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME,
+    Call, Cause, Outcome, Peer, Pick, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME,
     directory::Choice,
     liveness::{Liveness, Standing, now},
-    router::{Inner, NetRpcCall, record::outcome_of},
+    policy::ServerEffect,
+    router::{Inner, NetRpcCall},
 };
 
 /// The call of a leader check. Every server handles it itself, without a token and outside its rate limits. Its request is
@@ -30,31 +31,11 @@ pub const LEADER_CHECK: Call<'static> = Call {
 pub fn has_leader(result: &Result<Bytes, Cause>) -> Option<bool> {
     match result {
         Ok(reply) => from_slice::<GoStr>(reply).ok().map(|address| !address.is_empty()),
-        Err(cause) => matches!(outcome_of(cause, TRIAL_TIME), Outcome::Failed | Outcome::Frozen).then_some(false),
+        Err(cause) => {
+            matches!(ServerEffect::of(cause), ServerEffect::NoResponse | ServerEffect::Late | ServerEffect::Frozen)
+                .then_some(false)
+        }
     }
-}
-
-/// The writes that no server forwards to the primary datacenter. Writes of ACLs and config entries may go there.
-const LOCAL_WRITES: [&str; 7] = [
-    "Catalog.Deregister",
-    "Catalog.Register",
-    "Coordinate.Update",
-    "KVS.Apply",
-    "PreparedQuery.Apply",
-    "Session.Apply",
-    "Txn.Apply",
-];
-
-/// The datacenter in a request's body; all other fields are skipped.
-#[derive(Wire, Default)]
-struct Addressee {
-    datacenter: GoStr,
-}
-
-/// Returns true if a server is sure to forward this write only to the leader of its own datacenter.
-pub(crate) fn goes_to_local_leader(write: &Outgoing<'_>, server: &Peer) -> bool {
-    let is_local = |to: Addressee| to.datacenter.is_empty() || to.datacenter.to_str_lossy() == *server.datacenter;
-    LOCAL_WRITES.contains(&write.method) && from_slice(write.body).is_ok_and(is_local)
 }
 
 /// A signal for each server at which reads or streams wait.
@@ -145,26 +126,5 @@ impl Inner {
             sleep(TRIAL_PAUSE_MIN).await;
         }
         Cause::Unlisted
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_local_method_for_the_servers_own_datacenter_goes_to_its_leader() {
-        let address = ([127, 0, 0, 1], 1).into();
-        let server = Peer { datacenter: "dc1".into(), name: "s1".into(), address, use_tls: false };
-        for (method, body, expected) in [
-            ("KVS.Apply", &b"\x82\xa2Op\xa3set\xaaDatacenter\xa3dc1"[..], true),
-            ("KVS.Apply", b"\x80", true),
-            ("KVS.Apply", b"\x81\xaaDatacenter\xa3dc2", false),
-            ("KVS.Apply", b"\x81", false),
-            ("ConfigEntry.Apply", b"\x81\xaaDatacenter\xa3dc1", false),
-        ] {
-            let write = Outgoing { method, body, ..Outgoing::default() };
-            assert_eq!(goes_to_local_leader(&write, &server), expected, "{method} {body:?}");
-        }
     }
 }

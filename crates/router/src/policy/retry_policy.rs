@@ -66,7 +66,7 @@ impl RetryPolicy {
         Self { initial_backoff: initial, max_backoff: max.min(BACKOFF_MAX), multiplier, ..self }
     }
 
-    pub(crate) fn covers(&self, code: Code) -> bool {
+    pub(super) fn covers(&self, code: Code) -> bool {
         code != Code::Ok && self.codes & 1 << code as u32 != 0
     }
 

@@ -1,0 +1,143 @@
+//! When a call's next attempt is due, and for how long the call is retried.
+use std::time::{Duration, Instant};
+
+use crate::{
+    Backoff, RetryPolicy,
+    cause::Pushback,
+    policy::{CallPlan, Classification},
+};
+
+/// Backoff between the hedged requests of a call that have failed beside a suspected attempt.
+const HEDGING_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(8) };
+/// Steps of that backoff for an error or a refusal, which is more likely to recur than a lost connection.
+const STEPS_OF_RESPONSE: u32 = 4;
+/// Hold times that a blocking query must have waited at a server for that server to count as working.
+const HOLDS_OF_WORKING_SERVER: u32 = 2;
+
+/// The time for which a failing call is retried.
+#[derive(Clone, Copy, Debug)]
+enum Hold {
+    NotBegun,
+    Running { since: Instant },
+}
+
+#[derive(Debug)]
+pub(crate) struct Schedule {
+    /// Beginning of the call's first attempt.
+    began: Instant,
+    /// Start of the call, or end of its latest pause.
+    pub(crate) round_began: Instant,
+    /// Beginning of the latest attempt, as far as the failures show it.
+    attempted_at: Instant,
+    hold: Hold,
+    /// Pauses between rounds so far.
+    pauses: u32,
+    /// Backoffs of the user's retry policy or of a watch, since the call's beginning, or since a server's pushback.
+    backoffs: u32,
+    /// Steps of [`HEDGING_BACKOFF`] so far.
+    hedge_steps: u32,
+    /// The backoff that the user's retry policy demands before the next hedged request.
+    pub(super) hedge_backoff: Option<Duration>,
+}
+
+impl Schedule {
+    pub(super) fn new(began: Instant) -> Self {
+        let (round_began, attempted_at, hold) = (began, began, Hold::NotBegun);
+        Self { began, round_began, attempted_at, hold, pauses: 0, backoffs: 0, hedge_steps: 0, hedge_backoff: None }
+    }
+
+    /// Starts afresh, like the next query of a watch, if a blocking query has waited at a working server since its last failure.
+    /// Returns true if so.
+    pub(super) fn restart_after_wait(&mut self, plan: &CallPlan<'_>, now: Instant) -> bool {
+        let has_waited =
+            now.saturating_duration_since(self.attempted_at) > plan.hold.saturating_mul(HOLDS_OF_WORKING_SERVER);
+        if has_waited {
+            (self.hold, self.pauses, self.backoffs) = (Hold::NotBegun, 0, 0);
+        }
+        has_waited
+    }
+
+    /// Notes a failure that is to be retried. The first one begins the hold time.
+    pub(super) fn failed(&mut self, class: &Classification, now: Instant) {
+        if let Hold::NotBegun = self.hold {
+            self.hold = Hold::Running { since: if class.counts_first_attempt { self.attempted_at } else { now } };
+        }
+        self.attempted_at = now;
+    }
+
+    /// Returns the time for which a call with this failure is still retried.
+    pub(super) fn hold_left(&self, plan: &CallPlan<'_>, class: &Classification, now: Instant) -> Duration {
+        let since = if let Hold::Running { since } = self.hold { since } else { now };
+        let query_time = plan.timeout.filter(|_| class.holds_query).unwrap_or_default();
+        let query_time_left = query_time.saturating_sub(since.saturating_duration_since(self.began));
+        class.hold.max(query_time_left).saturating_sub(now.saturating_duration_since(since))
+    }
+
+    /// Ends a round of attempts, and returns the pause before the next round. `None`: the hold time is over.
+    pub(super) fn pause(
+        &mut self,
+        plan: &CallPlan<'_>,
+        class: &Classification,
+        now: Instant,
+        random: u64,
+    ) -> Option<Duration> {
+        let hold_left = self.hold_left(plan, class, now);
+        let pause = class.backoff.pause(self.pauses.saturating_add(1), random).min(hold_left);
+        if hold_left.is_zero() || pause == hold_left && !class.shortens_last_pause {
+            return None;
+        }
+        (self.pauses, self.attempted_at) = (self.pauses.saturating_add(1), now + pause);
+        Some(pause)
+    }
+
+    /// Returns the pause of a watch that has failed more often than another call could.
+    pub(super) fn watch_backoff(&mut self, plan: &CallPlan<'_>, random: u64) -> Duration {
+        self.backoffs = self.backoffs.saturating_add(1);
+        plan.backoff.pause(self.backoffs, random)
+    }
+
+    /// Returns the pause after a status that the user's policy lists: the server's pushback, or else the policy's backoff.
+    pub(super) fn policy_backoff(&mut self, retry: &RetryPolicy, pushback: Option<Pushback>, random: u64) -> Duration {
+        if let Some(Pushback::RetryAfter(pause)) = pushback {
+            self.backoffs = 0;
+            return pause;
+        }
+        self.backoffs += 1;
+        retry.backoff_after(self.backoffs - 1, random)
+    }
+
+    /// Begins the retry after that pause. If it finds no server, it has the whole hold time.
+    pub(super) fn retry_by_policy(&mut self, now: Instant) {
+        (self.round_began, self.attempted_at, self.hold, self.pauses) = (now, now, Hold::NotBegun, 0);
+    }
+
+    /// Notes that a hedged request has failed. `is_response`: it has got an error or a refusal.
+    pub(super) fn hedge_failed(&mut self, is_response: bool) {
+        self.hedge_steps += if is_response { STEPS_OF_RESPONSE } else { 1 };
+    }
+
+    /// Returns the pause after which a hedged request may start beside suspected attempts.
+    pub(super) fn hedge_pause(&mut self, random: impl FnOnce() -> u64) -> Duration {
+        match (self.hedge_backoff.take(), self.hedge_steps) {
+            (Some(backoff), _) => backoff,
+            (None, 0) => Duration::ZERO,
+            (None, steps) => HEDGING_BACKOFF.pause(steps, random()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hedged_request_waits_longer_after_an_error_than_after_a_lost_connection() {
+        for (failures, millis) in
+            [(&[][..], 0), (&[false], 100), (&[false, false], 200), (&[true], 800), (&[true; 3], 8000)]
+        {
+            let mut schedule = Schedule::new(Instant::now());
+            failures.iter().for_each(|is_response| schedule.hedge_failed(*is_response));
+            assert_eq!(schedule.hedge_pause(|| 0), Duration::from_millis(millis), "{failures:?}");
+        }
+    }
+}
