@@ -16,9 +16,10 @@ use crate::{
     measure::{GOGC_FOR_CPU, Process, build_go},
 };
 
-const CLIENTS: [(System, &str); 4] = [
+const CLIENTS: [(System, &str); 5] = [
     (System::ProconsulRpc, "grpc"),
     (System::ProconsulRpc, "netrpc"),
+    (System::ProconsulRpc, "grpc-latency-and-load"),
     (System::Tonic, "grpc"),
     (System::GrpcGo, "grpc"),
 ];

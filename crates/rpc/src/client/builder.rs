@@ -402,7 +402,7 @@ impl ClientBuilder {
     /// Sets how long a call waits for a usable server after its first failure, like gRPC's wait-for-ready. The default is 7 s. Raise it if
     /// all servers can be down for longer during a restart.
     ///
-    /// With zero, a call to a server that refuses connections fails at once, and only a
+    /// With zero, a call fails at once if all its servers refuse connections, and only a
     /// [`RetryPolicy`](crate::RetryPolicy) retries a call that was sent.
     ///
     /// ```

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use clap::ValueEnum;
-use proconsul_rpc::{TypedError, is_server_fault};
+use proconsul_rpc::{Balance, TypedError, is_server_fault};
 use tokio::{
     runtime::Runtime,
     task::JoinSet,
@@ -32,6 +32,8 @@ const PAYLOAD: &[u8] = &[7; 100];
 pub enum Protocol {
     Grpc,
     Netrpc,
+    /// gRPC with `Balance::LatencyAndLoad` in place of the default.
+    GrpcLatencyAndLoad,
 }
 
 #[derive(Clone, Copy)]
@@ -63,6 +65,9 @@ impl Client {
         let builder = proconsul_rpc::Client::builder().servers(servers);
         Ok(match (system, protocol) {
             (System::ProconsulRpc, Protocol::Grpc) => Self::Grpc(builder.build().await?.channel().repeatable()),
+            (System::ProconsulRpc, Protocol::GrpcLatencyAndLoad) => {
+                Self::Grpc(builder.balance(Balance::LatencyAndLoad).build().await?.channel().repeatable())
+            }
             (System::ProconsulRpc, Protocol::Netrpc) => {
                 // A declared error is an answer, unless the client knows better.
                 let fault = LookupError::NoDatabase.to_string();
