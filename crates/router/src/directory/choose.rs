@@ -340,7 +340,7 @@ impl ServerList {
         self.count_attempt(at, choice.method);
         if let Some(at) = turn_of {
             self.servers[at].turn.take(&mut self.clock);
-            self.leave_outliers_turns_to_others(at);
+            self.count_inherited_turn(at);
         }
         if choice.key.is_none() && balance == Balance::StickyWrites {
             // Sticky calls do not return to a server that has asked them to leave. After a guess, they do.

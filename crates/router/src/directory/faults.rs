@@ -117,8 +117,7 @@ impl FaultChange {
 pub(crate) struct Faults {
     /// Moving average of the finished calls, in which a fault is 1. `None`: no call has finished.
     rate: Option<f64>,
-    /// The latest call that has finished was no fault, so the server may inherit the turns of outliers.
-    is_answering: bool,
+    is_latest_a_fault: bool,
     pub(super) outlier: Option<Outlier>,
     /// Time of the latest lost connection that has counted as a fault.
     lost_at: Option<Instant>,
@@ -274,19 +273,26 @@ impl ServerList {
         }
     }
 
-    /// Leaves the turns of outliers to the servers that answer, unless the server that has just had its turn is one of those. If it fails or
-    /// hangs too, it would otherwise get more calls than under plain round robin until its own ejection.
-    pub(super) fn leave_outliers_turns_to_others(&mut self, at: usize) {
-        if self.servers[at].faults.is_answering {
-            return;
-        }
-        let mut weight_of = |counts: fn(&Faults) -> bool| -> u64 {
-            let servers = self.active().iter().filter(|listed| listed.takes_calls() && counts(&listed.faults));
+    /// Notes that the server in this position has had a turn, and by that a part of the outliers' turns.
+    ///
+    /// A failing server must not keep those, or it would get more calls than under plain round robin. But a server that hangs shows
+    /// its fault only later. So each server owes what it has inherited: an answer cancels that debt, and a fault collects it.
+    pub(super) fn count_inherited_turn(&mut self, at: usize) {
+        let id = self.servers[at].id;
+        let mut weight_of = |counts: &dyn Fn(&Listed) -> bool| -> u64 {
+            let servers = self.active().iter().filter(|listed| counts(listed) && listed.takes_calls());
             servers.map(|listed| u64::from(listed.turn.weight)).sum()
         };
-        let outliers = weight_of(|faults| faults.outlier.is_some());
-        let answering = weight_of(|faults| faults.is_answering);
-        self.servers[at].turn.forgo(outliers, answering);
+        let outliers = weight_of(&|listed| listed.faults.outlier.is_some());
+        if outliers == 0 {
+            return;
+        }
+        let answering = weight_of(&|listed| listed.id != id && !listed.faults.is_latest_a_fault);
+        let Listed { turn, faults, .. } = &mut self.servers[at];
+        turn.inherit(outliers, answering);
+        if faults.is_latest_a_fault {
+            turn.settle(true);
+        }
     }
 
     /// Learns from an attempt that has finished. `is_unavailable`: it counts towards moving sticky calls.
@@ -330,7 +336,8 @@ impl ServerList {
         let (was_marked, was_unavailable) = (faults.is_marked(), faults.unavailable_since.is_some());
         let earlier_rate = faults.rate.unwrap_or_default();
         faults.rate = Some(earlier_rate + (f64::from(u8::from(is_fault)) - earlier_rate) * FAULT_WEIGHT);
-        faults.is_answering = !is_fault;
+        faults.is_latest_a_fault = is_fault;
+        listed.turn.settle(is_fault);
         faults.proxy_failures_in_a_row =
             if origin == Origin::PossibleProxy { faults.proxy_failures_in_a_row.saturating_add(1) } else { 0 };
         faults.count_for_sticky_calls(status.code, is_fault, is_unavailable, began, now);
@@ -371,12 +378,6 @@ impl ServerList {
             } else if listed.id == id {
                 is_new = faults.outlier.is_none();
                 faults.outlier = Some(Outlier::after_fault(faults.outlier, now));
-            }
-        }
-        if is_new {
-            // A sibling with calls in flight may be hanging. It inherits the outlier's turns only once it has answered again.
-            for listed in &mut self.servers {
-                listed.faults.is_answering &= listed.load.in_flight == 0 && listed.usage.waiting == 0;
             }
         }
         is_new

@@ -1,6 +1,9 @@
 //! Weighted round robin by stride scheduling, for the splits of a list and for the servers of a priority.
 use fastrand::Rng;
 
+/// Most turns that are given back at once.
+const INHERITED_TURNS_MAX: u128 = 64;
+
 /// A place in a weighted round robin. Whoever is due first gets the call, and is due again after a stride that is inverse to its weight.
 /// So the weights 2 and 1 give `a a b a a b`.
 #[derive(Clone, Copy, Debug)]
@@ -8,11 +11,13 @@ pub(crate) struct Turn {
     pub(crate) weight: u32,
     /// A time on the virtual clock of the round robin. Zero: the turn has not been scheduled.
     pub(crate) due: u128,
+    /// Time on that clock which it has gained from the absence of others, and may have to give back.
+    inherited: u128,
 }
 
 impl Default for Turn {
     fn default() -> Self {
-        Self { weight: 1, due: 0 }
+        Self { weight: 1, due: 0, inherited: 0 }
     }
 }
 
@@ -45,9 +50,17 @@ impl Turn {
         self.due = *clock + self.stride();
     }
 
-    /// Postpones the next turn, so that its share does not grow while others are away. `absent` is their weight, and `heirs` is the weight
-    /// of those who take over their turns. With one of each, `a b c a b c` becomes `a a c a a c` instead of `a c a c`.
-    pub(crate) fn forgo(&mut self, absent: u64, heirs: u64) {
-        self.due += (self.stride() * u128::from(absent)).checked_div(heirs.into()).unwrap_or(0);
+    /// Notes by how much this turn has come too early because others are away. `absent` is their weight, and `heirs` is the weight of
+    /// those who could take over their turns.
+    pub(crate) fn inherit(&mut self, absent: u64, heirs: u64) {
+        let early = (self.stride() * u128::from(absent)).checked_div(heirs.into()).unwrap_or(0);
+        self.inherited = (self.inherited + early).min(self.stride() * INHERITED_TURNS_MAX);
+    }
+
+    /// Keeps the inherited turns, or gives them back by postponing the next turn. With one absent and one heir, giving each of them
+    /// back turns `a b c a b c` into `a a c a a c` instead of `a c a c`.
+    pub(crate) fn settle(&mut self, gives_back: bool) {
+        let inherited = std::mem::take(&mut self.inherited);
+        self.due += if gives_back { inherited } else { 0 };
     }
 }

@@ -308,8 +308,13 @@ impl Run {
         if let (Some(least), Some(most)) = (counts.first(), counts.last()) {
             // The turns that a slow or hanging server loses go to random others. A gRPC server looks slow while streams wait for its headers.
             let has_late_headers = plan.system == System::Grpc && self.asks.contains(&Ask::Stream);
-            let has_lottery =
-                plan.balance == Balance::LatencyAndLoad && (equal.len() < servers.len() || has_late_headers);
+            let has_different_lengths = self.asks.iter().any(|ask| !matches!(ask, Ask::Hit | Ask::Miss));
+            let has_lottery = match plan.balance {
+                Balance::LatencyAndLoad => equal.len() < servers.len() || has_late_headers,
+                // As in gRFC A48, a random server takes the turn of a server that has more calls in flight, such as longer ones.
+                Balance::LeastRequest => plan.callers > 1 && (equal.len() < servers.len() || has_different_lengths),
+                _ => false,
+            };
             let allowed = ROUNDING + if has_lottery { 5.0 * (*most as f64).sqrt() } else { 0.0 };
             require((most - least) as f64 <= allowed, Invariant::EqualServersGetEqualShares, &counts)?;
         }
