@@ -21,9 +21,10 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// its last ping, up to twice this time.
 ///
 /// A write may stall for the keepalive's interval and this time together, because a link that narrows or drops out stalls
-/// it too. Without a keepalive, or with another value, this time alone is the limit.
+/// it too. Without a keepalive, or with a value below the default, this time alone is the limit.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest time that a stream started by this side may stay unacknowledged; after it, the session ends.
+/// Longest time that a stream started by this side may stay unacknowledged; after it, the stream is reset. A session
+/// without a keepalive ends instead, if the peer has sent nothing in that time.
 pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(75);
 /// Longest time that a stream may stay half-closed after this side finished it; after it, the stream is reset.
 pub const STREAM_CLOSE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -125,5 +126,10 @@ impl Config {
     /// Returns the receive window of a new stream.
     pub(crate) fn window(&self) -> u32 {
         self.window_bytes.max(INITIAL_WINDOW_BYTES)
+    }
+
+    /// Returns the time that the peer is assumed to wait for a pong. It may have the default, however patient this side is.
+    pub(crate) fn peer_timeout(&self) -> Duration {
+        self.write_timeout.min(WRITE_TIMEOUT)
     }
 }

@@ -50,7 +50,7 @@ pub enum SessionError {
     /// A keepalive ping was not answered, and no other input came either.
     #[error("no response to a keepalive ping")]
     KeepaliveTimeout,
-    /// The peer did not acknowledge a stream in time.
+    /// The peer of a session without a keepalive has sent nothing for the open timeout of a stream.
     #[error("the peer did not acknowledge stream {0} in time")]
     OpenTimeout(StreamId),
     /// The connection took no bytes for too long (see [`crate::WRITE_TIMEOUT`]).

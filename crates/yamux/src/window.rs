@@ -81,6 +81,12 @@ impl RecvWindow {
         self.held
     }
 
+    /// Returns true if the peer may send nothing more.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn is_used_up(self) -> bool {
+        self.granted == 0
+    }
+
     /// Returns the held bytes, and the bytes that the peer may still send.
     pub(crate) fn outstanding(self) -> u32 {
         self.granted + self.held

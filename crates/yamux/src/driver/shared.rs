@@ -8,6 +8,7 @@ mod wakers; // tasks that wait for the same event
 use super::OUTPUT_WRITERS_MAX;
 use super::batch::Parts;
 use crate::config::{Config, Side};
+use crate::deadlines::Deadlines;
 use crate::error::OpenError;
 use crate::session::{PingId, Session, StreamKey};
 use bytes::{Bytes, BytesMut};
@@ -50,6 +51,7 @@ impl Shared {
             last_output_bytes: 0,
             writing: 0,
             exchanges: exchanges::Exchanges::default(),
+            blocked: Deadlines::default(),
             phase: Phase::Running,
         })))
     }
@@ -104,6 +106,8 @@ struct Cell {
     is_finished: bool,
     /// The stream was reset by either side, or its session ended.
     is_reset: bool,
+    /// This side has reset the stream at its open timeout or its close timeout.
+    is_overdue: bool,
     exchange: exchanges::Exchange,
     /// See [`super::Stream::lend`].
     #[expect(clippy::box_collection, reason = "few streams have a loan, and the others pay for one pointer")]
@@ -119,6 +123,7 @@ impl Cell {
             input: BytesMut::new(),
             is_finished: false,
             is_reset: false,
+            is_overdue: false,
             exchange: exchanges::Exchange::default(),
             lent: None,
             reader: None,
@@ -163,6 +168,8 @@ pub(super) struct Inner {
     /// Bytes that the driver took from the session's output and has not written yet.
     pub(super) writing: usize,
     exchanges: exchanges::Exchanges,
+    /// Dropped streams whose peers have used up their windows, with the times of their resets.
+    blocked: Deadlines,
     phase: Phase,
 }
 

@@ -15,9 +15,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// `ConnectionAborted` when the session ended; earlier data can be read first. A write takes as many bytes as the stream's window
 /// and its [turn in the output](crate::OUTPUT_WRITERS_MAX) have room for; a flush returns at once. Shutting down sends FIN and leaves the reading half open.
 ///
-/// Dropping a stream finishes it; [`reset`](Self::reset) cuts it off. As with a TCP socket, a dropped stream is also
-/// reset if it has unread data or receives more, so that the peer's writes fail. A Go peer then discards what it has
-/// not read yet. To avoid that, shut the stream down and read it to its end.
+/// Dropping a stream finishes it, and discards its unread and later data; [`reset`](Self::reset) cuts it off. A dropped
+/// stream is reset half a second after the peer has used up its window, so that the peer's writes fail. A Go peer then
+/// discards what it has not read yet.
 #[derive(Debug)]
 pub struct Stream {
     shared: Shared,

@@ -114,6 +114,11 @@ impl<T> Session<T> {
         self.remove(stream);
     }
 
+    /// Returns true if the peer has not finished a stream, and has no window left on it.
+    pub(crate) fn is_peer_blocked(&self, stream: super::StreamKey) -> bool {
+        self.stream(stream).is_some_and(|stream| stream.state.can_receive() && stream.recv.is_used_up())
+    }
+
     /// Returns true while the peer has not acknowledged a stream that this side started.
     pub(crate) fn is_unacknowledged(&self, stream: super::StreamKey) -> bool {
         self.stream(stream).is_some_and(|stream| stream.unacked)

@@ -5,7 +5,7 @@ use crate::error::SessionError;
 use crate::frame::{Flags, Kind};
 use std::time::{Duration, Instant};
 
-/// Part of the keepalive interval or of the write timeout, whichever is shorter, by which the peer's next ping may be late.
+/// Part of the keepalive interval or of the peer's timeout, whichever is shorter, by which the peer's next ping may be late.
 const PING_GRACE_PART: u32 = 10;
 
 /// State of the keepalive.
@@ -43,37 +43,47 @@ impl<T> Session<T> {
         if self.over.is_some() {
             return None;
         }
-        let keepalive = self.keepalive.map(|keepalive| keepalive.at);
-        earliest(keepalive, earliest(self.opens.next(), self.closes.next()))
+        earliest(self.next_keepalive_check(), earliest(self.opens.next(), self.closes.next()))
     }
 
-    /// Handles the timeouts that are due at `now`: pings a silent peer, and resets streams that have waited for the peer's FIN
-    /// for [`crate::Config::stream_close_timeout`]; their `T` is dropped.
+    /// The timeout may be longer than the interval, so a ping that has been answered must not delay the next one.
+    #[inline]
+    fn next_keepalive_check(&self) -> Option<Instant> {
+        match self.keepalive? {
+            Keepalive { at, phase: Phase::Pinged { sent, .. } } if self.last_input >= sent => {
+                Some(at.min(sent + self.config.keepalive_interval?))
+            }
+            Keepalive { at, .. } => Some(at),
+        }
+    }
+
+    /// Handles the timeouts that are due at `now`: pings a silent peer, and resets the streams that have waited too long
+    /// for the peer's ACK or FIN; their `T` is dropped.
     ///
     /// Pass all received bytes to the session first. Otherwise the keepalive misses them and may end the session.
     ///
     /// # Errors
-    /// The session is over: no input came for the write timeout and three round trips after a keepalive ping ([`SessionError::KeepaliveTimeout`]), or
-    /// the peer did not acknowledge a stream ([`SessionError::OpenTimeout`]).
+    /// The session is over, because the peer is silent: [`SessionError::KeepaliveTimeout`] or, without a keepalive,
+    /// [`SessionError::OpenTimeout`].
     pub fn handle_timeout(&mut self, now: Instant) -> Result<(), SessionError> {
         self.clock = now;
         if let Some(error) = self.over {
             return Err(error);
         }
+        self.keep_alive(now)?;
         while let Some(key) = self.opens.pop_due(now) {
-            if let Some(stream) = self.stream(key).filter(|_| waits_for_ack(&self.streams, key)) {
-                let id = stream.id;
+            let Some(id) = self.stream_id(key).filter(|_| waits_for_ack(&self.streams, key)) else { continue };
+            if self.keepalive.is_none() && Some(now - self.last_input) >= self.config.stream_open_timeout {
                 return Err(self.end(SessionError::OpenTimeout(id)));
             }
+            self.reset(key);
         }
         while let Some(key) = self.closes.pop_due(now) {
-            if let Some(stream) = self.stream(key).filter(|_| waits_for_fin(&self.streams, key)) {
-                let id = stream.id;
-                self.control(Kind::WindowUpdate, Flags::RST, id.0, 0);
-                self.remove(key);
+            if waits_for_fin(&self.streams, key) {
+                self.reset(key);
             }
         }
-        self.keep_alive(now)
+        Ok(())
     }
 
     /// Sets the session's clock. Close timeouts count from the latest time passed to any method: call this before
@@ -136,11 +146,8 @@ impl<T> Session<T> {
     /// On a narrow link, the sender's keepalive ping waits behind its data in buffers that it cannot see, and a window update
     /// may not be due for minutes. The sign is an empty update, because a peer that hears nothing sends pings too.
     pub(super) fn confirm_reading(&mut self, stream: StreamKey) {
-        if self.keepalive.is_none() {
-            return;
-        }
         // The sender may have pinged just after this frame began.
-        let (now, silence_max) = (self.clock, self.config.write_timeout / 2);
+        let (now, silence_max) = (self.clock, self.config.peer_timeout() / 2);
         if now.saturating_duration_since(self.transfers().last_output) >= silence_max
             && let Some(id) = self.stream_id(stream)
         {
@@ -155,9 +162,10 @@ impl<T> Session<T> {
     #[inline]
     pub(crate) fn has_missed_keepalive(&self, now: Instant) -> bool {
         let (Some(keepalive), Some(interval)) = (&self.keepalive, self.config.keepalive_interval) else { return false };
-        keepalive.at <= now
-            && now.saturating_duration_since(self.last_sign_of_life())
-                >= interval.saturating_add(self.config.write_timeout / 2)
+        // The part of this side's wait for a pong that exceeds the peer's does not count.
+        let excess = || self.config.write_timeout - self.config.peer_timeout();
+        (keepalive.at <= now || matches!(keepalive.phase, Phase::Pinged { .. }) && keepalive.at - now <= excess())
+            && now - self.last_sign_of_life() >= interval.saturating_add(self.config.peer_timeout() / 2)
     }
 
     /// Postpones the keepalive after a ping of the peer. A Go peer pings one interval after its last pong, so a ping of this side
@@ -170,12 +178,12 @@ impl<T> Session<T> {
     }
 
     fn ping_grace(&self) -> Duration {
-        self.config.keepalive_interval.unwrap_or_default().min(self.config.write_timeout) / PING_GRACE_PART
+        self.config.keepalive_interval.unwrap_or_default().min(self.config.peer_timeout()) / PING_GRACE_PART
     }
 
     fn keep_alive(&mut self, now: Instant) -> Result<(), SessionError> {
         let (Some(keepalive), Some(interval)) = (self.keepalive, self.config.keepalive_interval) else { return Ok(()) };
-        if now < keepalive.at {
+        if self.next_keepalive_check() > Some(now) {
             return Ok(());
         }
         let next_ping = self.last_input + interval;

@@ -43,13 +43,13 @@ impl<T> Session<T> {
     }
 
     /// Returns the longest time without write progress, if the keepalive decides it. That is so unless the session has
-    /// no keepalive, or the user has changed `write_timeout`.
+    /// no keepalive, or the user has shortened `write_timeout`.
     ///
     /// A stalled write does not show that the peer has stopped reading: after a link has narrowed or dropped out, TCP
     /// takes nothing until it has delivered the bytes in flight. The limit also holds for a peer that sends all the time.
     #[doc(hidden)]
     pub fn stall_limit(&self, write_timeout: Duration) -> Option<Duration> {
-        self.keepalive_time().filter(|_| write_timeout == WRITE_TIMEOUT).map(|time| time.max(write_timeout))
+        self.keepalive_time().filter(|_| write_timeout >= WRITE_TIMEOUT).map(|time| time.max(write_timeout))
     }
 
     /// Returns the latest time at which the peer sent bytes, or took bytes that had waited for it.

@@ -24,7 +24,7 @@ impl Inner {
             // An end of input need not follow the peer's last frame: a standard output, for example, stays open.
             is_closing: self.is_closing() || self.session.is_remote_drained(),
             begins_exchange: self.exchanges.has_begun(),
-            timeout: earliest(self.session.poll_timeout(), self.exchanges.timeout()),
+            timeout: earliest(self.session.poll_timeout(), earliest(self.exchanges.timeout(), self.blocked.next())),
         }
     }
 
@@ -79,9 +79,13 @@ impl Inner {
             self.doubt(now);
         }
         self.reset_cancelled(now);
+        while let Some(key) = self.blocked.pop_due(now) {
+            self.session.reset(key);
+        }
         if self.session.streams() < streams {
             for (_, cell) in &mut self.cells {
                 if self.session.state(cell.key).is_none() {
+                    cell.is_overdue |= !cell.is_reset && !cell.is_finished;
                     cell.mark_reset();
                 }
             }
@@ -115,10 +119,8 @@ impl Inner {
                     if let Some(reader) = cell.reader.take() {
                         readers.push(reader);
                     }
-                } else if !bytes.is_empty() {
-                    // The handle is gone, so the writer would wait for a window that nobody grants.
-                    self.session.reset(stream);
-                    self.wake_openers();
+                } else if !more {
+                    self.reset_if_blocked(stream, now);
                 }
             }
             Event::Writable(stream) => {

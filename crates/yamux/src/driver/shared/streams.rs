@@ -7,8 +7,14 @@ use crate::session::StreamKey;
 use bytes::{Buf, Bytes, BytesMut};
 use std::io::{self, IoSlice};
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::io::ReadBuf;
+
+/// Time that a blocked peer has to read the reply on a dropped stream, before a reset makes Go's yamux discard it. Go's
+/// HTTP server delays the reset of a socket by the same time.
+const RESET_DELAY: Duration = Duration::from_millis(500);
+
+const OVERDUE: &str = "the yamux stream was reset, because the peer did not acknowledge or close it in time";
 
 impl Cell {
     /// Returns the position of the loan whose rest is the last of `parts`, and the lent bytes.
@@ -33,6 +39,7 @@ impl Cell {
     fn error(&self, is_over: bool) -> io::Error {
         match self.exchange.unread {
             Some(cause) => unread(cause),
+            None if self.is_overdue => io::Error::new(io::ErrorKind::ConnectionReset, OVERDUE),
             None if is_over => over(),
             None => was_reset(),
         }
@@ -233,7 +240,7 @@ impl Inner {
     }
 
     /// Drops a stream's handle. The stream is finished if it was not, and stays until the peer finishes too or the close timeout
-    /// ends. If it has unread data, it is also reset, as a TCP socket is (RFC 1122, 4.2.2.13).
+    /// ends. Its unread and later data is discarded, and gives the peer no new window.
     pub(in crate::driver) fn drop_handle(&mut self, id: CellId, now: Instant) {
         let Some(cell) = self.cells.try_remove(id) else { return };
         self.output_waiters.retain(|(waiting, _)| *waiting != id);
@@ -243,11 +250,17 @@ impl Inner {
         if self.is_running() && !cell.is_reset {
             self.session.advance(now);
             self.session.finish(cell.key);
-            if !cell.input.is_empty() && !cell.is_finished {
-                self.session.reset(cell.key);
-            }
+            self.reset_if_blocked(cell.key, now);
             self.wake_openers();
             self.wake_driver();
+        }
+    }
+
+    /// Schedules the reset of a dropped stream, if its peer's writer would wait for a window that nobody grants.
+    pub(super) fn reset_if_blocked(&mut self, key: StreamKey, now: Instant) {
+        let Self { session, blocked, .. } = self;
+        if session.is_peer_blocked(key) {
+            blocked.push(now + RESET_DELAY, key, session.streams(), |key| session.state(key).is_some());
         }
     }
 }

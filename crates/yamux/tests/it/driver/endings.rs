@@ -245,6 +245,31 @@ async fn a_writer_learns_that_its_reader_was_dropped() {
     }
 }
 
+/// Go's yamux discards a stream's buffer at a reset.
+#[tokio::test(start_paused = true)]
+async fn a_dropped_stream_is_reset_only_when_its_peer_has_been_blocked_for_a_while() {
+    const WINDOW: u32 = 256 * 1024;
+    for (before, after) in [(3, 0), (2, 1), (100_000, 100_000), (WINDOW, 0), (3, WINDOW - 3)] {
+        let (mut peer, (_control, mut incoming, _task)) = by_hand(1 << 20);
+        send(&mut peer, Kind::Data, Flags::SYN, 1, before).await;
+        peer.write_all(&content(0, before as usize)).await.unwrap();
+        let mut stream = soon(incoming.accept()).await.unwrap();
+        stream.read_exact(&mut [0; 2]).await.unwrap();
+        stream.write_all(b"the reply").await.unwrap();
+        stream.shutdown().await.unwrap();
+        drop(stream);
+        send(&mut peer, Kind::Data, Flags::NONE, 1, after).await;
+        peer.write_all(&content(0, after as usize)).await.unwrap();
+        let began = Instant::now();
+        assert_eq!(next(&mut peer).await, header(Kind::WindowUpdate, Flags::ACK, 1, 0));
+        assert_eq!(next(&mut peer).await, header(Kind::Data, Flags::NONE, 1, 9));
+        assert_eq!(next(&mut peer).await, header(Kind::WindowUpdate, Flags::FIN, 1, 0));
+        let reset = tokio::time::timeout(WRITE_TIMEOUT, next(&mut peer)).await.ok().map(|it| (it, began.elapsed()));
+        let expected = (header(Kind::WindowUpdate, Flags::RST, 1, 0), Duration::from_millis(500));
+        assert_eq!(reset, (before + after == WINDOW).then_some(expected), "{before}, {after}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_silent_peer_delays_a_close_by_the_write_timeout_unless_it_is_abandoned() {
     let ((_first, (abandoned, ..)), (_second, (closed, ..))) = (by_hand(1024), by_hand(1024));

@@ -10,6 +10,10 @@ use tokio::time::{Instant, advance, sleep};
 const SECOND: Duration = Duration::from_secs(1);
 const KEEPALIVE_TIME: Duration = KEEPALIVE_INTERVAL.saturating_add(WRITE_TIMEOUT);
 
+fn with_timeout(seconds: u32) -> Config {
+    Config { write_timeout: SECOND * seconds, ..Config::default() }
+}
+
 /// Starts a client that writes to one stream without end, and returns the raw byte stream of its server.
 async fn endless_upload(config: Config) -> (DuplexStream, Control, Task) {
     let (here, mut peer) = tokio::io::duplex(4096);
@@ -75,15 +79,42 @@ async fn a_peer_that_takes_nothing_is_closed_after_the_keepalives_time_although_
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_write_timeout_holds_without_a_keepalive_and_with_another_value() {
-    for config in [
-        Config { keepalive_interval: None, ..Config::default() },
-        Config { write_timeout: SECOND * 11, ..Config::default() },
+async fn a_longer_timeout_tolerates_no_shorter_stall_and_a_shorter_timeout_keeps_its_effect() {
+    for (config, seconds) in [
+        (Config { keepalive_interval: None, ..Config::default() }, 10),
+        (with_timeout(2), 2),
+        (with_timeout(10), 40),
+        (with_timeout(11), 41),
+        (with_timeout(15), 45),
+        (with_timeout(90), 120),
     ] {
-        let (began, limit) = (Instant::now(), config.write_timeout);
+        let began = Instant::now();
         let (_peer, _client, task) = endless_upload(config).await;
-        assert_eq!((error_of(task).await, began.elapsed()), (SessionError::WriteTimeout, limit));
+        assert_eq!((error_of(task).await, began.elapsed()), (SessionError::WriteTimeout, SECOND * seconds));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_a_live_peer_does_not_acknowledge_fails_alone() {
+    let (here, mut peer) = tokio::io::duplex(4096);
+    let (client, _incoming, task) = start(here, Side::Client, Config::default());
+    let (mut first, mut second) = (client.open().await.expect("open"), client.open().await.expect("open"));
+    send(&mut peer, Kind::WindowUpdate, Flags::ACK, 1, 0).await;
+    let began = Instant::now();
+    let answering = async {
+        while next(&mut peer).await != header(Kind::WindowUpdate, Flags::RST, 3, 0) {
+            send(&mut peer, Kind::WindowUpdate, Flags::NONE, 1, 0).await;
+        }
+    };
+    let error = tokio::join!(second.read_u8(), answering).0.unwrap_err();
+    assert!(error.to_string().contains("acknowledge") && began.elapsed() == SECOND * 75, "{error}");
+    // The late response is dropped.
+    for (flags, stream) in [(Flags::ACK, 3), (Flags::NONE, 1)] {
+        send(&mut peer, Kind::Data, flags, stream, 1).await;
+        peer.write_u8(7).await.expect("read");
+    }
+    assert_eq!(soon(first.read_u8()).await.expect("its byte"), 7);
+    assert!(!task.is_finished());
 }
 
 #[tokio::test(start_paused = true)]
@@ -98,6 +129,13 @@ async fn bytes_behind_a_ping_do_not_excuse_its_pong() {
 
 #[tokio::test(start_paused = true)]
 async fn a_sender_is_heard_from_while_its_ping_waits_in_the_buffers_of_a_narrow_link() {
+    // The receiver may be far more patient than the sender.
+    for receiver in [Config::default(), with_timeout(90), Config { keepalive_interval: None, ..Config::default() }] {
+        send_through_a_narrow_link(receiver).await;
+    }
+}
+
+async fn send_through_a_narrow_link(receiver: Config) {
     let (here, near) = tokio::io::duplex(1 << 20);
     let (there, far) = tokio::io::duplex(1024);
     let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
@@ -111,7 +149,7 @@ async fn a_sender_is_heard_from_while_its_ping_waits_in_the_buffers_of_a_narrow_
         }
     });
     let (client, _in, task) = start(here, Side::Client, Config::default());
-    let (_server, mut incoming, _task) = start(there, Side::Server, Config::default());
+    let (_server, mut incoming, _task) = start(there, Side::Server, receiver);
     let mut stream = client.open().await.expect("open");
     stream.write_all(&[0; 120_000]).await.expect("within its window");
     // A ping that is not answered also makes the client distrust the pings of the server.
@@ -133,11 +171,11 @@ async fn a_small_write_waits_behind_few_frames_on_a_narrow_link() {
     assert!(began.elapsed() <= 3 * SECOND, "{:?}", began.elapsed());
 }
 
-/// Pauses a client with one used stream for longer than the keepalive's time. Then the client's next exchange waits,
+/// Pauses a client with one used stream for longer than the default keepalive's time. Then the client's next exchange waits,
 /// and the server has got only pings. Returns the ID of the last.
-async fn paused_client(has_input: bool) -> (DuplexStream, JoinHandle<std::io::Result<usize>>, u32) {
+async fn paused_client(timeout: u32, has_input: bool) -> (DuplexStream, JoinHandle<std::io::Result<usize>>, u32) {
     let (here, mut peer) = tokio::io::duplex(4096);
-    let (client, _incoming, mut driver) = Connection::new(here, Side::Client, Config::default());
+    let (client, _incoming, mut driver) = Connection::new(here, Side::Client, with_timeout(timeout));
     let mut stream: Stream = client.open().await.expect("open");
     send(&mut peer, Kind::WindowUpdate, Flags::ACK, 1, 0).await;
     assert!((&mut driver).now_or_never().is_none());
@@ -164,8 +202,8 @@ async fn paused_client(has_input: bool) -> (DuplexStream, JoinHandle<std::io::Re
 
 #[tokio::test(start_paused = true)]
 async fn after_a_pause_no_request_is_written_to_a_session_that_the_peer_has_closed() {
-    for has_input in [false, true] {
-        let (peer, call, _) = paused_client(has_input).await;
+    for (timeout, has_input) in [(10, false), (10, true), (90, false), (90, true)] {
+        let (peer, call, _) = paused_client(timeout, has_input).await;
         drop(peer);
         assert_eq!(soon(call).await.expect("no panic").map_err(|error| error.kind()), Err(ErrorKind::NotConnected));
     }
@@ -174,9 +212,22 @@ async fn after_a_pause_no_request_is_written_to_a_session_that_the_peer_has_clos
 #[tokio::test(start_paused = true)]
 async fn after_a_pause_a_session_goes_on_if_the_peer_still_has_it() {
     for has_input in [false, true] {
-        let (mut peer, call, ping) = paused_client(has_input).await;
+        let (mut peer, call, ping) = paused_client(10, has_input).await;
         send(&mut peer, Kind::Ping, Flags::ACK, 0, ping).await;
         assert_eq!(soon(call).await.expect("no panic").expect("begun"), 7);
         assert_eq!(next(&mut peer).await, header(Kind::Data, Flags::NONE, 1, 7));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_patient_client_also_notices_a_pause_that_begins_right_after_its_ping() {
+    let (here, mut peer) = tokio::io::duplex(4096);
+    let (client, _incoming, mut driver) = Connection::new(here, Side::Client, with_timeout(90));
+    advance(KEEPALIVE_INTERVAL).await;
+    assert!((&mut driver).now_or_never().is_none());
+    let ping = next(&mut peer).await;
+    send(&mut peer, Kind::Ping, Flags::ACK, 0, ping.length).await;
+    advance(KEEPALIVE_TIME + 5 * SECOND).await;
+    assert!((&mut driver).now_or_never().is_none());
+    assert!(client.open().now_or_never().is_none(), "the old pong shows nothing");
 }

@@ -114,7 +114,7 @@ fn pings_that_are_never_answered_are_forgotten() {
 }
 
 #[test]
-fn a_stream_that_is_not_acknowledged_costs_the_session() {
+fn without_a_keepalive_the_open_timeout_ends_the_session_of_a_silent_peer() {
     let mut client = Peer::new(Side::Client, quiet());
     client.open();
     client.pass(SECOND);
@@ -123,6 +123,32 @@ fn a_stream_that_is_not_acknowledged_costs_the_session() {
     let start = client.now;
     assert_eq!(next_timeout(&mut client), Err(SessionError::OpenTimeout(StreamId(3))));
     assert_eq!(client.now - start, SECOND * 75);
+}
+
+#[test]
+fn the_open_timeout_costs_only_its_stream_if_the_peer_sends_or_a_keepalive_judges_it() {
+    for (config, is_sending) in [(quiet(), true), (Config { write_timeout: SECOND * 90, ..Config::default() }, false)] {
+        let mut client = Peer::new(Side::Client, config);
+        let (key, start) = (client.open(), client.now);
+        if is_sending {
+            client.pass(SECOND);
+            client.feed(&[ping(SYN, 1)]);
+        }
+        while client.session.state(key).is_some() {
+            assert_eq!(next_timeout(&mut client), Ok(()));
+        }
+        assert_eq!(client.now - start, SECOND * 75);
+    }
+}
+
+#[test]
+fn a_timeout_that_is_longer_than_the_interval_counts_from_the_last_pong() {
+    let mut client = Peer::new(Side::Client, Config { write_timeout: SECOND * 90, ..Config::default() });
+    assert_eq!(next_timeout(&mut client), Ok(()));
+    client.feed(&[ping(ACK, 0)]);
+    let last_input = client.now;
+    while next_timeout(&mut client).is_ok() {}
+    assert_eq!(client.now - last_input, SECOND * 120);
 }
 
 #[test]
