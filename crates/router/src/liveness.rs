@@ -22,16 +22,9 @@ use futures_util::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified};
 
-use self::silence::{Backlog, NextCheck, Silence};
+use self::silence::{NextCheck, Silence};
 pub use self::silence::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE, SILENCE_TIMEOUT};
 pub(crate) use self::silence::{Standing, Timing};
-
-/// Rate of the narrowest link that is expected, in bytes a second. A ping waits behind the uploads in the network's buffers.
-const UPLOAD_RATE_MIN: f64 = 8192.0;
-/// Size from which a request counts as an upload.
-const UPLOAD_BYTES_MIN: usize = 4096;
-/// Longest time that uploads can excuse a silence.
-const UPLOAD_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// The calls of a connection, and what its silence says about the server.
 #[derive(Debug, Default)]
@@ -60,7 +53,8 @@ struct State {
     unanswered: usize,
     /// Time at which a caller last gave up. Calls with short deadlines would otherwise never reveal a frozen server.
     abandoned: Option<Instant>,
-    backlog: Backlog,
+    /// Time at which a full socket last took more bytes.
+    drained: Option<Instant>,
 }
 
 /// A call or stream on the connection, until it is dropped.
@@ -86,21 +80,10 @@ impl Liveness {
         in_flight
     }
 
-    /// Counts the bytes of a request.
-    pub(crate) fn sending(&self, bytes: usize) {
-        if bytes >= UPLOAD_BYTES_MIN {
-            let now = now();
-            let mut state = self.state.lock();
-            let start = state.backlog.uploaded.map_or(now, |earlier| earlier.max(now));
-            let end = start + Duration::from_secs_f64(bytes as f64 / UPLOAD_RATE_MIN);
-            state.backlog.uploaded = Some(end.min(now + UPLOAD_TIME_MAX));
-        }
-    }
-
     /// Notes that a full socket has taken more bytes. The keepalive does not close a connection whose peer reads.
     #[cfg(feature = "grpc")]
     pub(crate) fn draining(&self) {
-        self.state.lock().backlog.drained = Some(now());
+        self.state.lock().drained = Some(now());
     }
 
     /// Returns a reference that dangles once the connection has closed, and its pool and its calls have dropped it.
@@ -123,7 +106,7 @@ impl Liveness {
         self.changed.notify_waiters();
     }
 
-    /// Returns true if the server responds on a successor, and no upload can explain this connection's silence.
+    /// Returns true if the server responds on a successor, and this connection neither delivers nor takes bytes.
     pub(crate) fn is_lost_alone(&self) -> bool {
         let state = self.state.lock();
         state.is_replaced && matches!(state.standing, Standing::Silent(_))
@@ -168,7 +151,8 @@ impl Liveness {
                 NextCheck::Close => return,
             };
             if (is_ping_due || silence.round_trip.needs_sample(next.is_some(), now())) && pong.is_terminated() {
-                pong.set(self.time_ping(ping()).fuse());
+                let sent = now();
+                pong.set(ping().map(move |has_pong| has_pong.then(|| now() - sent)).fuse());
             }
             let input = poll_fn(|_| if last_input() > seen { Poll::Ready(()) } else { Poll::Pending });
             let call_or_timer = pin!(async {
@@ -192,17 +176,6 @@ impl Liveness {
         }
     }
 
-    async fn time_ping(&self, ping: impl Future<Output = bool>) -> Option<Duration> {
-        let sent = now();
-        let uploaded = self.state.lock().backlog.uploaded;
-        ping.await.then(|| {
-            // A prompt pong shows that nothing is queued. A late one may have overtaken data that was waiting for its window.
-            let sample = now() - sent;
-            self.state.lock().backlog.uploaded.take_if(|latest| Some(*latest) == uploaded && sample < SILENCE);
-            sample
-        })
-    }
-
     fn check(&self, silence: &mut Silence, last_input: Instant) -> NextCheck {
         let now = now();
         let mut state = self.state.lock();
@@ -210,8 +183,7 @@ impl Liveness {
             silence.new_calls_answered();
         }
         let is_owed = state.in_flight > 0 || state.abandoned.is_some_and(|abandoned| last_input < abandoned);
-        state.backlog.uploaded.take_if(|_| !is_owed);
-        let next = silence.check(now, last_input, is_owed, state.backlog);
+        let next = silence.check(now, last_input, is_owed, state.drained);
         state.needs_successor = silence.needs_successor;
         state.is_late = silence.is_late(next, now);
         if std::mem::replace(&mut state.standing, silence.standing) != silence.standing {

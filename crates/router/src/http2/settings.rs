@@ -75,9 +75,11 @@ pub struct Http2Settings {
     pub user_agent: Option<HeaderValue>,
     /// The default is `http` and the server's address.
     pub origin: Option<Origin>,
+    /// The value of `keepalive_timeout` that its user has not changed.
+    pub(crate) default_keepalive_timeout: Duration,
     /// Silence after a new call before the first probe.
     pub(crate) first_probe: Duration,
-    /// The servers are Consul's, or stand in for them. They bear any number of probes and resets, and send frames as they receive data.
+    /// The servers are Consul's, or stand in for them. They bear any number of probes and resets.
     pub(crate) is_consul_port: bool,
 }
 
@@ -103,6 +105,7 @@ impl Default for Http2Settings {
             connect_timeout: crate::pool::CONNECT_TIMEOUT,
             user_agent: None,
             origin: None,
+            default_keepalive_timeout: KEEPALIVE_TIMEOUT,
             first_probe: SILENCE,
             is_consul_port: false,
         }
@@ -110,6 +113,12 @@ impl Default for Http2Settings {
 }
 
 impl Http2Settings {
+    /// Returns the defaults with another keepalive timeout, which like the default one applies only to the servers of `proconsul-rpc`.
+    #[doc(hidden)]
+    pub fn with_default_keepalive_timeout(timeout: Duration) -> Self {
+        Self { keepalive_timeout: timeout, default_keepalive_timeout: timeout, ..Self::default() }
+    }
+
     /// Returns the settings for Consul's servers: one connection, on which each forwarded stream has its own back pressure. Their
     /// `keepalive_timeout` includes the silence before the ping.
     pub(crate) fn for_consul() -> Self {
@@ -145,7 +154,7 @@ impl Http2Settings {
         let has_keepalive = is_known
             || self.keepalive_for_all_servers
             || self.keepalive_while_idle
-            || (self.keepalive_interval, self.keepalive_timeout) != (PING_INTERVAL_MAX, KEEPALIVE_TIMEOUT);
+            || (self.keepalive_interval, self.keepalive_timeout) != (PING_INTERVAL_MAX, self.default_keepalive_timeout);
         Timing {
             first_ping: self.first_probe,
             doubles_up_to: if is_known { Duration::MAX } else { QUICK_PROBE_SILENCE_MAX },
@@ -156,7 +165,6 @@ impl Http2Settings {
             },
             keepalive_timeout: has_keepalive.then(|| self.keepalive_timeout.min(KEEPALIVE_MAX)),
             counts_whole_silence: self.is_consul_port,
-            allows_for_uploads: !self.is_consul_port,
             ..Timing::DEFAULT
         }
     }

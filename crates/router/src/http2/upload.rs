@@ -70,7 +70,6 @@ impl Upload {
                 if !ready!(self.writer.poll_send(&mut self.next, cx)) {
                     return Poll::Ready(());
                 }
-                self.writer.shared.liveness.sending(length);
                 self.sent_bytes = self.sent_bytes.saturating_add(length);
                 if self.sent_bytes > REPLAY_BYTES_MAX && self.writer.is_being_read() {
                     self.body.server_reads();

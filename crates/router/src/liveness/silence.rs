@@ -25,7 +25,7 @@ pub(crate) enum Standing {
     Responsive,
     /// A pong is overdue, after a silence of this length. The link may merely have become slow.
     Suspected(Duration),
-    /// [`SILENCE_TIMEOUT`] has passed since even a narrow link would have delivered the ping, after a silence of this length.
+    /// [`SILENCE_TIMEOUT`] has passed since the ping, and since a full socket last took bytes, after a silence of this length.
     Silent(Duration),
 }
 
@@ -52,8 +52,6 @@ pub(crate) struct Timing {
     pub(crate) keepalive_timeout: Option<Duration>,
     /// That time includes the silence before the ping, so the connection is closed when Consul's gRPC keepalive would close it.
     pub(crate) counts_whole_silence: bool,
-    /// A ping may wait behind uploads. A server that sends frames as it receives data needs no such allowance.
-    pub(crate) allows_for_uploads: bool,
 }
 
 impl Timing {
@@ -64,7 +62,6 @@ impl Timing {
         ping_timeout: PING_TIMEOUT,
         keepalive_timeout: None,
         counts_whole_silence: false,
-        allows_for_uploads: true,
     };
 }
 
@@ -74,7 +71,7 @@ pub(super) struct Silence {
     timing: Timing,
     pub(super) round_trip: RoundTrip,
     pub(super) standing: Standing,
-    /// [`SILENCE_TIMEOUT`] has passed since the ping, whatever was uploaded.
+    /// [`SILENCE_TIMEOUT`] has passed since the ping, even if the server takes bytes.
     pub(super) needs_successor: bool,
     /// Begin of the silence.
     since: Instant,
@@ -84,19 +81,8 @@ pub(super) struct Silence {
     allowed_before: Duration,
     /// Time of the ping that is not answered yet.
     pinged: Option<Instant>,
-    /// Time until which that ping may be stuck behind uploads. What is written after a ping cannot delay it.
-    stuck_until: Option<Instant>,
     /// Time of the next check of that ping.
     due: Option<Instant>,
-}
-
-/// What is known about the bytes on their way to the server.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Backlog {
-    /// Time by which even a narrow link has delivered the uploads so far.
-    pub(super) uploaded: Option<Instant>,
-    /// Time at which a full socket last took more bytes.
-    pub(super) drained: Option<Instant>,
 }
 
 /// What follows a check of a server's silence.
@@ -123,7 +109,6 @@ impl Silence {
             allowed: timing.first_ping,
             allowed_before: timing.first_ping,
             pinged: None,
-            stuck_until: None,
             due: None,
         }
     }
@@ -143,11 +128,17 @@ impl Silence {
         self.allowed = self.allowed.max(self.allowed_before);
     }
 
-    /// Decides at `now`. Any input counts as the response to a ping.
-    pub(super) fn check(&mut self, now: Instant, last_input: Instant, is_owed: bool, backlog: Backlog) -> NextCheck {
+    /// Decides at `now`. Any input counts as the response to a ping. A full socket last took bytes at `drained`.
+    pub(super) fn check(
+        &mut self,
+        now: Instant,
+        last_input: Instant,
+        is_owed: bool,
+        drained: Option<Instant>,
+    ) -> NextCheck {
         if let Some(pinged) = self.pinged {
             if last_input < pinged {
-                return self.judge(pinged, now, backlog);
+                return self.judge(pinged, now, drained);
             }
             self.pinged = None;
             self.standing = Standing::Responsive;
@@ -161,7 +152,7 @@ impl Silence {
         }
         self.since = self.since.max(last_input);
         let due = self.since + self.allowed;
-        if now < due { NextCheck::At(due) } else { self.ping(now, backlog) }
+        if now < due { NextCheck::At(due) } else { self.ping(now) }
     }
 
     /// Returns whether a call that begins now has to ask for an earlier check.
@@ -169,17 +160,16 @@ impl Silence {
         self.pinged.is_none() && !matches!(next, NextCheck::At(due) if due <= now + self.timing.first_ping)
     }
 
-    fn judge(&mut self, pinged: Instant, now: Instant, backlog: Backlog) -> NextCheck {
+    fn judge(&mut self, pinged: Instant, now: Instant, drained: Option<Instant>) -> NextCheck {
         // This process was suspended, and may have read nothing for that reason.
         if self.due.is_some_and(|due| due + PING_TIMEOUT <= now) {
-            return self.ping(now, backlog);
+            return self.ping(now);
         }
         let suspected_at = pinged + self.ping_timeout();
-        // A successor does no harm to a connection that is merely busy. A verdict on the server does, so it waits for the uploads.
+        // A successor does no harm to a connection that is merely busy. A verdict on the server does, so it waits while the server reads.
         let successor_at = suspected_at.max(pinged + self.round_trip.timeout() + SILENCE_TIMEOUT);
-        let delivered = self.stuck_until.map_or(pinged, |stuck_until| stuck_until.max(pinged));
-        let silent_at = successor_at.max(delivered + self.round_trip.timeout() + SILENCE_TIMEOUT);
-        let last_read = backlog.drained.map_or(delivered, |drained| drained.max(delivered));
+        let last_read = drained.map_or(pinged, |drained| drained.max(pinged));
+        let silent_at = successor_at.max(last_read + self.round_trip.timeout() + SILENCE_TIMEOUT);
         let before_ping = if self.timing.counts_whole_silence { self.allowed } else { Duration::ZERO };
         let after_ping = self.timing.keepalive_timeout.map(|timeout| timeout.saturating_sub(before_ping));
         let closed_at = after_ping.map(|timeout| last_read + self.round_trip.timeout() + timeout);
@@ -201,9 +191,8 @@ impl Silence {
         self.timing.ping_timeout.max(self.round_trip.timeout())
     }
 
-    fn ping(&mut self, now: Instant, backlog: Backlog) -> NextCheck {
+    fn ping(&mut self, now: Instant) -> NextCheck {
         self.pinged = Some(now);
-        self.stuck_until = backlog.uploaded.filter(|_| self.timing.allows_for_uploads);
         NextCheck::Ping(*self.due.insert(now + self.ping_timeout()))
     }
 }
@@ -213,18 +202,16 @@ mod tests {
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
-    const NONE: Backlog = Backlog { uploaded: None, drained: None };
 
     /// Returns the milliseconds of all checks of a server that sends nothing, after these samples of its round trip: the ping, the
-    /// suspicion, the silence, and the keepalive's timeout. At each check, the uploads need `upload` from then on.
-    fn stages(samples: &[u32], upload: Option<Duration>) -> Vec<u128> {
+    /// suspicion, the silence, and the keepalive's timeout.
+    fn stages(samples: &[u32]) -> Vec<u128> {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing { keepalive_timeout: Some(MS * 30_000), ..Timing::DEFAULT }, begin);
         samples.iter().for_each(|sample| silence.round_trip.measured(MS * *sample, begin));
         let mut now = begin;
         let mut times = Vec::new();
-        let backlog = |now| Backlog { uploaded: upload.map(|time| now + time), drained: None };
-        while let NextCheck::At(next) | NextCheck::Ping(next) = silence.check(now, begin, true, backlog(now)) {
+        while let NextCheck::At(next) | NextCheck::Ping(next) = silence.check(now, begin, true, None) {
             assert_eq!(silence.standing == Standing::Responsive, times.len() < 2);
             now = next;
             times.push((now - begin).as_millis());
@@ -233,11 +220,10 @@ mod tests {
     }
 
     #[test]
-    fn the_stages_of_a_silence_follow_the_round_trip_and_the_uploads_before_the_ping() {
-        assert_eq!(stages(&[], None), [250, 750, 5500, 30_250]);
-        assert_eq!(stages(&[0, 2000], None), [250, 6250, 11_500, 36_250]);
-        assert_eq!(stages(&[0, 4000, 0], None), stages(&[], None), "one pause of the server is forgotten");
-        assert_eq!(stages(&[], Some(MS * 10_000)), [250, 750, 5500, 15_500, 40_250]);
+    fn the_stages_of_a_silence_follow_the_round_trip() {
+        assert_eq!(stages(&[]), [250, 750, 5500, 30_250]);
+        assert_eq!(stages(&[0, 2000]), [250, 6250, 11_500, 36_250]);
+        assert_eq!(stages(&[0, 4000, 0]), stages(&[]), "one pause of the server is forgotten");
     }
 
     #[test]
@@ -246,7 +232,7 @@ mod tests {
         for allowed in [SILENCE, PING_INTERVAL_MAX] {
             let begin = Instant::now();
             let (mut silence, mut now) = (Silence { allowed, ..Silence::new(timing, begin) }, begin);
-            while let NextCheck::At(next) | NextCheck::Ping(next) = silence.check(now, begin, true, NONE) {
+            while let NextCheck::At(next) | NextCheck::Ping(next) = silence.check(now, begin, true, None) {
                 now = next;
             }
             assert_eq!(now - begin, MS * 40_000);
@@ -257,9 +243,10 @@ mod tests {
     fn a_connection_stays_open_while_its_full_socket_drains() {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing { keepalive_timeout: Some(MS * 30_000), ..Timing::DEFAULT }, begin);
-        let backlog = |now: Instant| Backlog { uploaded: None, drained: Some(now.min(begin + MS * 100_000)) };
+        let drained = |now: Instant| Some(now.min(begin + MS * 100_000));
         let mut now = begin;
-        while let NextCheck::At(next) | NextCheck::Ping(next) = silence.check(now, begin, true, backlog(now)) {
+        while let NextCheck::At(next) | NextCheck::Ping(next) = silence.check(now, begin, true, drained(now)) {
+            assert!(!matches!(silence.standing, Standing::Silent(_)) || now > begin + MS * 100_000);
             now = next;
         }
         assert_eq!(now - begin, MS * 130_000);
@@ -272,11 +259,11 @@ mod tests {
         let mut last_input = begin;
         for expected in [250, 750, 1750, 3750, 7750, 15_750, 23_750] {
             let due = begin + MS * expected;
-            assert_eq!(silence.check(last_input, last_input, true, NONE), NextCheck::At(due));
-            assert_eq!(silence.check(due, last_input, true, NONE), NextCheck::Ping(due + PING_TIMEOUT));
+            assert_eq!(silence.check(last_input, last_input, true, None), NextCheck::At(due));
+            assert_eq!(silence.check(due, last_input, true, None), NextCheck::Ping(due + PING_TIMEOUT));
             last_input = due;
         }
-        assert_eq!(silence.check(last_input, last_input, false, NONE), NextCheck::Rest, "it owes nothing");
+        assert_eq!(silence.check(last_input, last_input, false, None), NextCheck::Rest, "it owes nothing");
     }
 
     #[test]
@@ -284,13 +271,13 @@ mod tests {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing::DEFAULT, begin);
         silence.allowed = PING_INTERVAL_MAX;
-        let next = silence.check(begin, begin, true, NONE);
+        let next = silence.check(begin, begin, true, None);
         assert!(silence.is_late(next, begin));
         silence.call_began(begin);
-        assert_eq!(silence.check(begin, begin, true, NONE), NextCheck::At(begin + SILENCE));
+        assert_eq!(silence.check(begin, begin, true, None), NextCheck::At(begin + SILENCE));
         silence.new_calls_answered();
         assert_eq!(
-            silence.check(begin + SILENCE, begin + MS, true, NONE),
+            silence.check(begin + SILENCE, begin + MS, true, None),
             NextCheck::At(begin + MS + PING_INTERVAL_MAX)
         );
     }
@@ -299,11 +286,11 @@ mod tests {
     fn a_check_that_comes_much_too_late_suspects_nobody() {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing::DEFAULT, begin);
-        silence.check(begin + SILENCE, begin, true, NONE);
+        silence.check(begin + SILENCE, begin, true, None);
         let late = begin + MS * 60_000;
-        assert_eq!(silence.check(late, begin, true, NONE), NextCheck::Ping(late + PING_TIMEOUT));
+        assert_eq!(silence.check(late, begin, true, None), NextCheck::Ping(late + PING_TIMEOUT));
         assert_eq!(silence.standing, Standing::Responsive);
-        silence.check(late + PING_TIMEOUT, begin, true, NONE);
+        silence.check(late + PING_TIMEOUT, begin, true, None);
         assert!(matches!(silence.standing, Standing::Suspected(_)));
     }
 }

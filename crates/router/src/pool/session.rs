@@ -228,13 +228,9 @@ impl RpcSession {
         (request.timeout, request.caller) = (call.timeout, call.caller);
         let mut progress = self.calls.begin();
         let client = progress.stream.client(&self.control, self.token.as_ref());
-        match request.body {
-            RequestBody::Plain(body) => self.liveness().sending(body.len()),
-            RequestBody::Payload(payload) => {
-                for part in std::iter::once(payload).chain(request.continuation) {
-                    self.liveness().sending(part.bytes());
-                    part.tail.iter().for_each(|tail| client.get_mut().lend(tail));
-                }
+        if let RequestBody::Payload(payload) = request.body {
+            for part in std::iter::once(payload).chain(request.continuation) {
+                part.tail.iter().for_each(|tail| client.get_mut().lend(tail));
             }
         }
         match client.send(&request).await {

@@ -27,7 +27,7 @@ impl Shared {
 
 /// Sends a request. The connection's task is woken only by [`flush`](Self::flush) and by the drop, so a unary call is one write.
 pub(crate) struct RequestWriter {
-    pub(in crate::http2) shared: Arc<Shared>,
+    shared: Arc<Shared>,
     id: u32,
     /// The drop ends the request if this is true, and cancels it otherwise.
     pub(crate) is_complete: bool,

@@ -145,7 +145,6 @@ async fn send(connection: &Connection, bytes: usize) -> ResponseReader {
     let (mut writer, reader) = open(connection, &HeaderMap::new());
     let mut piece = Bytes::from(vec![0; bytes]);
     writer.is_complete = poll_fn(|cx| writer.poll_send(&mut piece, cx)).await;
-    connection.shared.liveness.sending(bytes);
     reader
 }
 
