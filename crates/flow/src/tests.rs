@@ -16,6 +16,7 @@ struct Receiver {
     unread: usize,
     allowance: usize,
     is_reply: bool,
+    least: u32,
     now: Instant,
 }
 
@@ -24,7 +25,7 @@ impl Receiver {
         let mut windows = ReceiveWindows::default();
         windows.observe_round_trip(ROUND_TRIP);
         let outstanding = [INITIAL; STREAMS];
-        Self { windows, outstanding, unread: 0, allowance: usize::MAX, is_reply: false, now: Instant::now() }
+        Self { windows, outstanding, unread: 0, allowance: usize::MAX, is_reply: false, least: 0, now: Instant::now() }
     }
 
     /// Reads up to so many bytes after a pause, and returns the window's size.
@@ -34,7 +35,8 @@ impl Receiver {
         let left = &mut self.outstanding[stream as usize];
         let (initial, outstanding) = (INITIAL, left.saturating_sub(bytes));
         if let Some(bytes) = self.windows.measurable(*left - outstanding, outstanding) {
-            self.windows.record(Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now });
+            let progress = Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now };
+            self.windows.record_with_least(progress, self.least);
         }
         let size = self.windows.size(stream, INITIAL);
         *left = if outstanding <= size / 2 { size } else { outstanding };
@@ -82,6 +84,15 @@ fn a_slow_reader_loses_its_growth_and_only_a_slow_reply_makes_the_connection_for
 }
 
 #[test]
+fn a_least_size_holds_at_any_rate_after_the_first_window_while_memory_is_ample() {
+    for (rate, allowance, expected) in
+        [(4 * KIB, usize::MAX, INITIAL), (20 * KIB, usize::MAX, 1024 * KIB), (20 * KIB, 30 << 20, INITIAL)]
+    {
+        assert_eq!(Receiver { least: 1024 * KIB, allowance, ..Receiver::new() }.read_at(0, rate), expected);
+    }
+}
+
+#[test]
 fn idle_streams_return_their_growth_to_the_budget() {
     let mut receiver = Receiver::new();
     for stream in 0..STREAMS as u32 {
@@ -101,9 +112,10 @@ proptest! {
     #[test]
     fn growth_stays_within_the_budget_and_the_allowance_and_is_all_returned(
         allowance in select(vec![0, 1 << 20, 40 << 20, usize::MAX]),
+        least in select(vec![0, 1024 * KIB]),
         steps in vec((0..STREAMS as u32, 0..8000 * KIB, select(vec![0, 0, 0, 1, 10, 300]), 0..80usize, 0..30), 0..300),
     ) {
-        let mut receiver = Receiver { allowance, ..Receiver::new() };
+        let mut receiver = Receiver { allowance, least, ..Receiver::new() };
         for (stream, bytes, millis, unread_mib, finishes) in steps {
             receiver.unread = unread_mib << 20;
             let before = receiver.growth();

@@ -13,6 +13,8 @@ const UNKNOWN: u32 = u32::MAX;
 /// A sample of a slow reader ends after so many round trips, but no sooner than [`SAMPLE_TIME_MIN`].
 const SAMPLE_ROUND_TRIPS: u32 = 4;
 const SAMPLE_TIME_MIN: Duration = Duration::from_millis(500);
+/// Part of the budget and of the allowance that least sizes leave to the streams whose rates need growth.
+const RESERVED_BYTES: usize = BUDGET_BYTES / 2;
 /// Streams for which a connection without transfers keeps room.
 const IDLE_CAPACITY: usize = 4;
 
@@ -82,6 +84,8 @@ struct Transfer {
     growth: u32,
     /// The growth, or more after the window has shrunk: credit that has been granted cannot be taken back.
     promised: u32,
+    /// All bytes that have been read. The sum saturates.
+    read_bytes: u32,
     sample_bytes: u32,
     sample_began: Instant,
 }
@@ -140,8 +144,15 @@ impl ReceiveWindows {
 
     /// Adds a read to its stream's sample, and resizes the stream's window when the sample is complete.
     pub fn record(&mut self, progress: Progress) {
+        self.record_with_least(progress, 0);
+    }
+
+    /// As [`record`](Self::record). Once its first window has been read, the stream's window has at least `least` bytes
+    /// whatever its rate, as far as memory is ample. A receiver that is short of CPU measures its own pauses.
+    #[doc(hidden)]
+    pub fn record_with_least(&mut self, progress: Progress, least: u32) {
         let round_trip = Duration::from_micros(self.round_trip_micros.into());
-        self.transfers.get_or_insert_default().record(progress, round_trip);
+        self.transfers.get_or_insert_default().record(progress, least, round_trip);
     }
 
     /// Forgets a stream whose transfer is over.
@@ -158,13 +169,14 @@ impl Transfers {
         self.streams.binary_search_by_key(&stream, |transfer| transfer.stream)
     }
 
-    fn record(&mut self, progress: Progress, round_trip: Duration) {
+    fn record(&mut self, progress: Progress, least: u32, round_trip: Duration) {
         let Progress { stream, bytes, initial, now, .. } = progress;
         let place = match self.find(stream) {
             Ok(place) => place,
             Err(place) => {
-                self.streams
-                    .insert(place, Transfer { stream, growth: 0, promised: 0, sample_bytes: 0, sample_began: now });
+                let transfer =
+                    Transfer { stream, growth: 0, promised: 0, read_bytes: bytes, sample_bytes: 0, sample_began: now };
+                self.streams.insert(place, transfer);
                 // The first read has no rate. If it takes most of the window, the second read is a round trip away.
                 if bytes >= initial / 2 {
                     self.resize(place, self.learnt, progress, round_trip);
@@ -172,14 +184,17 @@ impl Transfers {
                 return;
             }
         };
+        let is_ample = self.room(progress) >= RESERVED_BYTES;
         let transfer = &mut self.streams[place];
+        transfer.read_bytes = transfer.read_bytes.saturating_add(bytes);
         transfer.sample_bytes = transfer.sample_bytes.saturating_add(bytes);
         let (size, elapsed) = (transfer.size(initial), now.saturating_duration_since(transfer.sample_began));
         // Of the four samples in a grown window, only one includes the sender's wait for a window update.
         if transfer.sample_bytes < (size / 4).max(initial / 2) && elapsed < sample_time(round_trip) {
             return;
         }
-        let wanted = resized(size, transfer.sample_bytes, elapsed, round_trip);
+        let least = if is_ample && transfer.read_bytes >= initial { least } else { 0 };
+        let wanted = resized(size, transfer.sample_bytes, elapsed, round_trip).max(least);
         (transfer.sample_bytes, transfer.sample_began) = (0, now);
         if wanted < size && progress.is_reply {
             self.learnt = self.learnt.min(wanted.max(self.learnt / 2));
@@ -194,7 +209,7 @@ impl Transfers {
         if wanted > 0 && self.budget_left(progress) / 2 <= wanted.saturating_sub(before) as usize {
             self.reclaim_idle(progress.now, 2 * sample_time(round_trip));
         }
-        let growth = match self.budget_left(progress).min(progress.allowance.saturating_sub(self.promised)) {
+        let growth = match self.room(progress) {
             0 => wanted.min(before / 2),
             left => wanted.min(before + (left / 2) as u32),
         };
@@ -211,6 +226,11 @@ impl Transfers {
         if growth != before {
             tracing::debug!(stream = progress.stream, bytes, ?round_trip, "a receive window has changed its size");
         }
+    }
+
+    /// Returns the bytes by which all windows together may still grow.
+    fn room(&self, progress: Progress) -> usize {
+        self.budget_left(progress).min(progress.allowance.saturating_sub(self.promised))
     }
 
     fn budget_left(&self, progress: Progress) -> usize {

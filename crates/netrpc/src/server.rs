@@ -98,9 +98,10 @@ pub struct Limits {
     /// Longest time from a request's first byte to its last. Idle streams never time out. Consul has no such limit.
     pub request_read_timeout: Duration,
     /// Longest time without write progress. After it the connection ends, or, if its session holds too much unread, the stream is
-    /// reset. While this has its default, a yamux session with a keepalive ends only after the keepalive's time, which is 40 s.
+    /// reset. Unless this is below its default, a yamux session with a keepalive ends no sooner than the keepalive's time.
     pub write_timeout: Duration,
-    /// yamux settings: streams, windows, keepalive.
+    /// yamux settings: streams, windows, keepalive. Unless `backlog_bytes_max` is below yamux's default, the server raises it to
+    /// what its responses need.
     pub yamux: Arc<proconsul_yamux::Config>,
 }
 
@@ -115,14 +116,19 @@ pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Default for Limits {
     fn default() -> Self {
-        Self {
-            request_read_timeout: REQUEST_READ_TIMEOUT,
-            write_timeout: WRITE_TIMEOUT,
-            yamux: Arc::new(proconsul_yamux::Config {
-                backlog_bytes_max: BACKLOG_BYTES_STOP_SERVING + ANSWER_BYTES_MAX,
-                ..proconsul_yamux::Config::default()
-            }),
+        Self { request_read_timeout: REQUEST_READ_TIMEOUT, write_timeout: WRITE_TIMEOUT, yamux: Arc::default() }
+            .with_room_for_responses()
+    }
+}
+
+impl Limits {
+    /// yamux's default bound would reset streams where the server only makes their calls wait.
+    fn with_room_for_responses(mut self) -> Self {
+        const NEEDED: usize = BACKLOG_BYTES_STOP_SERVING + ANSWER_BYTES_MAX;
+        if (proconsul_yamux::BACKLOG_BYTES_MAX..NEEDED).contains(&self.yamux.backlog_bytes_max) {
+            Arc::make_mut(&mut self.yamux).backlog_bytes_max = NEEDED;
         }
+        self
     }
 }
 
@@ -138,7 +144,7 @@ impl<S> Server<S> {
             service,
             is_always_ready: false,
             registry,
-            limits: Arc::new(limits),
+            limits: Arc::new(limits.with_room_for_responses()),
             resets: ResetObserver::default(),
             refusals: None,
             memory: None,
@@ -192,7 +198,7 @@ impl<S> Server<S> {
     /// Returns the server with other limits, for a connection that has its own.
     #[must_use]
     pub fn with_limits(self, change: impl FnOnce(&Limits) -> Limits) -> Self {
-        Self { limits: Arc::new(change(&self.limits)), ..self }
+        Self { limits: Arc::new(change(&self.limits).with_room_for_responses()), ..self }
     }
 
     /// Bounds the request bytes that all connections together hold.

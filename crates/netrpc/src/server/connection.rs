@@ -24,13 +24,17 @@ use crate::{Fault, SendAnswer};
 
 /// Bit that asks for a description. It shares a byte with [`Stop`], so that a turn loads one number.
 const DESCRIBE: u8 = 4;
+/// Bit of [`Connection::close_if_unused`].
+const CLOSE_IF_UNUSED: u8 = 8;
+/// Bit that the task sets at a session's first stream.
+const USED: u8 = 16;
 
 /// The part of a connection that is shared between its task and others: address, answers, and requests to stop or describe.
 pub struct Connection {
     id: u64,
     peer: SocketAddr,
     since: Instant,
-    /// The bits of [`Stop`], and [`DESCRIBE`].
+    /// The bits of [`Stop`], and the bits above.
     asked: AtomicU8,
     waker: AtomicWaker,
     /// Answers that the task has not written yet. At most two for each parked call, which the number of streams bounds.
@@ -78,6 +82,26 @@ impl Connection {
         self.waker.wake();
     }
 
+    /// Returns true once the peer has opened a stream of the connection's session.
+    #[doc(hidden)]
+    pub fn is_used(&self) -> bool {
+        self.asked.load(Ordering::Acquire) & USED != 0
+    }
+
+    /// Asks a session to send its last `GoAway` and to close, unless it [is used](Self::is_used) by then.
+    #[doc(hidden)]
+    pub fn close_if_unused(&self) {
+        self.asked.fetch_or(CLOSE_IF_UNUSED, Ordering::AcqRel);
+        self.waker.wake();
+    }
+
+    #[inline]
+    pub(super) fn mark_used(&self) {
+        if !self.is_used() {
+            self.asked.fetch_or(USED, Ordering::AcqRel);
+        }
+    }
+
     /// Returns the most urgent request to end so far.
     pub fn stopping(&self) -> Stop {
         self.asked().stop
@@ -98,12 +122,12 @@ impl Connection {
     /// Returns the requests from outside.
     pub(super) fn asked(&self) -> Asked {
         let bits = self.asked.load(Ordering::Acquire);
-        let stop = match bits & !DESCRIBE {
+        let stop = match bits & !(DESCRIBE | CLOSE_IF_UNUSED | USED) {
             0 => Stop::No,
             1 => Stop::Drain,
             _ => Stop::Now,
         };
-        Asked { stop, describe: bits & DESCRIBE != 0 }
+        Asked { stop, describe: bits & DESCRIBE != 0, gives_way: bits & (CLOSE_IF_UNUSED | USED) == CLOSE_IF_UNUSED }
     }
 
     /// Sends `description` to all who wait for it.
@@ -151,6 +175,8 @@ pub(super) struct Asked {
     pub(super) stop: Stop,
     /// A description is wanted.
     pub(super) describe: bool,
+    /// The session is unused, and has to close.
+    pub(super) gives_way: bool,
 }
 
 impl SendAnswer for Connection {

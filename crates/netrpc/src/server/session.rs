@@ -203,6 +203,10 @@ where
         }
         match asked.stop {
             Stop::Now => return Poll::Ready(Err(End::Stopped)),
+            Stop::No if asked.gives_way => {
+                self.go_away.finish(&mut self.session);
+                return Poll::Ready(self.flush(now, cx).and(Err(End::Stopped)));
+            }
             Stop::Drain => self.go_away.advance(&mut self.session, now),
             Stop::No => {}
         }
@@ -295,12 +299,8 @@ where
     /// Returns the longest time for which the socket may take nothing.
     #[inline]
     fn stall_limit(&self) -> Duration {
-        let write_timeout = self.turn.server.limits.write_timeout;
-        if self.unsent.len() == 0 {
-            write_timeout
-        } else {
-            self.session.stall_limit(write_timeout).unwrap_or(write_timeout)
-        }
+        let limit = self.turn.server.limits.write_timeout;
+        if self.unsent.len() == 0 { limit } else { self.session.stall_limit(limit).unwrap_or(limit) }
     }
 
     /// Writes the responses that have become ready since the last turn.
@@ -345,7 +345,8 @@ where
                 Event::Reset(stream) => self.reset(stream),
                 Event::Writable(stream) => self.writable(stream, now, cx),
                 Event::Pong { id, .. } => self.go_away.on_pong(&mut self.session, id),
-                Event::Opened(_) | Event::Acked(_) | Event::GoAway(_) => {}
+                Event::Opened(_) => self.turn.connection.mark_used(),
+                Event::Acked(_) | Event::GoAway(_) => {}
             }
         }
         Ok(())

@@ -83,7 +83,9 @@ async fn a_client_that_takes_nothing_is_closed_although_it_pings() {
     let without_keepalive = Config { keepalive_interval: None, ..Config::default() }.into();
     for (limits, expected) in [
         (Limits::default(), KEEPALIVE_INTERVAL + WRITE_TIMEOUT),
-        (Limits { write_timeout: SECOND * 11, ..Limits::default() }, SECOND * 11),
+        (Limits { write_timeout: SECOND * 9, ..Limits::default() }, SECOND * 9),
+        (Limits { write_timeout: SECOND * 11, ..Limits::default() }, KEEPALIVE_INTERVAL + WRITE_TIMEOUT),
+        (Limits { write_timeout: SECOND * 50, ..Limits::default() }, SECOND * 50),
         (Limits { yamux: without_keepalive, ..Limits::default() }, WRITE_TIMEOUT),
     ] {
         let (mut client, serving) = SlowClient::start(limits);

@@ -11,14 +11,15 @@ use super::{Session, StreamKey};
 use crate::config::ADAPTIVE_WINDOW;
 
 impl<T> Session<T> {
-    /// As [`consumed`](Self::consumed), and fits the stream's window to its reader's rate. `circumstances` is called
-    /// once for many bytes. It returns the time, and the limit on [`promised_bytes`](Self::promised_bytes).
+    /// As [`consumed`](Self::consumed), and fits the stream's window to its reader's rate, but not below `least`.
+    /// `circumstances` is called once for many bytes. It returns the time, and the limit on [`promised_bytes`](Self::promised_bytes).
     #[doc(hidden)]
     #[inline]
     pub fn consumed_adaptively(
         &mut self,
         key: StreamKey,
         bytes: usize,
+        least: u32,
         circumstances: impl FnOnce() -> (Instant, usize),
     ) {
         let Some(stream) = self.stream(key) else { return };
@@ -28,7 +29,8 @@ impl<T> Session<T> {
             let (stream, is_reply) = (stream.id.0, stream.is_unary);
             let (initial, unread) = (self.config.window(), self.unread_bytes.saturating_sub(read) as usize);
             let (now, allowance) = circumstances();
-            self.windows.record(Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now });
+            let progress = Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now };
+            self.windows.record_with_least(progress, least);
         }
         self.consumed(key, bytes);
     }

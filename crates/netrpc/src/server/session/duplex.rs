@@ -10,6 +10,9 @@ use crate::{
     server::{Flow, MemoryAccount, RpcService, now},
 };
 
+/// Least window of an upload that is being read. It is the window with which a gRPC server begins.
+const UPLOAD_WINDOW_BYTES: u32 = 1 << 20;
+
 impl<IO, S, F> SessionServer<IO, S, F>
 where
     IO: AsyncRead + AsyncWrite + Unpin,
@@ -69,7 +72,8 @@ where
         // The first ping follows the call's response, so its pong does not wait behind the call's items.
         self.session.probe_round_trip(now);
         let account = self.turn.memory.as_deref();
-        self.session.consumed_adaptively(key, credit, || (now(), account.map_or(0, MemoryAccount::growth_allowance)));
+        let circumstances = || (now(), account.map_or(0, MemoryAccount::growth_allowance));
+        self.session.consumed_adaptively(key, credit, UPLOAD_WINDOW_BYTES, circumstances);
         if !pumped.output.is_empty() {
             self.session.write(key, &pumped.output);
         }

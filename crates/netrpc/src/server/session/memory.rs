@@ -56,7 +56,7 @@ where
             Flow::Continue => {
                 let bytes = std::mem::take(&mut entry.uncredited);
                 self.session.consumed(key, bytes as usize);
-                if self.promise_window(key, now) {
+                if self.promise_window(key) {
                     self.charge_memory();
                 }
             }

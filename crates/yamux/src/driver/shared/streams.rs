@@ -96,7 +96,7 @@ impl Inner {
         }
         let key = cell.key;
         let before = self.session.output_len();
-        self.session.consumed_adaptively(key, count, || (now(), usize::MAX));
+        self.session.consumed_adaptively(key, count, 0, || (now(), usize::MAX));
         if self.session.output_len() > before {
             self.session.probe_round_trip(now);
             self.wake_driver();
