@@ -6,7 +6,7 @@ use std::{
     panic::UnwindSafe,
     sync::{
         Arc, Weak,
-        atomic::{AtomicU8, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -36,6 +36,9 @@ pub struct Connection {
     calls: Mutex<Slab<CallRecord>>,
     /// A [`Stop`] as its number. The lock of a task's [`Wakeups`] orders a change before the task's next round.
     stop: AtomicU8,
+    /// See [`close_if_unused`](Self::close_if_unused). It is ordered as `stop` is.
+    closes_if_unused: AtomicBool,
+    is_used: AtomicBool,
     /// Tasks that serve the connection; normally one.
     tasks: Mutex<Vec<Weak<Wakeups>>>,
     pub(crate) unfinished: Arc<UnfinishedMessages>,
@@ -73,6 +76,8 @@ impl Connection {
             calls_refused: AtomicU64::new(0),
             calls: Mutex::default(),
             stop: AtomicU8::new(Stop::No as u8),
+            closes_if_unused: AtomicBool::new(false),
+            is_used: AtomicBool::new(false),
             tasks: Mutex::default(),
             unfinished: Arc::default(),
         })
@@ -81,6 +86,23 @@ impl Connection {
     /// Asks the connection to end.
     pub fn stop(&self, how: Stop) {
         self.stop.store(how as u8, Relaxed);
+        self.interrupt();
+    }
+
+    /// Returns true once the client has opened a stream.
+    #[doc(hidden)]
+    pub fn is_used(&self) -> bool {
+        self.is_used.load(Relaxed)
+    }
+
+    /// Asks the connection to send a final `GOAWAY` and to close, unless it [is used](Self::is_used) by then.
+    #[doc(hidden)]
+    pub fn close_if_unused(&self) {
+        self.closes_if_unused.store(true, Relaxed);
+        self.interrupt();
+    }
+
+    fn interrupt(&self) {
         self.tasks.lock().iter().filter_map(Weak::upgrade).for_each(|task| task.interrupt());
     }
 
@@ -131,6 +153,15 @@ impl Connection {
     pub(crate) fn requested_stop(&self) -> Stop {
         let number = self.stop.load(Relaxed);
         [Stop::No, Stop::Drain].into_iter().find(|stop| *stop as u8 == number).unwrap_or(Stop::Now)
+    }
+
+    pub(crate) fn mark_used(&self) {
+        self.is_used.store(true, Relaxed);
+    }
+
+    /// Returns true if the connection is unused, and has to close.
+    pub(crate) fn gives_way(&self) -> bool {
+        self.closes_if_unused.load(Relaxed) && !self.is_used()
     }
 
     pub(crate) fn count_call(&self) {

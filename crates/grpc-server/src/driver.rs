@@ -198,6 +198,12 @@ impl Driver {
         let (mut is_readable, mut steps) = (true, 0);
         for _ in 0..ROUNDS_MAX {
             self.check_stop(begun, cx)?;
+            if self.calls.connection().gives_way() {
+                // A new connection waits for this one's place, so the `GOAWAY` gets one attempt.
+                self.session.go_away_at_once("too_many_connections");
+                let _unsent = self.poll_write(io, cx);
+                return Poll::Ready(Err(ConnectionError::Stopped));
+            }
             if is_readable && self.backlog() < BACKLOG_BYTES_STOP_READING {
                 match self.poll_receive(io, input, cx)? {
                     Poll::Ready(0) => return Poll::Ready(Ok(())),
@@ -321,6 +327,9 @@ impl Driver {
         self.session.share_input(buffer.cloned());
         let taken = self.session.receive(bytes, now, &mut |event| self.calls.handle(event, buffer));
         self.session.share_input(None);
+        if self.session.idle_after() != Some(0) {
+            self.calls.connection().mark_used();
+        }
         if self.memory.is_some() {
             let refusals = self.session.take_refusals();
             MemoryRefusal::Full.count(refusals.full);

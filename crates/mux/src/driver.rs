@@ -118,7 +118,7 @@ pub use without_tls::{PeerCertificate, Tls};
 #[doc(hidden)]
 pub use {
     accept::{configure_tcp, send_promptly, serve_from},
-    admission::{Admission, Admit},
+    admission::{Admission, Admit, Multiplexed, MultiplexedConnections},
     auto_flush::AutoFlush,
     consul_rules::ConsulRules,
     detect::{Choice, begins_http1},

@@ -294,6 +294,11 @@ impl Session {
         }
     }
 
+    /// Sends a final `GOAWAY` without an announcement. It tells the client that no later stream has been processed.
+    pub(crate) fn go_away_at_once(&mut self, reason: &str) {
+        self.go_away(ErrorCode::NoError, reason);
+    }
+
     /// Returns false if a shutdown has begun already.
     fn announce_shutdown(&mut self, reason: &str) -> bool {
         let is_new = self.shutdown == Shutdown::No;

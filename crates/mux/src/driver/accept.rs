@@ -12,7 +12,12 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_types::{backoff::RetryBackoff, metric};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::{net::TcpListener, runtime::Handle, sync::watch, time::sleep};
+use tokio::{
+    net::TcpListener,
+    runtime::Handle,
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use super::{
     Admit, ConsulRules, PortRules, Registry, Serve, Settings, Transport, admission::Arrival, dispatch::Dispatcher,
@@ -36,6 +41,22 @@ const CLIENTS_WITHOUT_ADDRESS: usize = 100;
 /// Pause of accepting when descriptors or memory run out, doubled each time up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Number of other errors in a row, without a wait between them, that a full queue of failed connections can explain.
+/// Each further one is followed by a fixed pause, so that a source that fails for ever does not spin.
+const FAILURES_IN_A_ROW_MAX: u32 = BACKLOG as u32;
+const FAILURE_PAUSE: Duration = Duration::from_millis(1);
+
+/// `ENFILE` and `EMFILE`, which have the same numbers on every Unix.
+const OUT_OF_DESCRIPTORS: &[i32] = if cfg!(windows) { &[10024] } else { &[23, 24] };
+/// `ENOBUFS`.
+const OUT_OF_BUFFERS: i32 = if cfg!(windows) {
+    10055
+} else if cfg!(any(target_os = "linux", target_os = "android")) {
+    105
+} else {
+    55
+};
 
 /// A listening socket, before connections are accepted.
 #[derive(Debug)]
@@ -140,7 +161,9 @@ pub async fn serve_from(
     let (alive, receiver) = watch::channel(());
     let mut stop = pin!(stop);
     let mut backoff = RetryBackoff::new(PAUSE_MIN, PAUSE_MAX);
+    let mut failures = 0_u32;
     loop {
+        let asked = Instant::now();
         let accepted = tokio::select! {
             biased;
             () = &mut stop => break,
@@ -150,8 +173,9 @@ pub async fn serve_from(
             Ok((io, peer)) => (io, listen::canonical(peer)),
             Err(error) => {
                 failed.increment(1);
-                if is_of_one_connection(&error) {
-                    tracing::debug!(%error, "failed to accept RPC conn");
+                if !is_exhaustion(&error) {
+                    failures = if asked.elapsed() > FAILURE_PAUSE { 1 } else { failures.saturating_add(1) };
+                    after_failure(&error, failures).await;
                     continue;
                 }
                 if is_out_of_descriptors(&error) && admission.close_silent().await {
@@ -167,6 +191,7 @@ pub async fn serve_from(
             }
         };
         backoff.reset();
+        failures = 0;
         if let Some(admitted) =
             admission.admit(Arrival { io, peer, clients: &clients, limit, registry: &registry }).await
         {
@@ -178,15 +203,27 @@ pub async fn serve_from(
     alive.closed().await;
 }
 
-/// Returns true if the error concerns one connection only, so that the next one may be accepted at once.
-fn is_of_one_connection(error: &io::Error) -> bool {
-    use io::ErrorKind::{ConnectionAborted, ConnectionReset, Interrupted};
-    matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted)
+/// Logs an error that concerns one connection, and pauses if too many have come `in_a_row`.
+async fn after_failure(error: &io::Error, in_a_row: u32) {
+    if in_a_row == FAILURES_IN_A_ROW_MAX {
+        tracing::warn!(%error, in_a_row, "failed to accept RPC conn: the listener yields only errors");
+    } else {
+        tracing::debug!(%error, "failed to accept RPC conn");
+    }
+    if in_a_row > FAILURES_IN_A_ROW_MAX {
+        sleep(FAILURE_PAUSE).await;
+    }
 }
 
-/// Returns true for `ENFILE` and `EMFILE`, which have the same numbers on every Unix.
+/// Returns true if the system is out of descriptors or memory, so that the next accept would fail too.
+fn is_exhaustion(error: &io::Error) -> bool {
+    is_out_of_descriptors(error)
+        || error.kind() == io::ErrorKind::OutOfMemory
+        || error.raw_os_error() == Some(OUT_OF_BUFFERS)
+}
+
 fn is_out_of_descriptors(error: &io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(23 | 24))
+    error.raw_os_error().is_some_and(|code| OUT_OF_DESCRIPTORS.contains(&code))
 }
 
 /// The number of connections of each client.
@@ -194,6 +231,11 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
 pub(super) struct Clients(Arc<Mutex<ClientCounts>>);
 
 impl Clients {
+    /// Returns a number that tells this listener from the other listeners of its server.
+    pub(super) fn listener(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
     /// Returns a slot, unless the client has `max` connections.
     pub(super) fn take(&self, client: IpAddr, max: usize) -> Option<ClientSlot> {
         let max = if client.is_unspecified() { max.saturating_mul(CLIENTS_WITHOUT_ADDRESS) } else { max };

@@ -1,12 +1,13 @@
 //! Admits connections, and bounds all connections of an application's server.
 //!
 //! At that bound, a new connection takes the place of the oldest one that has sent no request. So a flood of silent connections locks
-//! nobody out, and a connection is refused only if all others are in use.
+//! nobody out, and a connection is refused only if all others are in use. At the bound of one client, it takes the place of that
+//! client's oldest stalled handshake, or of its oldest connection without a stream.
 use std::{
     collections::VecDeque,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -17,7 +18,7 @@ use tokio::{
     io::AsyncReadExt,
     runtime::Handle,
     sync::Semaphore,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{
@@ -38,6 +39,9 @@ pub const UNFINISHED_HANDSHAKES_MAX: usize = 10_000;
 
 /// Time that a new connection has for its handshake and its first request, before another may take its place.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(250);
+/// Longest wait for a displaced connection to close, and the pause between two looks at it.
+const GIVE_WAY_MAX: Duration = Duration::from_millis(100);
+const GIVE_WAY_PAUSE: Duration = Duration::from_millis(1);
 /// Refused connections that are told why at the same time. Each holds a descriptor beyond the bound.
 const EXPLAINED_REFUSALS_MAX: usize = 8;
 /// Descriptors that connections leave to the rest of the process at least. They also leave a sixteenth of all.
@@ -57,6 +61,21 @@ pub trait Admit: Sync {
     fn close_silent(&self) -> impl Future<Output = bool> + Send {
         async { false }
     }
+}
+
+/// A gRPC or yamux connection. Its peer sends frames without making a call, so only its handler knows whether it is used.
+pub trait Multiplexed: Send + Sync {
+    /// Returns true once the peer has opened a stream.
+    fn is_used(&self) -> bool;
+
+    /// Asks the connection's task to send a final `GOAWAY` and to close, unless the connection is used by then.
+    fn close_if_unused(&self);
+}
+
+/// The gRPC and yamux connections of a server.
+pub trait MultiplexedConnections: Send + Sync {
+    /// Returns the handle of a connection, if it has one of those protocols.
+    fn find(&self, entry: &Entry) -> Option<Box<dyn Multiplexed>>;
 }
 
 /// A connection that was just accepted, with the state of its listener.
@@ -92,10 +111,21 @@ pub struct Admission {
     connections_max: Option<usize>,
     /// A connection whose descriptor has this number or a higher one is at the bound.
     descriptors_max: AtomicU64,
-    /// Connections that may still be silent, with the times of their arrivals, the oldest first.
-    arrivals: Mutex<VecDeque<(Weak<Entry>, Instant)>>,
+    /// Connections that may still be silent, the oldest first.
+    arrivals: Mutex<VecDeque<Newcomer>>,
     refusals: Arc<Semaphore>,
+    multiplexed: OnceLock<Weak<dyn MultiplexedConnections>>,
 }
+
+#[derive(Debug)]
+struct Newcomer {
+    entry: Weak<Entry>,
+    arrived: Instant,
+    client: ClientKey,
+}
+
+/// A listener and an IP address, which together have one limit.
+type ClientKey = (usize, IpAddr);
 
 impl Admission {
     /// Creates a bound of this many connections, where 0 is no bound. Without a number it follows the process's limit of descriptors.
@@ -105,7 +135,78 @@ impl Admission {
             descriptors_max: AtomicU64::new(0),
             arrivals: Mutex::default(),
             refusals: Arc::new(Semaphore::new(EXPLAINED_REFUSALS_MAX)),
+            multiplexed: OnceLock::new(),
         }
+    }
+
+    /// Lets these connections give way for as long as they have opened no stream. Only the first call has an effect.
+    pub fn watch_streams(&self, connections: Weak<dyn MultiplexedConnections>) {
+        let _again = self.multiplexed.set(connections);
+    }
+
+    fn multiplexed(&self, entry: &Entry) -> Option<Box<dyn Multiplexed>> {
+        self.multiplexed.get()?.upgrade()?.find(entry)
+    }
+
+    /// Returns a connection that is open and has sent no request.
+    fn silent(&self, entry: &Weak<Entry>) -> Option<Arc<Entry>> {
+        entry.upgrade().filter(|entry| match (self.multiplexed(entry), entry.row()) {
+            (Some(connection), _) => !connection.is_used(),
+            // In the user's own protocol, the server may be the one who speaks.
+            (None, Some(row)) if *row == OWN_ROW => entry.bytes_in() + entry.bytes_out() == 0,
+            (None, _) => entry.bytes_in() <= HTTP2_PREFACE.len() as u64,
+        })
+    }
+
+    /// Closes a silent connection for the sake of this `setting`. Returns false if its first stream has come meanwhile.
+    ///
+    /// A gRPC or yamux connection decides that in its own task, so its `GOAWAY` truly says that no call has run.
+    async fn displace(&self, entry: Arc<Entry>, setting: &str) -> bool {
+        entry.note(format!("it had sent no request when the server reached `{setting}`"));
+        let connection = self.multiplexed(&entry);
+        // A connection that a route has taken may outlive its task.
+        let ends_with_task = connection.is_some() || entry.row().is_none();
+        match &connection {
+            Some(connection) => {
+                entry.set_displaced(true);
+                connection.close_if_unused();
+            }
+            None => entry.displace(),
+        }
+        let (weak, until) = (Arc::downgrade(&entry), Instant::now() + GIVE_WAY_MAX);
+        // The handle holds the entry, too.
+        drop((entry, connection));
+        yield_briefly().await;
+        while ends_with_task && weak.strong_count() > 0 && Instant::now() < until {
+            if let Some(entry) = weak.upgrade().filter(|entry| self.multiplexed(entry).is_some_and(|it| it.is_used())) {
+                entry.set_displaced(false);
+                entry.take_note();
+                return false;
+            }
+            sleep(GIVE_WAY_PAUSE).await;
+        }
+        true
+    }
+
+    /// Closes the oldest stalled handshake or unused connection of a client. It does not wait for a young one to have had
+    /// its time, because one client must not delay the others. Returns false if it closes none.
+    async fn close_stalled_of(&self, client: ClientKey) -> bool {
+        let is_stalled = |entry: &Arc<Entry>| entry.row().is_none() || self.multiplexed(entry).is_some();
+        let oldest = {
+            let (mut arrivals, now) = (self.arrivals.lock(), Instant::now());
+            let mut oldest = None;
+            arrivals.retain(|newcomer| {
+                if oldest.is_some() || newcomer.client != client || now < newcomer.arrived + FIRST_REQUEST_GRACE {
+                    return true;
+                }
+                let Some(entry) = self.silent(&newcomer.entry) else { return false };
+                oldest = Some(entry).filter(is_stalled);
+                oldest.is_none()
+            });
+            oldest
+        };
+        let Some(oldest) = oldest else { return false };
+        self.displace(oldest, "connections_per_client").await
     }
 
     /// Makes room for `io` beside `open` connections. The error says why there is none.
@@ -134,7 +235,7 @@ impl Admission {
     }
 
     /// Notes a connection that has just entered `registry`.
-    fn admitted(&self, entry: &Arc<Entry>, registry: &Registry) {
+    fn admitted(&self, entry: &Arc<Entry>, client: ClientKey, registry: &Registry) {
         if let Some(oldest) = registry.oldest_handshake_beyond(UNFINISHED_HANDSHAKES_MAX) {
             oldest.note(format!("its handshake was the oldest of more than {UNFINISHED_HANDSHAKES_MAX}"));
             oldest.displace();
@@ -142,9 +243,9 @@ impl Admission {
         let open = registry.len();
         let mut arrivals = self.arrivals.lock();
         if arrivals.len() > 2 * open + 64 {
-            arrivals.retain(|(entry, _)| silent(entry).is_some());
+            arrivals.retain(|newcomer| self.silent(&newcomer.entry).is_some());
         }
-        arrivals.push_back((Arc::downgrade(entry), Instant::now()));
+        arrivals.push_back(Newcomer { entry: Arc::downgrade(entry), arrived: Instant::now(), client });
     }
 
     /// Closes a refused connection. A client of HTTP/2 or HTTP/1 in clear is told why; TLS and yamux have no place for a text.
@@ -165,7 +266,12 @@ impl Admission {
 impl Admit for Admission {
     async fn admit(&self, arrival: Arrival<'_>) -> Option<Admitted> {
         let Arrival { mut io, peer, clients, limit, registry } = arrival;
-        let Some(slot) = clients.take(peer.ip(), limit) else {
+        let client = (clients.listener(), peer.ip());
+        let mut slot = clients.take(peer.ip(), limit);
+        if slot.is_none() && self.close_stalled_of(client).await {
+            slot = clients.take(peer.ip(), limit);
+        }
+        let Some(slot) = slot else {
             registry.refused(peer, Reason::TooManyConnections, Some(TOO_MANY_OF_CLIENT));
             self.refuse(io, TOO_MANY_OF_CLIENT);
             return None;
@@ -176,25 +282,23 @@ impl Admit for Admission {
             return None;
         }
         let registration = registry.register(peer);
-        self.admitted(&registration.entry, registry);
+        self.admitted(&registration.entry, client, registry);
         Some(Admitted { io, slot, registration, placement: Placement::Client })
     }
 
     /// Waits until that connection has had its time.
     async fn close_silent(&self) -> bool {
         loop {
-            let Some((oldest, arrived)) = self.arrivals.lock().pop_front() else { return false };
-            if silent(&oldest).is_none() {
+            let Some(Newcomer { entry: oldest, arrived, .. }) = self.arrivals.lock().pop_front() else { return false };
+            if self.silent(&oldest).is_none() {
                 continue;
             }
             if Instant::now() < arrived + FIRST_REQUEST_GRACE {
                 sleep_until(arrived + FIRST_REQUEST_GRACE).await;
             }
-            if let Some(entry) = silent(&oldest) {
-                entry.note("it had sent no request when the server reached `connections_max`");
-                entry.displace();
-                // Its task closes the socket.
-                yield_briefly().await;
+            if let Some(entry) = self.silent(&oldest)
+                && self.displace(entry, "connections_max").await
+            {
                 return true;
             }
             if oldest.strong_count() == 0 {
@@ -202,15 +306,6 @@ impl Admit for Admission {
             }
         }
     }
-}
-
-/// Returns a connection that is open and has sent no request.
-fn silent(entry: &Weak<Entry>) -> Option<Arc<Entry>> {
-    entry.upgrade().filter(|entry| match entry.row() {
-        // In the user's own protocol, the server may be the one who speaks.
-        Some(row) if *row == OWN_ROW => entry.bytes_in() + entry.bytes_out() == 0,
-        _ => entry.bytes_in() <= HTTP2_PREFACE.len() as u64,
-    })
 }
 
 /// Finds the soft limit of descriptors in the text of Linux's `/proc/self/limits`.

@@ -41,10 +41,10 @@ pub(super) struct Dispatcher<R> {
 
 /// Resources that a connection holds until it ends.
 struct ConnectionGuard {
+    /// Slot in the limit of the client. It is released first, so it is free once the entry is gone.
+    _slot: ClientSlot,
     /// Entry in the registry.
     registration: Registration,
-    /// Slot in the limit of the client.
-    _slot: ClientSlot,
     /// Dropped with the connection. The listener waits until all are gone.
     _alive: watch::Receiver<()>,
 }

@@ -167,8 +167,13 @@ impl Entry {
 
     /// Closes a silent connection, to make room for another.
     pub(super) fn displace(&self) {
-        self.is_displaced.store(true, SeqCst);
+        self.set_displaced(true);
         self.kill();
+    }
+
+    /// Sets whether the connection is being closed to make room for another.
+    pub(super) fn set_displaced(&self, is_displaced: bool) {
+        self.is_displaced.store(is_displaced, SeqCst);
     }
 
     pub(super) fn is_displaced(&self) -> bool {

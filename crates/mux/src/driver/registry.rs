@@ -234,8 +234,8 @@ pub(super) struct Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         let reason = match self.reason {
+            None | Some(Reason::Stopped) if self.entry.is_displaced() => Reason::Idle,
             Some(reason) => reason,
-            None if self.entry.is_displaced() => Reason::Idle,
             None if self.entry.is_killed() => Reason::Killed,
             None if std::thread::panicking() => Reason::Internal,
             // The runtime shuts down.

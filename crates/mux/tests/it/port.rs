@@ -1,7 +1,15 @@
 //! A port with the user's routes, and its dialler.
 mod certs;
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{
+    future::pending,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use futures_util::FutureExt;
 use proconsul_mux::{
@@ -126,6 +134,60 @@ async fn a_listener_supplies_the_address_that_routes_and_limits_see() {
         assert_eq!(open.last().unwrap().peer_addr(), peers[at]);
     }
     assert_eq!(rest_of(&mut clients[1]).await, b"", "the address has its one connection");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_systems_exhaustion_pauses_accepting() {
+    let failures: [(fn() -> io::Error, _, _); 3] = [
+        (|| io::ErrorKind::UnexpectedEof.into(), 1000, 0),
+        (|| io::Error::other("no PROXY header"), 1000, 0),
+        (|| io::ErrorKind::OutOfMemory.into(), 20, 5),
+    ];
+    for (failure, count, seconds_min) in failures {
+        let (mut client, server) = duplex(4096);
+        let accepts = (0..count).map(move |_| Err(failure())).chain([Ok(server)]);
+        let mut port = Port::new(Source::from_stream(futures_util::stream::iter(accepts)));
+        let (mut route, began) = (port.route("own", [Byte(1)]), Instant::now());
+        start(port);
+        client.write_u8(1).await.unwrap();
+        route.accept().await.unwrap();
+        let waited = began.elapsed();
+        assert!(waited >= SECOND * seconds_min && waited.is_zero() == (seconds_min == 0), "{}: {waited:?}", failure());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_source_that_fails_for_ever_does_not_spin() {
+    let polls = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&polls);
+    let failures = (0..1_000_000).map(move |_| {
+        counted.fetch_add(1, Relaxed);
+        Err::<DuplexStream, _>(io::ErrorKind::ConnectionAborted.into())
+    });
+    start(Port::new(Source::from_stream(futures_util::stream::iter(failures))));
+    sleep(SECOND).await;
+    assert!((1000..3000).contains(&polls.load(Relaxed)), "{polls:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_handshake_gives_way_to_a_later_connection_of_its_address_alone() {
+    let (arrivals, mut queue) = tokio::sync::mpsc::unbounded_channel();
+    let accepts = futures_util::stream::poll_fn(move |cx| queue.poll_recv(cx));
+    let mut port = Port::new(Source::from_accepts(accepts)).connections_per_client(1);
+    let mut route = port.route("own", [Byte(1)]);
+    start(port);
+    let dial = async |host: u8, first: &[u8]| {
+        let (mut client, server) = duplex(4096);
+        client.write_all(first).await.unwrap();
+        arrivals.send(Ok((server, ([192, 0, 2, host], 1).into()))).unwrap();
+        sleep(SECOND).await;
+        client
+    };
+    let (mut other, mut stalled, _later) = (dial(8, b"").await, dial(7, b"").await, dial(7, &[1]).await);
+    let _served = timeout(SECOND, route.accept()).await.expect("the later connection has the place");
+    timeout(SECOND, rest_of(&mut stalled)).await.expect("it is closed");
+    timeout(SECOND, rest_of(&mut dial(7, &[1]).await)).await.expect("a connection with a route keeps its place");
+    timeout(SECOND, other.read_u8()).await.expect_err("it is open");
 }
 
 #[tokio::test]
@@ -255,7 +317,7 @@ async fn a_dropped_route_or_port_closes_its_connections() {
     assert_eq!(rest_of(dial(2).await).await, b"");
     let (client, mut server) = (dial(1).await, kept.accept().await.unwrap());
     running.abort();
-    assert_eq!(server.read_u8().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionAborted);
+    assert_eq!(server.read_u8().await.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
     assert_eq!(rest_of(client).await, b"");
 }
 

@@ -14,27 +14,33 @@ use tokio::time::sleep;
 /// Time without a result after which the next address is dialled beside the earlier ones (RFC 8305, section 5).
 const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Returns the first connection that succeeds, and cancels the other attempts. If all fail, it returns the last error.
+/// Returns the first connection that succeeds, and cancels the other attempts. If several addresses all fail, it returns
+/// the error of the first one, with that address. The resolver lists unreachable addresses last, and their errors say little.
 pub(super) async fn race<T, F: Future<Output = io::Result<T>>>(
     addresses: Vec<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<T> {
+    let has_several = addresses.len() > 1;
     let mut waiting = interleave_families(addresses);
+    let first = waiting.front().copied();
     let mut attempts = Vec::new();
-    let mut last_error = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
+    let mut first_error = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
     // Each turn starts the next address: at first, after the delay, and at once after a failure.
     loop {
         if let Some(address) = waiting.pop_front() {
-            attempts.push(Box::pin(connect(address)));
+            let attempt = connect(address);
+            attempts.push(Box::pin(async move { (address, attempt.await) }));
         }
         if attempts.is_empty() {
-            return Err(last_error);
+            return Err(first_error);
         }
         tokio::select! {
             biased;
-            result = poll_fn(|cx| poll_any(&mut attempts, cx)) => match result {
+            (address, result) = poll_fn(|cx| poll_any(&mut attempts, cx)) => match result {
                 Ok(connected) => return Ok(connected),
-                Err(error) => last_error = error,
+                Err(_) if Some(address) != first => {}
+                Err(error) if has_several => first_error = io::Error::new(error.kind(), format!("{address}: {error}")),
+                Err(error) => first_error = error,
             },
             () = sleep(CONNECTION_ATTEMPT_DELAY), if !waiting.is_empty() => {}
         }
@@ -94,6 +100,23 @@ mod tests {
                 if succeeds { Ok(address.port()) } else { Err(io::ErrorKind::ConnectionRefused.into()) }
             });
             assert_eq!((connected.await.ok(), began.elapsed().as_millis()), (winner, millis), "{hosts:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_address_supplies_the_error_however_late_it_fails() {
+        for millis in [0, 900] {
+            let addresses = ["127.0.0.1:1", "[::1]:1"].map(|address| address.parse().unwrap());
+            let failed = race(addresses.into(), |address| async move {
+                if address.is_ipv6() {
+                    return Err::<(), _>(io::ErrorKind::NetworkUnreachable.into());
+                }
+                sleep(Duration::from_millis(millis)).await;
+                Err(io::ErrorKind::ConnectionRefused.into())
+            });
+            let error = failed.await.unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
+            assert!(error.to_string().starts_with("127.0.0.1:1: "), "{error}");
         }
     }
 

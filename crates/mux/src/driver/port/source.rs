@@ -25,8 +25,8 @@ pub struct Source(pub(super) Box<PollAccept>);
 impl Source {
     /// Takes connections from any stream. Only a `TcpStream` has the address of its peer.
     ///
-    /// After an error, the port pauses accepting for up to a second. If the stream ends, the port keeps serving the open
-    /// connections until it is stopped.
+    /// An error delays no other connection, unless it says that the system is out of descriptors or memory: then the port
+    /// pauses accepting for up to a second. If the stream ends, the port keeps serving the open connections until it is stopped.
     ///
     /// ```
     /// use proconsul_mux::{Port, Source};
