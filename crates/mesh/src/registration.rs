@@ -200,7 +200,8 @@ impl Registration {
         if let Some(identity) = self.identity.clone() {
             let (intentions, tasks) = Intentions::follow(&self.agent, &self.service).await?;
             (guard, watches) = (Some(Arc::clone(&intentions)), tasks);
-            server = server.guard(intentions.clone()).tls(identity.for_server(move || !intentions.is_outdated())?);
+            server = server.keep_consuls_keepalive().guard(intentions.clone());
+            server = server.tls(identity.for_server(move || !intentions.is_outdated())?);
         }
         let server = open(server).await?;
         let registrar = if self.is_registered_elsewhere {

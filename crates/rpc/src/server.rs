@@ -9,6 +9,7 @@ mod grpc; // tonic's services, with health and reflection
 pub mod guard; // a permission check in front of every way in
 mod incoming; // a call as layers see it
 mod inline; // the calls that stay in their connection's task
+mod keepalive; // the keepalive of net/rpc, on both sides
 mod listener; // sources of connections
 mod netrpc; // net/rpc calls, from the connection to the handler
 mod own_connection; // a connection of the user's own protocol
@@ -30,6 +31,7 @@ pub(crate) use self::{
     caller::Caller,
     given::{NEVER, set_tcp_options, without_timers},
     incoming::Invocation,
+    keepalive::{KEEPALIVE_TIME, Keepalive},
     listener::unix_path,
     netrpc::NetRpcRequest,
     port::Port,

@@ -25,20 +25,27 @@ const CONNECTIONS_PER_SERVER_MAX: usize = 1024;
 ///     .keepalive(Duration::from_secs(5), Duration::from_secs(20))
 ///     .keepalive_while_idle(true);
 /// ```
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 #[must_use]
 pub struct GrpcClientSettings {
     http2: Http2Settings,
     authority: Option<Authority>,
 }
 
+impl Default for GrpcClientSettings {
+    fn default() -> Self {
+        Self { http2: Http2Settings::with_default_keepalive_timeout(crate::server::KEEPALIVE_TIME), authority: None }
+    }
+}
+
 impl GrpcClientSettings {
     /// Enables the keepalive for all servers. While calls are in flight, the client probes a server that has been silent for `interval`
-    /// (250 ms or more), or sooner. It closes the connection if the server stays silent for `timeout`, and allows more time on a slow link.
+    /// (250 ms or more), or sooner. It closes the connection if the server then neither sends nor takes bytes for `timeout`, plus a
+    /// few round trips.
     ///
     /// A probe is a `SETTINGS` frame instead of a `PING`, so it cannot trigger a server's `too_many_pings`.
     ///
-    /// By default, the keepalive applies only to `proconsul-rpc` servers, with an interval of 8 s and a timeout of 40 s. A connection to
+    /// By default, the keepalive applies only to `proconsul-rpc` servers, with an interval of 8 s and a timeout of 120 s. A connection to
     /// any other server or proxy is not closed for silence.
     ///
     /// ```

@@ -22,6 +22,7 @@ use tower_layer::Layer;
 use super::{
     Incoming, Listener, OwnConnection, Port, Server,
     guard::Guard,
+    keepalive::{KEEPALIVE_TIME, Keepalive},
     listener::{NO_ADDRESS, SharedArrivals},
     netrpc::NetRpc,
     port::{ListenerRules, OwnHandler, ServerTls},
@@ -39,6 +40,8 @@ pub struct ServerBuilder {
     layers: Layers<Incoming>,
     guard: Option<Arc<dyn Guard>>,
     limits: Limits,
+    keepalive: Option<Keepalive>,
+    keeps_consuls_keepalive: bool,
     netrpc: super::netrpc::Settings,
     connections_per_client: usize,
     connections_max: Option<usize>,
@@ -141,6 +144,9 @@ impl ServerBuilder {
     /// Limits the connections from one IP address to each listener. The default is 0, which means no limit. Note that all clients behind a
     /// proxy share one address.
     ///
+    /// At the limit, a new connection replaces a stalled handshake of that address, or a gRPC or net/rpc connection that has never made a
+    /// call.
+    ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().connections_per_client(1000);
     /// ```
@@ -152,8 +158,8 @@ impl ServerBuilder {
     /// Limits the total number of connections on all listeners, where 0 means no limit. The default is 15/16 of the process's limit on open
     /// files.
     ///
-    /// At the limit, a new connection replaces the oldest connection that has not sent a request. If there is none, the new connection is
-    /// rejected.
+    /// At the limit, a new connection replaces the oldest connection that has not sent a request. A gRPC or yamux connection gets a
+    /// `GOAWAY` first. If there is none, the new connection is rejected.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().connections_max(10_000);
@@ -226,12 +232,37 @@ impl ServerBuilder {
 
     /// Sets the read and write timeouts of net/rpc connections, and the settings of yamux, the protocol that multiplexes their calls.
     ///
+    /// For the keepalive, use [`netrpc_keepalive`](Self::netrpc_keepalive), which overrides the one in `limits`. That one lasts at least
+    /// 120 s, unless its interval or its timeout is below yamux's default.
+    ///
     /// ```
     /// let limits = proconsul_rpc::Limits { write_timeout: std::time::Duration::from_secs(30), ..Default::default() };
     /// let builder = proconsul_rpc::Server::builder().limits(limits);
     /// ```
     pub fn limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
+    }
+
+    /// Sets the keepalive of net/rpc connections, and no other limit. For gRPC, use `grpc_settings`.
+    ///
+    /// The server pings a client that has been silent for `interval`. If the client then stays silent for `timeout`, the server closes the
+    /// connection, and cancels its calls. The defaults are 30 s and 90 s, and the minimum of both is 100 ms. An interval of `None`
+    /// disables these pings. A connection outlasts an outage only if [the client's keepalive](crate::ClientBuilder::netrpc_keepalive) does
+    /// too.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// let builder = proconsul_rpc::Server::builder().netrpc_keepalive(Duration::from_secs(30), Duration::from_secs(10));
+    /// ```
+    pub fn netrpc_keepalive(self, interval: impl Into<Option<Duration>>, timeout: Duration) -> Self {
+        Self { keepalive: Some(Keepalive::new(interval.into(), timeout)), ..self }
+    }
+
+    /// Leaves the default keepalive at Consul's 40 s, for `proconsul-mesh`.
+    #[doc(hidden)]
+    pub fn keep_consuls_keepalive(self) -> Self {
+        Self { keeps_consuls_keepalive: true, ..self }
     }
 
     /// Limits the encoded size of a net/rpc request, and of each item of a stream. The default is [16 MiB](crate::MESSAGE_BYTES_MAX), and a
@@ -368,10 +399,17 @@ impl ServerBuilder {
         let is_serving = Box::new(super::grpc::overall_health(&self.grpc.health));
         #[cfg(not(feature = "grpc"))]
         let is_serving = Box::new(|_: &str| true);
-        let port = Port {
+        let yamux = &self.limits.yamux;
+        let has_explicit_keepalive =
+            self.keepalive.is_some() || yamux.keepalive_interval != Some(proconsul_yamux::KEEPALIVE_INTERVAL);
+        let time_min = if self.keeps_consuls_keepalive { Duration::ZERO } else { KEEPALIVE_TIME };
+        let yamux = self.keepalive.unwrap_or_else(|| Keepalive::of(yamux, time_min)).apply(yamux);
+        let limits = Limits { yamux, ..self.limits };
+        let port = Arc::new(Port {
             #[cfg(feature = "grpc")]
             grpc: super::grpc::Grpc::new(self.grpc, layers.clone(), &self.netrpc, stop.subscribe()).await?,
-            netrpc: NetRpc::new(self.methods, layers, self.limits, self.netrpc, is_serving, stop.subscribe())?,
+            netrpc: NetRpc::new(self.methods, layers, limits, self.netrpc, is_serving, stop.subscribe())?,
+            has_explicit_keepalive,
             open: Default::default(),
             drain_signals: Default::default(),
             admission: Admission::new(self.connections_max),
@@ -383,9 +421,10 @@ impl ServerBuilder {
             stop,
             tasks: watch::Sender::new(()),
             joined: Default::default(),
-        };
+        });
+        port.admission.watch_streams(Arc::<Port>::downgrade(&port));
         Ok(Server {
-            port: Arc::new(port),
+            port,
             address: NO_ADDRESS,
             external_address: None,
             registry: Registry::without_advice(),

@@ -44,9 +44,8 @@ pub(crate) fn set_tcp_options(connection: &dyn Any) {
 }
 
 /// Returns a server's limits for a given connection. Only a keepalive that the user has set can close it.
-fn given_limits(limits: &Limits) -> Limits {
-    let interval = limits.yamux.keepalive_interval;
-    let is_explicit = interval.is_some() && interval != Config::default().keepalive_interval;
+fn given_limits(limits: &Limits, has_explicit_keepalive: bool) -> Limits {
+    let is_explicit = has_explicit_keepalive && limits.yamux.keepalive_interval.is_some();
     let yamux = if is_explicit { Arc::clone(&limits.yamux) } else { without_timers(&limits.yamux) };
     Limits { request_read_timeout: NEVER, write_timeout: NEVER, yamux }
 }
@@ -58,8 +57,8 @@ impl Server {
     ///
     /// Serving begins at once, in a task on the current runtime. The returned future only waits for the connection to
     /// close, so you may drop it. The connection stays open until the peer closes it, or the server stops. It has no
-    /// idle timeout, and no keepalive unless the server's [`limits`](crate::ServerBuilder::limits) change
-    /// `keepalive_interval` from its default.
+    /// idle timeout, and no keepalive unless you set [`netrpc_keepalive`](crate::ServerBuilder::netrpc_keepalive), or
+    /// change `keepalive_interval` in the server's [`limits`](crate::ServerBuilder::limits).
     ///
     /// A `TcpStream` gets `TCP_NODELAY` and `TCP_NOTSENT_LOWAT`; set those options yourself on a socket that you wrap.
     ///
@@ -126,7 +125,7 @@ impl Port {
         let caller = Caller::new(None, self.stop.subscribe(), self.guard_for(None), Some(origin));
         let id = u64::MAX - self.joined.fetch_add(1, Relaxed);
         let connection = self.open.register(id, Connection::new(caller.address()));
-        let server = self.netrpc.server_for(caller).with_limits(given_limits);
+        let server = self.netrpc.server_for(caller).with_limits(|it| given_limits(it, self.has_explicit_keepalive));
         let mut session = server.session(io, Arc::clone(&connection));
         let ended = (&mut session).await;
         if ended.is_err() {

@@ -43,8 +43,8 @@ impl Listener {
     /// Creates a listener from a stream of connections. The server can identify a peer only if the connection is a `TcpStream` or a
     /// `UnixStream`.
     ///
-    /// If the stream yields an error, the server logs it, and pauses accepting for up to a second. If the stream ends, the server keeps
-    /// serving the open connections.
+    /// An error of the stream delays no other connection, unless it says that the system is out of descriptors or memory: then the server
+    /// pauses accepting for up to a second. If the stream ends, the server keeps serving the open connections.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {

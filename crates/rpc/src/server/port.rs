@@ -17,7 +17,8 @@ use proconsul_budget::standby;
 use proconsul_mux::{
     Posture, Reason, Route,
     driver::{
-        Accepted, Admission, Admit, Choice, Entry, OwnProtocol, PortRules, ServingOwn, Settings, Stream, begins_http1,
+        Accepted, Admission, Admit, Choice, Entry, Multiplexed, MultiplexedConnections, OwnProtocol, PortRules,
+        ServingOwn, Settings, Stream, begins_http1,
     },
     row_of_alpn,
 };
@@ -62,6 +63,8 @@ pub(super) type OwnHandler = Box<dyn Fn(OwnConnection) -> BoxFuture<'static, io:
 /// Everything that serves connections.
 pub(crate) struct Port {
     pub(super) netrpc: NetRpc,
+    /// The user has set the keepalive of net/rpc, so it applies to given connections too.
+    pub(super) has_explicit_keepalive: bool,
     pub(super) open: OpenConnections<Connection>,
     /// The connections with HTTP/1 or with the user's own protocols.
     pub(super) drain_signals: OpenConnections<DrainSignal>,
@@ -203,6 +206,41 @@ impl Port {
     fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         entry.note("the client speaks HTTP/1, which needs `ServerBuilder::http`");
         Box::pin(proconsul_mux::driver::close_lingering(io, HTTP1_NOT_SERVED.as_bytes()).map(|()| Reason::NotServed))
+    }
+}
+
+impl MultiplexedConnections for Port {
+    fn find(&self, entry: &Entry) -> Option<Box<dyn Multiplexed>> {
+        match entry.row()?.then.route()? {
+            Route::RpcMulti => Some(Box::new(Handle(self.open.get(entry.id())?))),
+            #[cfg(feature = "grpc")]
+            Route::InternalGrpc | Route::ExternalGrpc => Some(Box::new(Handle(self.grpc.open.get(entry.id())?))),
+            _ => None,
+        }
+    }
+}
+
+/// The handle of a connection, as the admission of new connections takes it.
+struct Handle<C>(Arc<C>);
+
+impl Multiplexed for Handle<Connection> {
+    fn is_used(&self) -> bool {
+        self.0.is_used()
+    }
+
+    fn close_if_unused(&self) {
+        self.0.close_if_unused();
+    }
+}
+
+#[cfg(feature = "grpc")]
+impl Multiplexed for Handle<proconsul_grpc_server::Connection> {
+    fn is_used(&self) -> bool {
+        self.0.is_used()
+    }
+
+    fn close_if_unused(&self) {
+        self.0.close_if_unused();
     }
 }
 

@@ -9,6 +9,7 @@ mod dropped_calls; // callers that give up, and long polls
 mod errors; // errors that count against a server
 mod faults; // server faults, and answers that are none
 mod http2; // the gRPC transport
+mod keepalives; // when each side gives a silent peer up
 pub(crate) mod link; // a network that delays, throttles, freezes and cuts
 mod outcomes; // what errors say about a call
 mod retries; // configured retries, pushback and hedging

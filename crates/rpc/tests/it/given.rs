@@ -173,7 +173,7 @@ async fn the_keepalive_decides_how_long_a_server_may_be_silent() {
     let with = |interval: Option<u64>, timeout| {
         Client::builder().netrpc_keepalive(interval.map(Duration::from_secs), Duration::from_secs(timeout))
     };
-    assert_eq!(call_a_frozen_server(Client::builder()).await, (40, false));
+    assert_eq!(call_a_frozen_server(Client::builder()).await, (120, false));
     assert_eq!(call_a_frozen_server(with(Some(2), 3)).await, (5, false));
     assert_eq!(call_a_frozen_server(with(Some(30), 7200)).await, (200, true));
     assert_eq!(call_a_frozen_server(with(None, u64::MAX)).await, (200, true));

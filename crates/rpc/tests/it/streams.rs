@@ -306,12 +306,12 @@ async fn start_behind(link: Link) -> (Arc<Plumber>, tokio::sync::watch::Sender<L
     (plumber, link, PipesClient::new(&client))
 }
 
-/// This link buffers 1.1 MB, so a call waits behind the streams' windows, as it does behind tonic's larger ones. Three
-/// windows take longer than the keepalive's time, and five would outlast yamux's timeout for opening a stream.
+/// This link buffers 1.1 MB, so a call waits behind the streams' windows, as it does behind tonic's larger ones. Eight
+/// windows take longer than the keepalive's time, and than yamux's default timeout for opening a stream.
 #[tokio::test(start_paused = true)]
 async fn unread_streams_leave_room_for_other_calls_and_streams_on_a_narrow_link() {
     const RATE: u32 = 16_000;
-    for (is_upload, streams, item_bytes) in [(false, 1, 100), (false, 3, 500_000), (true, 1, 100), (true, 3, 500_000)] {
+    for (is_upload, streams, item_bytes) in [(false, 1, 100), (false, 8, 500_000), (true, 1, 100), (true, 8, 500_000)] {
         let (plumber, link, pipes) = start_behind(Link { round_trip: SECOND / 20, ..Link::default() }).await;
         pipes.sum(Duration::ZERO, Streaming::of([])).await.unwrap();
         link.send_modify(|link| link.bytes_per_second = Some(RATE));

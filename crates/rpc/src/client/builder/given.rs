@@ -2,7 +2,7 @@
 use std::{future::pending, io, sync::Arc, time::Duration};
 
 use proconsul_mux::{Route, driver::Transport, preamble};
-use proconsul_router::RpcSession;
+use proconsul_router::{RpcSession, RpcSessionOptions};
 use proconsul_yamux::Config;
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt},
@@ -12,20 +12,27 @@ use tokio::{
 use super::{Client, ClientBuilder, Servers};
 use crate::{
     BuildError, CallError,
-    server::{NEVER, set_tcp_options, without_timers},
+    server::{KEEPALIVE_TIME, Keepalive, NEVER, set_tcp_options, without_timers},
 };
 
-/// Shortest interval and timeout of a keepalive.
-const KEEPALIVE_MIN: Duration = Duration::from_millis(100);
+/// Returns the default settings of a client's net/rpc connections.
+pub(super) fn default_session() -> RpcSessionOptions {
+    let defaults = Config::default();
+    RpcSessionOptions { yamux: Keepalive::of(&defaults, KEEPALIVE_TIME).apply(&defaults), ..Default::default() }
+}
 
 impl ClientBuilder {
     /// Sets the keepalive of net/rpc connections. For gRPC, use `grpc_settings`.
     ///
-    /// The client pings a server that has been silent for `interval`. If the server then stays silent for `timeout`, or reads nothing for
-    /// that long, the client closes the connection. The defaults are 30 s and 10 s, and the minimum of both is 100 ms. An interval of
-    /// `None` disables these pings. A connection of [`build_on`](Self::build_on) has a keepalive only if you set one.
+    /// The client pings a server that has been silent for `interval`. If the server then stays silent for `timeout`, the client closes the
+    /// connection, and its sent calls fail. The defaults are 30 s and 90 s, and the minimum of both is 100 ms. An interval of `None`
+    /// disables these pings. A connection of [`build_on`](Self::build_on) has a keepalive only if you set one.
     ///
-    /// Raise the timeout for a server whose only thread may compute for a long time.
+    /// The client also closes a connection whose server reads nothing for both times together. With a timeout below 10 s, or without
+    /// pings, the timeout alone is that limit.
+    ///
+    /// Shorten the times to notice a dead server sooner. Raise the timeout for a server whose only thread may compute for minutes. To
+    /// outlast a longer outage, raise [the server's](crate::ServerBuilder::netrpc_keepalive) too.
     ///
     /// ```
     /// use std::time::Duration;
@@ -33,13 +40,7 @@ impl ClientBuilder {
     /// let builder = proconsul_rpc::Client::builder().netrpc_keepalive(Duration::from_secs(30), Duration::from_secs(600));
     /// ```
     pub fn netrpc_keepalive(mut self, interval: impl Into<Option<Duration>>, timeout: Duration) -> Self {
-        let keepalive_interval = interval.into().map(|interval| interval.clamp(KEEPALIVE_MIN, NEVER));
-        let write_timeout = timeout.clamp(KEEPALIVE_MIN, NEVER);
-        let defaults = Config::default();
-        // A stream that a busy server has not acknowledged must not close the connection before the keepalive does.
-        let stream_open_timeout =
-            keepalive_interval.and_then(|interval| defaults.stream_open_timeout.max(Some(interval + write_timeout)));
-        self.session.yamux = Arc::new(Config { keepalive_interval, write_timeout, stream_open_timeout, ..defaults });
+        self.session.yamux = Keepalive::new(interval.into(), timeout).apply(&self.session.yamux);
         self.has_explicit_keepalive = true;
         self
     }

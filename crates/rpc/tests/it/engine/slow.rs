@@ -27,7 +27,7 @@ async fn a_call_to_the_only_server_runs_once_however_slow_the_link_becomes() {
 async fn a_call_outlasts_a_long_pause_of_its_only_server_but_not_the_keepalive() {
     for system in SYSTEMS {
         let world = World::new(1).await;
-        let client = world.client().await;
+        let client = world.builder().timeout(None).build().await.unwrap();
         let server = &world.machines[0];
         Job::read(0).send(&client, system).await.unwrap();
         server.freeze(true);

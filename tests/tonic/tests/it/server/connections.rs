@@ -70,6 +70,42 @@ async fn a_flood_of_silent_connections_locks_nobody_out() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_connection_without_a_stream_gives_way_after_a_final_goaway() {
+    let yamux = |kind: u8, flags: u8, stream: u8| [0, kind, 0, flags, 0, 0, 0, stream, 0, 0, 0, 0];
+    let pings = [&[4][..], &yamux(2, 1, 0).repeat(5)].concat();
+    // Peers without an address have the connections of 100 clients.
+    for (builder, places) in [(builder().connections_max(4), 4), (builder().connections_per_client(1), 100)] {
+        let piped = Piped::start(builder).await;
+        let open = async |first: &[u8]| {
+            let mut pipe = piped.pipe(1 << 16);
+            pipe.write_all(first).await.unwrap();
+            pipe
+        };
+        let mut used = vec![open(&[&pings[..], &yamux(1, 1, 1)].concat()).await];
+        let (mut grpc, mut session) = (open(&hello()).await, open(&pings).await);
+        for _ in 3..places {
+            used.push(open(&[hello(), call(1, "Say", "")].concat()).await);
+        }
+        sleep(SECOND).await;
+        let mut channels = Vec::new();
+        for _ in 0..2 {
+            channels.push(piped.channel().await);
+            say(channels[channels.len() - 1].clone(), "").await.unwrap();
+            assert_eq!(piped.server.connections().len(), places);
+        }
+        assert_eq!(next_of(&mut grpc, GOAWAY).await.1[..8], [0; 8], "no stream, and no error");
+        assert_eq!(next(&mut grpc).await, None);
+        let mut frames = Vec::new();
+        session.read_to_end(&mut frames).await.unwrap();
+        assert_eq!((frames.len(), frames[5 * 12 + 1]), (6 * 12, 3), "five pongs, and a GoAway");
+        let reasons = piped.server.connections().reasons();
+        assert!(matches!(reasons[..], [(reason, 2)] if reason.label() == "idle"), "{reasons:?}");
+        next_of(&mut open(&hello()).await, GOAWAY).await;
+        assert_eq!(piped.server.connections().len(), places, "the others are in use");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_refusal_names_its_setting() {
     // Peers without an address have the connections of 100 clients.
     for (builder, admitted, setting) in [
