@@ -11,7 +11,7 @@ from statistics import median
 from faults.lab import Failure, wait_for
 from faults.lab.agents import Agent
 from faults.links.link import Shape
-from faults.links.rig import ENDLESS_BYTES, Call, Outcome, Pair, Rig, begin_request, beside, throttle
+from faults.links.rig import ENDLESS_BYTES, Call, Keepalive, Outcome, Pair, Rig, begin_request, beside, throttle
 
 MIB = 1 << 20
 WIDE = Shape(round_trip_ms=70, bytes_per_second=12.5e6, queue_ms=70)
@@ -27,8 +27,8 @@ class Programs:
     is_tonic: bool
     """Whether tonic takes the place of both RPC systems."""
 
-    def pair(self, rig: Rig, system: str, tls: bool = False) -> Pair:
-        return Pair(rig, self.peer, "tonic" if self.is_tonic else system, tls)
+    def pair(self, rig: Rig, system: str, tls: bool = False, server_keepalive: Keepalive = None) -> Pair:
+        return Pair(rig, self.peer, "tonic" if self.is_tonic else system, tls, server_keepalive=server_keepalive)
 
 
 def download_keeps_its_rate(programs: Programs, jitter_ms: float = 0, paused_ms: float = 0) -> Verdict:
@@ -44,6 +44,40 @@ def download_keeps_its_rate(programs: Programs, jitter_ms: float = 0, paused_ms:
     time.sleep(7)
     share = (rig.link.to_near.delivered_bytes - before) / (time.monotonic() - began) / rig.link.shape.bytes_per_second
     return share > 0.35, f"the stream gets {share:.0%} of the link"
+
+
+def throttled_server_keeps_its_rate(programs: Programs, method: str) -> Verdict:
+    """A net/rpc client gets 60 % of its link, although its server runs for only 50 of every 200 ms."""
+    rig = Rig(Shape(20, 5e6, 100), mtu=9000)
+    pair = programs.pair(rig, "netrpc")
+    pair.begin().require()
+    throttle(pair.server, 150)
+    count, size = (1, 32_000_000) if method == "upload" else (8, 4_000_000)
+    outcomes = [pair.begin(method, size).outcome() for _ in range(count)]
+    share = count * size / sum(outcome.seconds for outcome in outcomes) / rig.link.shape.bytes_per_second
+    succeed, seen = _all_succeed(outcomes)
+    return succeed and share > 0.6, f"{share:.0%} of the link; {seen}"
+
+
+def large_request_after_a_pause(programs: Programs) -> Verdict:
+    """A net/rpc request of 4 MB takes at most 18 round trips after an idle time. TCP's slow start needs 8 of them."""
+    rig = Rig(Shape(200, 12.5e6, 200), mtu=9000)
+    pair = programs.pair(rig, "netrpc")
+    pair.begin().require()
+    outcomes = []
+    for _ in range(2):
+        time.sleep(2)
+        outcomes.append(pair.begin("request", 4_000_000).outcome())
+    round_trips = min(outcome.seconds for outcome in outcomes) * 1000 / rig.link.shape.round_trip_ms
+    succeed, seen = _all_succeed(outcomes)
+    return succeed and round_trips <= 18, f"{round_trips:.0f} round trips; {seen}"
+
+
+def replies_through_a_congested_link(programs: Programs) -> Verdict:
+    """20 net/rpc clients each get 100 kB through one link of 256 kbit/s, whose queue holds 2 s."""
+    rig = Rig(WIDE)
+    calls = programs.pair(rig, "netrpc").crowd(rig, Shape(60, 32e3, 2000), 20, "reply", 100_000)
+    return _all_succeed([call.outcome(deadline=150) for call in calls])
 
 
 def clients_all_connect(programs: Programs) -> Verdict:
@@ -62,15 +96,16 @@ def reply_survives_narrowing(programs: Programs) -> Verdict:
     return not reply.outcome().error, f"the reply {reply.outcome()}"
 
 
-def reply_survives_outage(programs: Programs) -> Verdict:
-    """The same reply arrives although its link drops all packets for 12 s, which is less than the keepalive's time."""
+def reply_survives_outage(programs: Programs, seconds: float) -> Verdict:
+    """The same reply arrives although its link drops all packets for a while. TCP's backoff can double that time."""
     rig = Rig(WIDE)
     pair = programs.pair(rig, "netrpc")
     reply = _second_transfer(rig, lambda: pair.begin("reply", 7 * MIB))
     rig.link.is_down = True
-    time.sleep(12)
+    time.sleep(seconds)
     rig.link.is_down = False
-    return not reply.outcome().error, f"the reply {reply.outcome()}"
+    outcome = reply.outcome(deadline=2 * seconds + 40)
+    return not outcome.error, f"the reply {outcome}"
 
 
 def agents_read_survives_narrowing(programs: Programs) -> Verdict:
@@ -96,9 +131,9 @@ def agents_writes_beside_a_read(programs: Programs, bytes_per_second: float) -> 
 
 
 def first_call_after_a_pause(programs: Programs) -> Verdict:
-    """A net/rpc client is stopped and offline for 45 s, so the server's keepalive closes its session."""
+    """A net/rpc client is stopped and offline for 45 s, so a server with release 0.1.8's 40 s closes its session."""
     rig = Rig(replace(WIDE, round_trip_ms=200))
-    pair = programs.pair(rig, "netrpc")
+    pair = programs.pair(rig, "netrpc", server_keepalive=(30, 10))
     pair.begin().require()
     time.sleep(0.5)
     pair.client.send_signal(signal.SIGSTOP)
@@ -156,13 +191,18 @@ def _narrow_for_a_while(rig: Rig) -> None:
 
 
 CASES: dict[str, Callable[[Programs], Verdict]] = {
+    "replies-through-a-congested-link": replies_through_a_congested_link,
+    "reply-survives-a-long-outage": partial(reply_survives_outage, seconds=45),
     "first-call-after-a-pause": first_call_after_a_pause,
     "download-with-jitter": partial(download_keeps_its_rate, jitter_ms=100),
     "download-to-a-throttled-client": partial(download_keeps_its_rate, paused_ms=150),
+    "upload-to-a-throttled-server": partial(throttled_server_keeps_its_rate, method="upload"),
+    "requests-to-a-throttled-server": partial(throttled_server_keeps_its_rate, method="request"),
+    "large-request-after-a-pause": large_request_after_a_pause,
     "clients-all-connect": clients_all_connect,
     "small-calls-beside-a-download": small_calls_beside_a_download,
     "reply-survives-narrowing": reply_survives_narrowing,
-    "reply-survives-outage": reply_survives_outage,
+    "reply-survives-outage": partial(reply_survives_outage, seconds=12),
     "agents-read-survives-narrowing": agents_read_survives_narrowing,
     "agents-writes-at-250-kBps": partial(agents_writes_beside_a_read, bytes_per_second=250e3),
     "agents-writes-at-50-kBps": partial(agents_writes_beside_a_read, bytes_per_second=50e3),

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypedDict
 
 from faults.links.link import Shape
-from faults.links.rig import ENDLESS_BYTES, THROTTLE_PERIOD_MS, Call, Pair, Rig, beside, throttle
+from faults.links.rig import ENDLESS_BYTES, THROTTLE_PERIOD_MS, Call, Keepalive, Pair, Rig, beside, throttle
 
 KINDS = ("download", "upload", "reply", "request")
 OUTAGE_SECONDS_MAX = 25
@@ -17,6 +17,8 @@ _TRANSFER_SECONDS = 8
 _MESSAGE_BYTES_MAX = 3 << 20
 """Below gRPC's default limit."""
 _SEGMENT_BYTES = 1448
+_CONGESTED = Shape(round_trip_ms=60, bytes_per_second=32e3, queue_ms=1000)
+_CONGESTION_SECONDS = 15
 
 
 @dataclass(frozen=True)
@@ -30,6 +32,11 @@ class History:
     paused_ms: int
     has_competitor: bool
     """Whether another connection's endless transfer shares the link, in the same direction."""
+    idle_seconds: int
+    """The pause before each large request, after which TCP begins with its slow start again."""
+    crowd: int
+    """The number of clients that in the end share a narrow link with a long queue, each with one transfer."""
+    keepalive: Keepalive
 
     def size(self) -> int:
         """The bytes that TCP moves in about `_TRANSFER_SECONDS`. Loss limits its rate by Mathis's formula."""
@@ -49,6 +56,9 @@ class History:
             f"{self.throttled} paused {self.paused_ms} of {THROTTLE_PERIOD_MS} ms": bool(self.throttled),
             "competing flow": self.has_competitor,
             f"outage {self.outage_seconds} s": self.outage_seconds > 0,
+            f"idle for {self.idle_seconds} s": self.idle_seconds > 0,
+            f"crowd of {self.crowd}": self.crowd > 0,
+            f"keepalive {self.keepalive}": self.keepalive is not None,
         }
         return ", ".join(part for part, applies in parts.items() if applies)
 
@@ -75,25 +85,35 @@ def generate(seed: int) -> History:
         loss=draw.choice([0, round(between(0.0005, 0.01), 4)]),
         jitter_ms=draw.choice([0, round(between(10, 200))]),
     )
+    kind = KINDS[seed % len(KINDS)]
+    outage_seconds = draw.choice([0, 0, draw.randint(1, OUTAGE_SECONDS_MAX)])
+    paused_ms, has_competitor = draw.randint(50, 150), draw.random() < 0.25
+    crowd = draw.randint(10, 40) if seed // len(KINDS) % 8 == 1 else 0
+    # A user who sets a keepalive allows for the outages of the link, and for TCP's backoff after them.
+    keepalive = (draw.choice([1, 5, 30]), draw.choice([10, 15, 60]) + 3 * outage_seconds)
     return History(
         seed,
-        KINDS[seed % len(KINDS)],
+        kind,
         shape,
-        outage_seconds=draw.choice([0, 0, draw.randint(1, OUTAGE_SECONDS_MAX)]),
+        outage_seconds,
         throttled=("client", "", "", "server", "", "")[seed // len(KINDS) % 6],
-        paused_ms=draw.randint(50, 150),
-        has_competitor=draw.random() < 0.25,
+        paused_ms=paused_ms,
+        has_competitor=has_competitor,
+        idle_seconds=draw.choice([0, 2]) if kind == "request" else 0,
+        crowd=crowd,
+        keepalive=keepalive if not crowd and draw.random() < 0.4 else None,
     )
 
 
 def play(history: History, peer: Path, system: str) -> Run:
-    """Measures a transfer and the small calls beside it. An outage then interrupts a second transfer.
+    """Measures a transfer and the small calls beside it. Then come an outage within a second transfer, and a crowd.
 
-    Only the failures of the second transfer count, because TCP's backoff decides when a connection resumes.
+    Only the failures of those later calls count, because TCP's backoff decides when a connection resumes.
     """
     rig = Rig(history.shape, history.seed)
-    pair = Pair(rig, peer, system)
+    pair = Pair(rig, peer, system, client_keepalive=history.keepalive, server_keepalive=history.keepalive)
     pair.begin().require()
+    competitor = None
     if history.has_competitor:
         # tonic's windows are larger than what these links hold, so TCP alone limits this flow.
         competitor = Pair(rig, peer, "tonic")
@@ -106,6 +126,7 @@ def play(history: History, peer: Path, system: str) -> Run:
     transfers: list[Call] = []
     small_calls: list[Call] = []
     for _ in range(count):
+        time.sleep(history.idle_seconds)
         transfers.append(pair.begin(history.kind, size // count))
         small_calls += beside(transfers[-1], pair.begin, every=0.25)
     waits = [call.outcome().seconds for call in small_calls or [pair.begin()]]
@@ -118,6 +139,12 @@ def play(history: History, peer: Path, system: str) -> Run:
         threading.Thread(target=_drop_out, args=(rig, after_seconds, history.outage_seconds), daemon=True).start()
         calls["interrupted transfer"] = [interrupted]
         calls["small call beside the interrupted transfer"] = beside(interrupted, pair.begin, every=1)
+
+    if history.crowd:
+        if competitor:
+            competitor.client.kill()
+        each_bytes = int(_CONGESTED.bytes_per_second * _CONGESTION_SECONDS / history.crowd)
+        calls["transfer in the crowd"] = pair.crowd(rig, _CONGESTED, history.crowd, history.kind, each_bytes)
 
     outcomes = {f"{name} {number}": call.outcome() for name in calls for number, call in enumerate(calls[name], 1)}
     return Run(

@@ -22,6 +22,9 @@ SMALL_BYTES = 100
 ENDLESS_BYTES = 1 << 40
 THROTTLE_PERIOD_MS = 200
 
+Keepalive = tuple[int, int] | None
+"""The interval and the timeout in seconds, or the defaults. tonic ignores it."""
+
 
 @dataclass(frozen=True)
 class Outcome:
@@ -81,13 +84,26 @@ class Rig:
 class Pair:
     """A server of the example `links_peer` on the far host, and its client on the near host."""
 
-    def __init__(self, rig: Rig, peer: Path, system: str, tls: bool = False) -> None:
+    def __init__(
+        self,
+        rig: Rig,
+        peer: Path,
+        system: str,
+        tls: bool = False,
+        client_keepalive: Keepalive = None,
+        server_keepalive: Keepalive = None,
+    ) -> None:
+        def program(keepalive: Keepalive) -> list[str | Path]:
+            setting = [f"KEEPALIVE={keepalive[0]},{keepalive[1]}"] if keepalive else []
+            return ["env", "-u", "KEEPALIVE", *setting, peer, system]
+
         ca_file = [work_dir() / "ca.pem"] if tls else []
-        self.server = spawn([*rig.far.enter, peer, system, "server", rig.far.ip, *ca_file], stdout=subprocess.PIPE)
+        command = [*rig.far.enter, *program(server_keepalive), "server", rig.far.ip, *ca_file]
+        self.server = spawn(command, stdout=subprocess.PIPE)
         assert self.server.stdout
         if not (address := self.server.stdout.readline().decode().strip()):
             raise Failure(f"{peer} does not start")
-        command = [*rig.near.enter, peer, system, "client", address, *ca_file]
+        command = [*rig.near.enter, *program(client_keepalive), "client", address, *ca_file]
         self.client = spawn(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self._calls: dict[int, Call] = {}
         self._ids = itertools.count()
@@ -101,6 +117,13 @@ class Pair:
         self.client.stdin.write(f"{number} {client} {method} {size}\n".encode())
         self.client.stdin.flush()
         return call
+
+    def crowd(self, rig: Rig, shape: Shape, clients: int, method: str, size: int) -> list[Call]:
+        """Connects further clients, and gives the link another shape. Then each of them begins one transfer."""
+        for call in [self.begin(client=client + 1) for client in range(clients)]:
+            call.require()
+        rig.link.shape = shape
+        return [self.begin(method, size, client + 1) for client in range(clients)]
 
     def _collect(self) -> None:
         assert self.client.stdout

@@ -60,6 +60,9 @@ class Histories(unittest.TestCase):
                 described = " ".join(str(history) for history in HISTORIES if history.kind == kind)
                 for fault in ("loss", "jitter", "client paused", "server paused", "competing flow", "outage"):
                     self.assertIn(fault, described)
+                self.assertIn("crowd", described)
+                self.assertIn("keepalive", described)
+                self.assertEqual("idle" in described, kind == "request")
 
     def test_outages_last_up_to_25_seconds(self) -> None:
         self.assertEqual({generate(seed).outage_seconds for seed in range(1, 1001)}, set(range(26)))

@@ -2,10 +2,14 @@
 //!
 //! `links_peer SYSTEM server IP [CA_FILE]` prints its address. `links_peer SYSTEM client ADDRESS [CA_FILE]` reads orders.
 //! `SYSTEM` is `netrpc` or `grpc` of proconsul-rpc, or `tonic`. With `CA_FILE` they use TLS, and the server writes that file.
+//! The variable `KEEPALIVE`, such as `30,10`, gives proconsul-rpc the interval and the timeout of its keepalives, in seconds.
 //!
 //! An order is the line `ID CLIENT METHOD BYTES`. Each `CLIENT` is a separate client, and `METHOD` is one of `reply`, `request`,
 //! `download` and `upload`. Orders run concurrently. Each ends with the line `ID SECONDS`, followed by the error if it has failed.
-use std::{collections::HashMap, time::Instant};
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use futures_util::{
@@ -13,7 +17,7 @@ use futures_util::{
     future::ok,
     stream::{self, BoxStream},
 };
-use proconsul_rpc::{BoxError, Certificates, Client, Server, Streaming};
+use proconsul_rpc::{BoxError, Certificates, Client, GrpcClientSettings, Server, Streaming};
 use proconsul_tonic_tests::{
     Pki,
     echo::{
@@ -48,6 +52,12 @@ async fn main() -> Result<(), BoxError> {
     }
 }
 
+fn keepalive() -> Result<Option<(Duration, Duration)>, BoxError> {
+    let Ok(text) = std::env::var("KEEPALIVE") else { return Ok(None) };
+    let (interval, timeout) = text.split_once(',').ok_or("KEEPALIVE is INTERVAL,TIMEOUT")?;
+    Ok(Some((Duration::from_secs(interval.parse()?), Duration::from_secs(timeout.parse()?))))
+}
+
 async fn serve(system: &str, ip: &str, ca_file: Option<&str>) -> Result<(), BoxError> {
     let mut identity = None;
     if let Some(file) = ca_file {
@@ -70,6 +80,9 @@ async fn serve(system: &str, ip: &str, ca_file: Option<&str>) -> Result<(), BoxE
     let mut server = Server::builder().grpc(EchoServer::new(Filler)).service(TransfersServer::new(Filler));
     if let Some(pair) = identity {
         server = server.tls(Certificates::server_pem(pair.cert_pem, pair.key_pem));
+    }
+    if let Some((interval, timeout)) = keepalive()? {
+        server = server.netrpc_keepalive(interval, timeout);
     }
     let _server = server.listen(listener).await?;
     std::future::pending().await
@@ -176,6 +189,10 @@ impl Caller {
         let mut builder = Client::builder().servers([address]).timeout(None);
         if let Some(ca) = ca {
             builder = builder.tls(Certificates::ca_pem(ca).domain_name(SERVER_NAME));
+        }
+        if let Some((interval, timeout)) = keepalive()? {
+            let grpc = GrpcClientSettings::default().keepalive(interval, timeout);
+            builder = builder.netrpc_keepalive(interval, timeout).grpc_settings(grpc);
         }
         let client = builder.build().await?;
         Ok(if system == "grpc" {
