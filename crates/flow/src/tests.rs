@@ -17,6 +17,7 @@ struct Receiver {
     allowance: usize,
     is_reply: bool,
     least: u32,
+    is_used_up: bool,
     now: Instant,
 }
 
@@ -25,7 +26,16 @@ impl Receiver {
         let mut windows = ReceiveWindows::default();
         windows.observe_round_trip(ROUND_TRIP);
         let outstanding = [INITIAL; STREAMS];
-        Self { windows, outstanding, unread: 0, allowance: usize::MAX, is_reply: false, least: 0, now: Instant::now() }
+        Self {
+            windows,
+            outstanding,
+            unread: 0,
+            allowance: usize::MAX,
+            is_reply: false,
+            least: 0,
+            is_used_up: false,
+            now: Instant::now(),
+        }
     }
 
     /// Reads up to so many bytes after a pause, and returns the window's size.
@@ -36,7 +46,7 @@ impl Receiver {
         let (initial, outstanding) = (INITIAL, left.saturating_sub(bytes));
         if let Some(bytes) = self.windows.measurable(*left - outstanding, outstanding) {
             let progress = Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now };
-            self.windows.record_with_least(progress, self.least);
+            self.windows.record_with_least(progress, self.least, self.is_used_up);
         }
         let size = self.windows.size(stream, INITIAL);
         *left = if outstanding <= size / 2 { size } else { outstanding };
@@ -84,11 +94,18 @@ fn a_slow_reader_loses_its_growth_and_only_a_slow_reply_makes_the_connection_for
 }
 
 #[test]
-fn a_least_size_holds_at_any_rate_after_the_first_window_while_memory_is_ample() {
-    for (rate, allowance, expected) in
-        [(4 * KIB, usize::MAX, INITIAL), (20 * KIB, usize::MAX, 1024 * KIB), (20 * KIB, 30 << 20, INITIAL)]
-    {
-        assert_eq!(Receiver { least: 1024 * KIB, allowance, ..Receiver::new() }.read_at(0, rate), expected);
+fn a_window_that_has_limited_its_sender_has_the_least_size_at_any_rate_while_memory_is_ample() {
+    const LEAST: u32 = 1024 * KIB;
+    for (rates, is_used_up, allowance, expected) in [
+        ([20, 20], true, usize::MAX, LEAST),
+        ([2048, 20], false, usize::MAX, LEAST),
+        ([20, 20], false, usize::MAX, INITIAL),
+        ([20, 20], true, 30 << 20, INITIAL),
+        // Less than the initial window is read.
+        ([4, 4], true, usize::MAX, INITIAL),
+    ] {
+        let mut receiver = Receiver { least: LEAST, is_used_up, allowance, ..Receiver::new() };
+        assert_eq!(rates.map(|rate| receiver.read_at(0, rate * KIB))[1], expected, "{rates:?}, {is_used_up}");
     }
 }
 
@@ -115,7 +132,7 @@ proptest! {
         least in select(vec![0, 1024 * KIB]),
         steps in vec((0..STREAMS as u32, 0..8000 * KIB, select(vec![0, 0, 0, 1, 10, 300]), 0..80usize, 0..30), 0..300),
     ) {
-        let mut receiver = Receiver { allowance, least, ..Receiver::new() };
+        let mut receiver = Receiver { allowance, least, is_used_up: true, ..Receiver::new() };
         for (stream, bytes, millis, unread_mib, finishes) in steps {
             receiver.unread = unread_mib << 20;
             let before = receiver.growth();

@@ -86,6 +86,8 @@ struct Transfer {
     promised: u32,
     /// All bytes that have been read. The sum saturates.
     read_bytes: u32,
+    /// The window, and not the link, has held the sender back at some time.
+    has_limited: bool,
     sample_bytes: u32,
     sample_began: Instant,
 }
@@ -144,15 +146,18 @@ impl ReceiveWindows {
 
     /// Adds a read to its stream's sample, and resizes the stream's window when the sample is complete.
     pub fn record(&mut self, progress: Progress) {
-        self.record_with_least(progress, 0);
+        self.record_with_least(progress, 0, false);
     }
 
-    /// As [`record`](Self::record). Once its first window has been read, the stream's window has at least `least` bytes
-    /// whatever its rate, as far as memory is ample. A receiver that is short of CPU measures its own pauses.
+    /// As [`record`](Self::record). `is_used_up`: all that the peer may send has arrived.
+    ///
+    /// A receiver that is short of CPU would measure its own pauses. So a window that has once been used up, or has grown,
+    /// has at least `least` bytes whatever the rate, if its initial size has been read and memory is ample. On a narrow
+    /// link neither happens, so no more data waits there in front of small calls.
     #[doc(hidden)]
-    pub fn record_with_least(&mut self, progress: Progress, least: u32) {
+    pub fn record_with_least(&mut self, progress: Progress, least: u32, is_used_up: bool) {
         let round_trip = Duration::from_micros(self.round_trip_micros.into());
-        self.transfers.get_or_insert_default().record(progress, least, round_trip);
+        self.transfers.get_or_insert_default().record(progress, least, is_used_up, round_trip);
     }
 
     /// Forgets a stream whose transfer is over.
@@ -169,13 +174,20 @@ impl Transfers {
         self.streams.binary_search_by_key(&stream, |transfer| transfer.stream)
     }
 
-    fn record(&mut self, progress: Progress, least: u32, round_trip: Duration) {
+    fn record(&mut self, progress: Progress, least: u32, is_used_up: bool, round_trip: Duration) {
         let Progress { stream, bytes, initial, now, .. } = progress;
         let place = match self.find(stream) {
             Ok(place) => place,
             Err(place) => {
-                let transfer =
-                    Transfer { stream, growth: 0, promised: 0, read_bytes: bytes, sample_bytes: 0, sample_began: now };
+                let transfer = Transfer {
+                    stream,
+                    growth: 0,
+                    promised: 0,
+                    read_bytes: bytes,
+                    has_limited: is_used_up,
+                    sample_bytes: 0,
+                    sample_began: now,
+                };
                 self.streams.insert(place, transfer);
                 // The first read has no rate. If it takes most of the window, the second read is a round trip away.
                 if bytes >= initial / 2 {
@@ -187,13 +199,14 @@ impl Transfers {
         let is_ample = self.room(progress) >= RESERVED_BYTES;
         let transfer = &mut self.streams[place];
         transfer.read_bytes = transfer.read_bytes.saturating_add(bytes);
+        transfer.has_limited |= is_used_up || transfer.growth > 0;
         transfer.sample_bytes = transfer.sample_bytes.saturating_add(bytes);
         let (size, elapsed) = (transfer.size(initial), now.saturating_duration_since(transfer.sample_began));
         // Of the four samples in a grown window, only one includes the sender's wait for a window update.
         if transfer.sample_bytes < (size / 4).max(initial / 2) && elapsed < sample_time(round_trip) {
             return;
         }
-        let least = if is_ample && transfer.read_bytes >= initial { least } else { 0 };
+        let least = if is_ample && transfer.has_limited && transfer.read_bytes >= initial { least } else { 0 };
         let wanted = resized(size, transfer.sample_bytes, elapsed, round_trip).max(least);
         (transfer.sample_bytes, transfer.sample_began) = (0, now);
         if wanted < size && progress.is_reply {

@@ -82,7 +82,6 @@ impl RecvWindow {
     }
 
     /// Returns true if the peer may send nothing more.
-    #[cfg(feature = "tokio")]
     pub(crate) fn is_used_up(self) -> bool {
         self.granted == 0
     }

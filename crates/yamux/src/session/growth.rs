@@ -11,7 +11,8 @@ use super::{Session, StreamKey};
 use crate::config::ADAPTIVE_WINDOW;
 
 impl<T> Session<T> {
-    /// As [`consumed`](Self::consumed), and fits the stream's window to its reader's rate, but not below `least`.
+    /// As [`consumed`](Self::consumed), and fits the stream's window to its reader's rate, with the `least` size of
+    /// [`ReceiveWindows::record_with_least`](proconsul_flow::ReceiveWindows::record_with_least).
     /// `circumstances` is called once for many bytes. It returns the time, and the limit on [`promised_bytes`](Self::promised_bytes).
     #[doc(hidden)]
     #[inline]
@@ -26,11 +27,11 @@ impl<T> Session<T> {
         let read = bytes.min(stream.recv.held() as usize) as u32;
         let outstanding = stream.recv.outstanding() - read;
         if let Some(bytes) = self.windows.measurable(read, outstanding).filter(|_| stream.state.can_receive()) {
-            let (stream, is_reply) = (stream.id.0, stream.is_unary);
+            let (stream, is_reply, is_used_up) = (stream.id.0, stream.is_unary, stream.recv.is_used_up());
             let (initial, unread) = (self.config.window(), self.unread_bytes.saturating_sub(read) as usize);
             let (now, allowance) = circumstances();
             let progress = Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now };
-            self.windows.record_with_least(progress, least);
+            self.windows.record_with_least(progress, least, is_used_up);
         }
         self.consumed(key, bytes);
     }

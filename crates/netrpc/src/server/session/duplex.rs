@@ -10,7 +10,7 @@ use crate::{
     server::{Flow, MemoryAccount, RpcService, now},
 };
 
-/// Least window of an upload that is being read. It is the window with which a gRPC server begins.
+/// Least window of an upload that its window has held back. It is the window with which a gRPC server begins.
 const UPLOAD_WINDOW_BYTES: u32 = 1 << 20;
 
 impl<IO, S, F> SessionServer<IO, S, F>
