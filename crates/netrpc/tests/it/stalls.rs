@@ -81,12 +81,14 @@ async fn a_large_response_outlasts_an_outage_that_is_shorter_than_the_keepalives
 #[tokio::test(start_paused = true)]
 async fn a_client_that_takes_nothing_is_closed_although_it_pings() {
     let without_keepalive = Config { keepalive_interval: None, ..Config::default() }.into();
+    let patient = Config { keepalive_interval: None, write_timeout: SECOND * 90, ..Config::default() }.into();
     for (limits, expected) in [
         (Limits::default(), KEEPALIVE_INTERVAL + WRITE_TIMEOUT),
         (Limits { write_timeout: SECOND * 9, ..Limits::default() }, SECOND * 9),
         (Limits { write_timeout: SECOND * 11, ..Limits::default() }, KEEPALIVE_INTERVAL + WRITE_TIMEOUT),
         (Limits { write_timeout: SECOND * 50, ..Limits::default() }, SECOND * 50),
         (Limits { yamux: without_keepalive, ..Limits::default() }, WRITE_TIMEOUT),
+        (Limits { yamux: patient, ..Limits::default() }, SECOND * 90),
     ] {
         let (mut client, serving) = SlowClient::start(limits);
         let began = Instant::now();

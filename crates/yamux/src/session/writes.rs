@@ -42,14 +42,14 @@ impl<T> Session<T> {
         self.follow_ping(written, unwritten, has_progressed);
     }
 
-    /// Returns the longest time without write progress, if the keepalive decides it. That is so unless the session has
-    /// no keepalive, or the user has shortened `write_timeout`.
+    /// Returns the longest time without write progress, unless the user has shortened `write_timeout`. It is the keepalive's
+    /// time, or without a keepalive the wait for a pong, and at least `write_timeout`.
     ///
     /// A stalled write does not show that the peer has stopped reading: after a link has narrowed or dropped out, TCP
     /// takes nothing until it has delivered the bytes in flight. The limit also holds for a peer that sends all the time.
     #[doc(hidden)]
     pub fn stall_limit(&self, write_timeout: Duration) -> Option<Duration> {
-        self.keepalive_time().filter(|_| write_timeout >= WRITE_TIMEOUT).map(|time| time.max(write_timeout))
+        (write_timeout >= WRITE_TIMEOUT).then(|| self.keepalive_time().unwrap_or(self.patience()).max(write_timeout))
     }
 
     /// Returns the latest time at which the peer sent bytes, or took bytes that had waited for it.
