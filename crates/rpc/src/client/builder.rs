@@ -96,7 +96,7 @@ impl Default for ClientBuilder {
             in_memory: Vec::new(),
             open: None,
             given: None,
-            session: Default::default(),
+            session: given::default_session(),
             has_explicit_keepalive: false,
             without_standby: false,
             dialler: Dialler::default(),

@@ -16,8 +16,8 @@ const QUICK_SEEDS: u64 = 60;
 const SEEDS: u64 = 4000;
 /// Time in which calls begin and faults happen.
 const FAULTS_MILLIS: u32 = 3000;
-/// Time that a caller waits, unless it is an impatient one.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Time that a caller waits, unless it is an impatient one. It outlasts the keepalive.
+const PATIENCE: Duration = Duration::from_secs(140);
 /// Limit of attempts of a call without a retry policy.
 const DEFAULT_ATTEMPTS: u32 = 3;
 /// The default, `StickyWrites`, spreads the repeatable calls as `LeastRequest` does.
