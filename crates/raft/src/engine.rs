@@ -37,10 +37,11 @@ pub(crate) struct Adapter(Arc<Node>);
 pub(crate) async fn start(node: &Arc<Node>) -> io::Result<Engine> {
     let config = Config {
         enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: NEVER_MS / 4,
         election_timeout_min: NEVER_MS / 2,
         election_timeout_max: NEVER_MS,
-        // A restarted leader may have lost entries that it had sent, and would make others at their positions.
+        // A restarted leader must not campaign before the leases that it has granted have run out, nor without a pre-vote.
         enable_leader_restore: Some(false),
         removed_leader_step_down: StepDownPolicy::Never,
         // A follower that has lost entries gets them again, in place of a panic of its leader.
@@ -50,7 +51,7 @@ pub(crate) async fn start(node: &Arc<Node>) -> io::Result<Engine> {
         // Each commit is one command for the state machine, and the engine would wait for room.
         state_machine_channel_size: Some(PROPOSALS_MAX as u64 * 2),
         max_payload_entries: BATCH_ENTRIES_MAX,
-        backoff: format!("{}ms", node.timing.step.as_millis().max(1)),
+        backoff: Some(format!("{}ms", node.timing.step.as_millis().max(1))),
         ..Config::default()
     };
     let config = Arc::new(config.validate().map_err(io::Error::other)?);

@@ -1,8 +1,8 @@
 //! Replaces the crate `base2histogram` by histograms that record nothing.
 //!
-//! openraft creates histograms even without its feature `runtime-stats`, when nothing can read them. The first histogram of the real
-//! crate computes the bucket tables of every precision, which take 26 MB for the life of the process. This crate has only the items
-//! that openraft names without that feature. Remove it once either crate has a release that does not compute those tables.
+//! No program needs it: openraft 0.10.2 creates no histogram without its feature `runtime-stats`. It stays because the READMEs up to
+//! proconsul 0.1.8 told users to name this folder in their `[patch]` sections. It has only the items that openraft names without that
+//! feature, and CI's step `git` compiles openraft with it.
 #![forbid(unsafe_code)]
 
 use std::{fmt, marker::PhantomData};
@@ -33,6 +33,10 @@ impl<T> Histogram<T> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PercentileStats {
     pub samples: u64,
+    pub p0_1: u64,
+    pub p1: u64,
+    pub p5: u64,
+    pub p10: u64,
     pub p50: u64,
     pub p90: u64,
     pub p99: u64,

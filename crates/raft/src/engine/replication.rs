@@ -12,8 +12,8 @@ use std::{io, time::Duration};
 
 use futures_util::{Stream, StreamExt, stream::Fuse};
 use openraft::{
-    alias::EntryOf,
-    raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
+    alias::{EntryOf, LogIdOf},
+    raft::{AppendEntriesRequest, AppendError, AppendResult},
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -106,7 +106,7 @@ enum Purpose {
 type Request = AppendEntriesRequest<Types>;
 
 /// Result of a request, for openraft.
-type Outcome = io::Result<StreamAppendResult<Types>>;
+type Outcome = io::Result<AppendResult<Types>>;
 
 /// A stream of requests on its way to a follower.
 pub(super) struct Replication<'l, S> {
@@ -212,6 +212,11 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
         let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
         // openraft sends this while a peer waits for a snapshot. Nothing can conflict, and it panics if told otherwise.
         let Some(previous) = prev_log_id else { return Some(Ok(Ok(None))) };
+        // During a transfer, it also sends each commit index after the follower's last acknowledged entry, which is compacted.
+        // It would take a conflict for a loss of the follower's log, and begin the transfer anew.
+        if entries.is_empty() && previous.index < self.link.peer.node.state().tail.start().index {
+            return Some(Ok(Ok(Some(previous))));
+        }
         let (idle_since, has_entries) = (self.idle_since.take(), !entries.is_empty());
         if has_entries {
             if idle_since.is_some_and(|since| since.elapsed() > COMMIT_DELAY) {
@@ -231,7 +236,7 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
         match self.link.replica.send(&mut self.link.peer, &mut self.pipeline, append, purpose).await {
             Ok(Sent::InFlight) => None,
             Ok(Sent::AlreadyStored) => self.deliver(last),
-            Ok(Sent::LacksPrevious) => Some(Ok(Err(StreamAppendError::Conflict(previous)))),
+            Ok(Sent::LacksPrevious) => Some(Ok(Err(conflict(previous)))),
             Err(error) => Some(Err(error)),
         }
     }
@@ -284,7 +289,7 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
     async fn probe(&mut self) -> Option<Outcome> {
         let lost = self.send_probe().await;
         self.schedule_probe();
-        lost.map(|lost| Ok(Err(StreamAppendError::Conflict(log_id(lost)))))
+        lost.map(|lost| Ok(Err(conflict(log_id(lost)))))
     }
 
     /// Sends an empty request, as heartbeats carry no commit index. Returns the acknowledged entry if it is lost.
@@ -308,6 +313,11 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
         peer.node.state().follower(*term, &peer.id)?.matched = 0;
         Some(std::mem::take(acknowledged))
     }
+}
+
+/// Tells openraft that the follower lacks an entry. hashicorp/raft's response has no hint of the follower's terms.
+fn conflict(log_id: LogIdOf<Types>) -> AppendError<Types> {
+    AppendError::Conflict { log_id, hint: None }
 }
 
 /// Waits until `time`, or forever.

@@ -30,6 +30,8 @@ impl openraft::RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = leader_id_std::LeaderId<u64, Id>;
     type Vote = impls::Vote<Self::LeaderId>;
+    type Membership = Membership<Id, EmptyNode>;
+    type MembershipEdit = impls::ChangeMembers<Id, EmptyNode>;
     type Payload = Payload;
     type Entry = openraft::Entry<leader_id_std::CommittedLeaderId<u64>, Payload>;
     type AsyncRuntime = super::runtime::Runtime;
@@ -61,8 +63,7 @@ impl fmt::Display for Payload {
 
 impl RaftPayload for Payload {
     type D = Self;
-    type NodeId = Id;
-    type Node = EmptyNode;
+    type Membership = Membership<Id, EmptyNode>;
 
     fn blank() -> Self {
         Self(Entry::proposed(Entry::NOOP))

@@ -220,10 +220,20 @@ impl Node {
     /// Submits a vote request to openraft. The caller must hold the `ballot` lock. Returns true if the vote was granted
     /// to `candidate` and is on disk.
     pub(super) async fn cast_vote(&self, term: u64, candidate: &str, last: Position) -> Result<bool, Error> {
-        let mut request = VoteRequest::new(Vote::new(term, candidate.into()), Some(log_id(last)));
-        // This flag skips openraft's own lease check. The caller has already checked this crate's lease.
-        request.leadership_transfer = true;
-        Ok(self.engine()?.vote(request).await.map_err(|_| Error::Shutdown)?.vote_granted)
+        let engine = self.engine()?;
+        let mut current =
+            engine.with_raft_state(|state| state.vote_ref().clone()).await.map_err(|_| Error::Shutdown)?;
+        loop {
+            let mut request = VoteRequest::new(Vote::new(term, candidate.into()), Some(log_id(last)));
+            // A request that names openraft's current vote skips its lease check. The caller has checked this crate's lease.
+            request.leadership_transfer_from = Some(current.clone());
+            let response = engine.vote(request).await.map_err(|_| Error::Shutdown)?;
+            if response.vote_granted || response.vote == current {
+                return Ok(response.vote_granted);
+            }
+            // This server has won its own election meanwhile.
+            current = response.vote;
+        }
     }
 
     /// Moves to a higher term that the server `told_by` has reported.

@@ -1,7 +1,7 @@
 //! Requests of other servers.
 use std::{io, sync::Arc};
 
-use openraft::raft::{self as engine, AppendEntriesResponse as Outcome};
+use openraft::raft::{self as engine, AppendError};
 use tokio::time::{Instant, timeout};
 
 use super::{Node, elapsed_ms, elections::NOBODY};
@@ -15,6 +15,16 @@ use crate::{
         extended::{Addressed, LeasedResponse},
     },
 };
+
+/// Result of storing a leader's entries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Success,
+    /// The log lacks the entry before them.
+    Conflict,
+    /// There is a later term.
+    HigherVote,
+}
 
 impl Node {
     /// Answers the requests of a connection until it ends.
@@ -116,7 +126,7 @@ impl Node {
     }
 
     /// Stores the leader's entries, and returns when they are on disk. The caller holds `storing`.
-    pub(super) async fn store(&self, request: AppendEntriesRequest) -> io::Result<Outcome<crate::engine::Types>> {
+    pub(super) async fn store(&self, request: AppendEntriesRequest) -> io::Result<Outcome> {
         self.check_disk()?;
         self.check_history(&request)?;
         let (began, previous, is_empty) = (Instant::now(), request.previous(), request.entries.is_empty());
@@ -179,14 +189,18 @@ impl Node {
         previous: Option<Position>,
         entries: Vec<Entry>,
         commit: Option<Position>,
-    ) -> Result<Outcome<crate::engine::Types>, Error> {
+    ) -> Result<Outcome, Error> {
         let request = engine::AppendEntriesRequest {
             vote: Vote::new_committed(term, leader.into()),
             prev_log_id: previous.map(log_id),
             entries: entries.into_iter().map(Payload::wrap).collect(),
             leader_commit: commit.map(log_id),
         };
-        self.engine()?.append_entries(request).await.map_err(|_| Error::Shutdown)
+        Ok(match self.engine()?.append_entries(request).await.map_err(|_| Error::Shutdown)? {
+            Ok(_) => Outcome::Success,
+            Err(AppendError::Conflict { .. }) => Outcome::Conflict,
+            Err(AppendError::HigherVote(_)) => Outcome::HigherVote,
+        })
     }
 
     /// Writes a new cluster's configuration as entry 1 of term 1, which has no leader.

@@ -4,11 +4,12 @@ use std::{
     sync::Arc,
 };
 
-use openraft::raft::AppendEntriesResponse as Outcome;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    Node, Peer, elapsed_ms, offload,
+    Node, Peer, elapsed_ms,
+    follower::Outcome,
+    offload,
     replica::{Common, search},
     snapshots::read_image,
 };

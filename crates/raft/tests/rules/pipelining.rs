@@ -205,6 +205,8 @@ async fn the_log_is_compacted_at_once_and_only_a_follower_behind_its_trailing_en
             lab.write("unacknowledged").await;
         }
         lab.compact().await;
+        // openraft releases the entries of a failed stream after one backoff.
+        sleep(TIMEOUT / 10).await;
         assert_eq!(lab.entries().await.len(), 2, "{behind}");
         lab.script(&Script::Follow);
         lab.replicated_to("b").await;
