@@ -37,6 +37,7 @@ pub(crate) const RELOADED: &[&str] = &[
     "node_meta",
     "raft_snapshot_interval",
     "raft_snapshot_threshold",
+    "raft_trailing_logs",
     "recursors",
     "service",
     "services",

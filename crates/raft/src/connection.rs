@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     io::{AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    time::timeout,
+    time::{Instant, timeout, timeout_at},
 };
 
 use crate::{
@@ -38,6 +38,8 @@ pub(crate) struct Connection {
     out: Vec<u8>,
     /// Bytes of `out` that are written, while a request is being sent.
     written: Option<usize>,
+    /// Time at which that request was begun, or the stream last took some of it.
+    progressed_at: Instant,
 }
 
 /// An event on a connection with requests in flight.
@@ -48,7 +50,8 @@ pub(crate) enum Activity {
 
 impl Connection {
     pub(crate) fn new(stream: Box<dyn Stream>) -> Self {
-        Self { stream, decoder: Decoder::default(), has_grown: false, out: Vec::new(), written: None }
+        let (decoder, progressed_at) = (Decoder::default(), Instant::now());
+        Self { stream, decoder, has_grown: false, out: Vec::new(), written: None, progressed_at }
     }
 
     /// Reads the next request; `None`: the peer has closed between two. Go's servers keep idle connections for good.
@@ -103,12 +106,23 @@ impl Connection {
         if self.out.len() <= BUFFER_BYTES_KEPT / 2 {
             self.out.shrink_to(BUFFER_BYTES_KEPT);
         }
-        self.written = Some(0);
+        (self.written, self.progressed_at) = (Some(0), Instant::now());
         Ok(())
     }
 
     pub(crate) async fn finish_send(&mut self) -> io::Result<()> {
-        timeout(STALL_MAX, poll_fn(|context| self.poll_send(context))).await?
+        while let Some(stalls_at) = self.stalls_at() {
+            match timeout_at(stalls_at, poll_fn(|context| self.poll_send(context))).await {
+                Err(_) if self.stalls_at() > Some(stalls_at) => {}
+                sent => sent??,
+            }
+        }
+        Ok(())
+    }
+
+    /// Time at which the request that is being written has stalled, unless the stream takes more; `None`: there is none.
+    pub(crate) fn stalls_at(&self) -> Option<Instant> {
+        self.written.map(|_| self.progressed_at + STALL_MAX)
     }
 
     pub(crate) fn is_writing(&self) -> bool {
@@ -131,20 +145,25 @@ impl Connection {
         while let Some(written) = self.written.filter(|written| *written < self.out.len()) {
             match ready!(Pin::new(&mut self.stream).poll_write(context, &self.out[written..]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                more => self.written = Some(written + more),
+                more => (self.written, self.progressed_at) = (Some(written + more), Instant::now()),
             }
         }
         Pin::new(&mut self.stream).poll_flush(context).map_ok(|()| self.written = None)
     }
 
-    pub(crate) async fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
-        write(&mut self.stream, bytes).await
+    /// Writes the first bytes of a piece of a snapshot, and returns their number. The caller limits the time.
+    pub(crate) async fn send_raw(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.stream.write(bytes).await? {
+            0 => Err(io::ErrorKind::WriteZero.into()),
+            written => self.stream.flush().await.map(|()| written),
+        }
     }
 
     pub(crate) async fn reply(&mut self, error: &str, response: &impl Serialize) -> io::Result<()> {
         self.out.clear();
         encode_reply(&mut self.out, error, response).map_err(invalid)?;
-        write(&mut self.stream, &self.out).await
+        (self.written, self.progressed_at) = (Some(0), Instant::now());
+        self.finish_send().await
     }
 
     async fn value<T: DeserializeOwned>(&mut self) -> io::Result<T> {
@@ -164,14 +183,6 @@ impl Connection {
             _ => Ok(()),
         }
     }
-}
-
-async fn write(stream: &mut Box<dyn Stream>, bytes: &[u8]) -> io::Result<()> {
-    let written = async {
-        stream.write_all(bytes).await?;
-        stream.flush().await
-    };
-    timeout(STALL_MAX, written).await?
 }
 
 /// Error for bytes that break the protocol.

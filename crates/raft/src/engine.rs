@@ -4,6 +4,7 @@
 //! transfers are [`node`](crate::node)'s, because they must be compatible with Go's servers.
 mod applier; // committed entries and snapshots for the state machine
 mod bursts; // predicts whether a write is followed by another
+mod compaction; // which entries the log keeps after a snapshot
 mod log_store; // the log and the vote
 mod network; // requests to other servers
 mod replication; // a stream of entries, pipelined to a follower
@@ -12,7 +13,7 @@ mod types; // openraft's types for this log
 
 use std::{io, sync::Arc};
 
-use openraft::{Config, SnapshotPolicy, StepDownPolicy};
+use openraft::{Config, SnapshotPolicy, StepDownPolicy, alias::WatchReceiverOf, type_config::TypeConfigExt};
 
 pub(crate) use self::{
     applier::snapshot_of,
@@ -31,10 +32,14 @@ const NEVER_MS: u64 = 365 * 24 * 3600 * 1000;
 
 /// Storage, state machine and network of a server, as openraft asks for them.
 #[derive(Clone)]
-pub(crate) struct Adapter(Arc<Node>);
+pub(crate) struct Adapter(
+    Arc<Node>,
+    /// The index up to which the engine has decided to compact the log.
+    WatchReceiverOf<Types, u64>,
+);
 
-/// Starts the engine of a server whose committed entries are applied.
-pub(crate) async fn start(node: &Arc<Node>) -> io::Result<Engine> {
+/// Starts the engine of a server whose committed entries are applied. Returns it with the task that compacts its log.
+pub(crate) async fn start(node: &Arc<Node>) -> io::Result<(Engine, impl Future<Output = ()> + use<>)> {
     let config = Config {
         enable_tick: false,
         enable_elect: false,
@@ -47,7 +52,8 @@ pub(crate) async fn start(node: &Arc<Node>) -> io::Result<Engine> {
         // A follower that has lost entries gets them again, in place of a panic of its leader.
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: node.options.trailing_logs,
+        // Only the module `compaction` drops entries.
+        max_in_snapshot_log_to_keep: u64::MAX,
         // Each commit is one command for the state machine, and the engine would wait for room.
         state_machine_channel_size: Some(PROPOSALS_MAX as u64 * 2),
         max_payload_entries: BATCH_ENTRIES_MAX,
@@ -55,7 +61,10 @@ pub(crate) async fn start(node: &Arc<Node>) -> io::Result<Engine> {
         ..Config::default()
     };
     let config = Arc::new(config.validate().map_err(io::Error::other)?);
-    let adapter = Adapter(Arc::clone(node));
+    let (compacted, compactions) = Types::watch_channel(0);
+    let adapter = Adapter(Arc::clone(node), compactions);
     let id = Id::from(node.options.id.as_str());
-    Box::pin(Engine::new(id, config, adapter.clone(), adapter.clone(), adapter)).await.map_err(io::Error::other)
+    let engine = Box::pin(Engine::new(id, config, adapter.clone(), adapter.clone(), adapter));
+    let engine = engine.await.map_err(io::Error::other)?;
+    Ok((engine.clone(), compaction::run(Arc::clone(node), engine, compacted)))
 }

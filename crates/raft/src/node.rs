@@ -77,7 +77,7 @@ pub(crate) struct Node {
     runtime: Handle,
     /// `None`: the server does not run on a [`RaftRuntime`](crate::RaftRuntime).
     inline_jobs: Option<InlineJobs>,
-    /// `None` before the start, during a rollback, and after the stop. The latch ends the task that watches the engine.
+    /// `None` before the start, during a rollback, and after the stop. The latch ends the tasks beside the engine.
     engine: Mutex<Option<(Engine, Latch)>>,
     state: Mutex<State>,
     /// Wakes all that wait for a condition of the state.
@@ -93,6 +93,8 @@ pub(crate) struct Node {
     empty: Arc<dyn Image>,
     /// Snapshot threshold and interval in effect. They start with the values in `options`.
     pub(crate) snapshot_policy: Mutex<(u64, Duration)>,
+    /// Number of trailing entries in effect. It starts with the value in `options`.
+    pub(crate) trailing_logs: AtomicU64,
     /// Time of the last warning about a stranger.
     stranger_logged: Mutex<Option<Instant>>,
     /// Held from the decision on a new term or leader until the engine has it.

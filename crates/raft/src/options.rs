@@ -29,7 +29,8 @@ pub struct Options {
     pub snapshot_threshold: u64,
     /// Shortest time between two looks at that number; the longest is twice as long.
     pub snapshot_interval: Duration,
-    /// Number of entries that the log keeps although a snapshot holds them, for followers that lag.
+    /// Number of entries that the log keeps although a snapshot holds them, for followers that lag. A leader also keeps the
+    /// entries that a reachable follower needs, while they take less room than the newest snapshot or `segment_bytes`.
     pub trailing_logs: u64,
     /// Bytes of the log's newest entries that may stay in memory until they are applied and every responsive follower has them. Older
     /// ones are read from disk.

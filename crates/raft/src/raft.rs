@@ -1,5 +1,10 @@
 //! Handle of a running server.
-use std::{fmt, io, ops::Range, sync::Arc, time::Duration};
+use std::{
+    fmt, io,
+    ops::Range,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use tokio::sync::watch;
@@ -185,6 +190,11 @@ impl Raft {
     /// Replaces the options `snapshot_threshold` and `snapshot_interval`. The wait that is under way keeps its length.
     pub fn set_snapshot_policy(&self, threshold: u64, interval: Duration) {
         *self.0.snapshot_policy.lock() = (threshold, interval);
+    }
+
+    /// Replaces the option `trailing_logs`, from the next compaction on.
+    pub fn set_trailing_logs(&self, entries: u64) {
+        self.0.trailing_logs.store(entries, Relaxed);
     }
 
     /// Takes a snapshot now, and begins to compact the log. Returns the snapshot's last entry.

@@ -332,6 +332,9 @@ impl State {
         }
         // An answer to earlier entries may arrive after a snapshot has brought the follower further.
         follower.matched = follower.matched.max(matched.unwrap_or_default());
+        if matched >= Some(self.committed.index) {
+            follower.snapshots_in_a_row = 0;
+        }
         tenure.count(&self.own.id, &configuration, self.now);
     }
 

@@ -41,11 +41,24 @@ pub(crate) struct Follower {
     /// Index up to which its log equals the leader's.
     pub(crate) matched: u64,
     pub(crate) heartbeat_run: Option<HeartbeatRun>,
+    /// Time since which it has accepted every heartbeat, on one connection; `None`: it is not reachable.
+    pub(crate) reachable_since: Option<Instant>,
+    /// Last index of the snapshot that is on its way to it.
+    pub(crate) snapshot_in_flight: Option<u64>,
+    /// Snapshots that it has installed since it last kept up with the log.
+    pub(crate) snapshots_in_a_row: u32,
     pub(crate) pacer: Pacer,
     /// Asks its heartbeat task for a heartbeat now.
     pub(crate) beat: Arc<Notify>,
     /// Ends that task; `None`: it is not started yet.
     pub(crate) dismissed: Option<Latch>,
+}
+
+impl Follower {
+    /// Returns the index after which it needs entries; `None`: it is not reachable.
+    pub(crate) fn needs_entries_after(&self) -> Option<u64> {
+        self.snapshot_in_flight.or(self.reachable_since.map(|_| self.matched))
+    }
 }
 
 /// State of a leader in one term. Dropping it wakes all that wait for the leader.

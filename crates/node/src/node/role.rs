@@ -131,6 +131,7 @@ impl Role {
                 server.registry().set_server_port_limit(config.server.rpc_max_conns_per_client);
                 if let Some((raft, cluster)) = server.raft().zip(config.cluster.as_ref()) {
                     raft.set_snapshot_policy(cluster.config.snapshot_threshold, cluster.config.snapshot_interval);
+                    raft.set_trailing_logs(cluster.config.trailing_logs);
                 }
                 server.reconfigure(settings).await.map_err(text)
             }

@@ -8,17 +8,16 @@ use futures_util::{
 };
 use openraft::{
     EmptyNode,
-    alias::SnapshotOf,
+    alias::{SnapshotOf, WatchReceiverOf},
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
-use parking_lot::Mutex;
 
 use super::{Adapter, Id, Types, Vote, applier::Saved, position, replication::Replication};
 use crate::{
     Position,
-    node::{Node, Peer, Replica},
+    node::{Peer, Replica},
 };
 
 /// One of openraft's links to another server.
@@ -31,8 +30,8 @@ pub(crate) struct Link {
     pub(super) acknowledged: Position,
     /// The last result was an error. Until it gets a success, openraft delays each request by its backoff.
     pub(super) is_backing_off: bool,
-    /// See [`compactions`]. In a mutex, because openraft wants its links to be `Sync`.
-    pub(super) compactions: Mutex<BoxStream<'static, u64>>,
+    /// The index up to which openraft has decided to compact the log.
+    pub(super) compactions: WatchReceiverOf<Types, u64>,
 }
 
 impl RaftNetworkFactory<Types> for Adapter {
@@ -46,23 +45,9 @@ impl RaftNetworkFactory<Types> for Adapter {
             term,
             acknowledged: Position::default(),
             is_backing_off: false,
-            compactions: Mutex::new(compactions(&self.0)),
+            compactions: self.1.clone(),
         }
     }
-}
-
-/// Yields, for each further snapshot, the index up to which openraft has decided to compact the log.
-///
-/// The snapshots are the ones that openraft has learnt of. A stream of entries that ended earlier would only be begun
-/// again at the same entry.
-fn compactions(node: &Node) -> BoxStream<'static, u64> {
-    let Ok(engine) = node.engine() else { return stream::pending().boxed() };
-    let (snapshots, trailing_logs) = (engine.watch_snapshot_progress(), node.options.trailing_logs);
-    let indexes = stream::unfold((snapshots.get(), snapshots), move |(known, mut snapshots)| async move {
-        let newest = snapshots.wait_until(move |snapshot| *snapshot > known).await.ok()?;
-        Some((newest?.index.saturating_sub(trailing_logs), (newest, snapshots)))
-    });
-    indexes.fuse().boxed()
 }
 
 impl RaftNetworkV2<Types> for Link {

@@ -6,13 +6,14 @@
 //! acknowledged.
 //!
 //! openraft does not compact entries that a stream still needs, so a follower that is slower than the writes would fill
-//! the leader's disk. As in hashicorp/raft, the log is compacted whatever the followers need: the stream of a follower
-//! that lacks such entries ends with an error, and openraft then compacts the log and sends its snapshot.
+//! the leader's disk. The stream of a follower that lacks entries which [`compaction`](super::compaction) gives up
+//! therefore ends with an error, and openraft then compacts the log and sends its snapshot.
 use std::{io, time::Duration};
 
 use futures_util::{Stream, StreamExt, stream::Fuse};
 use openraft::{
     alias::{EntryOf, LogIdOf},
+    async_runtime::WatchReceiver,
     raft::{AppendEntriesRequest, AppendError, AppendResult},
 };
 use tokio::time::{Instant, sleep_until};
@@ -177,10 +178,9 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
         let ready_at = self.pipeline.ready_at(now).filter(|_| wants_request && !awaits_success);
         let ready_at = ready_at.map(|at| at.max(self.paused_until.unwrap_or(at)));
         let probe_due = (self.pipeline.is_empty() && self.held.is_none()).then_some(self.probe_due);
-        let compactions = self.link.compactions.get_mut();
         tokio::select! {
             biased;
-            Some(upto) = compactions.next(), if !self.pipeline.is_empty() => return self.make_way(upto),
+            Ok(()) = self.link.compactions.changed(), if !self.pipeline.is_empty() => return self.make_way(),
             activity = self.pipeline.activity(&self.link.peer) => return self.handle_activity(activity).await,
             request = self.requests.next(), if ready_at.is_some_and(|at| at <= now) => self.hold(request),
             () = reach(ready_at.filter(|at| *at > now)) => {}
@@ -190,11 +190,12 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
         None
     }
 
-    /// Ends the stream if it keeps the log from being compacted up to this index.
-    fn make_way(&mut self, upto: u64) -> Option<Outcome> {
+    /// Ends the stream if it keeps the log from being compacted.
+    fn make_way(&mut self) -> Option<Outcome> {
+        let upto = *self.link.compactions.borrow_and_update();
         self.pipeline.start().filter(|acknowledged| acknowledged.index < upto)?;
         let Link { peer, replica, term, .. } = &mut *self.link;
-        let error = io::Error::other("it is too slow for the log's trailing entries, and gets a snapshot");
+        let error = io::Error::other("it is too slow for the entries that the log keeps, and gets a snapshot");
         Some(Err(replica.abandon(peer, &mut self.pipeline, *term, error)))
     }
 

@@ -37,7 +37,7 @@ impl Node {
         loop {
             let Err(_connection_lost) = beat_on_one_connection(&mut peer, term, &wanted).await;
             if let Some(follower) = self.state().follower(term, &id) {
-                follower.heartbeat_run = None;
+                (follower.heartbeat_run, follower.reachable_since) = (None, None);
             }
             sleep(self.timing.step).await;
         }
@@ -49,6 +49,7 @@ impl Node {
         let now = state.now;
         let Some(follower) = state.follower(term, id) else { return };
         follower.pacer.record_heartbeat(now - stamp.at);
+        follower.reachable_since = last_log.and(follower.reachable_since.or(Some(now)));
         let first_answered = follower.heartbeat_run.map_or(now, |run| run.first_answered);
         let continues = last_log >= Some(follower.matched);
         follower.heartbeat_run = continues.then_some(HeartbeatRun { first_answered, last_answered: now });

@@ -168,6 +168,11 @@ impl Node {
         Ok(())
     }
 
+    /// Returns about how many bytes the entries after `index` take on disk.
+    pub(crate) fn log_bytes_after(&self, index: u64) -> u64 {
+        self.log.reader.bytes_after(index)
+    }
+
     /// Reads the first entries of `range`; none if the log lacks the first. Damage stops the server.
     pub(crate) async fn read_batch(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         let cached = self.state().tail.read(range, BATCH_BYTES);

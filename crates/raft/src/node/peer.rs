@@ -24,6 +24,11 @@ use crate::{
 /// Slowest transfer that is waited for, in bytes a second: as Go's transport, 256 KiB in 10 s.
 const BYTES_A_SECOND_MIN: u64 = 25 << 10;
 
+/// Returns the time that `bytes` take on the slowest link that is waited for.
+pub(super) fn slowest_transfer(bytes: u64) -> Duration {
+    Duration::from_secs(bytes / BYTES_A_SECOND_MIN)
+}
+
 /// Another server, with one connection to it.
 pub(crate) struct Peer {
     pub(crate) node: Arc<Node>,
@@ -80,7 +85,7 @@ impl Peer {
 
     /// Time limit of an answer to `bytes` that the peer must store.
     pub(super) fn patience(&self, bytes: u64) -> Duration {
-        self.node.timing.timeout * 2 + Duration::from_secs(bytes / BYTES_A_SECOND_MIN)
+        self.node.timing.timeout * 2 + slowest_transfer(bytes)
     }
 
     async fn call<T: DeserializeOwned>(&mut self, request: impl Into<Addressed>, limit: Duration) -> io::Result<T> {

@@ -142,10 +142,13 @@ impl<T> Pipeline<T> {
     /// Waits until the newest request is written, or a response begins. Never returns if no request is in flight. May
     /// be cancelled.
     pub(crate) async fn activity(&mut self, peer: &Peer) -> io::Result<Activity> {
-        match (self.deadline(peer), &mut self.connection) {
-            (Some(deadline), Some(connection)) => timeout_at(deadline, connection.activity()).await?,
-            _ => std::future::pending().await,
+        while let (Some(deadline), Some(connection)) = (self.deadline(peer), &mut self.connection) {
+            match timeout_at(deadline, connection.activity()).await {
+                Err(_) if self.deadline(peer) > Some(deadline) => {}
+                activity => return activity?,
+            }
         }
+        std::future::pending().await
     }
 
     /// Reads the response that has begun, and returns it with its request.
@@ -181,8 +184,8 @@ impl<T> Pipeline<T> {
     /// Returns the deadline of the oldest request. The time that it has spent behind other requests does not count.
     fn deadline(&self, peer: &Peer) -> Option<Instant> {
         let oldest = self.in_flight.front()?;
-        let patience = peer.patience(oldest.bytes as u64);
-        let is_written = self.in_flight.len() > 1 || !self.is_writing();
-        Some(oldest.stamp.at.max(self.last_response) + if is_written { patience } else { patience.min(STALL_MAX) })
+        let due = oldest.stamp.at.max(self.last_response) + peer.patience(oldest.bytes as u64);
+        let stalls_at = self.connection.as_ref().and_then(Connection::stalls_at).filter(|_| self.in_flight.len() == 1);
+        Some(stalls_at.map_or(due, |stalls_at| due.min(stalls_at.max(self.last_response + STALL_MAX))))
     }
 }

@@ -1,7 +1,9 @@
 //! Snapshots between servers. They pass from disk to disk in pieces.
 use std::{
     io::{self, Read, Write},
+    pin::pin,
     sync::Arc,
+    time::Duration,
 };
 
 use tokio::time::{Instant, timeout};
@@ -10,6 +12,7 @@ use super::{
     Node, Peer, elapsed_ms,
     follower::Outcome,
     offload,
+    peer::slowest_transfer,
     replica::{Common, search},
     snapshots::read_image,
 };
@@ -25,12 +28,47 @@ use crate::{
 /// Bytes of a snapshot that are in memory at a time.
 const PIECE_BYTES: u64 = 1 << 20;
 
+/// Most bytes of a snapshot that are assumed to wait in buffers on their way: twice Linux's largest send buffer.
+const BUFFERED_BYTES_MAX: u64 = 8 << 20;
+
 /// Factor by which a follower reads a snapshot from its disk faster than the slowest network brings it.
 const INSTALL_SPEED_UP: u64 = 100;
+
+/// Number of snapshots in a row from which the leader warns that a follower does not catch up.
+const SNAPSHOTS_IN_A_ROW_WARNED: u32 = 3;
+
+/// Guard of a transfer, during which the leader counts the entries after the snapshot as needed.
+struct Transfer {
+    node: Arc<Node>,
+    term: u64,
+    id: String,
+}
+
+impl Transfer {
+    fn begin(peer: &Peer, term: u64, index: u64) -> Self {
+        let transfer = Self { node: Arc::clone(&peer.node), term, id: peer.id.clone() };
+        transfer.set(Some(index));
+        transfer
+    }
+
+    fn set(&self, index: Option<u64>) {
+        if let Some(follower) = self.node.state().follower(self.term, &self.id) {
+            follower.snapshot_in_flight = index;
+        }
+    }
+}
+
+impl Drop for Transfer {
+    fn drop(&mut self) {
+        self.set(None);
+    }
+}
 
 impl Peer {
     /// Brings the follower's state up to a snapshot's, as the leader of `term`.
     pub(crate) async fn send_snapshot(&mut self, term: u64, meta: SnapshotMeta) -> io::Result<()> {
+        // Before the search, which a returning follower may answer only after the next compaction.
+        let _transfer = Transfer::begin(self, term, meta.last.index);
         // A Go follower installs a snapshot that is older than its state, and loses what came after it.
         let (its_last, is_whole_log) = match search(self, term).await? {
             Common::At(common) if common.index >= meta.last.index => return Ok(()),
@@ -47,6 +85,16 @@ impl Peer {
             return Err(io::Error::other("the server may have a newer state than the snapshot; another was taken"));
         }
         tracing::info!(id = self.id, index = meta.last.index, bytes = meta.size, "sending a snapshot");
+        let in_a_row = node.state().follower(term, &self.id).map_or(0, |follower| follower.snapshots_in_a_row) + 1;
+        if in_a_row >= SNAPSHOTS_IN_A_ROW_WARNED {
+            tracing::warn!(
+                id = self.id,
+                address = self.address,
+                in_a_row,
+                "a follower needs one snapshot after another, because the log is compacted before it catches up: raise \
+                 raft_trailing_logs and reload, or check whether its link and disk are slower than the writes"
+            );
+        }
         let (last, sent) = (meta.last, self.stream_snapshot(term, meta).await);
         sent.inspect_err(|error| tracing::warn!(id = self.id, %error, "a snapshot did not arrive"))?;
         // A follower holds a snapshot back until it learns that the snapshot is committed. One that is slower than the writes
@@ -75,22 +123,55 @@ impl Peer {
         let mut file = node.read_or_replace(move || snapshots.read(&meta)).await?;
         let mut connection = self.take_connection().await?;
         connection.send(Request::InstallSnapshot(request)).await?;
-        let mut piece = Vec::new();
+        let (mut piece, mut sent) = (Vec::new(), 0);
         for length in pieces(size) {
             piece.resize(length, 0);
             (file, piece) = node.read_or_replace(move || file.read_exact(&mut piece).map(|()| (file, piece))).await?;
-            connection.send_raw(&piece).await?;
+            let mut rest = &piece[..];
+            while !rest.is_empty() {
+                let written = self.unless_stalled(term, STALL_MAX, sent, connection.send_raw(rest)).await?;
+                (rest, sent) = (&rest[written..], sent + written as u64);
+            }
         }
         let limit = (self.patience(0) * 4).min(STALL_MAX) + self.patience(size / INSTALL_SPEED_UP);
-        let response: InstallSnapshotResponse = timeout(limit, connection.response()).await??;
+        let response: InstallSnapshotResponse = self.unless_stalled(term, limit, sent, connection.response()).await?;
         self.check(term, &response.header, response.term).await?;
         if !response.success {
             return Err(io::Error::other("the server did not install it"));
         }
         node.update(|state| {
-            state.follower(term, &self.id).map(|follower| follower.matched = follower.matched.max(last))
+            if let Some(follower) = state.follower(term, &self.id) {
+                follower.matched = follower.matched.max(last);
+                follower.snapshots_in_a_row = follower.snapshots_in_a_row.saturating_add(1);
+            }
         });
         Ok(())
+    }
+
+    /// Waits for a step of a transfer of which `sent` bytes are written.
+    ///
+    /// The step has `limit`. But the sender cannot see how the bytes in its kernel's buffer move: Linux takes further
+    /// bytes only when a third of the buffer is free, and the response comes only when all have arrived. On a thin link
+    /// that takes minutes. So those bytes get their time too, for as long as the follower answers every heartbeat.
+    async fn unless_stalled<T>(
+        &self,
+        term: u64,
+        limit: Duration,
+        sent: u64,
+        step: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        let (began, mut step, mut wait) = (Instant::now(), pin!(step), limit);
+        let end = began + limit + slowest_transfer(sent.min(BUFFERED_BYTES_MAX));
+        let has_answered_throughout = || {
+            let since = self.node.state().follower(term, &self.id).and_then(|follower| follower.reachable_since);
+            since.is_some_and(|since| since <= began)
+        };
+        loop {
+            match timeout(wait, &mut step).await {
+                Err(_) if Instant::now() < end && has_answered_throughout() => wait = self.node.timing.timeout,
+                result => return result?,
+            }
+        }
     }
 }
 

@@ -57,6 +57,9 @@ impl Node {
             if last >= state.snapshot_position() {
                 state.snapshot = Some(meta);
             }
+            // Under steady writes, a distant follower keeps up without ever having the last committed entry.
+            let followers = state.tenure.iter_mut().flat_map(|tenure| tenure.followers.values_mut());
+            followers.filter(|it| it.matched >= last.index).for_each(|follower| follower.snapshots_in_a_row = 0);
         });
         self.engine()?.trigger().snapshot().await.map_err(|_| Error::Shutdown)?;
         Ok(last)

@@ -1,7 +1,10 @@
 //! Recovery of a server from its directory, and the start and end of its tasks.
 use std::{io, panic::AssertUnwindSafe, path::PathBuf, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, join},
+};
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::{
@@ -121,6 +124,7 @@ impl Node {
         let (proposals, proposed) = mpsc::channel(PROPOSALS_MAX);
         let node = Arc::new(Self {
             snapshot_policy: Mutex::new((options.snapshot_threshold, options.snapshot_interval)),
+            trailing_logs: options.trailing_logs.into(),
             options,
             timing,
             view: watch::Sender::new(View::default()),
@@ -243,10 +247,10 @@ impl Node {
 
     /// Starts an engine on the state as it is.
     pub(super) async fn start_engine(self: &Arc<Self>) -> io::Result<()> {
-        let (engine, dismissed) = (engine::start(self).await?, Latch::default());
-        let watching = Arc::clone(self).watch_engine(engine.clone());
+        let ((engine, compacting), dismissed) = (engine::start(self).await?, Latch::default());
+        let tasks = join(Arc::clone(self).watch_engine(engine.clone()), compacting);
         *self.engine.lock() = Some((engine, dismissed.clone()));
-        self.spawn(async move { dismissed.until(watching).await.unwrap_or_default() });
+        self.spawn(async move { dismissed.until(tasks).map(drop).await });
         Ok(())
     }
 

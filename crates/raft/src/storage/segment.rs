@@ -199,6 +199,22 @@ impl LogReader {
         Ok(entries)
     }
 
+    /// Returns about how many bytes the entries after `index` take. The entries between two marks count as equally long.
+    #[cfg(feature = "engine")]
+    pub(crate) fn bytes_after(&self, index: u64) -> u64 {
+        let (first, mut bytes) = (index + 1, 0);
+        for segment in self.segments().iter().rev() {
+            let contents = segment.contents.read();
+            if segment.descriptor.after_index < first {
+                let Some((indexes, offsets)) = contents.span(first) else { break };
+                let skipped = (offsets.end - offsets.start) * (first - indexes.start) / (indexes.end - indexes.start);
+                return bytes + contents.end - offsets.start - skipped;
+            }
+            bytes += contents.end;
+        }
+        bytes
+    }
+
     pub(super) fn new(segments: Vec<Arc<Segment>>) -> Self {
         Self(Arc::new(RwLock::new(segments.into())))
     }

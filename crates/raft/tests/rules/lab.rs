@@ -105,6 +105,11 @@ impl Lab {
         soon(self.raft.propose(command.into(), Bytes::new())).await.unwrap().0.index
     }
 
+    /// Commits an entry that is larger than a segment, and adds nothing to a snapshot. It is kept for no follower.
+    pub(crate) async fn write_beyond_the_bound(&self) {
+        soon(self.raft.propose(Bytes::new(), vec![1; 70_000].into())).await.unwrap();
+    }
+
     /// Waits until a peer has committed the server's whole log.
     pub(crate) async fn replicated_to(&self, id: &str) {
         until(|| self.peers.get(id).committed == self.raft.progress().last.index).await;

@@ -1,12 +1,15 @@
 //! A peer's end of a connection, and its messages. A server's address is its id.
-use std::ops::RangeInclusive;
+use std::{ops::RangeInclusive, time::Duration};
 
 use proconsul_raft::{
     Configuration, Entry, Server,
     wire::{AppendEntriesRequest, Decoder, Header, InstallSnapshotRequest, Request, VoteRequest},
 };
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
+    time::sleep,
+};
 
 use crate::lab::{OURS, soon};
 
@@ -15,13 +18,15 @@ pub(crate) struct Link {
     decoder: Decoder,
     /// All bytes that were read.
     pub(crate) received: Vec<u8>,
+    /// Rate at which it reads; `None`: at once.
+    pub(crate) bytes_a_second: Option<u32>,
 }
 
 impl Link {
     /// Returns a link and the server's end of it.
     pub(crate) fn new() -> (Self, DuplexStream) {
         let (stream, other) = duplex(1 << 20);
-        (Self { stream, decoder: Decoder::default(), received: Vec::new() }, other)
+        (Self { stream, decoder: Decoder::default(), received: Vec::new(), bytes_a_second: None }, other)
     }
 
     /// Reads until `take` yields; `None`: the server has closed the connection.
@@ -31,7 +36,12 @@ impl Link {
                 return Some(taken);
             }
             let known = self.received.len();
-            self.stream.read_buf(&mut self.received).await.ok().filter(|read| *read > 0)?;
+            let mut stream = (&mut self.stream).take(self.bytes_a_second.map_or(u64::MAX, u64::from));
+            let read = stream.read_buf(&mut self.received).await.ok().filter(|read| *read > 0)?;
+            // A small request is not worth a tick of the clock.
+            if let Some(rate) = self.bytes_a_second.filter(|_| read > 1000) {
+                sleep(Duration::from_secs(read as u64) / rate).await;
+            }
             self.decoder.push(&self.received[known..]);
         }
     }

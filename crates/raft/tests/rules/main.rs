@@ -1,6 +1,7 @@
 //! One server among scripted peers that speak the wire, on a paused clock.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod bad_input; // bytes that no server would send
+mod catching_up; // followers that need snapshots
 mod durability; // deposed leaders, old snapshots, entries that cannot be applied
 mod economy; // messages, syncs and waits that a server does without
 mod go_rules; // expectations of hashicorp/raft's servers

@@ -48,6 +48,10 @@ pub(crate) struct Peer {
     pub(crate) sync_time: Duration,
     /// Lease that it grants, as proconsul's servers do. Zero: it states none.
     pub(crate) lease: Duration,
+    /// Rate at which each of its connections is read; `None`: at once.
+    pub(crate) bytes_a_second: Option<u32>,
+    /// A connection on which a snapshot begins is never read again.
+    pub(crate) stops_reading_snapshots: bool,
     pub(crate) term: u64,
     pub(crate) log: BTreeMap<u64, Entry>,
     pub(crate) snapshot: Position,
@@ -225,7 +229,11 @@ async fn deliver(mut replies: Receiver<Travelling>, mut stream: DuplexStream) ->
 
 async fn serve(peer: Arc<Mutex<Peer>>, header: Header, mut link: Link, replies: Sender<Travelling>) -> Option<()> {
     loop {
+        link.bytes_a_second = peer.lock().bytes_a_second;
         let request = link.read(|decoder| decoder.request().unwrap()).await?;
+        if matches!(request, Request::InstallSnapshot(_)) && peer.lock().stops_reading_snapshots {
+            return std::future::pending().await;
+        }
         let mut missing = if let Request::InstallSnapshot(request) = &request { request.size as usize } else { 0 };
         while missing > 0 {
             missing -= link.read(|decoder| Some(decoder.raw(missing).len()).filter(|read| *read > 0)).await?;

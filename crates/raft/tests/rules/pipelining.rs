@@ -202,7 +202,7 @@ async fn the_log_is_compacted_at_once_and_only_a_follower_behind_its_trailing_en
         let lab = leader(MS, Duration::ZERO).await;
         lab.peers.get("b").script = Script::StallDisk;
         for _ in 0..behind {
-            lab.write("unacknowledged").await;
+            lab.write_beyond_the_bound().await;
         }
         lab.compact().await;
         // openraft releases the entries of a failed stream after one backoff.
@@ -219,7 +219,7 @@ async fn a_follower_learns_that_its_snapshot_is_committed_although_the_next_entr
     let lab = leader(MS, Duration::ZERO).await;
     let write_and_compact = async || {
         for _ in 0..3 {
-            lab.write("unacknowledged").await;
+            lab.write_beyond_the_bound().await;
         }
         lab.compact().await;
     };

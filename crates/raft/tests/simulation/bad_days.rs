@@ -1,4 +1,4 @@
-//! A full disk, a costly entry or a slow follower in a cluster that has no other fault.
+//! A full disk, a costly entry or a follower that is slow or returns, in a cluster that has no other fault.
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -7,6 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     cluster::{Cluster, Process},
+    coverage,
     run::{converge, insist},
 };
 
@@ -15,12 +16,12 @@ const A_WHILE: Duration = Duration::from_secs(8);
 
 /// Starts a cluster, and returns it with its leader's host.
 async fn quiet_cluster() -> (Arc<Cluster>, usize) {
-    quiet_cluster_of(1).await
+    start(Cluster::new(1, None)).await
 }
 
-/// The same with the size and the options that follow from a seed.
-async fn quiet_cluster_of(seed: u64) -> (Arc<Cluster>, usize) {
-    let cluster = Cluster::new(seed, None);
+/// The same for a cluster of the caller's choice.
+async fn start(cluster: Cluster) -> (Arc<Cluster>, usize) {
+    let cluster = Arc::new(cluster);
     cluster.all().for_each(|host| drop(tokio::spawn(cluster.clone().supervise(host))));
     converge(&cluster).await;
     (cluster.clone(), cluster.leader())
@@ -102,7 +103,7 @@ async fn a_follower_that_is_slower_than_the_writes_does_not_make_the_leaders_log
     const WRITES_A_SECOND: u32 = 50;
     // With the highest threshold, the log would take thousands of writes to reach its bound.
     for seed in (0..).filter(|seed| Cluster::new(*seed, None).options.snapshot_threshold <= 10).take(2) {
-        let (cluster, leader) = quiet_cluster_of(seed).await;
+        let (cluster, leader) = start(Cluster::new(seed, None)).await;
         let Process { raft, .. } = cluster.process(leader).unwrap();
         let Options { trailing_logs, snapshot_threshold, snapshot_interval, .. } = cluster.options;
         // Snapshots are due at most two intervals apart. A further second allows for writing one.
@@ -123,6 +124,53 @@ async fn a_follower_that_is_slower_than_the_writes_does_not_make_the_leaders_log
         }
         let applied = |host| cluster.process(host).unwrap().raft.progress().applied.index;
         assert!(applied(slow) < applied(leader), "seed {seed}: the follower was not slow");
+        cluster.network.lock().bottleneck = None;
+        converge(&cluster).await;
+        assert_eq!(cluster.oracle().violation, None);
+        cluster.run.end();
+        cluster.hosts.iter().for_each(|host| host.lock().life.end());
+    }
+}
+
+/// A follower returns behind the log, and its snapshot takes as long as several of the leader's. If its link is faster than the writes,
+/// it catches up after one snapshot. However slow it is, the leader's log stays within the bound.
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_returns_behind_the_log_catches_up_within_the_bound_of_the_leaders_log() {
+    const WRITES_A_SECOND: u32 = 10;
+    const ENTRY_BYTES: usize = 2000;
+    const SNAPSHOT_BYTES: usize = 400_000;
+    const WRITTEN_A_SECOND: u32 = WRITES_A_SECOND * ENTRY_BYTES as u32;
+    for (seed, link, catches_up) in [(0, 3.0, true), (2, 0.6, false)] {
+        let mut cluster = Cluster::new(seed, None);
+        (cluster.options.snapshot_threshold, cluster.options.trailing_logs) = (10, 3);
+        (cluster.options.snapshot_interval, cluster.snapshot_padding) = (Duration::from_secs(1), SNAPSHOT_BYTES);
+        let (cluster, leader) = start(cluster).await;
+        let (Process { raft, .. }, late) = (cluster.process(leader).unwrap(), (leader + 1) % 3);
+        // The bound is checked once in each timeout, and a snapshot takes up to a second to write.
+        let entries_max =
+            SNAPSHOT_BYTES / ENTRY_BYTES + ((cluster.timeout_max().as_secs() + 2) as usize * WRITES_A_SECOND as usize);
+        let mut longest = 0;
+        coverage::take();
+        cluster.network.lock().bottleneck = Some((late, (f64::from(WRITTEN_A_SECOND) * link) as u32));
+        cluster.network.lock().cut.extend(cluster.all().flat_map(|other| [(late, other), (other, late)]));
+        cluster.hosts[late].lock().life.end();
+        for number in 0..45 * WRITES_A_SECOND {
+            if number == 6 * WRITES_A_SECOND {
+                cluster.network.lock().change(|network| network.cut.clear());
+            }
+            let data = [&(number as usize).to_le_bytes()[..], &[0; ENTRY_BYTES - 8]].concat();
+            let written = raft.propose(data.into(), Bytes::new());
+            sleep(Duration::from_secs(1) / WRITES_A_SECOND).await;
+            written.await.unwrap();
+            if number % WRITES_A_SECOND == 0 {
+                longest = longest.max(raft.entries(0..raft.progress().last.index + 1).await.unwrap().len());
+            }
+        }
+        let lag = raft.progress().applied.index - cluster.process(late).unwrap().raft.progress().applied.index;
+        let installed = coverage::take()["snapshot installed over a state"];
+        assert!(longest <= entries_max, "seed {seed}: {longest} entries, and the bound is {entries_max}");
+        assert_eq!(lag < WRITES_A_SECOND.into(), catches_up, "seed {seed}: it lacks {lag} entries");
+        assert_eq!(installed, 1, "seed {seed}");
         cluster.network.lock().bottleneck = None;
         converge(&cluster).await;
         assert_eq!(cluster.oracle().violation, None);

@@ -15,13 +15,14 @@ use crate::{
     Mutant,
     cluster::{Cluster, Process},
     coverage::count,
+    scenario::Scenario,
 };
 
 /// Makes calls in bursts until the faults end, and returns when each has its answer.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let (mut calls, mut number) = (JoinSet::new(), 0);
     while !cluster.storm.has_ended() {
-        let pauses_ms = if cluster.has_long_links { [2, 10, 30] } else { [2, 20, 300] };
+        let pauses_ms = if cluster.scenario == Scenario::LongLinks { [2, 10, 30] } else { [2, 20, 300] };
         sleep(cluster.millis(0..cluster.one_of(&pauses_ms))).await;
         let host = if cluster.chance(85) { cluster.leader() } else { cluster.any() };
         cluster.all().filter_map(|host| cluster.process(host)).for_each(|process| read_locally(&cluster, &process));

@@ -15,6 +15,7 @@ use crate::{
     mutants,
     network::{Interface, Network},
     oracle::Oracle,
+    scenario::Scenario,
 };
 
 /// The heartbeat timeout with a multiplier of 1.
@@ -25,8 +26,9 @@ pub(crate) struct Cluster {
     pub(crate) hosts: Vec<Mutex<Host>>,
     pub(crate) network: Mutex<Network>,
     pub(crate) mutant: Option<Mutant>,
-    /// Links are long and break often, and calls are dense, so that faults hit leaders with several batches in flight.
-    pub(crate) has_long_links: bool,
+    pub(crate) scenario: Scenario,
+    /// Bytes by which each snapshot is longer than its keys.
+    pub(crate) snapshot_padding: usize,
     /// Ends when the faults do.
     pub(crate) storm: Life,
     pub(crate) run: Life,
@@ -66,8 +68,9 @@ pub(crate) struct Process {
 }
 
 impl Cluster {
-    pub(crate) fn new(seed: u64, mutant: Option<Mutant>) -> Arc<Self> {
-        let mut rng = Rng::with_seed(seed);
+    pub(crate) fn new(seed: u64, mutant: Option<Mutant>) -> Self {
+        let (mut rng, scenario) = (Rng::with_seed(seed), Scenario::of(seed));
+        count(&format!("scenario {scenario:?}"));
         let mut options = Options::new("", "", "/raft");
         options.seed = seed;
         options.heartbeat_timeout = TIMEOUT;
@@ -79,10 +82,10 @@ impl Cluster {
         options.segment_bytes = [400, 1500, 5000][rng.usize(..3)];
         let founders = [3, 3, 5][rng.usize(..3)];
         count(&format!("cluster of {founders}"));
-        let is_unequal = rng.u8(..5) == 0 || mutant == Some(Mutant::EqualMultipliers);
-        let multipliers: &[u32] = match mutant {
-            // This bug shows only if a successor is elected, and writes, within the old leader's lease.
-            Some(Mutant::EqualMultipliers) => &[1, 1, 10],
+        let is_unequal = rng.u8(..5) == 0 || scenario == Scenario::UnequalLeases;
+        let multipliers: &[u32] = match scenario {
+            // A successor can then be elected, and write, within the old leader's own timeout.
+            Scenario::UnequalLeases => &[1, 1, 10],
             _ if is_unequal => &[1, 1, 3, 5],
             _ => &[1],
         };
@@ -100,18 +103,19 @@ impl Cluster {
         let hosts = (0..=founders).map(host).map(Mutex::new).collect();
         let (oracle, rng) = (Arc::new(Mutex::new(Oracle::new())), Mutex::new(rng));
         oracle.lock().note(format!("{options:?}"));
-        Arc::new(Self {
+        Self {
             hosts,
             network: Mutex::default(),
             mutant,
-            has_long_links: seed % 4 == 3 && mutant.is_none(),
+            scenario,
+            snapshot_padding: 0,
             storm: Life::default(),
             run: Life::default(),
             oracle,
             options,
             multipliers,
             rng,
-        })
+        }
     }
 
     pub(crate) fn oracle(&self) -> MutexGuard<'_, Oracle> {
@@ -181,7 +185,7 @@ impl Cluster {
             }
             life.end();
             let ending = self.one_of(&["kill", "power cut", "power cut"]);
-            let ending = if self.mutant == Some(Mutant::LyingDisk) { "power cut" } else { ending };
+            let ending = if self.scenario == Scenario::PowerCuts { "power cut" } else { ending };
             count(ending);
             self.oracle().note(format!("host {host} is down: {ending}"));
             if ending == "power cut" {
@@ -214,7 +218,9 @@ impl Cluster {
         options.task_wrapper = Some(TaskWrapper::new(move |task| Box::pin(pauses.clone().pausable(task))));
         let _failed = mutants::before_start(self, &disk, &mut options, founders);
         let mutant = self.mutant.filter(|mutant| *mutant != Mutant::OwnLimit || host == 0);
-        let (machine, timeout) = (Arc::new(Machine::new(self.oracle.clone(), mutant)), options.heartbeat_timeout);
+        let mut machine = Machine::new(self.oracle.clone(), mutant);
+        machine.snapshot_padding = self.snapshot_padding;
+        let (machine, timeout) = (Arc::new(machine), options.heartbeat_timeout);
         let interface = Arc::new(Interface { cluster: self.clone(), host, life: life.clone() });
         let raft = match Raft::start(options, disk, interface, machine.clone()).await {
             Ok(raft) => raft,

@@ -10,6 +10,7 @@ use crate::{
     coverage::count,
     disk::{Faults, Trap},
     foreign, recovery,
+    scenario::Scenario,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -85,13 +86,12 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         [AddVoter, AddVoter, AddNonVoter, Demote, Remove, Replace, Transfer, Transfer, Snapshot, Restore].map(Operator);
     let kinds: Vec<_> =
         (0..3 + cluster.below(8)).map(|at| cluster.one_of(if at % 2 == 0 { &faults[..] } else { &acts })).collect();
-    // These mutants show under certain faults only.
-    let kinds = match cluster.mutant {
-        Some(Mutant::LyingDisk | Mutant::ChangedId) => vec![CrashAll],
-        Some(Mutant::OrphanSnapshot) => vec![BrokenRestore, CrashAll],
-        Some(Mutant::TrustedStranger) => vec![Foreign],
-        Some(Mutant::EqualMultipliers | Mutant::NoRollback) => vec![Partition],
-        _ => kinds,
+    let kinds = match cluster.scenario {
+        Scenario::PowerCuts => vec![CrashAll],
+        Scenario::BrokenRestores => vec![BrokenRestore, CrashAll],
+        Scenario::ForeignCluster => vec![Foreign],
+        Scenario::UnequalLeases | Scenario::Recovery => vec![Partition],
+        Scenario::Mixed | Scenario::LongLinks => kinds,
     };
     let (mut pending, changing) = (JoinSet::new(), Arc::new(RwLock::new(())));
     cluster.network.lock().delay_ms_max = cluster.one_of(&[1, 5, 40]);
@@ -101,13 +101,13 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         *host.lock().drive.faults() =
             Faults { delay_ms_max: cluster.one_of(&[1, 5, 40]), lies_about, ..Faults::default() };
     }
-    if cluster.has_long_links {
+    if cluster.scenario == Scenario::LongLinks {
         let mut network = cluster.network.lock();
         (network.latency, network.mishaps_percent) = (cluster.millis(10..50), cluster.one_of(&[1, 1, 2]));
     }
     // Most runs have their first leader before their first fault.
     sleep(cluster.millis(0..700)).await;
-    if cluster.mutant == Some(Mutant::EqualMultipliers) {
+    if cluster.scenario == Scenario::UnequalLeases {
         isolate_a_chosen_leader(&cluster, &changing).await;
     }
     let pause_ms_max = cluster.one_of(&[300, 800, 2000]);

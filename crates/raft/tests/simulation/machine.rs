@@ -37,6 +37,15 @@ impl Image for Keys {
     }
 }
 
+/// Keys whose snapshot ends in this many spaces.
+struct Padded(Keys, usize);
+
+impl Image for Padded {
+    fn write(&self, to: &mut dyn io::Write) -> io::Result<()> {
+        self.0.write(to).and_then(|()| to.write_all(&vec![b' '; self.1]))
+    }
+}
+
 /// How far a state machine's content can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Phase {
@@ -55,6 +64,7 @@ pub(crate) struct Machine {
     pub(crate) was_read: AtomicBool,
     /// Time that the next batch of entries takes.
     pub(crate) next_delay: Mutex<Option<Duration>>,
+    pub(crate) snapshot_padding: usize,
     oracle: Arc<Mutex<Oracle>>,
     mutant: Option<Mutant>,
 }
@@ -66,6 +76,7 @@ impl Machine {
             phase: Mutex::new(Phase::Starting),
             was_read: false.into(),
             next_delay: Mutex::default(),
+            snapshot_padding: 0,
             oracle,
             mutant,
         }
@@ -119,7 +130,7 @@ impl StateMachine for Machine {
         if self.mutant == Some(Mutant::IncompleteSnapshot) {
             keys.values[0] = 0;
         }
-        Arc::new(keys)
+        Arc::new(Padded(keys, self.snapshot_padding))
     }
 
     fn read(&self, from: &mut dyn io::Read) -> io::Result<Arc<dyn Image>> {
@@ -128,7 +139,8 @@ impl StateMachine for Machine {
 
     fn replace(&self, index: u64, image: Arc<dyn Image>) {
         let image = &*image as &dyn Any;
-        let keys = image.downcast_ref().or(image.downcast_ref().map(|backup: &Backup| &backup.keys)).unwrap();
+        let keys = image.downcast_ref().or(image.downcast_ref().map(|backup: &Backup| &backup.keys));
+        let keys = keys.or(image.downcast_ref().map(|Padded(keys, _)| keys)).unwrap();
         let (new, mut oracle, mut phase) = (Keys { index, ..*keys }, self.oracle.lock(), self.phase.lock());
         let old = std::mem::replace(&mut *self.keys.lock(), new);
         let was_read = self.was_read.load(Relaxed);

@@ -16,6 +16,7 @@ mod network; // the virtual network
 mod oracle; // the promises
 mod recovery; // restores and peers.json
 mod run; // one run
+mod scenario; // the kinds of runs
 mod storage; // log, vote and snapshots by themselves
 
 use std::{env, sync::mpsc, thread, time::Duration};
@@ -24,6 +25,7 @@ use crate::{
     coverage::{COVERED, Counts},
     mutants::Mutant,
     run::run,
+    scenario::Scenario,
 };
 
 /// Number of runs in `cargo test`.
@@ -80,25 +82,26 @@ fn a_seed_gives_the_same_history_twice() {
     }
 }
 
-/// The search for each bug begins at the seed that found it last time, and goes on through all others. A change to Raft or to the
-/// simulation can move those seeds, which makes this test slow: copy the ones that it prints into the table.
+/// The search for each bug begins at the seed that found it last time, and goes on through the other seeds of the same scenario. A
+/// change to Raft or to the simulation can move those seeds, which makes this test slow: copy the ones that it prints into the table.
 #[test]
 fn the_checks_find_deliberate_bugs() {
     for (mutant, violation, first) in [
-        (Mutant::LyingDisk, "states differ", 913),
+        (Mutant::LyingDisk, "states differ", 926),
         (Mutant::ForgottenVote, "two votes", 100),
         (Mutant::IncompleteSnapshot, "states differ", 0),
-        (Mutant::UnconfirmedRead, "old consistent read", 19),
-        (Mutant::DoubtAsRefusal, "refused write shows", 169),
-        (Mutant::OrphanSnapshot, "a restore destroys later writes", 43),
-        (Mutant::TrustedStranger, "another cluster", 0),
+        (Mutant::UnconfirmedRead, "old consistent read", 23),
+        (Mutant::DoubtAsRefusal, "refused write shows", 215),
+        (Mutant::OrphanSnapshot, "a restore destroys later writes", 208),
+        (Mutant::TrustedStranger, "another cluster", 10),
         (Mutant::OwnLimit, "states differ", 2),
-        (Mutant::ChangedId, "no progress", 0),
-        (Mutant::NoRollback, "no progress", 10),
-        (Mutant::EqualMultipliers, "old default read", 3),
+        (Mutant::ChangedId, "no progress", 4),
+        (Mutant::NoRollback, "no progress", 12),
+        (Mutant::EqualMultipliers, "old default read", 16),
     ] {
         let found = (first..SEEDS)
             .chain(0..first)
+            .filter(|seed| Scenario::of(*seed) == Scenario::of(first))
             .find(|seed| run(*seed, Some(mutant)).violation.is_some_and(|found| found.starts_with(violation)));
         println!("{mutant:?} is found by seed {}", found.unwrap_or_else(|| panic!("{mutant:?} passes")));
     }

@@ -1,4 +1,6 @@
 //! Deliberate bugs, which the checks must find. Each is made around the server: in its files, its state machine or its messages.
+//!
+//! A bug changes only what a server does, and never the faults, the options or the length of a run: those follow from the seed.
 use std::{io, sync::Arc};
 
 use proconsul_raft::{

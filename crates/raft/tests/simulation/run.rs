@@ -17,6 +17,7 @@ use crate::{
     cluster::{Cluster, Process, TIMEOUT},
     coverage::{self, Counts, count},
     faults, recovery,
+    scenario::Scenario,
 };
 
 /// Virtual time for each step after the faults.
@@ -45,13 +46,12 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>) -> Outcome {
     });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
-        let cluster = Cluster::new(seed, mutant);
+        let cluster = Arc::new(Cluster::new(seed, mutant));
         let hosts: JoinSet<_> = cluster.all().map(|host| cluster.clone().supervise(host)).collect();
         let load = (tokio::spawn(faults::run(cluster.clone())), tokio::spawn(clients::run(cluster.clone())));
         // The runs of `cargo test` are not optimized, so most of them are short.
         let is_short = seed < SEEDS
-            && !cluster.has_long_links
-            && !matches!(mutant, Some(Mutant::OrphanSnapshot | Mutant::EqualMultipliers));
+            && !matches!(cluster.scenario, Scenario::LongLinks | Scenario::BrokenRestores | Scenario::UnequalLeases);
         let storms_ms: &[u64] = if is_short { &[1500, 2000, 2500, 6000] } else { &[4000, 8000, 20_000] };
         sleep(cluster.millis(1000..cluster.one_of(storms_ms))).await;
         cluster.storm.end();
@@ -60,9 +60,10 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>) -> Outcome {
         if cluster.hosts.iter().any(|host| host.lock().drive.has("/raft/floor")) {
             count("restore rolled back");
         }
-        if cluster.chance(15) || mutant == Some(Mutant::NoRollback) {
+        let recovers = cluster.scenario == Scenario::Recovery;
+        if cluster.chance(15) || recovers {
             expect(&cluster, "the return of every host", gather(&cluster)).await;
-            if cluster.chance(30) {
+            if cluster.chance(30) || recovers {
                 expect(&cluster, "a recovery by peers.json", recovery::recover(&cluster)).await;
             }
         }
