@@ -1,11 +1,12 @@
 //! Packages outside the workspace and without its lock file, which get the newest dependencies, as a user's package does.
 use std::{fs, path::Path};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::{
     interop::servers::{cargo_at, workspace_root},
-    run::succeed,
+    metadata::{self, Package},
+    run::{command, succeed},
 };
 
 /// The READMEs whose first Rust block is a program, and whose first TOML block is its manifest.
@@ -33,6 +34,9 @@ uuid = { version = "1", features = ["serde"] }
 name = "it"
 path = "../proconsul/crates/compact/tests/it/main.rs"
 "#;
+
+/// The lines that the READMEs up to 0.1.8 told users to add to their manifests.
+const RELEASED_PATCH: &str = "[patch.crates-io]\nbase2histogram = { path = \"../proconsul/patches/base2histogram\" }\n";
 
 /// Builds the program of each README and of the guide to metrics, with the manifest that its page gives.
 ///
@@ -64,6 +68,28 @@ pub(crate) fn build_programs() -> Result<()> {
 /// A test fails.
 pub(crate) fn test_newest_serde() -> Result<()> {
     Outside::new()?.cargo("test", VALUES_MANIFEST, "fn main() {}")
+}
+
+/// Type-checks every supported crate, with all its features, in a package that takes them from a git URL. Cargo ignores the lock file
+/// and the `[patch]` section of a git dependency. The URL is this repository, so only committed changes count.
+///
+/// # Errors
+/// A crate does not resolve or compile with the newest dependencies.
+pub(crate) fn check_from_git() -> Result<()> {
+    let commit = command("git", &["rev-parse", "HEAD"]).current_dir(workspace_root()).output()?;
+    ensure!(commit.status.success(), "the workspace is no git repository: run this step in a clone");
+    let (url, commit) =
+        (format!("file://{}", fs::canonicalize(workspace_root())?.display()), String::from_utf8(commit.stdout)?);
+    let dependency = |Package { name, features, .. }: &Package| {
+        format!("{name} = {{ git = {url:?}, rev = {:?}, features = {features:?} }}\n", commit.trim())
+    };
+    let supported: Vec<_> = metadata::members()?.into_iter().filter(Package::is_supported).collect();
+    let outside = Outside::new()?;
+    let check = |manifest: String| outside.cargo("check", &format!("[dependencies]\n{manifest}"), "fn main() {}");
+    check(supported.iter().map(dependency).collect())?;
+    let raft =
+        supported.iter().find(|package| package.name == "proconsul-raft").context("proconsul-raft is not supported")?;
+    check(dependency(raft) + RELEASED_PATCH).context("with the patch that released READMEs advise")
 }
 
 /// Returns the code of a page's blocks in this language.

@@ -159,6 +159,7 @@ pub(super) const STEPS: &[Step] = &[
     .full(),
     ours("tutorial", "docs/develop/tutorial.md, in a new package outside the workspace", tutorial::follow).needs("openssl").full(),
     ours("readmes", "the program of each README, with its own manifest, outside the workspace", outside::build_programs).full(),
+    ours("git", "cargo check for the supported crates, from a git URL and without the lock file", outside::check_from_git).full(),
     ours("serde", "the tests of proconsul-compact, with the newest serde", outside::test_newest_serde).full(),
     ours("dist", "a Debian package of the debug binary", dist::check).full(),
     ours("systemd", "that package under systemd, in qemu", dist::check_under_systemd).needs("qemu").full(),
