@@ -57,9 +57,9 @@ impl Cluster {
     /// come in time is assumed to belong to another cluster.
     ///
     /// # Errors
-    /// The server has not caught up since its start. The status sends clients to another server.
+    /// The server has not caught up since its start, or is behind its leader. The status sends clients to another server.
     pub(crate) async fn caught_up(&self, context: &Context, index: u64) -> Result<(), Status> {
-        let has_data = || context.leadership.last_contact().is_some();
+        let has_data = || context.leadership.serves_stale_reads();
         let began = Instant::now();
         while (!has_data() || context.store.snapshot().index < index) && began.elapsed() < self.hold {
             sleep(HOLD_PAUSE).await;

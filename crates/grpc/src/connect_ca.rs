@@ -106,6 +106,7 @@ impl RootsWatch {
             // Registered before the reads, so that no change is missed. The watches are the same in every snapshot.
             let waiter = waiters.register(self.watches());
             let waiter = waiter.ok_or_else(|| Status::unavailable("the server stops, or has too many watches"))?;
+            options::refuse_if_behind_leader(&services.context)?;
             options::any_token(&services.context, &self.metadata).await?;
             let stored = StoredCa::current(services);
             let trust_domain =

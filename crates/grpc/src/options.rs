@@ -2,7 +2,7 @@
 use proconsul_netrpc::Fault;
 use proconsul_services::{Access, Context, Rights};
 use proconsul_structs::{GoDuration, Token};
-use proconsul_types::ColdSort;
+use proconsul_types::{ColdSort, WireText};
 use tonic::{Status, metadata::MetadataMap};
 
 /// Metadata key of the token: Consul's.
@@ -79,6 +79,18 @@ pub(crate) fn token(metadata: &MetadataMap) -> Option<Token> {
 /// The authorizer does not know the token.
 pub(crate) async fn rights(context: &Context, metadata: &MetadataMap) -> Result<Rights, Fault> {
     context.rights(token(metadata).as_ref()).await
+}
+
+/// Checks that a running stream may go on reading the state store.
+///
+/// # Errors
+/// This follower is behind its leader. The status sends clients to another server.
+pub(crate) fn refuse_if_behind_leader(context: &Context) -> Result<(), Status> {
+    if context.leadership.is_behind_leader() {
+        Err(Status::unavailable(WireText::NO_LEADER.to_string()))
+    } else {
+        Ok(())
+    }
 }
 
 /// Checks a right of the caller and returns its query options.

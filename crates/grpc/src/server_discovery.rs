@@ -99,7 +99,10 @@ impl Stream for Watch {
         while self.ticks.poll_tick(cx).is_ready() || self.changed.as_mut().poll(cx).is_ready() {
             self.changed = self.from.consensus.ready_changed();
             if let Err(fault) = self.from.context.current_rights(self.token.as_ref()) {
-                return Poll::Ready(Some(Err(Status::unauthenticated(options::text(&fault)))));
+                let unavailable = options::refuse_if_behind_leader(&self.from.context).err();
+                return Poll::Ready(Some(Err(
+                    unavailable.unwrap_or_else(|| Status::unauthenticated(options::text(&fault)))
+                )));
             }
             let mut servers = self.from.ready(self.wan);
             if !servers.is_empty() && self.sent.as_ref() != Some(&servers) {

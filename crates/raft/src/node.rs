@@ -22,7 +22,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
     time::Duration,
 };
@@ -68,7 +68,7 @@ pub(crate) struct Node {
     pub(crate) options: Options,
     pub(crate) timing: Timing,
     pub(crate) view: watch::Sender<View>,
-    /// Signals a change of the view, and that this server has begun to serve as the leader.
+    /// Signals a change of the view, and that this server has begun to serve as the leader or has fallen behind it.
     pub(crate) leader_changes: watch::Sender<()>,
     header: Header,
     disk: Arc<dyn Disk>,
@@ -87,6 +87,8 @@ pub(crate) struct Node {
     started: Instant,
     /// End of the leader's lease in microseconds since the start; 0: it has none. Every read looks at it, without a lock.
     lease_end: AtomicU64,
+    /// See [`Raft::is_behind_leader`](crate::Raft::is_behind_leader). Every call looks at it, without a lock.
+    pub(crate) is_behind_leader: AtomicBool,
     /// Locked while the state machine changes, so that an image belongs to one index.
     applying: Arc<AsyncMutex<HeldBack>>,
     /// The state before the first entry.
@@ -136,13 +138,15 @@ impl Node {
         };
         let former_end = self.lease_end.swap(lease_end, SeqCst);
         let begins_serving = lease_end > former_end && former_end <= self.micros(state.now);
+        let is_behind = state.holds_snapshot_back() && state.leader.is_some();
+        let falls_behind = !self.is_behind_leader.swap(is_behind, SeqCst) && is_behind;
         let view_changed = std::mem::take(&mut state.view_changed);
         if view_changed {
             self.publish(state.view());
             self.timer.notify_one();
         }
         drop(state);
-        if view_changed || begins_serving {
+        if view_changed || begins_serving || falls_behind {
             self.leader_changes.send_replace(());
         }
         self.changed.notify_waiters();

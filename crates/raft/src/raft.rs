@@ -2,7 +2,10 @@
 use std::{
     fmt, io,
     ops::Range,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::Ordering::{Relaxed, SeqCst},
+    },
     time::Duration,
 };
 
@@ -72,8 +75,9 @@ impl Raft {
         self.0.view.subscribe()
     }
 
-    /// Signals whenever the [`view`](Self::view) may have changed, and whenever [`leads`](Self::leads) has become true. A call that
-    /// waits for a leader need not poll. The end of a lease is not signalled.
+    /// Signals whenever the [`view`](Self::view) may have changed, and whenever [`leads`](Self::leads) or
+    /// [`is_behind_leader`](Self::is_behind_leader) has become true. A call that waits for a leader need not poll. The end of a lease
+    /// is not signalled.
     pub fn leader_changes(&self) -> watch::Receiver<()> {
         self.0.leader_changes.subscribe()
     }
@@ -124,10 +128,33 @@ impl Raft {
     }
 
     /// True once the state machine has all that the cluster had committed at some moment after this server's start. Before that it
-    /// may be empty, or older than what this server has answered before.
+    /// may be empty, or older than what this server has answered before. It is false again while this server
+    /// [is behind its leader](Self::is_behind_leader).
     pub fn has_caught_up(&self) -> bool {
         let state = self.0.state();
-        state.catch_up_to.is_some_and(|index| state.visible.index >= index)
+        state.catch_up_to.is_some_and(|index| state.visible.index >= index) && !self.is_behind_leader()
+    }
+
+    /// True while this follower hears a leader, and holds a snapshot back that it does not know to be committed. Leave reads and
+    /// checks of permissions to the leader then.
+    ///
+    /// The state machine gets a snapshot only when it is committed, because the cluster may not take a [restore](Self::restore).
+    /// A hashicorp/raft leader sends no commit index between two snapshots, so a follower that is slower than the writes keeps
+    /// its old state without limit.
+    pub fn is_behind_leader(&self) -> bool {
+        self.0.is_behind_leader.load(SeqCst)
+    }
+
+    /// Age to report with a stale read: the [`last_contact`](Self::last_contact) or, while a snapshot is held back, the time since
+    /// this server last had all that was committed. `None`: the state machine has not caught up since the start.
+    pub fn state_age(&self) -> Option<Duration> {
+        if self.leads() {
+            return Some(Duration::ZERO);
+        }
+        let state = self.0.state();
+        state.catch_up_to.filter(|index| state.visible.index >= *index)?;
+        let as_of = if state.holds_snapshot_back() { state.current_at } else { state.confirmed_at().or(state.contact) };
+        as_of.map(|at| state.now - at)
     }
 
     /// Appends a command. It is queued by this call, so commands keep the order of their calls. The future is ready when the command

@@ -56,6 +56,8 @@ pub(crate) struct State {
     overheard_term: u64,
     /// Last time at which a leader was heard, or this server was a confirmed one.
     pub(crate) contact: Option<Instant>,
+    /// Last time at which this server is known to have had all that the cluster had committed.
+    pub(crate) current_at: Option<Instant>,
     started: Instant,
     /// End of the lease that the vote's candidate may hold from answers before this server's start.
     inherited_lease: Instant,
@@ -103,6 +105,7 @@ impl State {
             acknowledged: None,
             overheard_term: 0,
             contact: None,
+            current_at: None,
             started: now,
             inherited_lease: now,
             granted_lease: Duration::ZERO,
@@ -273,7 +276,7 @@ impl State {
             self.inherited_lease = self.now;
         }
         if let Some(confirmed) = self.tenure.take().and_then(|ended| ended.confirmed) {
-            self.contact = Some(confirmed.at);
+            (self.contact, self.current_at) = (Some(confirmed.at), Some(confirmed.at));
         }
         if has_won {
             (self.tenure, self.elections) = (Some(Tenure::new(self.now)), 0);
@@ -310,6 +313,11 @@ impl State {
     pub(crate) fn is_leader_overdue(&self) -> bool {
         let follows = self.leader.is_some() && self.tenure.is_none() && self.overheard_term == 0;
         follows && self.contact.is_some_and(|contact| contact + self.timing.timeout * 2 < self.now)
+    }
+
+    /// True while a received snapshot is not known to be committed, so that the state machine has an older state.
+    pub(crate) fn holds_snapshot_back(&self) -> bool {
+        self.visible.index < self.applied.index
     }
 
     /// Latest term that this server has entered or overheard.

@@ -115,6 +115,12 @@ impl Store {
         self.newest.store(Arc::new(snapshot));
         tell(&followers, |follower| follower.replaced());
     }
+
+    /// Ends all that waits for a change, as [`replace`](Self::replace) does, but keeps the tables.
+    #[doc(hidden)]
+    pub fn end_waits(&self) {
+        tell(&self.followers.lock(), |follower| follower.replaced());
+    }
 }
 
 impl fmt::Debug for Store {

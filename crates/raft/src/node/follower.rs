@@ -147,7 +147,9 @@ impl Node {
             self.release_up_to(commit.index).await;
         }
         if let (Outcome::Success, Some(commit)) = (&outcome, whole) {
-            self.state().catch_up_to.get_or_insert(commit.index);
+            let mut state = self.state();
+            state.catch_up_to.get_or_insert(commit.index);
+            state.current_at = Some(began);
         }
         if !is_empty {
             self.metrics.append_time.record(elapsed_ms(began));

@@ -143,6 +143,7 @@ impl Node {
             timer: Default::default(),
             started,
             lease_end: Default::default(),
+            is_behind_leader: Default::default(),
             applying: Arc::default(),
             ballot: Default::default(),
             administration: Default::default(),

@@ -2,11 +2,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use proconsul_raft::STALL_MAX;
+use proconsul_raft::{STALL_MAX, wire::InstallSnapshotResponse};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    lab::{Lab, TIMEOUT, until},
+    lab::{Lab, TICK, TIMEOUT, until},
+    link::{append, commands, heartbeat, log, snapshot},
     peer::Script,
 };
 
@@ -114,4 +115,36 @@ async fn a_transfer_that_stalls_is_begun_anew() {
         lab.script(&Script::Follow);
         assert!(catches_up(&lab, seconds_more).await, "{seconds_more}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_holds_a_snapshot_back_is_behind_its_leader_and_reports_the_age_of_its_state() {
+    let lab = Lab::follower(log(3), 3).await;
+    lab.accept(append(2, (2, 3), Vec::new(), 3)).await;
+    let (current_at, mut changes) = (Instant::now(), lab.raft.leader_changes());
+    let status = || (lab.raft.is_behind_leader(), lab.raft.has_caught_up());
+    assert_eq!(status(), (false, true));
+
+    // hashicorp/raft's leader sends a slow follower only snapshots and heartbeats, and neither has a commit index.
+    for last in [9, 19] {
+        let mut link = lab.dial().0;
+        link.send(&snapshot(last, b"installed", |_| ())).await;
+        assert!(link.response::<InstallSnapshotResponse>().await.success);
+        assert_eq!((status(), changes.has_changed().unwrap()), ((true, false), true));
+        for _ in 0..10 {
+            sleep(TIMEOUT / 2).await;
+            lab.accept(heartbeat(2)).await;
+        }
+    }
+
+    until(|| lab.raft.view().leader.is_none()).await;
+    assert_eq!((status(), lab.state()), ((false, true), vec!["2/2".to_owned(), "2/3".to_owned()]));
+    assert!(lab.raft.state_age().unwrap().abs_diff(current_at.elapsed()) <= TICK * 2);
+
+    changes.mark_unchanged();
+    lab.accept(heartbeat(2)).await;
+    assert_eq!((status(), changes.has_changed().unwrap()), ((true, false), true));
+    lab.accept(append(2, (2, 19), commands(2, 20..=20), 20)).await;
+    assert_eq!((status(), lab.state()[0].as_str()), ((false, true), "installed"));
+    assert!(lab.raft.state_age().unwrap() <= TICK * 2);
 }

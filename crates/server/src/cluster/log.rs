@@ -129,7 +129,11 @@ impl Leadership for RaftLog {
     }
 
     fn last_contact(&self) -> Option<Duration> {
-        self.raft.last_contact().filter(|_| self.leads() || self.raft.has_caught_up())
+        self.raft.state_age()
+    }
+
+    fn is_behind_leader(&self) -> bool {
+        self.raft.is_behind_leader()
     }
 
     fn confirm(&self) -> Option<Confirmation> {

@@ -82,6 +82,9 @@ impl Server {
             .as_ref()
             .and_then(|cluster| UsageFile::open(cluster.data_dir(), &backend.services, &backend.seen_servers));
         background_tasks.extend(usage_file.clone().map(|file| basis.supervisor.spawn("token usage", file.run())));
+        if let Some(cluster) = membership.cluster.clone() {
+            background_tasks.push(basis.supervisor.spawn("waits of a follower", cluster.end_waits_while_behind()));
+        }
         if let Some(pools) = membership.pools.clone() {
             let following = Arc::clone(&backend.seen_servers).follow(Arc::clone(&backend.services.context), pools);
             background_tasks.push(basis.supervisor.spawn("servers that count tokens", following));

@@ -3,6 +3,7 @@ mod acl_replication; // ACL records in two datacenters
 mod admin_acl; // ACLs on the admin listeners
 mod api_gateways; // routes bound by the leader
 mod auto_config; // first configurations of agents
+mod behind; // a follower that holds a snapshot back
 mod connect; // the certificate authority
 mod federation; // federation states and failover between two datacenters
 mod grpc; // gRPC on a follower

@@ -1,6 +1,7 @@
 //! From a token to its permissions. Source: Consul 1.21.4, `ACLResolver`.
 mod accounts; // usage and limits of tokens outside the admission of a call
 mod asking; // tokens that this server lacks
+mod at_leader; // tokens on a follower that is behind its leader
 mod attribution; // the names and the limits of tokens
 mod cache; // answers of the primary datacenter
 mod client_agent; // the resolver of a client agent
@@ -249,15 +250,14 @@ impl Resolver {
         let secret = secret_of(token);
         let find = |moment| self.holder(secret, &self.store.snapshot(), &mut WatchSet::off(), moment);
         let holder = match find(Moment::Begin) {
-            Err(Unresolved::NeedsFetch) => {
-                Box::pin(self.ask(secret)).await?;
-                find(Moment::Asked)
-            }
+            Err(Unresolved::NeedsFetch) => find(Box::pin(self.ask_unless_behind(secret)).await?),
             found => found,
         };
-        match holder.map_err(Fault::from)? {
-            Holder::Stored(identity) | Holder::Cached(identity) => Ok(identity),
-            Holder::Unknown => Err(Fault::answer(format!(
+        match holder {
+            Err(Unresolved::NeedsFetch) => Ok(Box::pin(self.identity_at_leader(secret)).await?),
+            Err(Unresolved::Refused(fault)) => Err(fault.into()),
+            Ok(Holder::Stored(identity) | Holder::Cached(identity)) => Ok(identity),
+            Ok(Holder::Unknown) => Err(Fault::answer(format!(
                 "Error communicating with the ACL Datacenter: {}",
                 WireText::DATACENTER_NOT_AVAILABLE
             ))
@@ -317,12 +317,7 @@ impl Resolver {
         }
         let holder = self.holder(secret, at, watches, moment)?;
         let rights = match &holder {
-            Holder::Stored(identity) | Holder::Cached(identity) => {
-                let accessor = Some(identity.token.accessor_id.clone()).filter(|id| id != ANONYMOUS_ACCESSOR);
-                let rules = self.compiler.rules(identity.sources(&self.datacenter))?;
-                let links_revision = identity.links_revision();
-                Rights::new(Arc::new(TokenRights { accessor, rules, fallback: self.default.clone(), links_revision }))
-            }
+            Holder::Stored(identity) | Holder::Cached(identity) => self.rights_of(identity)?,
             Holder::Unknown => {
                 let fallback = match self.settings.down_policy {
                     DownPolicy::Allow => Fallback::Allow,
@@ -332,10 +327,17 @@ impl Resolver {
                 rights(Some(Self::DOWN_ACCESSOR.into()), Arc::default(), fallback)
             }
         };
+        Ok((rights, holder))
+    }
+
+    fn rights_of(&self, identity: &Identity) -> Result<Rights, Fault> {
+        let accessor = Some(identity.token.accessor_id.clone()).filter(|id| id != ANONYMOUS_ACCESSOR);
+        let rules = self.compiler.rules(identity.sources(&self.datacenter))?;
         if self.compiler.take_overflow() {
             self.kept.evict_some();
         }
-        Ok((rights, holder))
+        let links_revision = identity.links_revision();
+        Ok(Rights::new(Arc::new(TokenRights { accessor, rules, fallback: self.default.clone(), links_revision })))
     }
 
     fn holder(
@@ -345,6 +347,10 @@ impl Resolver {
         watches: &mut WatchSet,
         moment: Moment,
     ) -> Result<Holder, Unresolved> {
+        // A call that already waits is ended instead, with the state and the permissions that it has had.
+        if moment != Moment::Waiting && self.is_behind_leader() {
+            return Err(Unresolved::NeedsFetch);
+        }
         if let Some(token) = self.stored(secret, at) {
             return self.stored_holder(token, at, watches, moment);
         }
@@ -449,7 +455,8 @@ impl Authorizers for Resolver {
 
     fn resolve_for_admission(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
         let secret = secret_of(token);
-        match self.kept.find(secret).map_or_else(|| self.resolve_and_keep(secret, Moment::Begin), Ok) {
+        let kept = self.kept.find(secret).filter(|_| !self.is_behind_leader());
+        match kept.map_or_else(|| self.resolve_and_keep(secret, Moment::Begin), Ok) {
             Ok(rights) => Ok(Some(rights)),
             Err(Unresolved::NeedsFetch) => Ok(None),
             Err(Unresolved::Refused(fault)) => Err(fault),
@@ -463,8 +470,11 @@ impl Authorizers for Resolver {
     fn fetch_or_forward<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Failure>> {
         let secret = secret_of(token);
         Box::pin(async move {
-            self.ask(secret).await?;
-            let rights = self.resolve_and_keep(secret, Moment::Asked).map_err(Fault::from)?;
+            let moment = self.ask_unless_behind(secret).await?;
+            let rights = match self.resolve_and_keep(secret, moment) {
+                Err(Unresolved::NeedsFetch) => Box::pin(self.rights_at_leader(secret)).await?,
+                resolved => resolved.map_err(Fault::from)?,
+            };
             self.audit(token, &rights);
             Ok(rights)
         })

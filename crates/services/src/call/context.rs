@@ -5,7 +5,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, Snapshot, Store, WatchSet};
 use proconsul_structs::{RpcInfo, Token, coordinate::DatacenterMap};
-use proconsul_types::AnsweredBy;
+use proconsul_types::{AnsweredBy, WireText};
 
 use super::{Attempt, Consistency, Failure};
 use crate::{
@@ -77,9 +77,21 @@ pub trait Leadership: Send + Sync {
     fn leads(&self) -> bool;
 
     /// Time since this server last heard of the leader; zero for the leader itself. `None`: it never has, or its store may still be
-    /// older than it was before a restart. Nothing is answered from the store then.
+    /// older than it was before a restart. Nothing is answered from the store then. While a snapshot is held back, it is the age of
+    /// the store.
     fn last_contact(&self) -> Option<Duration> {
         (self.leads() || !self.facts().leader.is_empty()).then_some(Duration::ZERO)
+    }
+
+    /// True while this follower hears a leader, but its store may be older than the leader's without limit. No read is answered and
+    /// no token is resolved from the store then.
+    fn is_behind_leader(&self) -> bool {
+        false
+    }
+
+    /// True if stale reads and subscriptions may be answered from the store.
+    fn serves_stale_reads(&self) -> bool {
+        self.last_contact().is_some() && !self.is_behind_leader()
     }
 
     /// Has a quorum confirm that this server leads, before a consistent read. `None`: it has no peers to ask.
@@ -251,10 +263,11 @@ impl Context {
     /// Resolves the token of a running stream again.
     ///
     /// # Errors
-    /// There is no such token any more.
+    /// There is no such token any more, or this follower is behind its leader and cannot tell.
     pub fn current_rights(&self, token: Option<&Token>) -> Result<Rights, Fault> {
         match self.authorizers.resolve_locally(token)? {
             Some(rights) => Ok(rights),
+            None if self.leadership.is_behind_leader() => Err(WireText::NO_LEADER.into()),
             None => self.authorizers.watching(token, &self.store.snapshot(), &mut WatchSet::off()),
         }
     }

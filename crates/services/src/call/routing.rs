@@ -73,7 +73,7 @@ impl Context {
     /// reports index 1, so that index proves nothing.
     fn follower_may_reply(&self, consistency: Consistency) -> bool {
         let Consistency::Stale { seen } = consistency else { return false };
-        self.leadership.last_contact().is_some() && (seen <= 1 || seen <= self.store.snapshot().index)
+        self.leadership.serves_stale_reads() && (seen <= 1 || seen <= self.store.snapshot().index)
     }
 
     /// Classifies the error of a step that does no harm when it runs twice: if this server has lost leadership meanwhile, the next

@@ -6,15 +6,15 @@ use serde_json::{Value, json};
 use super::support::{Cluster, Setup, call};
 use crate::support::until;
 
-const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
+pub(super) const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
 
-fn guarded(setup: &mut Setup) {
+pub(super) fn guarded(setup: &mut Setup) {
     let acl = &mut setup.features.acl;
     (acl.enabled, acl.default_allow, acl.tokens.initial_management) = (true, false, Token::new(MANAGEMENT));
 }
 
 /// Makes a token that reads all keys, and returns its secret.
-async fn reader(server: &Server, local: bool) -> Value {
+pub(super) async fn reader(server: &Server, local: bool) -> Value {
     until("the management token", async || read(server, "", &MANAGEMENT.into()).await.is_ok()).await;
     let token = json!({"Policies": [{"Name": "builtin/global-read-only"}], "Local": local});
     call(server, "ACL.TokenSet", json!({"Token": MANAGEMENT, "ACLToken": token})).await.unwrap()["SecretID"].take()

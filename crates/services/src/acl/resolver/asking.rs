@@ -144,7 +144,7 @@ impl Resolver {
         flight.get_or_init(ask).await.clone()
     }
 
-    async fn send<M: Callable>(&self, request: &M::Request) -> Result<M::Reply, Fault> {
+    pub(super) async fn send<M: Callable>(&self, request: &M::Request) -> Result<M::Reply, Fault> {
         match &self.process {
             Process::Server { calls, .. } => calls.send::<M>(request).await,
             Process::Client(client) => client.send::<M>(request).await,
@@ -222,7 +222,7 @@ impl Resolver {
     }
 
     /// Reads a token: from the leader of this datacenter, or from any server of another.
-    async fn read(&self, secret: SecretRef<'_>, datacenter: &GoStr) -> Result<Arc<AclToken>, Fault> {
+    pub(super) async fn read(&self, secret: SecretRef<'_>, datacenter: &GoStr) -> Result<Arc<AclToken>, Fault> {
         let (token, allow_stale) = (Token::new(secret.0), *datacenter != self.datacenter || self.is_client());
         let request = AclTokenGetRequest {
             token_id: token.clone(),
@@ -264,7 +264,7 @@ fn is_replicated<R: Record>(at: &Tables) -> bool {
 }
 
 /// True if a fault has a text in it; servers that forward an error put words before it.
-fn says(fault: &Fault, text: &WireText) -> bool {
+pub(super) fn says(fault: &Fault, text: &WireText) -> bool {
     fault.text.to_str_lossy().contains(text.as_str())
 }
 
