@@ -104,6 +104,8 @@ SCENARIOS: dict[str, list[Scenario]] = {
                  "histories in which an agent has to leave a server, or outlast an election", (ROOT, IP, NFT, TUN)),
         Scenario("stalls", "stalls", "3 min",
                  "histories in which a remedy can do more harm than waiting", (ROOT, IP), _PEER),
+        Scenario("snapshots", "snapshots", "3 min",
+                 "followers that need snapshots catch up, and do not answer from an old state", (ROOT, IP), _PEER),
         Scenario("replace-all", "replace_all", "2 min",
                  "three new servers replace the old ones, which get SIGTERM or crash", (ROOT, IP)),
     ],

@@ -137,6 +137,9 @@ pub(super) const STEPS: &[Step] = &[
     ours("failed", "cargo xtask faults failed-servers", || faults::run_on_debug_binary(&["failed-servers"]))
         .needs("manual_tools")
         .full(),
+    ours("snapshots", "cargo xtask faults snapshots", || faults::run_on_debug_binary(&["snapshots"]))
+        .needs("manual_tools")
+        .full(),
     ours("replace", "cargo xtask faults replace-all", || faults::run_on_debug_binary(&["replace-all"]))
         .needs("manual_tools")
         .full(),
