@@ -161,10 +161,11 @@ impl Peer {
         step: impl Future<Output = io::Result<T>>,
     ) -> io::Result<T> {
         let (began, mut step, mut wait) = (Instant::now(), pin!(step), limit);
-        let end = began + limit + slowest_transfer(sent.min(BUFFERED_BYTES_MAX));
+        let end = began + limit.max(STALL_MAX) + slowest_transfer(sent.min(BUFFERED_BYTES_MAX));
         let has_answered_throughout = || {
             let since = self.node.state().follower(term, &self.id).and_then(|follower| follower.reachable_since);
-            since.is_some_and(|since| since <= began)
+            // A follower that has just returned may get its snapshot before its first heartbeat.
+            since.is_some_and(|since| since <= began + self.patience(0))
         };
         loop {
             match timeout(wait, &mut step).await {

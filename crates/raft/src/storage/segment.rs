@@ -199,7 +199,7 @@ impl LogReader {
         Ok(entries)
     }
 
-    /// Returns about how many bytes the entries after `index` take. The entries between two marks count as equally long.
+    /// Returns the bytes that the entries after `index` take, to within [`MARK_DISTANCE_BYTES`].
     #[cfg(feature = "engine")]
     pub(crate) fn bytes_after(&self, index: u64) -> u64 {
         let (first, mut bytes) = (index + 1, 0);
@@ -207,7 +207,9 @@ impl LogReader {
             let contents = segment.contents.read();
             if segment.descriptor.after_index < first {
                 let Some((indexes, offsets)) = contents.span(first) else { break };
-                let skipped = (offsets.end - offsets.start) * (first - indexes.start) / (indexes.end - indexes.start);
+                // Every entry between two marks begins within this distance, however long the last of them is.
+                let near_mark = (offsets.end - offsets.start).min(MARK_DISTANCE_BYTES);
+                let skipped = near_mark * (first - indexes.start) / (indexes.end - indexes.start);
                 return bytes + contents.end - offsets.start - skipped;
             }
             bytes += contents.end;

@@ -6,7 +6,7 @@ use proconsul_raft::{Change, Error, Options, Raft};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    cluster::{Cluster, Process},
+    cluster::{Cluster, Process, TIMEOUT},
     coverage,
     run::{converge, insist},
 };
@@ -140,7 +140,9 @@ async fn a_follower_that_returns_behind_the_log_catches_up_within_the_bound_of_t
     const ENTRY_BYTES: usize = 2000;
     const SNAPSHOT_BYTES: usize = 400_000;
     const WRITTEN_A_SECOND: u32 = WRITES_A_SECOND * ENTRY_BYTES as u32;
-    for (seed, link, catches_up) in [(0, 3.0, true), (2, 0.6, false)] {
+    // With a longer timeout, the leader would not notice the follower's absence, and would keep its entries.
+    let seeds = (0..).filter(|seed| Cluster::new(*seed, None).timeout_max() < TIMEOUT * 2);
+    for (seed, (link, catches_up)) in seeds.zip([(3.0, true), (0.7, false)]) {
         let mut cluster = Cluster::new(seed, None);
         (cluster.options.snapshot_threshold, cluster.options.trailing_logs) = (10, 3);
         (cluster.options.snapshot_interval, cluster.snapshot_padding) = (Duration::from_secs(1), SNAPSHOT_BYTES);
@@ -167,10 +169,10 @@ async fn a_follower_that_returns_behind_the_log_catches_up_within_the_bound_of_t
             }
         }
         let lag = raft.progress().applied.index - cluster.process(late).unwrap().raft.progress().applied.index;
-        let installed = coverage::take()["snapshot installed over a state"];
+        let installed = coverage::take().remove("snapshot installed over a state");
         assert!(longest <= entries_max, "seed {seed}: {longest} entries, and the bound is {entries_max}");
         assert_eq!(lag < WRITES_A_SECOND.into(), catches_up, "seed {seed}: it lacks {lag} entries");
-        assert_eq!(installed, 1, "seed {seed}");
+        assert_eq!(installed, Some(1), "seed {seed}");
         cluster.network.lock().bottleneck = None;
         converge(&cluster).await;
         assert_eq!(cluster.oracle().violation, None);

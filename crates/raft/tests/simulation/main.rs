@@ -96,8 +96,8 @@ fn the_checks_find_deliberate_bugs() {
         (Mutant::TrustedStranger, "another cluster", 10),
         (Mutant::OwnLimit, "states differ", 2),
         (Mutant::ChangedId, "no progress", 4),
-        (Mutant::NoRollback, "no progress", 12),
-        (Mutant::EqualMultipliers, "old default read", 16),
+        (Mutant::NoRollback, "no progress", 52),
+        (Mutant::EqualMultipliers, "old default read", 616),
     ] {
         let found = (first..SEEDS)
             .chain(0..first)
