@@ -86,10 +86,10 @@ pub(crate) fn check_from_git() -> Result<()> {
     let supported: Vec<_> = metadata::members()?.into_iter().filter(Package::is_supported).collect();
     let outside = Outside::new()?;
     let check = |manifest: String| outside.cargo("check", &format!("[dependencies]\n{manifest}"), "fn main() {}");
-    check(supported.iter().map(dependency).collect())?;
     let raft =
         supported.iter().find(|package| package.name == "proconsul-raft").context("proconsul-raft is not supported")?;
-    check(dependency(raft) + RELEASED_PATCH).context("with the patch that released READMEs advise")
+    check(dependency(raft) + RELEASED_PATCH).context("with the patch that released READMEs advise")?;
+    check(supported.iter().map(dependency).collect())
 }
 
 /// Returns the code of a page's blocks in this language.
