@@ -97,8 +97,8 @@ impl Measured {
     }
 
     fn finish_as(&mut self, code: Code, is_refusal: bool) {
-        set_server_status(std::mem::take(&mut self.span).context(), code as usize, is_refusal);
         self.decide_label(code);
+        set_server_status(std::mem::take(&mut self.span).context(), code as usize, is_refusal);
         if let Stage::Labelled(timer) = &mut self.stage {
             timer.finish(code as usize);
         }
@@ -107,6 +107,9 @@ impl Measured {
     fn decide_label(&mut self, code: Code) {
         let Stage::Unlabelled(call) = &self.stage else { return };
         let exists = code == Code::Ok || call.was_read.load(Relaxed) && code != Code::Unimplemented;
+        if !exists {
+            self.span.set_unknown_method();
+        }
         let method = if exists { call.methods.add(call.uri.path()) } else { call.methods.other() };
         method.count_start();
         self.stage = Stage::Labelled(CallTimer::new(method, call.received));

@@ -8,7 +8,7 @@ use std::{
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use proconsul_http2::fields;
-use proconsul_trace::{Carrier, ErrorType, HOPS_KEY, Hops, STATE_KEY, TraceParent};
+use proconsul_trace::{BAGGAGE_KEY, Carrier, ErrorType, HOPS_KEY, Hops, STATE_KEY, TraceParent};
 use tonic::{Code, Status};
 use tower_service::Service;
 
@@ -27,7 +27,7 @@ pub(crate) fn caller(headers: &HeaderMap) -> Option<proconsul_trace::Context> {
         (Some(only), None) => {
             let context =
                 proconsul_trace::Context::remote(TraceParent::parse(only.as_bytes())?, headers.contains_key(HOPS_KEY));
-            Some(context.with_state(headers.get_all(STATE_KEY)))
+            Some(context.with_state(headers.get_all(STATE_KEY)).with_baggage(headers.get_all(BAGGAGE_KEY)))
         }
         _ => proconsul_trace::Context::current(),
     }

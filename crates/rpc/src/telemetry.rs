@@ -1,7 +1,10 @@
 //! Joins the traces of calls with the spans of OpenTelemetry.
 use std::any::Any;
 
-use opentelemetry::trace::{SpanContext, TraceContextExt, TraceFlags};
+use opentelemetry::{
+    baggage::BaggageExt,
+    trace::{SpanContext, TraceContextExt, TraceFlags},
+};
 use proconsul_trace::{Bridge, Context, TraceParent};
 
 /// Puts calls and your OpenTelemetry spans, such as spans from `tracing-opentelemetry`, into the same trace. Call it once, at the start of
@@ -12,6 +15,9 @@ use proconsul_trace::{Bridge, Context, TraceParent};
 /// A span that a handler opens becomes a child of its call, and a call that is made inside a span becomes a child of that span. This
 /// holds for both RPC systems, and needs neither an interceptor nor a propagator.
 ///
+/// A caller's baggage passes on unread, and [`Context::baggage`] returns it. Baggage that you put into OpenTelemetry's
+/// context takes its place in the calls that you make inside a span.
+///
 /// ```
 /// proconsul_rpc::join_opentelemetry();
 /// ```
@@ -19,12 +25,19 @@ pub fn join_opentelemetry() {
     Bridge { enter, current }.install();
 }
 
+/// The value in OpenTelemetry's context by which a caller's baggage follows the spans of a handler into other tasks.
+struct Inherited(Option<String>);
+
 fn enter(context: &Context) -> Box<dyn Any> {
     let parent = context.parent();
     let state = context.state().and_then(|state| state.parse().ok()).unwrap_or_default();
     let span =
         SpanContext::new(parent.trace_id.into(), parent.span_id.into(), TraceFlags::new(parent.flags()), true, state);
-    Box::new(opentelemetry::Context::current().with_remote_span_context(span).attach())
+    let mut joined = opentelemetry::Context::current().with_remote_span_context(span);
+    if joined.get::<Inherited>().and_then(|outer| outer.0.as_deref()) != context.baggage() {
+        joined = joined.with_value(Inherited(context.baggage().map(String::from)));
+    }
+    Box::new(joined.attach())
 }
 
 fn current() -> Option<Context> {
@@ -34,6 +47,8 @@ fn current() -> Option<Context> {
         let trace_id = u128::from_be_bytes(span.trace_id().to_bytes());
         let parent =
             TraceParent::new(trace_id, u64::from_be_bytes(span.span_id().to_bytes()), span.trace_flags().to_u8())?;
-        Some(Context::remote(parent, false).with_state([span.trace_state().header()]))
+        let own = Some(current.baggage()).filter(|own| !own.is_empty()).map(ToString::to_string);
+        let baggage = own.as_deref().or_else(|| current.get::<Inherited>()?.0.as_deref());
+        Some(Context::remote(parent, false).with_state([span.trace_state().header()]).with_baggage(baggage))
     })
 }

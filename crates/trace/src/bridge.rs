@@ -28,10 +28,15 @@ impl Bridge {
     /// Returns the innermost span of both libraries. Within one trace, the call goes on recording as `own` does.
     pub(crate) fn innermost(&self, own: Option<Context>) -> Option<Context> {
         match (own, (self.current)()) {
-            (Some(own), Some(other)) if own.parent.span_id == other.parent.span_id => Some(own),
-            (Some(own), Some(other)) if own.parent.trace_id == other.parent.trace_id => {
-                Some(Context { parent: other.parent, state: other.state, ..own })
+            (Some(own), Some(other)) if own.parent.span_id == other.parent.span_id => {
+                Some(Context { baggage: other.baggage.or(own.baggage), ..own })
             }
+            (Some(own), Some(other)) if own.parent.trace_id == other.parent.trace_id => Some(Context {
+                parent: other.parent,
+                state: other.state,
+                baggage: other.baggage.or(own.baggage),
+                ..own
+            }),
             (own, other) => other.or(own),
         }
     }

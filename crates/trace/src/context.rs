@@ -2,12 +2,16 @@
 use std::{
     any::Any,
     cell::RefCell,
+    fmt,
     marker::PhantomData,
     panic::AssertUnwindSafe,
     sync::{Arc, OnceLock, atomic::AtomicU32},
 };
 
-use crate::{Bridge, Hops, TraceParent};
+use crate::{
+    Bridge, Hops, TraceParent,
+    state::{BAGGAGE, STATE},
+};
 
 thread_local! {
     static CURRENT: RefCell<Option<Context>> = const { RefCell::new(None) };
@@ -18,9 +22,20 @@ thread_local! {
 pub struct Context {
     pub(crate) parent: TraceParent,
     pub(crate) state: Option<Arc<str>>,
+    pub(crate) baggage: Option<Baggage>,
     pub(crate) hops: Option<Arc<Hops>>,
     /// `None`: this process only propagates the trace.
     pub(crate) call: Option<Arc<RecordedCall>>,
+}
+
+/// The value of the header `baggage`. It may hold users' data, so `Debug` leaves it out.
+#[derive(Clone)]
+pub(crate) struct Baggage(Arc<str>);
+
+impl fmt::Debug for Baggage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<hidden>")
+    }
 }
 
 /// What the spans of one call share within a process.
@@ -28,6 +43,8 @@ pub struct Context {
 pub(crate) struct RecordedCall {
     /// Number of spans that the call may still record.
     pub(crate) spans_left: AtomicU32,
+    /// The tracer gets the spans. Otherwise they are recorded only for a caller that wants the hops.
+    pub(crate) is_exported: bool,
     /// The arguments of [`Context::set_call_status`].
     pub(crate) status: OnceLock<(&'static str, bool)>,
 }
@@ -35,19 +52,37 @@ pub(crate) struct RecordedCall {
 impl Context {
     /// Creates the context of a caller. With `wants_hops`, the spans of its call are collected for the response.
     pub fn remote(parent: TraceParent, wants_hops: bool) -> Self {
-        Self { parent, state: None, hops: wants_hops.then(Arc::default), call: None }
+        Self { parent, state: None, baggage: None, hops: wants_hops.then(Arc::default), call: None }
     }
 
     /// Adds the values of the caller's `tracestate` headers, up to [`STATE_BYTES_MAX`](crate::STATE_BYTES_MAX).
     #[must_use]
     pub fn with_state(self, values: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
-        let list = crate::state::join(values);
-        Self { state: (!list.is_empty()).then(|| list.into()), ..self }
+        Self { state: STATE.join(values), ..self }
     }
 
     /// Returns the `tracestate` for the next process, in printable ASCII.
     pub fn state(&self) -> Option<&str> {
         self.state.as_deref()
+    }
+
+    /// Adds the values of the caller's `baggage` headers, up to [`BAGGAGE_BYTES_MAX`](crate::BAGGAGE_BYTES_MAX). The
+    /// calls that are made in this context pass them on, except to Consul.
+    ///
+    /// ```
+    /// use proconsul_trace::{Context, TraceParent};
+    ///
+    /// let caller = Context::remote(TraceParent::new(1, 2, 0).unwrap(), false).with_baggage(["tenant=7", "plan=free"]);
+    /// assert_eq!(caller.baggage(), Some("tenant=7,plan=free"));
+    /// ```
+    #[must_use]
+    pub fn with_baggage(self, values: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
+        Self { baggage: BAGGAGE.join(values).map(Baggage), ..self }
+    }
+
+    /// Returns the `baggage` for the next process, in printable ASCII. Its values are still percent-encoded.
+    pub fn baggage(&self) -> Option<&str> {
+        self.baggage.as_ref().map(|baggage| &*baggage.0)
     }
 
     /// Begins a trace at a client that wants the [`Hops`] of its calls.

@@ -20,7 +20,7 @@ mod hops; // spans that return to the caller with the response
 mod parent; // the `traceparent` header
 mod record; // finished spans
 mod span; // spans in progress
-mod state; // the `tracestate` header
+mod state; // the headers `tracestate` and `baggage`
 mod tracer; // sampling, and the destination of spans
 
 #[doc(hidden)]
@@ -30,7 +30,7 @@ pub use hops::{HOPS_BYTES_MAX, HOPS_KEY, Hops};
 pub use parent::TraceParent;
 pub use record::{Kind, Record, Value, error_type};
 pub use span::{Fallible, Instrumented, SPANS_PER_CALL_MAX, Span};
-pub use state::{STATE_BYTES_MAX, STATE_KEY};
+pub use state::{BAGGAGE_BYTES_MAX, BAGGAGE_KEY, STATE_BYTES_MAX, STATE_KEY};
 pub use tracer::{Sampler, Sink, TRACES_PER_SECOND_DEFAULT, Tracer};
 
 /// A request that may be part of its caller's trace.

@@ -1,6 +1,7 @@
 //! Finished spans.
 use std::{
     borrow::Cow,
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -54,6 +55,8 @@ impl From<i64> for Value {
 pub struct Record {
     /// Its trace and its own ID.
     pub id: TraceParent,
+    /// The `tracestate` of its parent.
+    pub state: Option<Arc<str>>,
     /// ID of its parent; zero for the root of a trace.
     pub parent_id: u64,
     /// The parent is a span of another process.

@@ -12,7 +12,9 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use crate::{Context, Entered, ErrorType, Kind, Record, TraceParent, Tracer, Value, context::RecordedCall};
+use crate::{
+    Context, Entered, ErrorType, Kind, Record, TraceParent, Tracer, Value, context::RecordedCall, tracer::Decision,
+};
 
 /// Spans that one call records in one process, beside its own. A stream may otherwise add spans for days.
 pub const SPANS_PER_CALL_MAX: u32 = 128;
@@ -60,11 +62,19 @@ impl Span {
         if context.call.is_some() {
             return context.child(name(), Kind::Internal);
         }
-        if let Some(tracer) = tracer {
-            context.parent.is_sampled = tracer.samples(context.parent, is_remote, Instant::now);
+        let decision = tracer.map(|tracer| tracer.decide(context.parent, is_remote, Instant::now));
+        match decision {
+            Some(Decision::Sampled) => context.parent.is_sampled = true,
+            Some(Decision::NotSampled) => context.parent.is_sampled = false,
+            // A limit protects only this process. Without the caller's flag, every later service would drop its spans.
+            Some(Decision::Limited) | None => {}
         }
-        let is_recorded = context.hops.is_some() || (tracer.is_some() && context.parent.is_sampled);
-        if is_recorded { context.begin_call(name(), is_remote) } else { Self::carrying(context) }
+        let is_exported = decision == Some(Decision::Sampled);
+        if is_exported || context.hops.is_some() {
+            context.begin_call(name(), is_remote, is_exported)
+        } else {
+            Self::carrying(context)
+        }
     }
 
     /// Begins a step of the current call. It is nothing unless that call is recorded.
@@ -151,6 +161,18 @@ impl Span {
         }
     }
 
+    /// Renames the span of a call whose method the server does not know, so that callers cannot invent span names. As
+    /// OpenTelemetry's conventions require, the caller's text moves to the attribute `rpc.method_original`.
+    #[doc(hidden)]
+    pub fn set_unknown_method(&mut self) {
+        let Some(Open { record, .. }) = self.open() else { return };
+        if let Some((key, _)) = record.attributes.iter_mut().find(|(key, _)| *key == "rpc.method") {
+            *key = "rpc.method_original";
+        }
+        record.attributes.push(("rpc.method", "_OTHER".into()));
+        record.name = "_OTHER".into();
+    }
+
     /// Returns the span's place in its trace, unless the span is nothing.
     #[inline]
     pub fn context(&self) -> Option<&Context> {
@@ -193,9 +215,9 @@ impl Context {
     }
 
     #[inline(never)]
-    fn begin_call(mut self, name: Cow<'static, str>, is_remote: bool) -> Span {
-        self.call =
-            Some(Arc::new(RecordedCall { spans_left: AtomicU32::new(SPANS_PER_CALL_MAX), status: OnceLock::new() }));
+    fn begin_call(mut self, name: Cow<'static, str>, is_remote: bool, is_exported: bool) -> Span {
+        let spans_left = AtomicU32::new(SPANS_PER_CALL_MAX);
+        self.call = Some(Arc::new(RecordedCall { spans_left, is_exported, status: OnceLock::new() }));
         let parent_id = if is_remote { self.parent.span_id } else { 0 };
         self.begin(name, Kind::Server, parent_id, is_remote)
     }
@@ -206,9 +228,8 @@ impl Context {
             call.spans_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
         };
         if !self.call.as_ref().is_some_and(take_one) {
-            // The next process would record spans below a parent that nobody has.
-            let parent = TraceParent { is_sampled: false, ..self.parent };
-            return Span::carrying(Self { state: self.state, ..Self::remote(parent, false) });
+            // The next process continues the trace below the innermost span that was recorded.
+            return Span::carrying(Self { hops: None, call: None, ..self });
         }
         let parent_id = self.parent.span_id;
         self.begin(name, kind, parent_id, false)
@@ -218,6 +239,7 @@ impl Context {
         self.parent = self.parent.child();
         let record = Record {
             id: self.parent,
+            state: self.state.clone(),
             parent_id,
             has_remote_parent,
             name,
@@ -234,7 +256,8 @@ impl Context {
         if let Some(hops) = &self.hops {
             hops.add(record.clone());
         }
-        if let Some(tracer) = Tracer::installed().filter(|_| record.id.is_sampled) {
+        let is_exported = record.id.is_sampled && self.call.as_ref().is_some_and(|call| call.is_exported);
+        if let Some(tracer) = Tracer::installed().filter(|_| is_exported) {
             tracer.sink.record(record);
         }
     }

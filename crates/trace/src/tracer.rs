@@ -50,6 +50,15 @@ impl Sampler {
     }
 }
 
+/// What becomes of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    Sampled,
+    NotSampled,
+    /// The sampler has chosen the call, but the process is at its limit.
+    Limited,
+}
+
 /// Decides which calls of a process are recorded, and passes their spans to a [`Sink`].
 pub struct Tracer {
     sampler: Sampler,
@@ -60,6 +69,7 @@ pub struct Tracer {
 
 impl Tracer {
     /// Creates a tracer that samples at most `traces_per_second` calls that begin a trace, and as many that continue a caller's.
+    /// A call beyond that limit is not recorded, and passes its caller's trace on unchanged.
     pub fn new(sampler: Sampler, traces_per_second: u32, sink: impl Sink) -> Self {
         let bucket = || Mutex::new(TokenBucket::full(traces_per_second.into(), traces_per_second, Instant::now()));
         Self { sampler, buckets: [bucket(), bucket()], sink: Box::new(sink) }
@@ -75,15 +85,16 @@ impl Tracer {
         INSTALLED.get()
     }
 
-    pub(crate) fn samples(&self, trace: TraceParent, is_remote: bool, now: impl FnOnce() -> Instant) -> bool {
+    pub(crate) fn decide(&self, trace: TraceParent, is_remote: bool, now: impl FnOnce() -> Instant) -> Decision {
         if !self.sampler.chooses(trace, is_remote) {
-            return false;
+            return Decision::NotSampled;
         }
         let has_room = self.buckets[usize::from(is_remote)].lock().unwrap_or_else(PoisonError::into_inner).take(now());
         if !has_room {
             self.sink.sampling_limited();
+            return Decision::Limited;
         }
-        has_room
+        Decision::Sampled
     }
 }
 
@@ -133,7 +144,8 @@ mod tests {
         let tracer = Tracer::new(Sampler::ratio(1.0).parent_based(), 10, Nowhere);
         let forced = TraceParent { is_sampled: true, ..TraceParent::random() };
         let start = Instant::now();
-        let sampled = |is_remote, at| (0..1000).filter(|_| tracer.samples(forced, is_remote, || at)).count();
+        let sampled =
+            |is_remote, at| (0..1000).filter(|_| tracer.decide(forced, is_remote, || at) == Decision::Sampled).count();
         assert_eq!([sampled(true, start), sampled(true, start), sampled(false, start)], [10, 0, 10]);
         assert_eq!(sampled(true, start + Duration::from_secs(60)), 10);
     }

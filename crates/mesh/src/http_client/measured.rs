@@ -25,7 +25,9 @@ impl Measurement {
     pub(super) fn begin<B>(request: &mut Request<B>, service: String) -> Self {
         let method = metric::http_method_label(request.method().as_str());
         let span = Span::client(|| http_span_name(method).into());
-        propagate_trace(&span, request.headers_mut(), false);
+        if let Some(baggage) = propagate_trace(&span, request.headers_mut(), false) {
+            request.extensions_mut().insert(baggage);
+        }
         Self { began: Instant::now(), method, service, span, status: None, failure: None }
     }
 }

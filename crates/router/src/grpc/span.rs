@@ -15,7 +15,9 @@ pub(super) fn begin(request: &mut Parts, is_forwarded: bool) -> OpenSpan {
         // This stays if the call is dropped before the router has it.
         span.set_error(Some(Code::Cancelled.name()));
     }
-    propagate_trace(&span, &mut request.headers, is_forwarded);
+    if let Some(baggage) = propagate_trace(&span, &mut request.headers, is_forwarded) {
+        request.extensions.insert(baggage);
+    }
     OpenSpan::take_over(&mut span)
 }
 

@@ -1,23 +1,37 @@
 //! The current trace as the headers of a gRPC call or of a plain HTTP request.
-use http::{HeaderMap, HeaderValue};
-use proconsul_trace::{Context, HOPS_KEY, STATE_KEY, Span, TraceParent};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use proconsul_trace::{BAGGAGE_KEY, Context, HOPS_KEY, STATE_KEY, Span, TraceParent};
+
+/// Extension of a request whose `baggage` comes from the current trace, and not from the program. The transport leaves
+/// that header out for Consul, and if it would exceed the server's limit.
+#[derive(Clone, Debug)]
+pub struct InheritedBaggage(HeaderValue);
+
+impl InheritedBaggage {
+    /// Returns true for the inherited header. A route may have replaced it by a header of its own.
+    pub(crate) fn is(&self, name: &HeaderName, value: &HeaderValue) -> bool {
+        name == BAGGAGE_KEY && value == self.0
+    }
+}
 
 /// Makes `span` the parent of a request. Without a recorded span, the request continues the current trace.
 ///
-/// A `traceparent` that the program has set stays. A request that `is_forwarded` has the header of the previous hop, which is replaced.
-pub fn propagate_trace(span: &Span, headers: &mut HeaderMap, is_forwarded: bool) {
+/// A `traceparent` or `baggage` that the program has set stays. A request that `is_forwarded` has the `traceparent` of
+/// the previous hop, which is replaced.
+#[must_use = "the result belongs into the request's extensions"]
+pub fn propagate_trace(span: &Span, headers: &mut HeaderMap, is_forwarded: bool) -> Option<InheritedBaggage> {
     let _entered = span.enter();
-    if let Some(trace) = Context::current()
-        && (is_forwarded || !headers.contains_key(TraceParent::KEY))
-        && let Ok(parent) = HeaderValue::from_bytes(&trace.parent().to_bytes())
-    {
-        headers.insert(TraceParent::KEY, parent);
-        if let Some(Ok(state)) = trace.state().map(HeaderValue::from_str) {
-            headers.entry(STATE_KEY).or_insert(state);
-        }
-        match trace.hops() {
-            Some(_) => headers.insert(HOPS_KEY, HeaderValue::from_static("1")),
-            None => headers.remove(HOPS_KEY),
-        };
+    let trace = Context::current().filter(|_| is_forwarded || !headers.contains_key(TraceParent::KEY))?;
+    headers.insert(TraceParent::KEY, HeaderValue::from_bytes(&trace.parent().to_bytes()).ok()?);
+    if let Some(Ok(state)) = trace.state().map(HeaderValue::from_str) {
+        headers.entry(STATE_KEY).or_insert(state);
     }
+    match trace.hops() {
+        Some(_) => headers.insert(HOPS_KEY, HeaderValue::from_static("1")),
+        None => headers.remove(HOPS_KEY),
+    };
+    let baggage = trace.baggage().filter(|_| !is_forwarded && !headers.contains_key(BAGGAGE_KEY))?;
+    let baggage = HeaderValue::from_str(baggage).ok()?;
+    headers.insert(BAGGAGE_KEY, baggage.clone());
+    Some(InheritedBaggage(baggage))
 }

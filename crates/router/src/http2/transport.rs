@@ -21,6 +21,7 @@ use super::{
     deadline,
     replay::Replay,
     timeouts::ResponseTimer,
+    trace_headers::InheritedBaggage,
     upload,
 };
 use crate::{Cause, cause::Fact, pool::Progress};
@@ -208,9 +209,19 @@ impl GrpcRequest {
     ) -> Result<Vec<u8>, Status> {
         let value_bytes: usize = head.headers.values().map(HeaderValue::len).sum();
         let mut block = Vec::with_capacity(USUAL_HEAD_BYTES + value_bytes);
-        self.put_head(&mut block, server, head, attempts_before);
         let limit = shared.request_header_bytes_max.load(Relaxed);
-        if hpack::exceeds(&block, limit) {
+        let mut fits_without = |baggage| {
+            block.clear();
+            self.put_head(&mut block, server, head, attempts_before, baggage);
+            !hpack::exceeds(&block, limit)
+        };
+        // Baggage that the program has not set is not for Consul, and must not fail a call.
+        let fits = match head.extensions.get::<InheritedBaggage>() {
+            None => fits_without(None),
+            baggage if server.settings.is_consul_port => fits_without(baggage),
+            baggage => fits_without(None) || fits_without(baggage),
+        };
+        if !fits {
             let text = format!("the request's metadata exceeds the server's `max_header_list_size` of {limit} bytes");
             return Err(Status::internal(text));
         }
@@ -218,13 +229,21 @@ impl GrpcRequest {
     }
 
     /// Appends the header block of an attempt.
-    fn put_head(&self, block: &mut Vec<u8>, server: &Connections, head: &Parts, attempts_before: u32) {
+    fn put_head(
+        &self,
+        block: &mut Vec<u8>,
+        server: &Connections,
+        head: &Parts,
+        attempts_before: u32,
+        left_out: Option<&InheritedBaggage>,
+    ) {
         server.put_target(block, &head.method, &head.uri);
+        let fields = head.headers.iter().filter(|(name, value)| !left_out.is_some_and(|it| it.is(name, value)));
         if self.is_plain_http {
-            return hpack::put_fields(block, &head.headers);
+            return fields.for_each(|(name, value)| hpack::put_field(block, name, value));
         }
         let mut has_agent = false;
-        for (name, value) in &head.headers {
+        for (name, value) in fields {
             has_agent |= name == header::USER_AGENT;
             let is_replaced =
                 attempts_before > 0 && name == PREVIOUS_KEY || self.deadline.is_some() && name == deadline::TIMEOUT_KEY;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use proconsul_trace::Span;
 
-use crate::{Code, Peer};
+use crate::{Code, Peer, pool::spans::set_server};
 
 /// The span of a gRPC call or of a net/rpc attempt. Clones are the same span, and the first status ends it.
 ///
@@ -38,7 +38,7 @@ impl OpenSpan {
         let Some(recording) = &self.0 else { return };
         let Recording { mut span, server } = std::mem::take(&mut *recording.lock());
         if let Some(server) = server {
-            span.set_server(server.address);
+            set_server(&mut span, &server);
         }
         span.set_status(code.name(), code != Code::Ok);
     }

@@ -1,7 +1,7 @@
 //! W3C headers across a hop, and the spans of `tracing-opentelemetry`.
 use std::sync::{Arc, Mutex};
 
-use opentelemetry::trace::TracerProvider;
+use opentelemetry::{KeyValue, baggage::BaggageExt, context::FutureExt, trace::TracerProvider};
 use opentelemetry_sdk::{
     error::OTelSdkResult,
     trace::{SdkTracerProvider, SpanData, SpanExporter},
@@ -23,7 +23,9 @@ async fn two_hops() -> ([Server; 2], Channel) {
 
 fn traced(command: &str) -> tonic::Request<Text> {
     let mut request = tonic::Request::new(Text::from(command));
-    for (key, value) in [("traceparent", PARENT), ("tracestate", "a=1"), ("tracestate", "b=2")] {
+    for (key, value) in
+        [("traceparent", PARENT), ("tracestate", "a=1"), ("tracestate", "b=2"), ("baggage", "c=3"), ("baggage", "d=4")]
+    {
         request.metadata_mut().append(key, value.parse().unwrap());
     }
     request
@@ -33,9 +35,12 @@ fn traced(command: &str) -> tonic::Request<Text> {
 async fn a_handler_and_its_stream_pass_the_trace_on() {
     let (_servers, channel) = two_hops().await;
     let mut echo = EchoClient::new(channel);
-    for (command, expected) in
-        [("header traceparent", PARENT), ("onward header traceparent", PARENT), ("onward header tracestate", "a=1,b=2")]
-    {
+    for (command, expected) in [
+        ("header traceparent", PARENT),
+        ("onward header traceparent", PARENT),
+        ("onward header tracestate", "a=1,b=2"),
+        ("onward header baggage", "c=3,d=4"),
+    ] {
         assert_eq!(echo.say(traced(command)).await.unwrap().get_ref().text, expected);
         assert_eq!(
             echo.split(traced(command)).await.unwrap().get_mut().message().await.unwrap().unwrap().text,
@@ -90,4 +95,16 @@ async fn one_line_joins_the_spans_of_tracing_opentelemetry() {
     assert_eq!(onward.parent_span_id, caller.span_context.span_id());
     let expected = format!("00-{}-{}-", caller.span_context.trace_id(), onward.span_context.span_id());
     assert!(at_the_back.starts_with(&expected), "{at_the_back}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn baggage_follows_the_context_of_opentelemetry_whose_own_baggage_wins() {
+    proconsul_rpc::join_opentelemetry();
+    let (_servers, channel) = two_hops().await;
+    let caller = trace::Context::remote(trace::TraceParent::new(1, 1, 1).unwrap(), false).with_baggage(["tenant=7"]);
+    let in_handler = trace::Span::carrying(caller).instrument(async { opentelemetry::Context::current() }).await;
+    let with_own = in_handler.with_baggage([KeyValue::new("user", "a b")]);
+    for (context, expected) in [(in_handler, "tenant=7"), (with_own, "user=a%20b")] {
+        assert_eq!(say(channel.clone(), "onward header baggage").with_context(context).await.unwrap(), expected);
+    }
 }
