@@ -44,7 +44,7 @@ const CANCELLED: usize = 1;
 const UNKNOWN: usize = 2;
 
 /// Returns the name of the gRPC status with this number.
-pub(crate) fn status_name(status: usize) -> &'static str {
+pub fn status_name(status: usize) -> &'static str {
     STATUS_NAMES.get(status).unwrap_or(&STATUS_NAMES[UNKNOWN])
 }
 

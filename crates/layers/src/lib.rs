@@ -73,4 +73,7 @@ pub use stack::{Stack, StackLayer, stack};
 pub use standby::Standby;
 pub use trace::{Trace, TraceFuture, TraceLayer};
 #[doc(hidden)]
-pub use trace::{server_span, set_server_status};
+pub use {
+    call_metrics::status_name,
+    trace::{server_span, set_server_status},
+};

@@ -16,7 +16,9 @@ use hyper::{
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use opentelemetry_http::{HttpClient, HttpError};
 use parking_lot::Mutex;
+use percent_encoding::percent_decode;
 use proconsul_http_client::{Connection, Stream, drive};
+use proconsul_layers::status_name;
 use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
@@ -35,12 +37,19 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// Bytes in front of a gRPC message: a flag for compression, and its length.
 const GRPC_PREFIX_BYTES: usize = 5;
 
+/// Characters of a collector's message that are logged.
+const MESSAGE_CHARS_MAX: usize = 512;
+
+/// Extension of a response: its gRPC status in words, unless that is `OK`.
+#[derive(Clone)]
+struct GrpcFailure(String);
+
 #[derive(Debug)]
 pub(crate) struct Collector {
     is_grpc: bool,
     timeout: Duration,
     tls: Arc<ClientConfig>,
-    /// Cause of the last request's failure, which the exporter would report only as a network error.
+    /// Cause of the last request's failure, which the exporter would report only as a network error or an HTTP status.
     last_error: Arc<Mutex<Option<String>>>,
 }
 
@@ -77,7 +86,10 @@ impl HttpClient for Collector {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let timed = tokio::time::timeout(self.timeout, self.exchange(request)).await;
         let result = timed.unwrap_or_else(|_| Err(format!("no response within {:?}", self.timeout).into()));
-        *self.last_error.lock() = result.as_ref().err().map(ToString::to_string);
+        *self.last_error.lock() = match &result {
+            Ok(response) => response.extensions().get().map(|GrpcFailure(text)| text.clone()),
+            Err(error) => Some(error.to_string()),
+        };
         result
     }
 }
@@ -105,11 +117,22 @@ async fn by_grpc(stream: Box<dyn Stream>, request: Request<Bytes>) -> Result<Res
     let call =
         async { read(sender.send_request(Request::from_parts(head, Full::new(Bytes::from(framed)))).await?).await };
     let (mut response, trailers) = drive(connection, call).await?;
-    let code = trailers.get("grpc-status").or_else(|| response.headers().get("grpc-status"));
-    *response.status_mut() = match code.map(HeaderValue::as_bytes) {
-        Some(b"0") => StatusCode::OK,
+    let field = |name| trailers.get(name).or_else(|| response.headers().get(name)).map(HeaderValue::as_bytes);
+    let code = field("grpc-status").and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
+    let message = percent_decode(field("grpc-message").unwrap_or_default()).decode_utf8_lossy();
+    let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
+    let failure = match code {
+        Some(0) => None,
+        Some(code) => Some(format!("the collector responded with {}: {message}", status_name(code))),
+        None => Some(format!("the collector responded with HTTP status {} and no gRPC status", response.status())),
+    };
+    if let Some(failure) = failure {
+        response.extensions_mut().insert(GrpcFailure(failure));
+    }
+    *response.status_mut() = match code {
+        Some(0) => StatusCode::OK,
         // CANCELLED, DEADLINE_EXCEEDED, ABORTED, OUT_OF_RANGE, UNAVAILABLE and DATA_LOSS, after which OTLP sends a batch again.
-        Some(b"1" | b"4" | b"10" | b"11" | b"14" | b"15") => StatusCode::SERVICE_UNAVAILABLE,
+        Some(1 | 4 | 10 | 11 | 14 | 15) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };
     Ok(response.map(|body| body.slice(body.len().min(GRPC_PREFIX_BYTES)..)))
@@ -151,7 +174,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_batch_is_one_grpc_message_and_its_status_decides_on_a_retry() {
-        for (code, is_gzip, expected) in [("0", false, 200), ("0", true, 200), ("14", false, 503), ("16", false, 400)] {
+        for (code, is_gzip, expected, name) in [
+            ("0", false, 200, None),
+            ("0", true, 200, None),
+            ("14", false, 503, Some("UNAVAILABLE")),
+            ("16", false, 400, Some("UNAUTHENTICATED")),
+        ] {
             let (ours, theirs) = tokio::io::duplex(4096);
             let export = move |request: Request<Incoming>| async move {
                 let (head, body) = request.into_parts();
@@ -161,7 +189,9 @@ mod tests {
                 );
                 assert_eq!(head.headers.contains_key("grpc-encoding"), is_gzip);
                 assert_eq!(body.collect().await?.to_bytes()[..], [u8::from(is_gzip), 0, 0, 0, 2, 7, 8]);
-                let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from_static(code))]);
+                let trailers = [("grpc-status", code), ("grpc-message", "no%20key")];
+                let trailers =
+                    HeaderMap::from_iter(trailers.map(|(name, text)| (name.parse().unwrap(), text.parse().unwrap())));
                 let body =
                     Full::new(Bytes::from_static(&[0, 0, 0, 0, 1, 9])).with_trailers(async { Some(Ok(trailers)) });
                 Ok::<_, hyper::Error>(Response::new(body))
@@ -171,6 +201,8 @@ mod tests {
             request.headers_mut().extend(is_gzip.then_some((CONTENT_ENCODING, HeaderValue::from_static("gzip"))));
             let response = by_grpc(Box::new(ours), request).await.unwrap();
             assert_eq!((response.status().as_u16(), &response.body()[..]), (expected, &[9][..]), "{code}");
+            let failure = response.extensions().get().map(|GrpcFailure(text)| text.clone());
+            assert_eq!(failure, name.map(|name| format!("the collector responded with {name}: no key")));
         }
     }
 }

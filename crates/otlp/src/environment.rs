@@ -1,6 +1,8 @@
 //! The `OTEL_*` variables that `opentelemetry-otlp` does not read itself. Source: OpenTelemetry's specification of SDK variables.
 use std::{path::PathBuf, time::Duration};
 
+use opentelemetry::KeyValue;
+use percent_encoding::percent_decode_str;
 use proconsul_trace::Sampler;
 
 use crate::{Error, queue::Batches};
@@ -23,10 +25,15 @@ pub(crate) struct Environment {
     pub(crate) protocol: Protocol,
     /// The collector for [`Protocol::Grpc`], with a scheme.
     pub(crate) grpc_endpoint: String,
+    /// `Duration::MAX`: there is no limit.
     pub(crate) timeout: Duration,
     /// PEM files: the CAs of the collector, and this client's certificate and key.
     pub(crate) ca_file: Option<PathBuf>,
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
+    /// Attributes of the resource, with `OTEL_SERVICE_NAME` last.
+    pub(crate) resource: Vec<KeyValue>,
+    /// Variables whose values are unknown or malformed. They count as unset.
+    pub(crate) ignored: Vec<Error>,
 }
 
 impl Environment {
@@ -48,11 +55,15 @@ impl Environment {
         if !is_on {
             return Ok(None);
         }
+        let mut ignored = Vec::new();
         let protocol = match of_exporter("PROTOCOL").map(|name| name.to_ascii_lowercase()).as_deref() {
             None | Some("http/protobuf") => Protocol::HttpProtobuf,
             Some("http/json") => Protocol::HttpJson,
             Some("grpc") => Protocol::Grpc,
-            Some(_) => return Err(invalid("OTEL_EXPORTER_OTLP_PROTOCOL", "use http/protobuf, http/json or grpc")),
+            Some(_) => {
+                ignored.push(invalid("OTEL_EXPORTER_OTLP_PROTOCOL", "use http/protobuf, http/json or grpc"));
+                Protocol::HttpProtobuf
+            }
         };
         let grpc_endpoint = match endpoint {
             None => "http://localhost:4317".to_owned(),
@@ -63,17 +74,23 @@ impl Environment {
             }
             Some(_) => return Err(invalid("OTEL_EXPORTER_OTLP_ENDPOINT", "write a URL such as http://127.0.0.1:4318")),
         };
-        let number = |name: &str, value: Option<String>, default: u32| match value.map(|text| text.parse()) {
-            None => Ok(default),
-            Some(Ok(number @ 1..)) => Ok(number),
-            Some(_) => Err(invalid(name, "write a whole number above 0")),
+        let mut number = |name: &str, value: Option<String>, least: u32, default: u32| {
+            let Some(text) = value else { return default };
+            text.parse().ok().filter(|number| *number >= least).unwrap_or_else(|| {
+                ignored.push(invalid(name, format!("write a whole number from {least} on")));
+                default
+            })
         };
-        let of_batches = |name: &str, default| number(name, get(name), default);
-        let queue_max = of_batches("OTEL_BSP_MAX_QUEUE_SIZE", 8192)? as usize;
+        let timeout = match number("OTEL_EXPORTER_OTLP_TIMEOUT", of_exporter("TIMEOUT"), 0, 10_000) {
+            0 => Duration::MAX,
+            millis => Duration::from_millis(millis.into()),
+        };
+        let mut of_batches = |name: &str, least, default| number(name, get(name), least, default);
+        let queue_max = of_batches("OTEL_BSP_MAX_QUEUE_SIZE", 1, 8192) as usize;
         let batches = Batches {
             queue_max,
-            size_max: queue_max.min(of_batches("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", 512)? as usize),
-            delay: Duration::from_millis(of_batches("OTEL_BSP_SCHEDULE_DELAY", 5000)?.into()),
+            size_max: queue_max.min(of_batches("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", 1, 512) as usize),
+            delay: Duration::from_millis(of_batches("OTEL_BSP_SCHEDULE_DELAY", 0, 5000).into()),
         };
         let identity = match (of_exporter("CLIENT_CERTIFICATE"), of_exporter("CLIENT_KEY")) {
             (Some(certificate), Some(key)) => Some((certificate.into(), key.into())),
@@ -85,34 +102,49 @@ impl Environment {
                 ));
             }
         };
+        let mut resource = resource_attributes(&get("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default());
+        resource.extend(get("OTEL_SERVICE_NAME").map(|name| KeyValue::new("service.name", name)));
         Ok(Some(Self {
-            sampler: sampler(word("OTEL_TRACES_SAMPLER").as_deref(), get("OTEL_TRACES_SAMPLER_ARG").as_deref())?,
+            sampler: sampler(word("OTEL_TRACES_SAMPLER"), get("OTEL_TRACES_SAMPLER_ARG"), &mut ignored),
             batches,
             protocol,
             grpc_endpoint,
-            timeout: Duration::from_millis(
-                number("OTEL_EXPORTER_OTLP_TIMEOUT", of_exporter("TIMEOUT"), 10_000)?.into(),
-            ),
+            timeout,
             ca_file: of_exporter("CERTIFICATE").map(PathBuf::from),
             identity,
+            resource,
+            ignored,
         }))
     }
 }
 
-fn sampler(name: Option<&str>, argument: Option<&str>) -> Result<Sampler, Error> {
-    let name = name.unwrap_or("parentbased_always_on");
+/// Reads `key=value,key=value`, whose keys and values are percent-encoded. The SDK's own detector does not decode them.
+fn resource_attributes(list: &str) -> Vec<KeyValue> {
+    let decode = |text: &str| percent_decode_str(text.trim()).decode_utf8_lossy().into_owned();
+    let pairs = list.split(',').filter_map(|pair| pair.split_once('='));
+    pairs.map(|(key, value)| KeyValue::new(decode(key), decode(value))).collect()
+}
+
+fn sampler(name: Option<String>, argument: Option<String>, ignored: &mut Vec<Error>) -> Sampler {
+    let default = Sampler::ratio(1.0).parent_based();
+    let Some(name) = name else { return default };
     let root = name.strip_prefix("parentbased_");
-    let ratio = match root.unwrap_or(name) {
-        "always_on" => 1.0,
-        "always_off" => 0.0,
-        "traceidratio" => (argument.unwrap_or("1").parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio)))
-            .ok_or_else(|| invalid("OTEL_TRACES_SAMPLER_ARG", "write a number from 0 to 1"))?,
+    let ratio = match (root.unwrap_or(&name), argument) {
+        ("always_on", _) | ("traceidratio", None) => 1.0,
+        ("always_off", _) => 0.0,
+        ("traceidratio", Some(text)) => {
+            text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio)).unwrap_or_else(|| {
+                ignored.push(invalid("OTEL_TRACES_SAMPLER_ARG", "write a number from 0 to 1"));
+                1.0
+            })
+        }
         _ => {
             let remedy = "use always_on, always_off or traceidratio, each with or without parentbased_ in front";
-            return Err(invalid("OTEL_TRACES_SAMPLER", remedy));
+            ignored.push(invalid("OTEL_TRACES_SAMPLER", remedy));
+            return default;
         }
     };
-    Ok(if root.is_some() { Sampler::ratio(ratio).parent_based() } else { Sampler::ratio(ratio) })
+    if root.is_some() { Sampler::ratio(ratio).parent_based() } else { Sampler::ratio(ratio) }
 }
 
 pub(crate) fn invalid(name: &str, remedy: impl ToString) -> Error {
@@ -120,11 +152,11 @@ pub(crate) fn invalid(name: &str, remedy: impl ToString) -> Error {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Reads `NAME=VALUE` words, whose names lack `OTEL_`.
-    fn read(words: &str) -> Result<Option<Environment>, Error> {
+    pub(crate) fn read(words: &str) -> Result<Option<Environment>, Error> {
         let pairs: Vec<_> = words.split_whitespace().filter_map(|word| word.split_once('=')).collect();
         Environment::read(&|name| Some(pairs.iter().find(|pair| format!("OTEL_{}", pair.0) == name)?.1.to_owned()))
     }
@@ -154,17 +186,38 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_value_is_reported_by_its_variable() {
+    fn a_zero_is_no_timeout_and_no_delay() {
+        let read = read("TRACES_EXPORTER=otlp EXPORTER_OTLP_TIMEOUT=0 BSP_SCHEDULE_DELAY=0").unwrap().unwrap();
+        assert_eq!((read.timeout, read.batches.delay, read.ignored.len()), (Duration::MAX, Duration::ZERO, 0));
+    }
+
+    fn assert_names_the_first_variable(error: &Error, words: &str) {
+        assert!(error.to_string().starts_with(&format!("OTEL_{} ", words.split('=').next().unwrap())), "{error}");
+    }
+
+    #[test]
+    fn an_unknown_or_malformed_value_is_reported_and_ignored() {
+        let defaults = format!("{:?}", read("TRACES_EXPORTER=otlp").unwrap().unwrap());
         for words in [
-            "TRACES_SAMPLER=xray",
-            "TRACES_SAMPLER_ARG=2 TRACES_SAMPLER=traceidratio",
+            "TRACES_SAMPLER=parentbased_jaeger_remote",
+            "TRACES_SAMPLER_ARG=2 TRACES_SAMPLER=parentbased_traceidratio",
             "EXPORTER_OTLP_PROTOCOL=udp",
-            "EXPORTER_OTLP_ENDPOINT=a:4318",
+            "EXPORTER_OTLP_TIMEOUT=-1",
             "BSP_SCHEDULE_DELAY=5s",
-            "EXPORTER_OTLP_CLIENT_CERTIFICATE=a.pem",
+            "BSP_MAX_QUEUE_SIZE=0",
         ] {
-            let error = read(&format!("{words} TRACES_EXPORTER=otlp")).unwrap_err().to_string();
-            assert!(error.starts_with(&format!("OTEL_{} ", words.split('=').next().unwrap())), "{error}");
+            let mut read = read(&format!("{words} TRACES_EXPORTER=otlp")).unwrap().unwrap();
+            assert_names_the_first_variable(&read.ignored.pop().unwrap(), words);
+            assert_eq!(format!("{read:?}"), defaults);
+        }
+    }
+
+    #[test]
+    fn a_collector_that_cannot_be_used_is_reported_by_its_variable() {
+        for words in
+            ["TRACES_EXPORTER=zipkin", "EXPORTER_OTLP_ENDPOINT=a:4318", "EXPORTER_OTLP_CLIENT_CERTIFICATE=a.pem"]
+        {
+            assert_names_the_first_variable(&read(&format!("{words} TRACES_EXPORTER=otlp")).unwrap_err(), words);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use opentelemetry::{
     InstrumentationScope, KeyValue,
-    trace::{SpanContext, SpanKind, Status, TraceFlags, TraceState},
+    trace::{SpanContext, SpanKind, Status, TraceFlags},
 };
 use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::{
@@ -31,7 +31,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) fn start(environment: &Environment, resource: &Resource, queue: Arc<Queue>) -> Result<(), Error> {
     let collector = Collector::new(environment)?;
     let last_error = collector.last_error();
-    let builder = SpanExporter::builder().with_http().with_http_client(collector);
+    let builder = SpanExporter::builder().with_http().with_http_client(collector).with_timeout(environment.timeout);
     let builder = match environment.protocol {
         Protocol::HttpProtobuf => builder.with_protocol(opentelemetry_otlp::Protocol::HttpBinary),
         Protocol::HttpJson => builder.with_protocol(opentelemetry_otlp::Protocol::HttpJson),
@@ -82,7 +82,7 @@ fn span_data(span: Record, scope: &InstrumentationScope) -> SpanData {
             span.id.span_id.into(),
             TraceFlags::SAMPLED,
             false,
-            TraceState::NONE,
+            span.state.and_then(|state| state.parse().ok()).unwrap_or_default(),
         ),
         parent_span_id: span.parent_id.into(),
         parent_span_is_remote: span.has_remote_parent,
@@ -100,5 +100,34 @@ fn span_data(span: Record, scope: &InstrumentationScope) -> SpanData {
         events: Default::default(),
         links: Default::default(),
         instrumentation_scope: scope.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::Mutex;
+    use proconsul_trace::{Context, Sampler, Sink, Span, TraceParent, Tracer};
+
+    use super::*;
+
+    struct Kept(Arc<Mutex<Vec<Record>>>);
+
+    impl Sink for Kept {
+        fn record(&self, span: Record) {
+            self.0.lock().push(span);
+        }
+    }
+
+    #[test]
+    fn a_span_has_the_trace_state_of_its_parent() {
+        let spans = Arc::default();
+        assert!(Tracer::new(Sampler::ratio(1.0), 1, Kept(Arc::clone(&spans))).install());
+        let caller = Context::remote(TraceParent::new(1, 2, 1).unwrap(), false).with_state(["b=2", "a=1"]);
+        let call = Span::server(|| "call".into(), Some(caller));
+        let entered = call.enter();
+        drop((Span::child("step"), entered, call));
+        let scope = InstrumentationScope::builder("test").build();
+        let state_of = |span| span_data(span, &scope).span_context.trace_state().header();
+        assert_eq!(Vec::from_iter(spans.lock().drain(..).map(state_of)), ["b=2,a=1"; 2]);
     }
 }

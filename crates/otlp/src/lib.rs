@@ -16,7 +16,7 @@ mod queue; // spans that wait
 use std::{sync::Arc, time::Duration};
 
 use opentelemetry::KeyValue;
-use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::{Resource, resource::TelemetryResourceDetector};
 use proconsul_trace::{TRACES_PER_SECOND_DEFAULT, Tracer};
 
 use self::{environment::Environment, queue::Queue};
@@ -77,21 +77,24 @@ impl Options {
     /// `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT` or `OTEL_TRACES_EXPORTER=otlp` is set. Install the recorder of metrics first.
     ///
     /// # Errors
-    /// See [`Error`]. A collector that is down is no error.
+    /// See [`Error`]. A collector that is down is no error. An unknown sampler or protocol, or a malformed number, is
+    /// ignored after a warning, as OpenTelemetry's specification requires.
     pub fn install(self) -> Result<Option<Exporter>, Error> {
         let Some(environment) = Environment::read(&|name| std::env::var(name).ok())? else { return Ok(None) };
+        for ignored in &environment.ignored {
+            tracing::warn!(error = %ignored, "a variable is ignored, and its default applies");
+        }
         let queue = Arc::new(Queue::new(environment.batches));
-        export::start(&environment, &self.resource(), Arc::clone(&queue))?;
+        export::start(&environment, &self.resource(&environment), Arc::clone(&queue))?;
         let exporter = Exporter(Arc::clone(&queue));
         let tracer = Tracer::new(environment.sampler, self.traces_per_second, queue::QueueSink::new(queue));
         if tracer.install() { Ok(Some(exporter)) } else { Err(Error::Installed) }
     }
 
-    fn resource(&self) -> Resource {
-        let detected = Resource::builder().build();
-        let is_unset =
-            |own: &&KeyValue| detected.get(&own.key).is_none_or(|value| value.as_str().starts_with("unknown_service"));
-        Resource::builder().with_attributes(self.attributes.iter().filter(is_unset).cloned()).build()
+    /// Of two attributes with the same key, the later one wins.
+    fn resource(&self, environment: &Environment) -> Resource {
+        let attributes = self.attributes.iter().chain(&environment.resource).cloned();
+        Resource::builder_empty().with_detector(Box::new(TelemetryResourceDetector)).with_attributes(attributes).build()
     }
 }
 
@@ -108,5 +111,25 @@ impl Drop for Exporter {
 impl std::fmt::Debug for Exporter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Exporter").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::environment::tests::read;
+
+    #[test]
+    fn the_variable_of_the_service_name_wins_and_attributes_are_decoded() {
+        for (words, name, zone) in [
+            ("", "own", "own"),
+            ("RESOURCE_ATTRIBUTES=service.name=a,zone=x%20y%2Cz", "a", "x y,z"),
+            ("RESOURCE_ATTRIBUTES=service.name=a SERVICE_NAME=b", "b", "own"),
+        ] {
+            let environment = read(&format!("{words} TRACES_EXPORTER=otlp")).unwrap().unwrap();
+            let resource = Options::new("own").attribute("zone", "own").resource(&environment);
+            let found = ["service.name", "zone", "telemetry.sdk.language"].map(|key| resource.get(&key.into()));
+            assert_eq!(found, [name, zone, "rust"].map(|value| Some(value.into())), "{words}");
+        }
     }
 }
