@@ -48,6 +48,7 @@ const QEMU: Emulator = Emulator {
         COMPILE_ERRORS,
         ("wake_ups::", "an emulated call is so slow that timers wake the workers during it"),
         ("standby::", STARTS_ITSELF),
+        ("the_variables_choose_the_proxy", STARTS_ITSELF),
         ("examples/plugin", STARTS_ITSELF),
         ("bytes_behind_a_closed_window", "qemu has no netlink socket for the state of TCP"),
     ],

@@ -8,6 +8,7 @@ pub use crate::{
     policy::{CallRules, NOT_SERVING, NOT_SERVING_KEY, Policy, consul::SILENCE_WAIT},
     router::{
         CallObserver, Observe, OpenCall,
+        connected::Unconnected,
         named::{dial_errors, named_server, open_session},
     },
 };

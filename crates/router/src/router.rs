@@ -8,6 +8,7 @@
 //! 5. After a failure or a suspicion, `Attempts` (`attempts/state.rs`) decides whether and when the driver returns to step 2.
 mod attempt; // one attempt at a listed server
 mod call; // one call, which takes the server of each attempt from the directory
+pub(crate) mod connected; // the wait for a first connection
 pub(crate) mod consul; // leader checks and stale reads
 mod exchange; // joins an attempt to a transport
 mod finished; // the report of each finished attempt and call

@@ -4,6 +4,7 @@ mod builder; // collects servers and settings, and checks them
 mod changes; // blocking queries as a stream
 #[cfg(feature = "grpc")]
 mod channel; // the channel for tonic's clients
+mod connected; // the wait for a first connection
 mod connector; // connections that the user or a server in memory makes
 mod dial; // connections over TCP or a Unix socket, in clear or with TLS
 mod discovery; // keeps the router's list of servers current
@@ -34,6 +35,7 @@ use tokio::task::JoinHandle;
 pub use self::{
     builder::{CALL_TIMEOUT, ClientBuilder, TOKEN_BYTES_MAX},
     changes::{Changes, watch},
+    connected::ConnectError,
     discovery::LOOKUP_INTERVAL,
     method_config::MethodConfig,
     netrpc::call,
@@ -108,7 +110,8 @@ impl Client {
     /// Builds a client with the default settings for one address, such as `host:port`. If the host resolves to several IP addresses, each
     /// of them is a server.
     ///
-    /// Like tonic's `connect_lazy`, this opens no connection, so it succeeds even if the server is down.
+    /// Like tonic's `connect_lazy`, this opens no connection, so it succeeds even if the server is down. To stop at
+    /// start-up for a wrong address or certificate, call [`wait_for_connection`](Self::wait_for_connection) next.
     ///
     /// # Errors
     /// Returns [`BuildError::Lookup`] if the address is malformed or cannot be resolved.
@@ -149,6 +152,9 @@ impl Client {
     }
 
     /// Returns the known servers with their health. If the client avoids a server, [`ServerView::remark`] says why and since when.
+    ///
+    /// A server that [`Balance::LatencyAndLoad`](crate::Balance::LatencyAndLoad) passes over for its latency has no remark, so
+    /// compare [`ServerView::latency`]. Each name ends in `.dc1`, the router's name for this client's one group of servers.
     pub fn servers(&self) -> Vec<ServerView> {
         self.0.servers.router.view()
     }

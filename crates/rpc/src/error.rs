@@ -226,6 +226,9 @@ pub enum BuildError {
         "`connect_with`, `connect_with_name`, `in_memory` and unix:// each make the connections: use only one of them, no TLS with `in_memory`, and neither servers nor TLS with `build_on`"
     )]
     TwoTransports,
+    /// The HTTP proxy of a client cannot be used. The text has no part of the proxy's credentials.
+    #[error("the HTTP proxy cannot be used: {0}")]
+    Proxy(String),
 }
 
 impl fmt::Debug for BuildError {

@@ -10,7 +10,7 @@
 //! | call it | [`Client`], [`ClientBuilder`], [`CallOptions`], [`Changes`], [`DeadlineInheritance`], [`within_call`] |
 //! | balance calls | [`Balance`], [`Balancer`], [`Candidate`], [`Split`], [`Priority`], [`is_server_fault`], [`FinalStatus`], [`ServerView`] |
 //! | retry calls | [`MethodConfig`], [`RetryPolicy`], [`Code`] |
-//! | handle errors | [`CallError`], [`TypedError`], [`BuildError`], [`BoxError`], [`EncodeError`] |
+//! | handle errors | [`CallError`], [`TypedError`], [`BuildError`], [`ConnectError`], [`BoxError`], [`EncodeError`] |
 //! | write a layer | [`Incoming`], [`Outgoing`], [`Response`], [`Next`], [`Denied`], [`guard`] |
 //! | rate-limit callers | [`LimitCallers`], [`LimitedCallers`], [`CallerRates`], [`LimitMode`], [`RateLimited`] |
 //! | change a service safely | [`Schema`], [`SchemaError`], [`ServiceClient`] |
@@ -50,7 +50,7 @@ mod watched; // values that blocking queries wait for
 #[cfg(feature = "tls")]
 pub use certificates::{Certificates, TestCa};
 pub use client::{
-    CALL_TIMEOUT, CallOptions, Changes, Client, ClientBuilder, DeadlineInheritance, LOOKUP_INTERVAL,
+    CALL_TIMEOUT, CallOptions, Changes, Client, ClientBuilder, ConnectError, DeadlineInheritance, LOOKUP_INTERVAL,
     METADATA_BYTES_MAX, MethodConfig, Outgoing, TOKEN_BYTES_MAX,
 };
 #[cfg(feature = "grpc")]

@@ -5,7 +5,7 @@ use super::{Checkout, Complaints, files};
 use crate::interop::GO_TEST_SUFFIX;
 
 /// What CI's step `tests` provides, by its `TEST_TOOLS`. `time` is for the slow scenarios of several processes.
-const PROVIDED: &str = "Chromium, curl, dig, Envoy, ip, jq, moto, namespaces, nft, openssl, Python's msgpack, root, script, time, tini, Vault";
+const PROVIDED: &str = "Chromium, curl, dig, Envoy, ip, jq, moto, namespaces, nft, openssl, Python's msgpack, root, script, time, tini, tinyproxy, Vault";
 
 pub(super) fn check(checkout: &Checkout) -> Result<Complaints> {
     let mut complaints = Complaints::new();

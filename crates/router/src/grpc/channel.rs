@@ -234,6 +234,19 @@ impl GrpcChannel {
         Box::pin(self.0.routed.connect()).await
     }
 
+    /// Waits until one of the servers has a connection. Unlike [`connect`](Self::connect), it dials until `limit`.
+    ///
+    /// # Errors
+    /// `limit` has passed.
+    #[doc(hidden)]
+    pub async fn wait_for_connection(&self, limit: Duration) -> Result<(), crate::router::connected::Unconnected> {
+        let Routed { router, settings, .. } = &self.0.routed;
+        let connect = move |server, permit| async move {
+            router.0.grpc.connections_to(&server, &router.0, settings).get(&permit).await.map(drop)
+        };
+        router.wait_for_connection(limit, connect).await
+    }
+
     /// Waits for a place among the channel's calls. The semaphore is never closed.
     async fn permit(&self) -> Option<OwnedSemaphorePermit> {
         Box::pin(Arc::clone(&self.0.permits).acquire_owned()).await.ok()

@@ -56,13 +56,22 @@ impl GrpcPool {
         router: &Arc<Inner>,
         settings: &Arc<Http2Settings>,
     ) -> Arc<Connections> {
+        self.connections_to(attempt.server(), router, settings)
+    }
+
+    pub(crate) fn connections_to(
+        &self,
+        peer: &Arc<Peer>,
+        router: &Arc<Inner>,
+        settings: &Arc<Http2Settings>,
+    ) -> Arc<Connections> {
         let mut servers = self.0.lock();
-        if let Some(connections) = servers.get(attempt.server()) {
+        if let Some(connections) = servers.get(peer) {
             return Arc::clone(connections);
         }
-        let peer = attempt.server();
         let (weak, aging) = (Arc::downgrade(router), Arc::clone(peer));
         let on_max_age = move || weak.upgrade().into_iter().for_each(|it| it.directory.lock().connection_aged(&aging));
+        let pool = &router.pool;
         let (router, watched) = (Arc::downgrade(router), Arc::clone(peer));
         let on_health = move |service: &str, is_serving| {
             router.upgrade().into_iter().for_each(|it| it.set_serving(&watched, &format!("/{service}"), is_serving));
@@ -72,15 +81,15 @@ impl GrpcPool {
                 .origin
                 .as_ref()
                 .map_or_else(|| origin_of(&peer.address.to_string()), |origin| origin(peer)),
-            server: attempt.pool().name_of(peer).into(),
+            server: pool.name_of(peer).into(),
             settings: Arc::clone(settings),
-            pool: attempt.pool().clone(),
+            pool: pool.clone(),
             peer: Arc::clone(peer),
             on_health: Arc::new(on_health),
             on_max_age: Arc::new(on_max_age),
             state: Mutex::default(),
         };
-        Arc::clone(servers.entry(Arc::clone(attempt.server())).or_insert(Arc::new(connections)))
+        Arc::clone(servers.entry(Arc::clone(peer)).or_insert(Arc::new(connections)))
     }
 }
 

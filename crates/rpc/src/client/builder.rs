@@ -1,10 +1,11 @@
 //! Collects the servers and the settings of a client, checks them, and builds it.
 mod balancing; // splits, balancers, faults and retries
 mod given; // a connection that the program already has, and the keepalive of the others
+mod transport; // the way to connect, and an HTTP proxy
 
 use std::{
     fmt::{self, Display},
-    future::{Future, ready},
+    future::Future,
     io,
     net::{IpAddr, SocketAddr},
     sync::{Arc, Weak},
@@ -28,7 +29,6 @@ use super::{
     discovery::{Discovery, Lists, one_split, unnamed, unweighted},
     method_config::MethodConfigs,
     options::{DeadlineInheritance, is_sendable},
-    target::{Scheme, Target},
     time_limits::ClientTimeout,
 };
 use crate::{BoxError, BuildError, Next, Response, Server, layers::Layers, server::Port};
@@ -65,6 +65,8 @@ pub struct ClientBuilder {
     has_explicit_keepalive: bool,
     without_standby: bool,
     dialler: Dialler,
+    #[cfg(feature = "http-proxy")]
+    proxy: Option<super::dial::proxy::ProxySetting>,
     layers: Layers<Outgoing>,
     token: Option<Arc<Secret>>,
     timeout: ClientTimeout,
@@ -100,6 +102,8 @@ impl Default for ClientBuilder {
             has_explicit_keepalive: false,
             without_standby: false,
             dialler: Dialler::default(),
+            #[cfg(feature = "http-proxy")]
+            proxy: None,
             layers: Layers::default(),
             token: None,
             timeout: ClientTimeout { limit: Some(CALL_TIMEOUT), is_default: true },
@@ -135,6 +139,8 @@ impl ClientBuilder {
     ///
     /// Each IP address of a DNS name counts as a server, and names are [resolved periodically](crate::LOOKUP_INTERVAL). An `https://` URL
     /// enables TLS for all servers of the client, by default with the system's root certificates.
+    ///
+    /// `Client` of `proconsul-router` differs: there a name is one server, whatever its addresses.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().servers(["billing.internal:7000", "10.0.0.7:7000"]);
@@ -298,7 +304,7 @@ impl ClientBuilder {
         Self { open: Some(open), ..self }
     }
 
-    /// Sets a custom connector that resolves names itself, such as a proxy. `open` gets `host:port`, and the client uses the returned
+    /// Sets a custom connector that resolves names itself, such as a SOCKS proxy. `open` gets `host:port`, and the client uses the returned
     /// stream like a TCP connection, with TLS on top if that is enabled. The client makes no DNS lookup, so each name counts as one server.
     ///
     /// ```
@@ -446,7 +452,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Resolves the servers' addresses, and returns the client. It does not connect yet.
+    /// Resolves the servers' addresses, and returns the client. It does not connect yet: see [`Client::wait_for_connection`].
     ///
     /// The connections run on the current tokio runtime. While that runtime runs, you can call the client from any thread or executor.
     ///
@@ -458,7 +464,7 @@ impl ClientBuilder {
     /// ```
     ///
     /// # Errors
-    /// Fails if no server has an address, if the certificates or the token are invalid, or if two ways to connect are configured.
+    /// Fails if no server has an address, if the certificates, the token or the proxy are invalid, or if two ways to connect are configured.
     pub async fn build(mut self) -> Result<Client, BuildError> {
         if self.token.as_ref().is_some_and(|token| !is_sendable(token.reveal())) {
             return Err(BuildError::Token);
@@ -467,7 +473,7 @@ impl ClientBuilder {
             proconsul_layers::Standby::start_thread();
         }
         self.load_certificates()?;
-        let looks_up = self.dialler.tunnel.is_none();
+        let connects_by_address = self.open.is_some();
         self.choose_transport()?;
         let in_memory = self.in_memory.len() + usize::from(self.given.is_some());
         self.join_in_memory();
@@ -496,9 +502,11 @@ impl ClientBuilder {
         let http2 = self.grpc.into_http2(self.dialler.has_tls(), self.options.pool.connect_timeout, &health);
         #[cfg(feature = "tls")]
         let tls = self.dialler.tls.as_ref().and_then(crate::certificates::ClientTls::reloadable);
+        let dialler = Arc::new(self.dialler);
+        let looks_up = |server: &str| connects_by_address || dialler.looks_up(server);
         let connector = Connector {
             open: self.open,
-            dialler: Arc::new(self.dialler),
+            dialler: Arc::clone(&dialler),
             given: self.given.clone(),
             session: self.session,
         };
@@ -533,7 +541,7 @@ impl ClientBuilder {
             #[cfg(feature = "tls")]
             let files = crate::certificates::follow_files(tls);
             #[cfg(not(feature = "tls"))]
-            let files = ready(());
+            let files = std::future::ready(());
             // Discovery is boxed, so that a client with fixed addresses gets its memory back.
             tokio::join!(router.run(), Box::pin(async move { discovery.follow(self.lists).await }), files);
         });
@@ -544,52 +552,6 @@ impl ClientBuilder {
         #[cfg(feature = "grpc")]
         health.set(&client);
         Ok(client)
-    }
-
-    /// Checks that there is only one way to connect, and puts the function of `connect_with` beneath TLS.
-    fn choose_transport(&mut self) -> Result<(), BuildError> {
-        let is_in_memory = !self.in_memory.is_empty();
-        let ways =
-            [is_in_memory, self.open.is_some(), self.dialler.tunnel.is_some(), self.first_with(Scheme::Unix).is_some()];
-        if ways.into_iter().filter(|is_used| *is_used).count() > 1 || is_in_memory && self.dialler.has_tls() {
-            return Err(BuildError::TwoTransports);
-        }
-        if let Some(open) = self.open.take_if(|_| self.dialler.has_tls()) {
-            self.dialler.tunnel = Some(Box::new(move |_, address, route| open(address, route)));
-        }
-        Ok(())
-    }
-
-    /// Connects to the servers in memory, by the addresses of [`Discovery::add_in_memory`].
-    fn join_in_memory(&mut self) {
-        let ports = std::mem::take(&mut self.in_memory);
-        if ports.is_empty() {
-            return;
-        }
-        self.open = Some(Box::new(move |address, route| {
-            let port = ports.get(usize::from(address.port()).wrapping_sub(1)).and_then(Weak::upgrade);
-            let joined = port.ok_or(io::ErrorKind::ConnectionRefused.into()).and_then(|port| port.join(route));
-            ready(joined.map(|io| Box::new(io) as Box<dyn Io>)).boxed()
-        }));
-    }
-
-    /// Decides whether the client uses TLS. It does so for all servers or for none, so that no call goes out in clear by mistake.
-    fn load_certificates(&mut self) -> Result<(), BuildError> {
-        #[cfg(feature = "tls")]
-        {
-            let implied = self.first_with(Scheme::Https).map(|_| crate::Certificates::system_roots());
-            self.dialler.tls = self.certificates.take().or(implied).map(crate::Certificates::for_client).transpose()?;
-        }
-        let (excluded, why) = if self.dialler.has_tls() {
-            (Scheme::Http, "is in clear, and this client uses TLS: write https://, or use a second client")
-        } else {
-            (Scheme::Https, "needs TLS: turn on the feature `tls` of proconsul-rpc")
-        };
-        self.first_with(excluded).map_or(Ok(()), |url| Err(BuildError::Certificates(format!("{url} {why}").into())))
-    }
-
-    fn first_with(&self, scheme: Scheme) -> Option<&String> {
-        self.names.iter().find(|name| Target::parse(name).is_ok_and(|target| target.scheme == scheme))
     }
 }
 

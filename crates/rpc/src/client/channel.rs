@@ -44,7 +44,7 @@ const ABORTED_KEY: &str = "proconsul-aborted";
 /// [`ClientBuilder::grpc_timeout`](crate::ClientBuilder::grpc_timeout) limits the wait for the response's headers.
 #[derive(Clone, Debug)]
 pub struct Channel {
-    client: Client,
+    pub(super) client: Client,
     is_repeatable: bool,
     key: Option<BalanceKey>,
 }

@@ -1,7 +1,9 @@
-//! Connections to servers: over TCP, a Unix socket or the user's tunnel, in clear or with TLS.
+//! Connections to servers: over TCP, a Unix socket, an HTTP proxy or the user's tunnel, in clear or with TLS.
 //!
 //! net/rpc is chosen by Consul's type bytes. gRPC is dialled as every gRPC client does, so that any server can be called.
 mod consul_port; // gRPC in clear on the server port of HashiCorp's Consul
+#[cfg(feature = "http-proxy")]
+pub(super) mod proxy; // tunnels through an HTTP proxy
 
 use std::{
     io,
@@ -17,7 +19,7 @@ use proconsul_mux::{
     preamble,
 };
 use proconsul_router::{Io, Peer, SERVICE_DIAL_TIMEOUT};
-use tokio::{io::AsyncWriteExt, time::timeout};
+use tokio::{io::AsyncWriteExt, net::ToSocketAddrs, time::timeout};
 #[cfg(feature = "tls")]
 use {
     proconsul_mux::{
@@ -31,6 +33,9 @@ use {
 use self::consul_port::{ConsulFallback, FailedProbes};
 use super::target::{Scheme, Target};
 
+/// The kind of a handshake's error if the client's settings do not accept the server's certificate.
+pub(super) const WRONG_CERTIFICATE: io::ErrorKind = io::ErrorKind::InvalidInput;
+
 /// Returns a byte stream to a server, on which nothing has been written.
 pub(super) type Tunnel =
     Box<dyn Fn(Target<'_>, SocketAddr, Route) -> BoxFuture<'static, io::Result<Box<dyn Io>>> + Send + Sync>;
@@ -42,6 +47,8 @@ pub(super) type TimeoutOf = Box<dyn Fn(SocketAddr) -> Option<Duration> + Send + 
 pub(super) struct Dialler {
     /// Takes the place of TCP.
     pub(super) tunnel: Option<Tunnel>,
+    #[cfg(feature = "http-proxy")]
+    pub(super) proxy: Option<proxy::Proxy>,
     #[cfg(feature = "tls")]
     pub(super) tls: Option<crate::certificates::ClientTls>,
     pub(super) source: Option<IpAddr>,
@@ -56,6 +63,8 @@ impl Default for Dialler {
     fn default() -> Self {
         Self {
             tunnel: None,
+            #[cfg(feature = "http-proxy")]
+            proxy: None,
             #[cfg(feature = "tls")]
             tls: None,
             source: None,
@@ -75,6 +84,16 @@ impl Dialler {
         false
     }
 
+    /// Returns false for a server whose name is resolved by the user's tunnel or by a proxy.
+    #[cfg_attr(not(feature = "http-proxy"), expect(unused_variables, reason = "only a proxy has exceptions"))]
+    pub(super) fn looks_up(&self, server: &str) -> bool {
+        #[cfg(feature = "http-proxy")]
+        if let (Some(proxy), Ok(target)) = (&self.proxy, Target::parse(server)) {
+            return matches!(proxy.of(target), Ok(None));
+        }
+        self.tunnel.is_none()
+    }
+
     pub(super) async fn open(self: &Arc<Self>, to: &Peer, route: Route) -> Result<Box<dyn Io>, DialError> {
         let mut step = Step::Connect;
         let limit =
@@ -82,15 +101,17 @@ impl Dialler {
         let opened = timeout(limit, self.connect(to, route, &mut step)).await;
         let opened = opened.unwrap_or(Err(Cause::TimedOut(limit)));
         #[cfg(feature = "tls")]
-        let opened = opened.map_err(|cause| if step == Step::Handshake { with_remedy(cause) } else { cause });
+        let opened = opened.map_err(|cause| if step == Step::Handshake { with_remedy(cause, route) } else { cause });
         opened.map_err(|cause| DialError { server: to.name.to_string(), step, cause })
     }
 
     async fn connect(self: &Arc<Self>, to: &Peer, route: Route, step: &mut Step) -> Result<Box<dyn Io>, Cause> {
         let target = Target::of_name(&to.name)?;
         let is_grpc = route == Route::InternalGrpc;
-        let mut io = match (&self.tunnel, target.scheme) {
-            (Some(tunnel), _) => tunnel(target, to.address, route).await?,
+        let tunnel = self.open_tunnel(target, to.address, route).await?;
+        let is_direct = tunnel.is_none();
+        let mut io = match (tunnel, target.scheme) {
+            (Some(tunnel), _) => tunnel,
             (None, Scheme::Unix) => connect_unix(target.place).await?,
             _ if is_grpc => Box::new(self.connect_tcp(to.address).await?),
             _ => return self.netrpc_over_tcp(to, target, route, step).await,
@@ -108,13 +129,32 @@ impl Dialler {
         if !is_grpc {
             *step = Step::Preamble;
             io.write_all(preamble(route).as_slice()).await?;
-        } else if target.scheme == Scheme::None && !self.has_tls() && self.tunnel.is_none() {
+        } else if target.scheme == Scheme::None && !self.has_tls() && is_direct {
             io = Box::new(ConsulFallback::new(io, Arc::clone(self), to.address));
         }
         Ok(io)
     }
 
-    async fn connect_tcp(&self, address: SocketAddr) -> io::Result<tokio::net::TcpStream> {
+    /// Returns the user's tunnel or a proxy's tunnel to a server. `None`: the server is reached directly.
+    async fn open_tunnel(
+        &self,
+        target: Target<'_>,
+        address: SocketAddr,
+        route: Route,
+    ) -> io::Result<Option<Box<dyn Io>>> {
+        #[cfg(feature = "http-proxy")]
+        if let Some(proxy) = self.proxy.as_ref().map(|proxy| proxy.of(target)).transpose()?.flatten() {
+            // A name that the proxy resolves has a made-up address here.
+            let server = if address.ip().is_unspecified() { target.host_and_port() } else { address.to_string() };
+            return Box::pin(self.through_proxy(&proxy, &server)).await.map(Some);
+        }
+        match &self.tunnel {
+            Some(tunnel) => tunnel(target, address, route).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn connect_tcp(&self, address: impl ToSocketAddrs) -> io::Result<tokio::net::TcpStream> {
         let tcp = connect_from(self.source, address).await?;
         (self.configure_tcp)(&tcp)?;
         Ok(tcp)
@@ -154,21 +194,32 @@ async fn connect_unix(path: &str) -> io::Result<Box<dyn Io>> {
 
 /// Adds the method that fixes a failed handshake to its cause.
 #[cfg(feature = "tls")]
-fn with_remedy(cause: Cause) -> Cause {
+fn with_remedy(cause: Cause, route: Route) -> Cause {
     use rustls::{
         CertificateError::{NotValidForName, NotValidForNameContext, UnknownIssuer},
         Error,
     };
     let Cause::Io(error) = &cause else { return cause };
-    let remedy = match proconsul_tls::tls_error(error) {
+    let tls_error = proconsul_tls::tls_error(error);
+    let remedy = match tls_error {
         Some(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
             "if this is the right server, pass one of its names to `Certificates::domain_name`"
         }
         Some(Error::InvalidCertificate(UnknownIssuer)) => {
             "pass the server's CA to `Certificates::ca_file` or `from_files`"
         }
-        None | Some(Error::InvalidMessage(_)) => "if the server has no TLS, use neither `tls` nor https://",
+        // A full server closes a new connection, and so does a server in clear that rejects the first byte.
+        None => {
+            "the server may have no room for another connection: check its `connections_max` and `connections_per_client`; \
+             if the server has no TLS, use neither `tls` nor https://"
+        }
+        Some(Error::InvalidMessage(_)) => "if the server has no TLS, use neither `tls` nor https://",
         Some(_) => return cause,
     };
-    io::Error::other(format!("{cause} ({remedy})")).into()
+    // net/rpc begins with a type byte before TLS, which a port must be told to expect.
+    let of_port = "; a `Port` of proconsul-mux needs `tls_after_byte(3)`";
+    let of_port = if tls_error.is_none() && route != Route::InternalGrpc { of_port } else { "" };
+    let is_certificate = matches!(tls_error, Some(Error::InvalidCertificate(_)));
+    let kind = if is_certificate { WRONG_CERTIFICATE } else { io::ErrorKind::Other };
+    io::Error::new(kind, format!("{cause} ({remedy}{of_port})")).into()
 }

@@ -25,6 +25,9 @@ use super::target::{Scheme, Target};
 use crate::BuildError;
 
 /// The interval at which a client resolves its servers' DNS names. It resolves them sooner while a server is unreachable.
+///
+/// It has no setting. For another interval, resolve the names yourself, and pass the lists to
+/// [`ClientBuilder::discover`](crate::ClientBuilder::discover).
 pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Least time between two look-ups while servers cannot be reached.
@@ -44,8 +47,9 @@ pub(super) struct Discovery {
     router: Router,
     datacenter: Arc<str>,
     names: Vec<String>,
-    /// `None`: the user's function connects by name.
-    resolve: Option<Resolve>,
+    /// For each name: false if the user's function or a proxy resolves it.
+    looks_up: Vec<bool>,
+    resolve: Resolve,
     found: Mutex<Found>,
 }
 
@@ -57,9 +61,15 @@ struct Found {
 }
 
 impl Discovery {
-    pub(super) fn new(router: Router, datacenter: Arc<str>, names: Vec<String>, looks_up: bool) -> Self {
+    pub(super) fn new(
+        router: Router,
+        datacenter: Arc<str>,
+        names: Vec<String>,
+        looks_up: impl Fn(&str) -> bool,
+    ) -> Self {
         Self {
-            resolve: looks_up.then_some(ask_system),
+            looks_up: names.iter().map(|name| looks_up(name)).collect(),
+            resolve: ask_system,
             found: Mutex::new(Found { by_source: vec![Vec::new(); names.len() + 1], splits: Vec::new() }),
             router,
             datacenter,
@@ -101,9 +111,9 @@ impl Discovery {
     /// Follows the sources for as long as they can change. A name that cannot be found, and a stream that has ended, keep their last addresses.
     pub(super) async fn follow(&self, lists: Option<Lists>) {
         let names = async {
-            while self.resolve.is_some()
-                && self.names.iter().any(|name| Target::parse(name).is_ok_and(Target::is_looked_up))
-            {
+            let is_in_dns =
+                |(name, looks_up): (&String, &bool)| *looks_up && Target::parse(name).is_ok_and(Target::is_looked_up);
+            while self.names.iter().zip(&self.looks_up).any(is_in_dns) {
                 let _either = timeout(LOOKUP_INTERVAL - LOOKUP_PAUSE, self.router.until_unreachable()).await;
                 for (name, error) in self.look_up().await {
                     tracing::warn!(name, %error, "the name of a server cannot be looked up");
@@ -123,7 +133,7 @@ impl Discovery {
     /// Looks up all names at the same time, and returns those that fail.
     async fn look_up(&self) -> Vec<(String, io::Error)> {
         let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
-            addresses_of(self.resolve, name, source)
+            addresses_of(self.looks_up[source].then_some(self.resolve), name, source)
                 .await
                 .map(|addresses| self.update(|found| found.by_source[source] = addresses))
                 .err()
@@ -248,8 +258,8 @@ mod tests {
         static RECORD: Cell<(Option<u16>, u32)> = const { Cell::new((None, 0)) };
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_name_may_be_unknown_at_first_and_is_looked_up_again_at_a_limited_rate_when_its_address_fails() {
+    /// Returns the discovery of a name that has the address in [`RECORD`], at which no server listens.
+    fn refusing_servers() -> (Router, Discovery) {
         let refuse = Box::new(|_, _| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }) as _);
         let connector =
             Connector { open: Some(refuse), dialler: Arc::default(), given: None, session: Default::default() };
@@ -260,10 +270,14 @@ mod tests {
             RECORD.set((port, lookups + 1));
             Box::pin(async move { Ok(vec![([127, 0, 0, 1], port.ok_or(io::ErrorKind::NotFound)?).into()]) })
         };
-        let discovery = Discovery {
-            resolve: Some(resolve),
-            ..Discovery::new(router.clone(), "dc1".into(), vec!["shop.test:1".into()], true)
-        };
+        let discovery =
+            Discovery { resolve, ..Discovery::new(router.clone(), "dc1".into(), vec!["shop.test:1".into()], |_| true) };
+        (router, discovery)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_name_may_be_unknown_at_first_and_is_looked_up_again_at_a_limited_rate_when_its_address_fails() {
+        let (router, discovery) = refusing_servers();
         discovery.start(None, false).await.unwrap_err();
         discovery.start(None, true).await.unwrap();
         tokio::spawn(async move { discovery.follow(None).await });
@@ -276,5 +290,19 @@ mod tests {
             assert!(RECORD.get().1 <= 3);
             sleep(LOOKUP_PAUSE * 3).await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wait_for_a_connection_keeps_looking_up_a_name_that_is_still_unknown() {
+        let (router, discovery) = refusing_servers();
+        discovery.start(None, true).await.unwrap();
+        tokio::spawn(async move { discovery.follow(None).await });
+        let publish = async {
+            sleep(LOOKUP_PAUSE * 5).await;
+            RECORD.set((Some(1), RECORD.get().1));
+        };
+        let servers = tokio::join!(router.wait_for_session(LOOKUP_PAUSE * 8), publish).0.unwrap_err();
+        assert!(matches!(&servers[..], [(_, Some(_refused))]), "{servers:?}");
+        assert!(RECORD.get().1 <= 10);
     }
 }

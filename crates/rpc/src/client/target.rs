@@ -42,9 +42,9 @@ impl<'t> Target<'t> {
 
     /// Returns the router's name for one address of the server `text`. The name has all that a dial needs beside that address.
     pub(super) fn name(text: &str, address: SocketAddr) -> String {
-        let says_all = Target::parse(text).is_ok_and(|target| {
-            (target.scheme == Scheme::Unix && !text.contains(AT)) || target.place.parse() == Ok(address)
-        });
+        let is_made_up = address.ip().is_unspecified();
+        let says_all = Target::parse(text)
+            .is_ok_and(|target| (is_made_up && !text.contains(AT)) || target.place.parse() == Ok(address));
         if says_all { text.to_owned() } else { format!("{text}{AT}{address}") }
     }
 
@@ -115,11 +115,9 @@ mod tests {
         for _ in 0..5000 {
             let text: String = (0..random.usize(..6)).filter_map(|_| random.choice(parts)).collect();
             if let Ok(target) = Target::parse(&text) {
-                assert_eq!(
-                    Target::of_name(&Target::name(&text, ([127, 0, 0, 1], 7000).into())).ok(),
-                    Some(target),
-                    "{text}"
-                );
+                for ip in [[127, 0, 0, 1], [0; 4]] {
+                    assert_eq!(Target::of_name(&Target::name(&text, (ip, 7000).into())).ok(), Some(target), "{text}");
+                }
             }
         }
     }

@@ -6,6 +6,7 @@ mod calls; // net/rpc calls, and what their errors say
 mod cancelling; // dropped calls, and calls that cross the end of their connection
 mod coding; // large and slow messages
 mod compile_errors; // mistakes in a service's declaration
+mod connecting; // the wait for a connection at start-up
 mod engine; // balancing, suspicion and retries, over simulated links
 mod exact_values; // values that one of their representations would change
 mod failover; // lost, stopped and discovered servers
@@ -13,6 +14,7 @@ mod fixture; // the services under test
 mod given; // connections that the program already has
 mod go; // a Go client and a Go server
 mod grpc; // tonic's services, health and reflection
+mod http_proxy; // tunnels by CONNECT
 #[path = "../../examples/jobs.rs"]
 mod jobs; // the example
 mod kept_tokens; // tokens that are not sent with every request

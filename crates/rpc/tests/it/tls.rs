@@ -53,7 +53,7 @@ async fn a_client_certificate_cannot_pose_as_a_server() {
 }
 
 /// A CA, a server's certificate for `server.eu.example`, and a client's certificate.
-fn issue() -> [Pair; 3] {
+pub(crate) fn issue() -> [Pair; 3] {
     let ca = create::ca(&CaRequest::default()).unwrap();
     let [server, client] = [Kind::Server { node: None }, Kind::Client].map(|kind| {
         let request = CertRequest { kind, dc: "eu".into(), domain: "example".into(), ..CertRequest::default() };

@@ -1,0 +1,132 @@
+//! The wait for a client's first connection.
+use std::{error::Error, fmt, io, time::Duration};
+
+use proconsul_router::{Cause, DialCause, DialStep, ErrorChain, engine::Unconnected};
+
+use super::{Client, dial::WRONG_CERTIFICATE};
+
+/// The error of [`Client::wait_for_connection`]. Its message has a line for each server, with the cause and the remedy.
+///
+/// `Debug` prints the same message as `Display`, so the error is readable when `main` returns it.
+pub struct ConnectError {
+    protocol: Protocol,
+    timeout: Duration,
+    servers: Unconnected,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Protocol {
+    NetRpc,
+    #[cfg(feature = "grpc")]
+    Grpc,
+}
+
+impl Client {
+    /// Waits until the client has a net/rpc connection to one of its servers. Call it at start-up, so that a wrong
+    /// address or certificate stops the program. For gRPC, call the method of the same name on `client.channel()`.
+    ///
+    /// A connection counts once its server has answered a ping, and so has accepted the client's certificate. No layer
+    /// and no handler runs, so a token is not checked. Later calls can use the connection.
+    ///
+    /// The client tries all its servers, and repeats a failed dial after a backoff, because the server may be starting
+    /// too. After an error the client stays usable, and its calls connect as usual.
+    ///
+    /// ```
+    /// # use proconsul_rpc::{Client, Result, Server};
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let server = Server::builder().bind("127.0.0.1:0").await?;
+    /// let client = Client::connect(server.address()).await?;
+    /// client.wait_for_connection(std::time::Duration::from_secs(10)).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if there is no connection after `timeout`.
+    pub async fn wait_for_connection(&self, timeout: Duration) -> Result<(), ConnectError> {
+        let connected = self.0.servers.router.wait_for_session(timeout).await;
+        connected.map_err(|servers| ConnectError { protocol: Protocol::NetRpc, timeout, servers })
+    }
+}
+
+#[cfg(feature = "grpc")]
+impl super::Channel {
+    /// Waits until the channel has a gRPC connection to one of its servers. It is the counterpart of tonic's
+    /// `Endpoint::connect`, and follows the rules of [`Client::wait_for_connection`].
+    ///
+    /// A connection counts once its server has sent HTTP/2's `SETTINGS`, and so has accepted the client's certificate.
+    ///
+    /// ```
+    /// # use proconsul_rpc::{Client, Result, Server};
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let server = Server::builder().bind("127.0.0.1:0").await?;
+    /// let channel = Client::connect(server.address()).await?.channel();
+    /// channel.wait_for_connection(std::time::Duration::from_secs(10)).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if there is no connection after `timeout`.
+    pub async fn wait_for_connection(&self, timeout: Duration) -> Result<(), ConnectError> {
+        let connected = self.client.0.servers.grpc.wait_for_connection(timeout).await;
+        connected.map_err(|servers| ConnectError { protocol: Protocol::Grpc, timeout, servers })
+    }
+}
+
+impl ConnectError {
+    /// Returns each server's name with the error of its latest dial. The error is `None` if no dial has ended in time.
+    ///
+    /// ```
+    /// # fn example(error: proconsul_rpc::ConnectError) {
+    /// let silent: Vec<_> = error.servers().filter(|(_name, cause)| cause.is_none()).collect();
+    /// # }
+    /// ```
+    pub fn servers(&self) -> impl Iterator<Item = (&str, Option<&(dyn Error + Send + Sync + 'static)>)> {
+        self.servers.iter().map(|(server, cause)| (&*server.name, cause.as_ref().map(|cause| cause as _)))
+    }
+}
+
+impl fmt::Display for ConnectError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let protocol = if self.protocol == Protocol::NetRpc { "net/rpc" } else { "gRPC" };
+        write!(f, "no {protocol} connection within {:?}:", self.timeout)?;
+        if self.servers.is_empty() {
+            return f
+                .write_str(" no server is known; check that its name resolves, or that `discover` yields a server");
+        }
+        for (server, cause) in &self.servers {
+            let name = &server.name;
+            match cause {
+                Some(Cause::Dial(error)) if error.server == **name => write!(f, "\n- {}", ErrorChain(&**error))?,
+                Some(cause) => write!(f, "\n- {name}: {}", ErrorChain(cause))?,
+                None => write!(
+                    f,
+                    "\n- {name} has not responded: check the address, that no firewall or proxy blocks it, and that the \
+                     server speaks {protocol} on this port"
+                )?,
+            }
+        }
+        let may_be_grpc = self.servers.iter().any(|(_, cause)| may_be_another_protocol(cause.as_ref()));
+        if cfg!(feature = "grpc") && self.protocol == Protocol::NetRpc && may_be_grpc {
+            f.write_str("\nIf the servers speak only gRPC, call `wait_for_connection` on `client.channel()`.")?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if a server has stayed silent, or has rejected the client's first bytes.
+fn may_be_another_protocol(cause: Option<&Cause>) -> bool {
+    let Some(Cause::Dial(error)) = cause else { return cause.is_none() };
+    match (error.step, &error.cause) {
+        (DialStep::Handshake, DialCause::Io(error)) => error.kind() != WRONG_CERTIFICATE,
+        (_, DialCause::Io(error)) => matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::TimedOut),
+        _ => false,
+    }
+}
+
+impl fmt::Debug for ConnectError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl Error for ConnectError {}
