@@ -7,7 +7,6 @@
 
 mod acl; // the cost of ACLs
 mod loads; // the loads and their figures
-mod micro; // the crates' own criterion benches
 mod report; // whole servers beside Consul, for docs/performance.md
 mod router; // calls to other servers, beside Go's
 mod samples; // figures of all rounds, and their medians
@@ -29,7 +28,7 @@ use samples::{Samples, Side};
 
 /// Help text of `cargo xtask bench`.
 const USAGE: &str = "\
-cargo xtask bench [--quick] [--rounds N] [--only TEXT] [--units N] [--no-micro] [--server PATH] [--consul PATH]
+cargo xtask bench [--quick] [--rounds N] [--only TEXT] [--units N] [--server PATH] [--consul PATH]
                   [--against H:P --against-pid N [--against-port plain|tls|mtls|grpc]]...
 cargo xtask bench --report --consul PATH [--only PART,PART] [--quick] [--rounds N] [--units N] [--limit TIME] [--server PATH]
 
@@ -37,7 +36,7 @@ cargo xtask bench --report --consul PATH [--only PART,PART] [--quick] [--rounds 
                    datacenter, real-agents, calls, catalog, raft, http, client, callers and proxies
   --quick          shorter loads, and a tenth of connections, queries and keys: to see that it works, not to keep
   --rounds N       rounds of each load, 3 or more (default 3); the table shows medians
-  --only TEXT      only the loads whose names contain the text; no micro-benches.
+  --only TEXT      only the loads whose names contain the text.
                    `router`: calls to other servers, and faults of these, which the full run leaves out.
                    `raft`: proconsul's Raft beside hashicorp/raft, left out too;
                    `raft/PART,PART` of writes, reads, recovery, snapshot, failover
@@ -46,7 +45,6 @@ cargo xtask bench --report --consul PATH [--only PART,PART] [--quick] [--rounds 
                    `counts`: their instructions, allocations and system calls by crate, under valgrind, left out too
   --units N        so many connections, parked queries, keys or agents, where a load is about so many
   --limit TIME     the datacenter skips phases to keep each size to about this time, such as 8m
-  --no-micro       leave the crates' micro-benches out
   --server PATH    run this server binary, do not build one; for `raft`, the example kv_server
   --consul PATH    also measure this Consul, which is started like the others, for loads on a port without TLS
   --against H:P    measure a third server, which is already there, in the same turns; once for each kind of port
@@ -101,17 +99,12 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         bench.measure(load, &mut samples)?;
     }
     ensure!(!samples.is_empty(), "no load has {:?} in its name", options.only);
-    let micro = if options.micro && options.only.is_none() { Some(micro::run(options.quick)) } else { None };
 
     println!("{}", table::head(&options.repeat, options.rounds)?);
     let title = |load: &Load| options.title(load);
     println!("{}", table::figures(&samples, title, options.has_other()));
     println!("{}", table::calls(&samples, title));
-    let mut failures = samples.failures().to_vec();
-    if let Some(micro) = &micro {
-        println!("{}", table::micro(&micro.figures));
-    }
-    failures.extend(micro.into_iter().flat_map(|micro| micro.failures));
+    let failures = samples.failures();
     ensure!(failures.is_empty(), "not everything could be measured:\n{}", failures.join("\n"));
     Ok(())
 }
@@ -124,7 +117,6 @@ struct Options {
     units: Option<u32>,
     /// Time for each size of the datacenter, in Go's notation.
     limit: Option<String>,
-    micro: bool,
     server: Option<PathBuf>,
     consul: Option<PathBuf>,
     against: Vec<Against>,
@@ -150,7 +142,6 @@ impl Options {
             only: None,
             units: None,
             limit: None,
-            micro: true,
             server: None,
             consul: None,
             against: Vec::new(),
@@ -166,7 +157,6 @@ impl Options {
                 "--only" => options.only = Some(value()?.clone()),
                 "--units" => options.units = Some(value()?.parse().context("--units")?),
                 "--limit" => options.limit = Some(value()?.clone()),
-                "--no-micro" => options.micro = false,
                 "--server" => options.server = Some(value()?.into()),
                 "--consul" => options.consul = Some(value()?.into()),
                 "--against" => {

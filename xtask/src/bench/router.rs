@@ -11,7 +11,6 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::micro;
 use super::samples::median;
 use super::table::{Rows, number};
 use crate::interop::go::Peers;
@@ -22,8 +21,6 @@ pub(super) const NAME: &str = "router";
 
 /// Time before a program begins to measure, in seconds.
 const WARMUP: u32 = 1;
-/// Goal for the CPU time that the pool adds to a call, in microseconds.
-const POOL_GOAL: f64 = 1.0;
 /// Datacenters, and servers of each, for the router's memory.
 const KNOWN: [&str; 2] = ["1000", "5"];
 
@@ -43,7 +40,7 @@ impl Lines {
     }
 }
 
-/// Measures calls, faults, and what the router takes by itself, and returns the tables.
+/// Measures calls, faults, and the router's memory, and returns the tables.
 ///
 /// # Errors
 /// A program that does not build, or fails.
@@ -51,7 +48,7 @@ pub(super) fn run(peers: &Peers, rounds: usize, quick: bool) -> Result<String> {
     let callers = Callers { ours: servers::build_example("proconsul-router", "pool_load")?, go: peers.pool.clone() };
     let calls = calls(&callers, &peers.server, rounds, quick)?;
     let faults = faults::run(&callers, &peers.server, rounds, quick)?;
-    Ok(format!("{calls}\n{faults}\n{}", alone(quick)?))
+    Ok(format!("{calls}\n{faults}\n{}", memory()?))
 }
 
 /// Latency and CPU time of calls while all is well.
@@ -79,43 +76,14 @@ fn calls(callers: &Callers, server: &Path, rounds: usize, quick: bool) -> Result
     Ok(rows)
 }
 
-/// Memory of a router without connections, and CPU time of the pool without a server.
-fn alone(quick: bool) -> Result<Rows> {
-    let mut rows = Rows::new(&["by itself", "proconsul", "goal", "reached"]);
+/// Memory of a router without connections.
+fn memory() -> Result<Rows> {
     let program = servers::build_example("proconsul-router", "directory_memory")?;
     let out = Command::new(program).args(KNOWN).output().context("measuring the router's memory")?;
     let bytes: f64 = String::from_utf8_lossy(&out.stdout).trim().parse().context("the router's memory")?;
-    let row = |what: &str, figure: Option<f64>, goal: Option<f64>| {
-        let reached = figure.zip(goal).map_or("–", |(figure, goal)| if figure <= goal { "yes" } else { "no" });
-        let goal = goal.map_or("–".to_owned(), |goal| format!("≤ {goal}"));
-        vec![what.to_owned(), number(figure), goal, reached.to_owned()]
-    };
-    rows.push(row("memory for 1,000 datacenters of 5 servers, KiB", Some(bytes / 1024.0), None));
-
-    let figures = micro::one("proconsul-router", "pool", quick)?;
-    let micros = |name: &str| figures.iter().find(|figure| figure.name == name).and_then(|figure| micros(&figure.time));
-    let session = micros("session alone");
-    for (what, name, goal) in [
-        ("CPU that the pool adds to a call, µs", "pool alone, with a time limit", Some(POOL_GOAL)),
-        ("CPU that the choice of a server and the pool add to a call, µs", "router alone", None),
-    ] {
-        rows.push(row(what, micros(name).zip(session).map(|(with, without)| with - without), goal));
-    }
+    let mut rows = Rows::new(&["by itself", "proconsul"]);
+    rows.push(vec!["memory for 1,000 datacenters of 5 servers, KiB".to_owned(), number(Some(bytes / 1024.0))]);
     Ok(rows)
-}
-
-/// Converts a criterion estimate with its unit to microseconds.
-fn micros(estimate: &str) -> Option<f64> {
-    let (value, unit) = estimate.split_once(' ')?;
-    let factor = match unit {
-        "ps" => 1e-6,
-        "ns" => 1e-3,
-        "µs" | "us" => 1.0,
-        "ms" => 1e3,
-        "s" => 1e6,
-        _ => return None,
-    };
-    Some(value.parse::<f64>().ok()? * factor)
 }
 
 /// Starts a program that calls these servers for some seconds.

@@ -6,7 +6,6 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use super::loads::Load;
-use super::micro::Micro;
 use super::samples::{Samples, Side};
 use crate::interop::servers::workspace_root;
 
@@ -91,15 +90,6 @@ pub(crate) fn calls(samples: &Samples, title: impl Fn(&Load) -> String) -> Strin
                 rows.push(row);
             }
         }
-    }
-    rows.to_string()
-}
-
-/// The crates' own benches.
-pub(crate) fn micro(figures: &[Micro]) -> String {
-    let mut rows = Rows::new(&["crate", "bench", "time"]);
-    for figure in figures {
-        rows.push(vec![figure.package.to_owned(), figure.name.clone(), figure.time.clone()]);
     }
     rows.to_string()
 }
