@@ -2,12 +2,14 @@
 #![allow(clippy::expect_used, reason = "a test that fails panics")]
 
 mod port; // ports that no other test gets
+mod process; // the binary and other programs, while they run
 mod program; // examples, and the binaries of other packages
 mod seed; // seeds of balancers and backoffs
 mod speed; // goals of speed
 mod wait; // polling for a condition
 
 pub use port::ReservedPort;
+pub use process::{Process, command};
 pub use program::built_program;
 pub use seed::{ensure_seeded, seed};
 pub use speed::report_time;

@@ -1,34 +1,26 @@
 //! The proconsul binary: starts it for a variant, and lists its methods and routes.
 use std::{
-    collections::VecDeque,
     env,
-    io::{BufRead, BufReader},
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    sync::{Arc, Mutex, PoisonError, mpsc},
-    thread,
-    time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, bail};
+use proconsul_testkit::{Process, command};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::target::Target;
 
-/// Maximum time until the binary prints its addresses.
-pub const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// Number of log lines that are kept for the report of a failure.
-const LOG_LINES: usize = 40;
+const COMMON_FLAGS: &str = "--json --server-port 0 --grpc-port 0 --grpc-tls-port 0 --admin-port -1 --serf-lan-port 0 \
+                            --serf-wan-port 0";
 
 /// A running server, killed when dropped.
 pub struct Server {
     /// Addresses and names of the server.
     pub target: Target,
     gossip: Gossip,
-    child: Child,
-    log: Log,
+    process: Process,
     /// Further servers of the variants `wan` and `cluster`.
     others: Vec<Self>,
     /// Data directory, in the variant `cluster`.
@@ -36,7 +28,6 @@ pub struct Server {
 }
 
 /// Addresses of a server in its gossip pools.
-#[derive(Default)]
 struct Gossip {
     lan: Option<SocketAddr>,
     wan: Option<SocketAddr>,
@@ -47,35 +38,10 @@ const WAN: &str = "wan";
 /// Variant with three voters that keep their data on disk.
 const CLUSTER: &str = "cluster";
 
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<VecDeque<String>>>);
-
-impl Log {
-    fn keep(&self, line: String) {
-        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        lines.push_back(line);
-        if lines.len() > LOG_LINES {
-            lines.pop_front();
-        }
-    }
-
-    fn text(&self) -> String {
-        let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        lines.iter().cloned().collect::<Vec<_>>().join("\n")
-    }
-}
-
 impl Server {
     /// The last lines of its log.
     pub fn last_words(&self) -> String {
-        self.log.text()
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.last_words()
     }
 }
 
@@ -114,27 +80,8 @@ fn start_cluster(binary: &Path, variant: &Path) -> Result<Server> {
 }
 
 fn start(binary: &Path, variant: &Path, name: &str, more: &[&str]) -> Result<Server> {
-    let mut command = Command::new(binary);
-    command
-        .args([
-            "server",
-            "--serf-lan-port",
-            "0",
-            "--serf-wan-port",
-            "0",
-            "--server-port",
-            "0",
-            "--grpc-port",
-            "0",
-            "--grpc-tls-port",
-            "0",
-            "--admin-port",
-            "-1",
-            "--json",
-            "--config-file",
-        ])
-        .arg(variant)
-        .args(more);
+    let mut command = command(binary);
+    command.arg("server").args(COMMON_FLAGS.split_whitespace()).arg("--config-file").arg(variant).args(more);
     let data = (name == CLUSTER).then(TempDir::new).transpose()?;
     match &data {
         Some(data) => command.arg("--data-dir").arg(data.path()),
@@ -143,40 +90,16 @@ fn start(binary: &Path, variant: &Path, name: &str, more: &[&str]) -> Result<Ser
     if let Some(golden) = variant.parent().and_then(Path::parent) {
         command.current_dir(golden); // a variant names its certificates relative to here
     }
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().with_context(|| format!("starting {command:?}"))?;
-    let log = Log::default();
-    let (heard, listening) = mpsc::channel();
-    if let Some(output) = child.stdout.take() {
-        let log = log.clone();
-        follow(output, move |line| {
-            if let Some(addresses) = announced(&line) {
-                let _ = heard.send(addresses);
-            }
-            log.keep(line);
-        });
+    let mut process = Process::start(&mut command).with_context(|| format!("starting {command:?}"))?;
+    let line = process.next_line().map_err(|error| anyhow!("the server for {name} did not start: {error}"))?;
+    let (target, gossip) = announced(&line).with_context(|| format!("the server for {name} has no address: {line}"))?;
+    let mut server = Server { target: target.for_variant(name), gossip, process, others: Vec::new(), _data: data };
+    if more.contains(&"dc2") {
+        server.target.dc = "dc2".into();
     }
-    if let Some(output) = child.stderr.take() {
-        let log = log.clone();
-        follow(output, move |line| log.keep(line));
-    }
-    let target = Target::at(([127, 0, 0, 1], 0).into());
-    let mut server = Server { target, gossip: Gossip::default(), child, log, others: Vec::new(), _data: data };
-    let told = listening.recv_timeout(START_TIMEOUT).map_err(|_| anyhow!("it did not say where it listens"));
-    let ready = told.and_then(|(target, gossip)| {
-        server.target = target.for_variant(name);
-        if more.contains(&"dc2") {
-            server.target.dc = "dc2".into();
-        }
-        server.gossip = gossip;
-        server.target.wait_ready()
-    });
+    let ready = server.target.wait_ready();
     ready.with_context(|| format!("the server for {name} did not start; its last words:\n{}", server.last_words()))?;
     Ok(server)
-}
-
-fn follow(output: impl std::io::Read + Send + 'static, mut each: impl FnMut(String) + Send + 'static) {
-    thread::spawn(move || BufReader::new(output).lines().map_while(std::result::Result::ok).for_each(&mut each));
 }
 
 /// The target in a line like `{"listening":{"rpc":"127.0.0.1:8300"}}`, and the addresses in the gossip pools.
@@ -195,7 +118,7 @@ fn announced(line: &str) -> Option<(Target, Gossip)> {
 /// # Errors
 /// The binary does not print a JSON list of names.
 pub fn served_names(binary: &Path) -> Result<Vec<String>> {
-    let output = Command::new(binary).args(["rpc", "list", "--served", "--json"]).output()?;
+    let output = command(binary).args(["rpc", "list", "--served", "--json"]).output()?;
     if !output.status.success() {
         bail!("rpc list --served --json: {}", String::from_utf8_lossy(&output.stderr));
     }

@@ -1,19 +1,13 @@
 //! The agents of a test.
-use std::{
-    env, fs,
-    path::PathBuf,
-    process::{Child, Command},
-    sync::LazyLock,
-    time::Duration,
-};
+use std::{env, fs, path::PathBuf, process::Command, sync::LazyLock, time::Duration};
 
 use proconsul_http_client::Stream;
 use proconsul_mesh::{Agent, Mesh};
-pub(crate) use proconsul_testkit::{PATIENCE, ReservedPort, until};
-use proconsul_testkit::{built_program, ensure_seeded};
+pub(crate) use proconsul_testkit::{PATIENCE, Process, ReservedPort, until};
+use proconsul_testkit::{built_program, command, ensure_seeded};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use tempfile::{NamedTempFile, TempDir};
+use tempfile::TempDir;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,
@@ -25,19 +19,11 @@ static PROGRAM: LazyLock<PathBuf> =
     LazyLock::new(|| env::var_os("PROCONSUL_BIN").map_or_else(|| built_program("proconsul"), PathBuf::from));
 
 pub(crate) static IS_CONSUL: LazyLock<bool> = LazyLock::new(|| {
-    !String::from_utf8_lossy(&Command::new(&*PROGRAM).arg("version").output().unwrap().stdout).contains("proconsul")
+    !String::from_utf8_lossy(&command(&*PROGRAM).arg("version").output().unwrap().stdout).contains("proconsul")
 });
 
 pub(crate) fn is_scenario() -> bool {
     env::var_os("PROCONSUL_MESH_SCENARIO").is_some()
-}
-
-pub(crate) fn remove_variables(command: &mut Command, prefixes: &[&str]) {
-    for (name, _) in env::vars_os() {
-        if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
-            command.env_remove(name);
-        }
-    }
 }
 
 /// Checks a condition for longer than a server waits before it believes that its token is rejected.
@@ -51,33 +37,6 @@ pub(crate) async fn throughout(what: &str, mut condition: impl AsyncFnMut() -> b
 pub(crate) fn soon<T>(event: impl Future<Output = T>) -> impl Future<Output = T> {
     let event = Box::pin(event);
     async { tokio::time::timeout(PATIENCE, event).await.expect("the event comes") }
-}
-
-/// A process that is killed when it is dropped. A test that fails prints its output.
-pub(crate) struct Process {
-    pub(crate) child: Child,
-    log: NamedTempFile,
-}
-
-impl Process {
-    pub(crate) fn start(command: &mut Command) -> Self {
-        let log = NamedTempFile::new().unwrap();
-        let output = || log.as_file().try_clone().unwrap();
-        Self { child: command.stdout(output()).stderr(output()).spawn().unwrap(), log }
-    }
-
-    pub(crate) fn output(&self) -> String {
-        fs::read_to_string(self.log.path()).unwrap_or_default()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ended = (self.child.kill(), self.child.wait());
-        if std::thread::panicking() {
-            eprintln!("---- process {}\n{}", self.child.id(), self.output());
-        }
-    }
 }
 
 /// Sends a request whose head lacks only its last lines, and returns the status and the body.
@@ -145,7 +104,7 @@ impl Node {
     pub(crate) fn spawn(&mut self) {
         let file = self.folder.path().join("config.json");
         fs::write(&file, self.config.to_string()).unwrap();
-        self.process = Some(Process::start(self.command().args(["agent", "-config-file"]).arg(file)));
+        self.process = Some(Process::start(self.command().args(["agent", "-config-file"]).arg(file)).unwrap());
     }
 
     pub(crate) async fn start(&mut self) {
@@ -192,8 +151,7 @@ impl Node {
     }
 
     pub(crate) fn command(&self) -> Command {
-        let mut command = Command::new(&*PROGRAM);
-        remove_variables(&mut command, &["CONSUL_"]);
+        let mut command = command(&*PROGRAM);
         command.envs(self.variables(ROOT));
         command
     }

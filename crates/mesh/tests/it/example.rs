@@ -1,10 +1,8 @@
 //! `examples/billing.rs`, as processes.
-use std::process::Command;
-
-use proconsul_testkit::built_program;
+use proconsul_testkit::{built_program, command};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::datacenter::{Datacenter, Process, is_scenario, remove_variables, until};
+use crate::datacenter::{Datacenter, Process, is_scenario, until};
 
 #[tokio::test]
 #[ignore = "needs time"]
@@ -12,15 +10,14 @@ async fn billing_serves_shop_leaves_at_a_signal_and_turns_critical_when_it_is_ki
     let program = built_program("examples/billing");
     let datacenter = Datacenter::start().await;
     let command = async |service, argument| {
-        let mut command = Command::new(&program);
-        remove_variables(&mut command, &["CONSUL_"]);
+        let mut command = command(&program);
         command.arg(argument).envs(datacenter.local.variables(&datacenter.token(service).await));
         command
     };
     let mut serve = command("billing", "serve").await;
     let mut call = command("shop", "call").await;
 
-    let mut server = Process::start(&mut serve);
+    let mut server = Process::start(&mut serve).unwrap();
     datacenter.lists("billing", &["passing"]).await;
     let denied = call.output().unwrap();
     assert!(
@@ -35,7 +32,7 @@ async fn billing_serves_shop_leaves_at_a_signal_and_turns_critical_when_it_is_ki
     assert!(server.child.wait().unwrap().success());
     datacenter.lists("billing", &[]).await;
 
-    let killed = Process::start(&mut serve);
+    let killed = Process::start(&mut serve).unwrap();
     datacenter.lists("billing", &["passing"]).await;
     drop(killed);
     datacenter.lists("billing", &["critical"]).await;
@@ -47,10 +44,9 @@ async fn billing_serves_shop_leaves_at_a_signal_and_turns_critical_when_it_is_ki
 #[tokio::test]
 async fn a_second_signal_ends_a_stop_that_waits() {
     let datacenter = Datacenter::start().await;
-    let mut serve = Command::new(built_program("examples/billing"));
-    remove_variables(&mut serve, &["CONSUL_"]);
+    let mut serve = command(built_program("examples/billing"));
     serve.arg("serve").envs(datacenter.local.variables(&datacenter.token("billing").await));
-    let mut server = Process::start(&mut serve);
+    let mut server = Process::start(&mut serve).unwrap();
     until("billing serves", async || server.output().contains("billing serves at")).await;
     datacenter.lists("billing", &["passing"]).await;
 

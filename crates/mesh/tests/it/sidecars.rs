@@ -66,7 +66,7 @@ impl Envoy {
             "--drain-time-s",
             "1",
         ]);
-        Self { _process: Process::start(&mut command), _admin: admin }
+        Self { _process: Process::start(&mut command).unwrap(), _admin: admin }
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 use proconsul_methods::AnyMethod;
 use serde_json::{Value, json};
 
-use crate::support::{self, Refusing, Running, code, err, out, proconsul, run};
+use crate::support::{Refusing, Running, code, err, out, proconsul, run};
 
 const FEATURES: &str = "hashicorp.consul.dataplane.DataplaneService.GetSupportedDataplaneFeatures";
 const WATCH: &str = "hashicorp.consul.serverdiscovery.ServerDiscoveryService.WatchServers";
@@ -70,7 +70,7 @@ fn a_stream_is_a_line_for_each_message() {
     let one = call(WATCH, &["--grpc", &grpc, "--count", "1"]);
     assert_eq!(reply(&one)["servers"].as_array().map(Vec::len), Some(1));
 
-    let mut child = Command::new(support::BINARY)
+    let mut child = proconsul()
         .args(["rpc", "call", WATCH, "--grpc", &grpc])
         .stdout(Stdio::piped())
         .spawn()

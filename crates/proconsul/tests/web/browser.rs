@@ -232,3 +232,9 @@ fn deliver(output: impl Read + Send + 'static, inboxes: Arc<Mutex<Inboxes>>) -> 
     });
     closed
 }
+
+fn lines(output: impl Read + Send + 'static) -> Receiver<String> {
+    let (heard, lines) = mpsc::channel();
+    thread::spawn(move || BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| heard.send(line)));
+    lines
+}

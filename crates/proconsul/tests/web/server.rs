@@ -1,19 +1,14 @@
 //! The proconsul binary, with an admin listener on a port that the operating system chooses.
-use std::{
-    io::{BufRead, BufReader, Read},
-    process::{Child, Command, Stdio},
-    sync::mpsc::{self, Receiver},
-    thread,
-};
-
+use proconsul_testkit::{Process, command};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::PROMPTLY;
+const COMMON_FLAGS: &str = "--json --server-port 0 --grpc-port -1 --grpc-tls-port -1 --admin-port 0 --serf-lan-port 0 \
+                            --serf-wan-port 0";
 
 /// Running server; killed when dropped.
 pub(crate) struct Server {
-    child: Child,
+    _process: Process,
     /// Address of the server port.
     pub(crate) rpc: String,
     /// URL of the admin page.
@@ -38,40 +33,14 @@ impl Server {
     }
 
     pub(crate) fn start_with(more: &[&str], data: Option<TempDir>) -> Self {
-        let mut child = Command::new(crate::binary())
-            .args([
-                "server",
-                "--server-port",
-                "0",
-                "--grpc-tls-port",
-                "-1",
-                "--grpc-port",
-                "-1",
-                "--admin-port",
-                "0",
-                "--serf-lan-port",
-                "0",
-                "--serf-wan-port",
-                "0",
-                "--json",
-            ])
-            .args(more)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("it starts");
-        let output = lines(child.stdout.take().expect("it is piped"));
-        let log = lines(child.stderr.take().expect("it is piped"));
-        let Ok(line) = output.recv_timeout(PROMPTLY) else {
-            let _ended = child.kill();
-            panic!("the server did not start:\n{}", log.iter().collect::<Vec<_>>().join("\n"));
-        };
-        thread::spawn(move || log.iter().count()); // discards later output, which would fill the pipe
+        let mut command = command(crate::binary());
+        let mut process =
+            Process::start(command.arg("server").args(COMMON_FLAGS.split_whitespace()).args(more)).unwrap();
+        let line = process.next_line().unwrap_or_else(|error| panic!("{error}"));
         let line: Value = serde_json::from_str(&line).expect("a line of JSON");
         let text = |value: &Value| value.as_str().unwrap_or_else(|| panic!("not told: {line}")).to_owned();
         Self {
-            child,
+            _process: process,
             rpc: text(&line["listening"]["rpc"]),
             page: format!("http://{}/", text(&line["listening"]["admin"])),
             token: match line["admin_token_file"].as_str() {
@@ -82,17 +51,4 @@ impl Server {
             _data: data,
         }
     }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ended = self.child.kill();
-        let _status = self.child.wait();
-    }
-}
-
-pub(crate) fn lines(output: impl Read + Send + 'static) -> Receiver<String> {
-    let (heard, lines) = mpsc::channel();
-    thread::spawn(move || BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| heard.send(line)));
-    lines
 }

@@ -4,11 +4,11 @@ use std::{
     fs,
     net::SocketAddr,
     path::Path,
-    process::{Child, Command, Stdio},
     thread::sleep,
     time::{Duration, Instant},
 };
 
+use proconsul_testkit::{Process, command};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -40,7 +40,7 @@ pub(crate) enum Role {
 /// A node that is killed when this is dropped.
 pub(crate) struct Agent {
     /// The node, and the server behind it if it is a client agent.
-    children: Vec<Child>,
+    children: Vec<Process>,
     pub(crate) http: SocketAddr,
     /// Its ports and its directory, by their names in scenarios.
     pub(crate) variables: BTreeMap<String, String>,
@@ -55,10 +55,10 @@ pub(crate) fn fill(text: &str, variables: &BTreeMap<String, String>) -> String {
 
 /// Waits until a server has announced itself as the leader, which it does before it reconciles the members. An agent that joins later
 /// ignores the announcement, and so schedules no full sync for it. [`Agent::start`] reports a server that ends or never gets there.
-fn await_announcement(server: &mut Child, log: &Path) {
+fn await_announcement(server: &mut Process, log: &Path) {
     let began = Instant::now();
     let has_announced = || fs::read_to_string(log).is_ok_and(|log| log.contains("state is in the catalog now"));
-    while !has_announced() && server.try_wait().unwrap().is_none() && began.elapsed() < START_LIMIT {
+    while !has_announced() && server.child.try_wait().unwrap().is_none() && began.elapsed() < START_LIMIT {
         sleep(POLL_INTERVAL);
     }
 }
@@ -69,7 +69,7 @@ impl Agent {
         let mut log = String::new();
         for _ in 0..START_ATTEMPTS {
             let (mut agent, began) = (Self::spawn(binary, scenario, role), Instant::now());
-            while agent.children.iter_mut().all(|child| child.try_wait().unwrap().is_none()) {
+            while agent.children.iter_mut().all(|node| node.child.try_wait().unwrap().is_none()) {
                 let unsettled = || (role == Role::Client && agent.has_sync_pending()).then_some("the log");
                 // A request that arrives during a sync is logged just after it, so the log is read twice.
                 match unsettled().or_else(|| agent.missing(scenario)).or_else(unsettled) {
@@ -107,19 +107,14 @@ impl Agent {
         let mut configs: Vec<Value> = std::iter::once(base).chain(configs).collect();
         let log = fs::File::create(directory.path().join("log")).unwrap();
         let start = |name: &str, configs: &[Value]| {
-            let mut command = Command::new(binary);
+            let mut command = command(binary);
             command.arg("agent");
             for (index, config) in configs.iter().enumerate() {
                 let file = directory.path().join(format!("{name}{index}.json"));
                 fs::write(&file, config.to_string()).unwrap();
                 command.arg("-config-file").arg(file);
             }
-            command
-                .stdin(Stdio::null())
-                .stdout(log.try_clone().unwrap())
-                .stderr(log.try_clone().unwrap())
-                .spawn()
-                .unwrap()
+            Process::writing_to(&mut command, &log).unwrap()
         };
         let mut children = Vec::new();
         if role == Role::Client {
@@ -173,14 +168,5 @@ impl Agent {
 
     fn log(&self) -> String {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
-    }
-}
-
-impl Drop for Agent {
-    fn drop(&mut self) {
-        for child in &mut self.children {
-            let _ended_already = child.kill();
-            let _ = child.wait();
-        }
     }
 }

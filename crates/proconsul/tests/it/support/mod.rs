@@ -2,19 +2,18 @@
 #![allow(dead_code, reason = "each test file uses its own part")]
 use std::{
     fmt::Debug,
-    io::{BufRead, BufReader, Read},
     net::SocketAddr,
     path::Path,
     process::{Child, Command, ExitStatus, Output, Stdio},
     sync::{
         atomic::{AtomicUsize, Ordering},
-        mpsc::{Receiver, RecvTimeoutError, channel},
+        mpsc::RecvTimeoutError,
     },
     thread,
     time::{Duration, Instant},
 };
 
-use proconsul_testkit::PATIENCE;
+use proconsul_testkit::Process;
 pub(crate) use proconsul_testkit::{ReservedPort, until_blocking as eventually};
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use serde_json::Value;
@@ -52,22 +51,7 @@ const DEFAULT_PORTS: [u16; 8] = [8300, 8301, 8302, 8310, 8500, 8502, 8503, 8600]
 
 /// A command to be completed with arguments.
 pub(crate) fn proconsul() -> Command {
-    let mut command = Command::new(BINARY);
-    command.stdin(Stdio::null());
-    for name in [
-        "RUST_LOG",
-        "CONSUL_HTTP_ADDR",
-        "CONSUL_HTTP_SSL",
-        "CONSUL_HTTP_TOKEN",
-        "CONSUL_HTTP_TOKEN_FILE",
-        "CONSUL_INTRO_TOKEN",
-        "PROCONSUL_ADMIN",
-        "PROCONSUL_ADMIN_TOKEN",
-        "PROCONSUL_MIXED_CLUSTER_ROLE",
-    ] {
-        command.env_remove(name);
-    }
-    command
+    proconsul_testkit::command(BINARY)
 }
 
 /// Runs to the end.
@@ -137,12 +121,11 @@ pub(crate) fn err(output: &Output) -> String {
 
 /// A running server, killed when the test ends.
 pub(crate) struct Running {
-    child: Child,
+    process: Process,
     /// Address of the server port; for a client agent, of its gossip port.
     pub(crate) address: SocketAddr,
     /// The first line that it printed.
     pub(crate) announced: Value,
-    log: Receiver<String>,
 }
 
 impl Running {
@@ -179,18 +162,12 @@ impl Running {
 
     /// A command that becomes a server, which prints JSON.
     pub(crate) fn of(command: &mut Command) -> Self {
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().expect("the command starts");
-        let printed = lines(child.stdout.take().expect("asked for above"));
-        let log = lines(child.stderr.take().expect("asked for above"));
-        let Ok(line) = printed.recv_timeout(PATIENCE) else {
-            let _ended = child.kill();
-            panic!("it says nothing; its log: {:?}", log.iter().collect::<Vec<_>>());
-        };
+        let mut process = Process::start(command).expect("the command starts");
+        let line = process.next_line().unwrap_or_else(|error| panic!("{error}"));
         let announced: Value = serde_json::from_str(&line).expect("the first line is JSON");
         let address = ["rpc", "serf_lan"].iter().find_map(|port| announced["listening"][port].as_str());
         let address = address.expect("it says where it listens");
-        let running = Self { address: address.parse().expect("an address"), announced, child, log };
+        let running = Self { address: address.parse().expect("an address"), announced, process };
         for (name, address) in running.announced["listening"].as_object().expect("a map") {
             let address = address.as_str().and_then(|text| text.parse::<SocketAddr>().ok());
             let is_default = address.is_some_and(|address| DEFAULT_PORTS.contains(&address.port()));
@@ -201,7 +178,7 @@ impl Running {
 
     /// Its process's number.
     pub(crate) fn id(&self) -> u32 {
-        self.child.id()
+        self.process.child.id()
     }
 
     /// Sends it a signal, by the name that kill(1) knows. After `STOP`, it waits until all threads have stopped.
@@ -210,7 +187,7 @@ impl Running {
         assert!(status.expect("kill(1) is there").success());
         if name == "STOP" {
             // The other threads keep serving until the thread that has the signal gets a core.
-            waitid(WaitId::Pid(Pid::from_child(&self.child)), WaitIdOptions::STOPPED).expect("it is running");
+            waitid(WaitId::Pid(Pid::from_child(&self.process.child)), WaitIdOptions::STOPPED).expect("it is running");
         }
     }
 
@@ -218,7 +195,7 @@ impl Running {
     pub(crate) fn ended(&mut self, within: Duration) -> ExitStatus {
         let start = Instant::now();
         loop {
-            if let Some(status) = self.child.try_wait().expect("it is ours") {
+            if let Some(status) = self.process.child.try_wait().expect("it is ours") {
                 return status;
             }
             assert!(start.elapsed() < within, "it has not ended within {within:?}");
@@ -230,7 +207,7 @@ impl Running {
     pub(crate) fn logged(&self, text: &str) -> String {
         let deadline = Instant::now() + PROMPTLY;
         loop {
-            match self.log.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+            match self.process.log().recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(line) if line.contains(text) => return line,
                 Ok(_) => {}
                 Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => panic!("no log line has {text:?}"),
@@ -240,12 +217,12 @@ impl Running {
 
     /// The remaining lines of its log. It waits until the server has exited.
     pub(crate) fn rest_of_log(&self) -> String {
-        Vec::from_iter(&self.log).join("\n")
+        Vec::from_iter(self.process.log().iter()).join("\n")
     }
 
     /// Log lines since the last call.
     pub(crate) fn log_lines(&self) -> Vec<String> {
-        self.log.try_iter().collect()
+        self.process.log().try_iter().collect()
     }
 
     /// `rpc call` to it.
@@ -282,23 +259,4 @@ impl Running {
             .spawn()
             .expect("the binary runs")
     }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ended_already = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-fn lines(from: impl Read + Send + 'static) -> Receiver<String> {
-    let (sender, receiver) = channel();
-    thread::spawn(move || {
-        for line in BufReader::new(from).lines().map_while(Result::ok) {
-            if sender.send(line).is_err() {
-                return;
-            }
-        }
-    });
-    receiver
 }

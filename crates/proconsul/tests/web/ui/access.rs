@@ -76,6 +76,6 @@ pub(super) fn records_are_made_and_a_refusal_names_the_permission(user: &mut Use
     let own: serde_json::Value = serde_json::from_slice(&own).unwrap();
     setting.server.bytes(&format!("DELETE /v1/acl/token/{}", own["AccessorID"].as_str().unwrap()), b"");
     user.see("Your token was revoked or has expired");
-    let leak = setting.agent().log.try_iter().find(|line| line.contains(secret) || line.contains(MANAGEMENT));
+    let leak = setting.agent().process.log().try_iter().find(|line| line.contains(secret) || line.contains(MANAGEMENT));
     assert_eq!(leak, None);
 }

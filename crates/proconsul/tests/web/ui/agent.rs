@@ -2,16 +2,15 @@
 use std::{
     io::{Read, Write},
     net::TcpStream,
-    process::{Child, Command, Stdio},
-    sync::mpsc::Receiver,
     thread,
     time::{Duration, Instant},
 };
 
+use proconsul_testkit::{Process, command};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{PROMPTLY, server::lines};
+use crate::PROMPTLY;
 
 pub(super) const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
 
@@ -28,11 +27,10 @@ const COMMON_FLAGS: &str = "--json --ui --bind 127.0.0.1 --http-port 0 --dns-por
 
 /// A running agent; killed when dropped.
 pub(super) struct Agent {
-    child: Child,
+    pub(super) process: Process,
     pub(super) http: String,
     pub(super) gossip: String,
     pub(super) wan_gossip: String,
-    pub(super) log: Receiver<String>,
     _data: TempDir,
 }
 
@@ -54,25 +52,14 @@ impl Agent {
 
     fn start(name: &str, flags: &[&str]) -> Self {
         let data = TempDir::new().unwrap();
-        let mut child = Command::new(crate::binary())
-            .args(["agent", "--node", name, "--data-dir"])
-            .arg(data.path())
-            .args(COMMON_FLAGS.split_whitespace())
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let (output, log) = (lines(child.stdout.take().unwrap()), lines(child.stderr.take().unwrap()));
-        let Ok(line) = output.recv_timeout(PROMPTLY) else {
-            let _ended = child.kill();
-            panic!("{name} did not start:\n{}", log.iter().collect::<Vec<_>>().join("\n"));
-        };
+        let mut command = command(crate::binary());
+        command.args(["agent", "--node", name, "--data-dir"]).arg(data.path());
+        let mut process = Process::start(command.args(COMMON_FLAGS.split_whitespace()).args(flags)).unwrap();
+        let line = process.next_line().unwrap_or_else(|error| panic!("{name}: {error}"));
         let line: Value = serde_json::from_str(&line).unwrap();
         let [http, gossip, wan_gossip] = ["http", "serf_lan", "serf_wan"]
             .map(|port| line["listening"][port].as_str().unwrap_or_default().to_owned());
-        Self { child, http, gossip, wan_gossip, log, _data: data }
+        Self { process, http, gossip, wan_gossip, _data: data }
     }
 
     /// Sends a request such as `GET /v1/kv/a`, and returns the status and the body of the response.
@@ -114,12 +101,5 @@ impl Agent {
             assert!(Instant::now() < deadline, "{path} never has {text}: {status} {body}");
             thread::sleep(Duration::from_millis(50));
         }
-    }
-}
-
-impl Drop for Agent {
-    fn drop(&mut self) {
-        let _ended = self.child.kill();
-        let _status = self.child.wait();
     }
 }
