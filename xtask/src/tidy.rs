@@ -1,7 +1,7 @@
 //! `cargo xtask tidy`: checks rules about the workspace that no compiler or lint checks. Each complaint names the fault and its
 //! remedy.
 mod budgets; // the packages that a crate costs a program
-mod code_map; // the code map in ARCHITECTURE.md, compared with the crates
+mod code_map; // the map in crates/README.md, compared with the crates
 mod cores; // protocol crates without a runtime
 mod examples; // examples of builder methods, and Rust blocks in the manual
 mod families; // crates that stay out of each other's builds
@@ -25,7 +25,7 @@ use crate::metadata::{self, Package};
 const USAGE: &str = "\
 cargo xtask tidy
 
-Checks the layers and families of the crates, their rows in ARCHITECTURE.md and their budgets of packages,
+Checks the layers and families of the crates, their rows in crates/README.md and their budgets of packages,
 that the router's modules import in one direction, that cores need no tokio, that tests turn on no further
 features of dependencies, the lengths of source files, that CI builds and runs every test, that a crate has one
 binary of integration tests, and that no file has a path of one machine.

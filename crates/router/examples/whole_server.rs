@@ -1,6 +1,22 @@
 //! A complete server and its client. One port with mutual TLS serves net/rpc, gRPC and a web page.
 //!
-//! `cargo run -p proconsul-router --example whole_server` starts both, and lets two clients call.
+//! `cargo run -p proconsul-router --example whole_server` starts both, and lets two clients call. Outside
+//! this repository, it needs these dependencies:
+//!
+//! ```toml
+//! [dependencies]
+//! axum = "0.8"
+//! proconsul-mux = { path = "../proconsul/crates/mux", features = ["axum", "tonic"] }
+//! proconsul-netrpc = { path = "../proconsul/crates/netrpc" }
+//! proconsul-router = { path = "../proconsul/crates/router" }
+//! tokio = { version = "1", features = ["full"] }
+//! tonic = "0.14"
+//! tonic-health = "0.14"
+//! ```
+//!
+//! The client here calls only net/rpc. Call gRPC with tonic or `proconsul-rpc`: the channels of `Client::router` begin with
+//! Consul's type byte 8, for which this port has no route. `proconsul-rpc` sends the byte 3 before TLS on net/rpc, so
+//! for its service traits and calls by name, add `tls_after_byte(3)` to the port.
 use std::{error::Error, net::SocketAddr, sync::Arc};
 
 use proconsul_mux::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};

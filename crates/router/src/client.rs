@@ -150,6 +150,9 @@ impl Client {
     }
 
     /// Returns the router below, for its pool and its gRPC channels. It probes failed servers for as long as this client lives.
+    ///
+    /// Those channels begin each connection with Consul's type byte 8, so they reach only a server port such as Consul's.
+    /// Call any other gRPC server with `proconsul-rpc` or tonic.
     pub fn router(&self) -> &Router {
         &self.0.router
     }
