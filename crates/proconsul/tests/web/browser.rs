@@ -21,7 +21,7 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{PROMPTLY, page::Page, server::lines};
+use crate::{PROMPTLY, page::Page};
 
 /// Names of the browser's binary.
 const NAMES: [&str; 5] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome"];
