@@ -105,6 +105,8 @@ pub struct RequestParts<'a> {
     pub metadata: &'a Metadata,
     /// `Arguments` and `Streams`.
     pub form: Form,
+    /// The server is a user's service, so `Metadata` gets the baggage of the current trace.
+    pub passes_baggage: bool,
 }
 
 impl<'a> RequestParts<'a> {
@@ -121,6 +123,7 @@ impl<'a> RequestParts<'a> {
             token: None,
             metadata: Metadata::NONE,
             form,
+            passes_baggage: false,
         }
     }
 
@@ -137,6 +140,19 @@ impl<'a> RequestParts<'a> {
             metadata: Some(self.metadata),
             form: self.form,
         };
+        // The caller's own baggage wins, and inherited baggage must not make the header too long for the server.
+        if let Some(baggage) = trace.as_ref().and_then(|trace| trace.baggage()).filter(|_| self.passes_baggage)
+            && self.metadata.values(proconsul_trace::BAGGAGE_KEY).next().is_none()
+        {
+            let (start, mut metadata) = (out.len(), self.metadata.clone());
+            metadata.push(proconsul_trace::BAGGAGE_KEY, baggage);
+            let additions = Written { metadata: Some(&metadata), ..additions };
+            write_header_with_additions(out, self.method, seq, self.timeout, additions);
+            if out.len() - start <= HEADER_BYTES_MAX {
+                return;
+            }
+            out.truncate(start);
+        }
         write_header_with_additions(out, self.method, seq, self.timeout, additions);
     }
 }

@@ -321,6 +321,9 @@ impl Inner {
 
     async fn dial(&self, to: &Peer, must_answer: bool, place: OwnedSemaphorePermit) -> Dialled {
         let session = self.within(to, self.connect.connect(to)).await?;
+        if let Some(session) = session.as_rpc_session() {
+            session.passes_baggage.store(self.greets, std::sync::atomic::Ordering::Relaxed);
+        }
         if must_answer {
             let began = Instant::now();
             let greeting = async {

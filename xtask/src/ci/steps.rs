@@ -37,7 +37,7 @@ pub(super) enum How {
 }
 
 /// The programs that the ignored tests need. Some also need root. `tidy/ignored_tests.rs` lists the allowed reasons.
-const TEST_TOOLS: &str = "python_msgpack manual_tools envoy moto vault browser tini openssl script";
+const TEST_TOOLS: &str = "python_msgpack manual_tools envoy moto vault browser tini tinyproxy openssl script";
 
 /// Every test but those with Go peers, which the step `interop` builds and runs.
 const ALL_TESTS: &str = "cargo test --workspace --locked --no-fail-fast -- --include-ignored --skip _with_go_peers";

@@ -266,6 +266,7 @@ where
         let parent = TraceParent::parse(additions.traceparent.as_ref()?)?;
         let context =
             proconsul_trace::Context::remote(parent, additions.wants_hops).with_state(additions.tracestate.as_deref());
+        let context = context.with_baggage(additions.metadata.values(proconsul_trace::BAGGAGE_KEY));
         if let Some(hops) = context.hops() {
             self.asked_hops.insert((stream, seq), Arc::clone(hops));
         }

@@ -103,6 +103,7 @@ impl<'a> CallExtras<'a> {
         request.continuation = self.payloads.continuation(is_compact);
         request.token = self.token;
         request.metadata = self.metadata;
+        request.passes_baggage = true;
         Ok(request)
     }
 

@@ -74,6 +74,8 @@ pub struct RpcSession {
     /// A caller outside a router has given the server up.
     is_given_up: AtomicBool,
     is_compact: AtomicBool,
+    /// The server is a user's service, and not Consul.
+    pub(super) passes_baggage: AtomicBool,
     idle_streams_max: usize,
     token: Option<Arc<Secret>>,
     /// See [`checking_port`](Self::checking_port).
@@ -114,6 +116,7 @@ impl RpcSession {
             calls,
             is_given_up: AtomicBool::new(false),
             is_compact: AtomicBool::new(false),
+            passes_baggage: AtomicBool::new(false),
             idle_streams_max: options.idle_streams_max,
             token: None,
             checked_server: None,
@@ -226,6 +229,7 @@ impl RpcSession {
             None => RequestParts::new(call.method, RequestBody::Plain(call.body)),
         };
         (request.timeout, request.caller) = (call.timeout, call.caller);
+        request.passes_baggage = self.passes_baggage.load(Relaxed);
         let mut progress = self.calls.begin();
         let client = progress.stream.client(&self.control, self.token.as_ref());
         if let RequestBody::Payload(payload) = request.body {

@@ -300,6 +300,8 @@ impl ServerBuilder {
     /// Listens on `host:port` or `unix://PATH`, and returns the running server. Unlike tonic's `serve`, it returns as soon as the listener
     /// is open.
     ///
+    /// As in Go, and unlike in tonic, `0.0.0.0` also listens on IPv6, so a firewall has to cover both.
+    ///
     /// Port 0 selects a free port. The file of a Unix socket must not exist yet, and is removed when the server stops.
     ///
     /// ```
