@@ -420,6 +420,7 @@ impl ClientBuilder {
     }
 
     /// Sets the load-balancing policy for gRPC and net/rpc. The default, [`Balance::StickyWrites`], balances only repeatable calls.
+    /// The others stay with one server, and do not reach added servers. For a stateless service, set [`Balance::LeastRequest`].
     ///
     /// ```
     /// use proconsul_rpc::{Balance, Client};
