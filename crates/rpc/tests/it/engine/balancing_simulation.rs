@@ -152,10 +152,16 @@ struct Run {
 }
 
 fn run(seed: u64, bug: Option<Bug>) -> Result<(), Violation> {
+    run_under(None, seed, bug)
+}
+
+/// `balance` takes the place of the policy that the seed picks.
+fn run_under(balance: Option<Balance>, seed: u64, bug: Option<Bug>) -> Result<(), Violation> {
     // The client takes its own seeds from this thread's generator.
     proconsul_testkit::seed(seed);
     let mut random = Rng::with_seed(seed);
-    let plan = Plan::new(&mut random);
+    let mut plan = Plan::new(&mut random);
+    plan.balance = balance.unwrap_or(plan.balance);
     // Each kind of call is absent from about half of the runs, and may dominate the others.
     let kinds = [(Ask::Hit, 10), (Ask::Miss, 40), (Ask::Denial, 10), (Ask::Upload, 2), (Ask::Stream, 2)];
     let mut mix = vec![Ask::Hit];
@@ -352,7 +358,7 @@ fn calls_keep_their_invariants() {
 /// In this run, each call first picks a server that is down but not yet left out.
 #[test]
 fn retries_do_not_distort_the_shares_of_priorities() {
-    assert_eq!(run(7879, None), Ok(()));
+    assert_eq!(run_under(Some(Balance::LatencyAndLoad), 7879, None), Ok(()));
 }
 
 /// In these runs most calls are denied, so a second faulty server is ejected long after the first.
@@ -364,12 +370,14 @@ fn a_failing_server_does_not_inherit_the_turns_of_an_ejected_one() {
 /// In this run a server hangs, and so has no fault yet while two others are ejected.
 #[test]
 fn a_hanging_server_does_not_inherit_the_turns_of_ejected_ones() {
-    assert_eq!(run(107208, None), Ok(()));
+    for balance in [Balance::LatencyAndLoad, Balance::LeastRequest] {
+        assert_eq!(run_under(Some(balance), 107208, None), Ok(()));
+    }
 }
 
 #[test]
 fn streams_with_late_headers_do_not_make_a_responding_server_look_slow() {
-    assert_eq!([9709, 15993].map(|seed| run(seed, None)), [Ok(()), Ok(())]);
+    assert_eq!([9709, 15993].map(|seed| run_under(Some(Balance::LatencyAndLoad), seed, None)), [Ok(()), Ok(())]);
 }
 
 /// The search for each bug begins at the seed that found it last time, and goes on through all others. If a change
