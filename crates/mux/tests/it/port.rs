@@ -171,7 +171,7 @@ async fn a_source_that_fails_for_ever_does_not_spin() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stalled_handshake_gives_way_to_a_later_connection_of_its_address_alone() {
-    let (arrivals, mut queue) = tokio::sync::mpsc::unbounded_channel();
+    let (arrivals, mut queue) = tokio::sync::mpsc::channel(1);
     let accepts = futures_util::stream::poll_fn(move |cx| queue.poll_recv(cx));
     let mut port = Port::new(Source::from_accepts(accepts)).connections_per_client(1);
     let mut route = port.route("own", [Byte(1)]);
@@ -179,7 +179,7 @@ async fn a_stalled_handshake_gives_way_to_a_later_connection_of_its_address_alon
     let dial = async |host: u8, first: &[u8]| {
         let (mut client, server) = duplex(4096);
         client.write_all(first).await.unwrap();
-        arrivals.send(Ok((server, ([192, 0, 2, host], 1).into()))).unwrap();
+        arrivals.try_send(Ok((server, ([192, 0, 2, host], 1).into()))).unwrap();
         sleep(SECOND).await;
         client
     };
