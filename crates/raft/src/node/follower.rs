@@ -149,7 +149,9 @@ impl Node {
         if let (Outcome::Success, Some(commit)) = (&outcome, whole) {
             let mut state = self.state();
             state.catch_up_to.get_or_insert(commit.index);
-            state.current_at = Some(began);
+            if !state.holds_snapshot_back() {
+                state.current_at = Some(began);
+            }
         }
         if !is_empty {
             self.metrics.append_time.record(elapsed_ms(began));

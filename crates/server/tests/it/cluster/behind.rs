@@ -1,4 +1,6 @@
 //! A follower that holds a snapshot back, as a slow follower of a Consul leader does without limit.
+use std::time::{Duration, Instant};
+
 use proconsul_client::{
     Transport,
     grpc::{GrpcChannel, GrpcOptions},
@@ -51,8 +53,7 @@ async fn hold_back(follower: &Server) {
 
 #[tokio::test]
 async fn a_follower_that_holds_a_snapshot_back_forwards_reads_and_ends_its_waits() {
-    let mut cluster =
-        Cluster::start(3, |setup| setup.config.rpc_hold_timeout = std::time::Duration::from_millis(300)).await;
+    let cluster = Cluster::start(3, |setup| setup.config.rpc_hold_timeout = Duration::from_millis(300)).await;
     let [leader, behind, other] = cluster.roles().await;
     set(cluster.server(leader), "k", "old").await;
     cluster.settled().await;
@@ -81,9 +82,10 @@ async fn a_follower_that_holds_a_snapshot_back_forwards_reads_and_ends_its_waits
     assert_eq!(stale(follower, "k").await, "new");
 
     // Without a leader, the old state is better than none.
-    let fell_behind = std::time::Instant::now();
+    let fell_behind = Instant::now();
     for number in [other, leader] {
-        cluster.stop(number).await;
+        // A whole server would first hand its leadership to the follower.
+        cluster.raft(number).shutdown().await;
     }
     until("the loss of the leader", async || cluster.raft(behind).view().leader.is_none()).await;
     let age_min = fell_behind.elapsed().as_nanos() as u64;
