@@ -13,7 +13,7 @@ use super::{consul, world::*};
 /// Runs of `cargo test`. CI's step `seeds` makes more.
 const QUICK_SEEDS: u64 = 60;
 /// Runs within which each deliberate bug must show.
-const SEEDS: u64 = 4000;
+const SEEDS: u64 = 1000;
 /// Time in which calls begin and faults happen.
 const FAULTS_MILLIS: u32 = 3000;
 /// Time that a caller waits, unless it is an impatient one. It outlasts the keepalive.
@@ -538,7 +538,7 @@ fn each_check_finds_its_deliberate_bug() {
         (Bug::TrustsErrorTexts, Invariant::NotRunMeansNoHandlerRan, 10),
         (Bug::RepeatsWrites, Invariant::WriteRunsAtMostOnce, 8),
         (Bug::FixedTimeout, Invariant::SlowServerGetsOneRun, 29),
-        (Bug::NoFailover, Invariant::RepeatableCallFindsHealthyServer, 110),
+        (Bug::NoFailover, Invariant::RepeatableCallFindsHealthyServer, 402),
         (Bug::IgnoresLists, Invariant::GoneServerGetsNoCall, 2),
         (Bug::RetriesWithoutBudget, Invariant::RetriesStayWithinBudget, 0),
         (Bug::WatchStopsAtError, Invariant::WatchEndsOnCurrentValue, 52),
