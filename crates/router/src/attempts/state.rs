@@ -1,18 +1,21 @@
 //! When a call is sent again, and when it ends. This is pure: the driver reports events, with the time and with random numbers, and
 //! carries out what is decided here.
 //!
-//! **A write is sent again** only in one of these cases. A read is also sent again if it may have run.
+//! **A write is sent again** only in one of these cases. A write is a call that is not declared as repeatable.
 //!
 //! - It was not sent, its connection has not read it, or a server has refused it before any handler ([`is_safe_to_repeat`]).
 //! - The user's retry policy lists its status ([`Attempts::failed`]).
-//! - It is one of the few writes that Consul's agent resends, and its connection has closed ([`is_safe_to_repeat`]).
+//! - It has `Persistence::HoldAndResend`, like the few writes that Consul's agent resends, and its connection has closed.
 //!
-//! **A call ends** with its first reply, when its caller drops it, or when its time limit expires. Otherwise it ends with a failure:
+//! **A call ends** with its first reply that is not out of date, when its caller drops it, or when its time limit expires. It also ends:
 //!
-//! - that is a handler's result, or a layer's rejection of the caller ([`ends_call`]);
-//! - of its last attempt, because it is at its limit, a pushback forbids more, or a part of its request is gone ([`Attempts::failed`]);
-//! - after which it is not safe to repeat, nothing would help, or its datacenter is down ([`Attempts::next`]);
-//! - after which no untried server is left or the retry budget is empty, and it may not pause or its hold time is over ([`Attempts::pause`]).
+//! - with a handler's error or a middleware's denial, unless another attempt in flight may do better ([`ends_call`]);
+//! - with the failure of its last attempt: it is at its limit, a pushback forbids more, or its request is no longer buffered
+//!   ([`Attempts::failed`]);
+//! - if it is not safe to repeat, has no retries, nothing would help, its datacenter is down, or a pushback outlasts its hold time
+//!   ([`Attempts::next`]);
+//! - if no untried server is left or the retry budget is empty, and it may not pause or its hold time is over ([`Attempts::pause`]).
+//!   The retry of a user's policy never pauses for the budget.
 use std::time::{Duration, Instant};
 
 use super::{
@@ -114,7 +117,8 @@ impl Attempts {
         if has_failed {
             self.note_failure(&failure, &class, has_rival);
         }
-        let is_last = !has_rival && !(can_send_again && self.count.allows_another(plan));
+        let can_retry = can_send_again && self.count.allows_another(plan);
+        let is_last = !has_rival && !can_retry;
         if is_last || ends_call(plan, &failure, is_oldest) {
             // No attempt is left to fetch a hedged request's status again, and it says more than a lost connection.
             let is_lost = class.fact == Fact::Lost && class.code == Code::Unavailable;

@@ -93,7 +93,11 @@ mod tests {
     use super::{Readiness::*, *};
 
     fn shares<const N: usize>(splits: [(u32, Readiness); N]) -> [u32; N] {
-        let mut turns = splits.map(|(weight, _)| Turn { weight, due: 0 });
+        let mut turns = splits.map(|(weight, _)| {
+            let mut turn = Turn::default();
+            turn.weight = weight;
+            turn
+        });
         let (mut clock, mut shares) = (0, [0; N]);
         for _ in 0..100 {
             let chosen = choose(turns.into_iter().zip(splits.map(|(_, readiness)| readiness))).unwrap();

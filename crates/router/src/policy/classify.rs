@@ -60,14 +60,17 @@ pub(crate) struct Classification {
 /// What may help after a failed attempt, if the call may be made again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Remedy {
+    /// Nothing: the caller gets the error.
     Report,
     /// Ask an untried server at once, or else pause.
     OtherServer,
     /// The same, and the next server is dialled even for a call that has no retries.
     DialOtherServer,
+    /// Ask an untried server at once, or else report the error.
     OtherServerOrReport,
     /// The same, but only a healthy server is asked, so that the call waits for nothing.
     HealthyServerOrReport,
+    /// Pause, because no other server would do better now.
     Pause,
     /// Pause until there is a new leader.
     AwaitLeader,
@@ -91,6 +94,7 @@ impl From<Advice> for Remedy {
 pub(crate) enum ServerEffect {
     /// The failure has a reason of this side, or of one stream.
     None,
+    /// It has responded, and keeps its place in the list.
     Responded,
     /// It has responded, and the next calls begin at another server.
     LosesPlace,
@@ -104,7 +108,9 @@ pub(crate) enum ServerEffect {
     Late,
     /// The same, and the server loses its place unless its connection is silent. Suspicion deals with that, and moves no caller for good.
     LateAndLosesPlace,
+    /// It counts towards the circuit breaker.
     NoResponse,
+    /// It has been silent for so long that its circuit breaker opens at once.
     Frozen,
 }
 

@@ -11,7 +11,11 @@
 //! | is a stale read or a watch | its reply is older than what the caller has seen | it is repeated elsewhere | `consul/stale_reads.rs` |
 //! | has failed | `attempts/state.rs` allows a retry | the retry prefers a server that the call has not tried | `remaining` |
 //!
-//! No guess ends an attempt that was sent. An ordered write leaves no suspected server, and a watch hedges rather than leave one.
+//! A server is *suspected* once a dial is overdue, or a connection is *silent*: it has not answered a ping. That guess ends no attempt that
+//! was sent. The write of an agent or a server stays even at a suspected server (`write_order.rs`), a watch hedges rather than leave one,
+//! and a call with `Persistence::Once` never moves. An attempt that has no better server to go to stays where it is.
+//!
+//! Servers are compared by their [`Fitness`], where less is better.
 use std::{
     future::poll_fn,
     sync::atomic::Ordering::Relaxed,
