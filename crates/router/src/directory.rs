@@ -40,12 +40,12 @@ pub use self::{
 };
 pub(crate) use self::{
     choose::Choice,
-    faults::{Finished, Origin},
+    faults::Finished,
     server_list::{Listed, ServerList},
 };
 use self::{choose::UserCode, faults::FaultChange, splits::Splits};
 #[cfg(feature = "driver")]
-pub(crate) use self::{members::removes_server, series::Series};
+pub(crate) use self::{faults::Origin, members::removes_server, series::Series};
 use crate::{
     budget::RetryBudget,
     no_route::NoRoute,
