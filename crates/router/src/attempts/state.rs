@@ -29,6 +29,7 @@ use crate::policy::service_config::pause_after_attempts;
 use crate::{
     Cause, Code, ServerId,
     cause::{Fact, Pushback},
+    liveness::SILENCE,
     policy::{CallPlan, Classification, Remedy, ServerEffect},
 };
 
@@ -153,7 +154,12 @@ impl Attempts {
 
     /// Returns the pause after which a hedged request may start beside suspected attempts. `None`: there is none.
     pub(super) fn hedge_pause(&mut self, plan: &CallPlan<'_>, random: impl FnOnce() -> u64) -> Option<Duration> {
-        let pause = self.schedule.hedge_pause(random);
+        let mut pause = self.schedule.hedge_pause(random);
+        // Servers that fall silent together are suspected one after the other. Without a pause, a call could run ahead of those
+        // suspicions, and spend its last attempt on a server whose ping is just about to be overdue.
+        if plan.spares_last_attempt && self.count.is_hedging() && self.count.left(plan) == 1 {
+            pause = pause.max(SILENCE);
+        }
         (plan.is_repeatable() && plan.may_move && self.count.allows_another(plan)).then_some(pause)
     }
 

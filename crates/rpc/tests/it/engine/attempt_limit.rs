@@ -140,14 +140,16 @@ async fn a_retry_dials_a_server_that_has_refused_connections_but_not_within_its_
 
 #[tokio::test(start_paused = true)]
 async fn a_hedged_call_keeps_its_last_attempt_for_the_successors_of_silent_servers() {
-    for system in SYSTEMS {
+    for (system, gap) in SYSTEMS.into_iter().flat_map(|system| [0, 40, 80].map(|gap| (system, MS * gap))) {
         let world = World::new(4).await;
         world.list(&[0, 1, 2]);
         let client = world.client().await;
         at_intervals(MS * 10, (0..9).map(|_| Job::read(1).send(&client, system))).await;
-        (0..3).for_each(|number| world.machines[number].freeze(true));
+        // The gap decides in which order, and how soon after each other, the servers are suspected.
+        let freezes = at_intervals(gap, world.machines[..3].iter().map(|machine| async { machine.freeze(true) }));
         let calls = at_intervals(MS * 25, (0..60).map(|_| Job::read(1).send(&client, system)));
+        let calls = async { tokio::join!(freezes, calls).1 };
         let (results, time) = timed(meanwhile(calls, SECOND * 3, async || world.list(&[3]))).await;
-        assert!(results.iter().all(Result::is_ok) && time < SECOND * 6, "{system:?}, {time:?}: {results:?}");
+        assert!(results.iter().all(Result::is_ok) && time < SECOND * 6, "{system:?}, {gap:?}, {time:?}: {results:?}");
     }
 }
