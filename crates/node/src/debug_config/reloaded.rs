@@ -29,6 +29,7 @@ pub(crate) const ALWAYS: &[&str] = &[
     "/RPCRateLimit",
     "/RaftSnapshotInterval",
     "/RaftSnapshotThreshold",
+    "/RaftTrailingLogs",
     "/SkipLeaveOnInt",
     "/Telemetry/AllowedPrefixes",
     "/Telemetry/BlockedPrefixes",

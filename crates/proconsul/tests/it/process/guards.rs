@@ -104,6 +104,16 @@ fn self_shows_the_settings_in_effect_after_a_reload() {
 }
 
 #[test]
+fn self_shows_the_reloaded_settings_of_raft() {
+    let folder = Folder::new("");
+    let server = folder.start(&KEEPING);
+    folder.configure("raft_snapshot_threshold = 120\nraft_trailing_logs = 777");
+    assert_eq!(put(&server, "/v1/agent/reload", ""), 200);
+    let shown = json(&server, "/v1/agent/self")["DebugConfig"].take();
+    assert_eq!([&shown["RaftSnapshotThreshold"], &shown["RaftTrailingLogs"]], [120, 777]);
+}
+
+#[test]
 fn the_checks_of_the_node_are_not_repeated_without_limit() {
     let folder = Folder::new("");
     let server = folder.start(&["-dev"]);
