@@ -4,6 +4,7 @@
 //! it up within about two round trips. [`ReceiveWindows`] does that within one budget for each connection, and
 //! [`BatchSize`] keeps a sender's unwritten data short. Not here: frames, clocks and buffers.
 mod batch; // the size of a connection's next write
+mod flight; // the window with which the next reply begins
 mod rule; // from a reader's rate to a window's size
 #[cfg(test)]
 mod tests;

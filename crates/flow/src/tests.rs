@@ -94,6 +94,31 @@ fn a_slow_reader_loses_its_growth_and_only_a_slow_reply_makes_the_connection_for
 }
 
 #[test]
+fn a_reply_begins_with_the_window_that_the_link_has_filled_in_one_round_trip() {
+    let mut receiver = Receiver { is_reply: true, ..Receiver::new() };
+    receiver.read_at(0, 2048 * KIB);
+    let most = REMEMBERED_BYTES_MAX / KIB;
+    for (what, carried_kib, expected_kib) in [
+        ("the link limits the reply", 1000, 1200..=1300),
+        ("TCP starts slowly", 100, 1200..=1300),
+        ("the link is narrower", 500, 700..=800),
+        ("the window limits the reply", 2000, most..=most),
+        ("the link is wider", 2000, 2200..=2300),
+    ] {
+        receiver.windows.finish(0);
+        let granted = receiver.windows.remembered(INITIAL, 0);
+        receiver.outstanding[0] = granted;
+        // No window update arrives within the first round trip.
+        for _ in 0..100 {
+            receiver.read(0, (carried_kib * KIB).min(granted) / 100, ROUND_TRIP / 100);
+        }
+        receiver.read(0, 32 * KIB, ROUND_TRIP / 5);
+        let remembered_kib = receiver.windows.remembered(INITIAL, 0) / KIB;
+        assert!(expected_kib.contains(&remembered_kib), "{what}: {remembered_kib}");
+    }
+}
+
+#[test]
 fn a_window_that_has_limited_its_sender_has_the_least_size_at_any_rate_while_memory_is_ample() {
     const LEAST: u32 = 1024 * KIB;
     for (rates, is_used_up, allowance, expected) in [

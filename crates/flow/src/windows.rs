@@ -1,7 +1,7 @@
 //! The windows of one connection, and their budget.
 use std::time::{Duration, Instant};
 
-use crate::{BUDGET_BYTES, REMEMBERED_BYTES_MAX, WINDOW_BYTES_MAX, rule::resized};
+use crate::{BUDGET_BYTES, REMEMBERED_BYTES_MAX, WINDOW_BYTES_MAX, flight::FirstFlight, rule::resized};
 
 /// Reads are measured in steps of this size, so that small calls need neither a clock nor any state.
 const STEP_BYTES: u32 = 16 * 1024;
@@ -71,6 +71,8 @@ struct Transfers {
     streams: Vec<Transfer>,
     /// The largest window that a stream has needed.
     learnt: u32,
+    /// The window that has sufficed for the first round trip of a reply, if the link has limited that reply.
+    sufficient: Option<u32>,
     /// The sums of the streams' fields.
     growth: usize,
     promised: usize,
@@ -90,6 +92,8 @@ struct Transfer {
     has_limited: bool,
     sample_bytes: u32,
     sample_began: Instant,
+    /// Only a reply has this, and only during its first round trip.
+    first_flight: Option<FirstFlight>,
 }
 
 impl Default for ReceiveWindows {
@@ -122,7 +126,9 @@ impl ReceiveWindows {
     #[inline]
     pub fn remembered(&self, initial: u32, unread: usize) -> u32 {
         match &self.transfers {
-            Some(transfers) if unread < BUDGET_BYTES => transfers.learnt.min(REMEMBERED_BYTES_MAX).max(initial),
+            Some(transfers) if unread < BUDGET_BYTES => {
+                transfers.learnt.min(transfers.sufficient.unwrap_or(u32::MAX)).min(REMEMBERED_BYTES_MAX).max(initial)
+            }
             _ => initial,
         }
     }
@@ -187,6 +193,7 @@ impl Transfers {
                     has_limited: is_used_up,
                     sample_bytes: 0,
                     sample_began: now,
+                    first_flight: progress.is_reply.then(|| FirstFlight::new(progress, round_trip)),
                 };
                 self.streams.insert(place, transfer);
                 // The first read has no rate. If it takes most of the window, the second read is a round trip away.
@@ -198,6 +205,9 @@ impl Transfers {
         };
         let is_ample = self.room(progress) >= RESERVED_BYTES;
         let transfer = &mut self.streams[place];
+        if let Some(flight) = transfer.first_flight.take_if(|flight| flight.is_over(now)) {
+            self.sufficient = flight.sufficient_window(transfer.read_bytes, initial, self.sufficient);
+        }
         transfer.read_bytes = transfer.read_bytes.saturating_add(bytes);
         transfer.has_limited |= is_used_up || transfer.growth > 0;
         transfer.sample_bytes = transfer.sample_bytes.saturating_add(bytes);
