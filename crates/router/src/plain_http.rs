@@ -169,7 +169,7 @@ impl Exchange for HttpCall<'_> {
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
         let Self { channel: HttpChannel { router, http2, .. }, request } = self;
         let response = if request.parts.version == Version::HTTP_2 {
-            let connections = router.0.grpc.connections(attempt, &router.0, http2);
+            let connections = router.0.grpc.connections(attempt.server(), &router.0, http2);
             request.attempt(&connections, attempt).await?.map(Source::Http2)
         } else {
             self.over_http1(attempt).await?

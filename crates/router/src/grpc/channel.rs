@@ -242,7 +242,7 @@ impl GrpcChannel {
     pub async fn wait_for_connection(&self, limit: Duration) -> Result<(), crate::router::connected::Unconnected> {
         let Routed { router, settings, .. } = &self.0.routed;
         let connect = move |server, permit| async move {
-            router.0.grpc.connections_to(&server, &router.0, settings).get(&permit).await.map(drop)
+            router.0.grpc.connections(&server, &router.0, settings).get(&permit).await.map(drop)
         };
         router.wait_for_connection(limit, connect).await
     }

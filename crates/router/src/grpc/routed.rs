@@ -176,7 +176,7 @@ impl Exchange for GrpcCall<'_> {
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
         let router = &self.routed.router.0;
-        let connections = router.grpc.connections(attempt, router, &self.routed.settings);
+        let connections = router.grpc.connections(attempt.server(), router, &self.routed.settings);
         let overload = self.routed.gate.as_ref().and_then(|gate| gate.in_use.borrow().clone());
         let mut response = self.request.attempt(&connections, attempt).await?;
         if let Some(overload) = overload {
@@ -203,7 +203,7 @@ impl Exchange for Routed {
     type Output = ();
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<(), Cause> {
-        self.router.0.grpc.connections(attempt, &self.router.0, &self.settings).get(attempt).await?;
+        self.router.0.grpc.connections(attempt.server(), &self.router.0, &self.settings).get(attempt).await?;
         // This ends the pause between dials.
         attempt.sending(None)
     }

@@ -49,17 +49,8 @@ impl GrpcPool {
         Some(Probe { connections: self.0.lock().get(server).cloned()?, not_serving })
     }
 
-    /// Returns the connections to the server of an attempt.
+    /// Returns the connections to a server.
     pub(crate) fn connections(
-        &self,
-        attempt: &Attempt<'_>,
-        router: &Arc<Inner>,
-        settings: &Arc<Http2Settings>,
-    ) -> Arc<Connections> {
-        self.connections_to(attempt.server(), router, settings)
-    }
-
-    pub(crate) fn connections_to(
         &self,
         peer: &Arc<Peer>,
         router: &Arc<Inner>,
