@@ -15,7 +15,7 @@ use proconsul_trace::{Bridge, Context, TraceParent};
 /// A span that a handler opens becomes a child of its call, and a call that is made inside a span becomes a child of that span. This
 /// holds for both RPC systems, and needs neither an interceptor nor a propagator.
 ///
-/// A caller's baggage passes on unread, and [`Context::baggage`] returns it. Baggage that you put into OpenTelemetry's
+/// A caller's baggage is forwarded unread, and [`Context::baggage`] returns it. Baggage that you put into OpenTelemetry's
 /// context takes its place in the calls that you make inside a span.
 ///
 /// ```

@@ -67,7 +67,7 @@ impl Context {
     }
 
     /// Adds the values of the caller's `baggage` headers, up to [`BAGGAGE_BYTES_MAX`](crate::BAGGAGE_BYTES_MAX). The
-    /// calls that are made in this context pass them on, except to Consul.
+    /// calls that are made in this context forward them, except to Consul.
     ///
     /// ```
     /// use proconsul_trace::{Context, TraceParent};

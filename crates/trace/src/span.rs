@@ -49,7 +49,7 @@ impl Open {
 impl Span {
     /// Begins the span of a request, and decides whether it is recorded. `name` runs only then.
     ///
-    /// A request that is not recorded still passes its trace on, so that the next process does not begin another one. Without a
+    /// A request that is not recorded still forwards its trace, so that the next process does not begin another one. Without a
     /// [`Tracer`] and a `caller`, the span is nothing.
     #[inline]
     pub fn server(name: impl FnOnce() -> Cow<'static, str>, caller: Option<Context>) -> Self {

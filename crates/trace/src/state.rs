@@ -1,24 +1,24 @@
-//! The headers `tracestate` and `baggage`, which are passed on and not interpreted. Sources: W3C Trace Context, section
+//! The headers `tracestate` and `baggage`, which are forwarded and not interpreted. Sources: W3C Trace Context, section
 //! 3.3, and W3C Baggage, section 3.3.
 use std::sync::Arc;
 
 /// Name of the header in HTTP and gRPC.
 pub const STATE_KEY: &str = "tracestate";
 
-/// Length of the longest `tracestate` that is passed on. Members that do not fit are left out.
+/// Length of the longest `tracestate` that is forwarded. Members that do not fit are left out.
 pub const STATE_BYTES_MAX: usize = 512;
 
 /// Name of the baggage's header in HTTP, and of its metadata in gRPC and net/rpc.
 pub const BAGGAGE_KEY: &str = "baggage";
 
-/// Length of the longest `baggage` that is passed on. Members that do not fit are left out, as are those after the 64th.
+/// Length of the longest `baggage` that is forwarded. Members that do not fit are left out, as are those after the 64th.
 pub const BAGGAGE_BYTES_MAX: usize = 8192;
 
 /// The limits of a header that is a list of `key=value` members.
 pub(crate) struct List {
     bytes_max: usize,
     members_max: usize,
-    /// A member may have tabs around its separators. They are passed on as spaces, because gRPC allows no tab.
+    /// A member may have tabs around its separators. They are forwarded as spaces, because gRPC allows no tab.
     allows_tabs: bool,
 }
 

@@ -69,7 +69,7 @@ pub struct Tracer {
 
 impl Tracer {
     /// Creates a tracer that samples at most `traces_per_second` calls that begin a trace, and as many that continue a caller's.
-    /// A call beyond that limit is not recorded, and passes its caller's trace on unchanged.
+    /// A call beyond that limit is not recorded, and forwards its caller's trace unchanged.
     pub fn new(sampler: Sampler, traces_per_second: u32, sink: impl Sink) -> Self {
         let bucket = || Mutex::new(TokenBucket::full(traces_per_second.into(), traces_per_second, Instant::now()));
         Self { sampler, buckets: [bucket(), bucket()], sink: Box::new(sink) }

@@ -15,7 +15,7 @@ pub(crate) enum Scenario {
     ForeignCluster,
     /// Partitions leave the logs unequal, and a recovery by `peers.json` follows.
     Recovery,
-    /// A leader is cut off, whose timeout may be ten times that of the others.
+    /// The leader is cut off. Its timeout may be ten times as long as that of the other servers.
     UnequalLeases,
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct UsedServers {
     pub(crate) answered: Vec<ServerId>,
     /// Servers that have refused the call. That counts against them if another server accepts it.
     pub(crate) refusing: Vec<ServerId>,
-    /// Servers that get no attempt for now: they lag, or have failed a hedged request.
+    /// Servers that get no attempt until the call's only attempt in flight fails: they lag, or have failed a hedged request.
     pub(super) excluded: Vec<ServerId>,
     /// Suspected servers at which an attempt is in flight, unless only its connection is lost.
     busy: Vec<ServerId>,

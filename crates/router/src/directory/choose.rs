@@ -270,7 +270,7 @@ impl ServerList {
         best
     }
 
-    /// Returns the positions of the servers of this fitness. After an overdue dial, those of the other address family stand for all.
+    /// Returns the positions of the servers of this fitness. After an overdue dial, only the other address family counts, if it has any.
     fn fittest<'a>(
         &'a self,
         fitness: Fitness,

@@ -54,7 +54,7 @@ impl System {
     }
 }
 
-/// Servers by their ports: those of `live` are one server in memory, 1 refuses connections, and all others are silent.
+/// Servers by their ports: the ports in `live` reach one server in memory, 1 refuses connections, and all others are silent.
 struct Network {
     server: Server,
     live: Mutex<Vec<u16>>,
