@@ -5,39 +5,36 @@
 //! trip, after which its reader's first window update arrives. So it is granted what the link has carried in that time before.
 use std::time::{Duration, Instant};
 
-use crate::Progress;
-
-/// Part of the initial window by which a count of bytes may be short, because reads are measured in steps.
-const ROUNDING_PART: u32 = 4;
+use crate::rule::per_round_trip;
 
 /// The first round trip of a reply, from its first read on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FirstFlight {
-    ends: Instant,
-    /// The window with which the reply has begun.
-    granted: u32,
+    began: Instant,
+    last_read: Instant,
+    bytes: u32,
 }
 
 impl FirstFlight {
-    pub(crate) fn new(first_read: Progress, round_trip: Duration) -> Self {
-        Self { ends: first_read.now + round_trip, granted: first_read.outstanding.saturating_add(first_read.bytes) }
+    pub(crate) fn new(now: Instant) -> Self {
+        Self { began: now, last_read: now, bytes: 0 }
     }
 
-    pub(crate) fn is_over(&self, now: Instant) -> bool {
-        self.ends <= now
-    }
-
-    /// Returns the window that suffices on a link that has carried so many `bytes` in this flight. `None`: it is not known.
-    pub(crate) fn sufficient_window(self, bytes: u32, initial: u32, former: Option<u32>) -> Option<u32> {
-        if bytes.saturating_add(initial / ROUNDING_PART) >= self.granted {
-            // The window has held the sender back, so the link may carry more.
-            None
-        } else if bytes < initial {
-            // TCP starts slowly after an idle time. On a link that really is so narrow, the window itself shrinks.
-            former
-        } else {
-            // The reader takes up to an initial window before it sends its first update.
-            Some(bytes.saturating_add(initial))
+    /// Counts a read, unless the round trip is over. Returns true if it has counted.
+    pub(crate) fn add(&mut self, bytes: u32, now: Instant, round_trip: Duration) -> bool {
+        let is_in_time = now < self.began + round_trip;
+        if is_in_time {
+            (self.last_read, self.bytes) = (now, self.bytes.saturating_add(bytes));
         }
+        is_in_time
+    }
+
+    /// Returns the window that suffices on this link. A flight within the `initial` window tells too little: TCP starts slowly
+    /// after an idle time, and on a link that really is so narrow the window itself shrinks.
+    pub(crate) fn sufficient_window(self, initial: u32, round_trip: Duration) -> Option<u32> {
+        // If the window has held the sender back, the flight has ended early.
+        let carried = per_round_trip(self.bytes, self.last_read.saturating_duration_since(self.began), round_trip);
+        // The reader takes up to an initial window before it sends its first update.
+        (self.bytes > initial).then(|| u32::try_from(carried).unwrap_or(u32::MAX).saturating_add(initial))
     }
 }

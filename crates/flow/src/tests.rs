@@ -96,23 +96,22 @@ fn a_slow_reader_loses_its_growth_and_only_a_slow_reply_makes_the_connection_for
 #[test]
 fn a_reply_begins_with_the_window_that_the_link_has_filled_in_one_round_trip() {
     let mut receiver = Receiver { is_reply: true, ..Receiver::new() };
-    receiver.read_at(0, 2048 * KIB);
-    let most = REMEMBERED_BYTES_MAX / KIB;
+    receiver.read_at(0, 20_000 * KIB);
     for (what, carried_kib, expected_kib) in [
         ("the link limits the reply", 1000, 1200..=1300),
         ("TCP starts slowly", 100, 1200..=1300),
         ("the link is narrower", 500, 700..=800),
-        ("the window limits the reply", 2000, most..=most),
-        ("the link is wider", 2000, 2200..=2300),
+        ("the window limits the reply", 2000, 2200..=2300),
+        ("the link is very wide", 20_000, 4096..=4096),
     ] {
         receiver.windows.finish(0);
         let granted = receiver.windows.remembered(INITIAL, 0);
         receiver.outstanding[0] = granted;
         // No window update arrives within the first round trip.
-        for _ in 0..100 {
-            receiver.read(0, (carried_kib * KIB).min(granted) / 100, ROUND_TRIP / 100);
+        for _ in 0..(granted * 100 / (carried_kib * KIB)).min(100) {
+            receiver.read(0, carried_kib * KIB / 100, ROUND_TRIP / 100);
         }
-        receiver.read(0, 32 * KIB, ROUND_TRIP / 5);
+        receiver.read(0, 32 * KIB, ROUND_TRIP);
         let remembered_kib = receiver.windows.remembered(INITIAL, 0) / KIB;
         assert!(expected_kib.contains(&remembered_kib), "{what}: {remembered_kib}");
     }

@@ -71,7 +71,7 @@ struct Transfers {
     streams: Vec<Transfer>,
     /// The largest window that a stream has needed.
     learnt: u32,
-    /// The window that has sufficed for the first round trip of a reply, if the link has limited that reply.
+    /// The window that suffices for the first round trip of a reply, once a reply has shown it.
     sufficient: Option<u32>,
     /// The sums of the streams' fields.
     growth: usize,
@@ -193,7 +193,7 @@ impl Transfers {
                     has_limited: is_used_up,
                     sample_bytes: 0,
                     sample_began: now,
-                    first_flight: progress.is_reply.then(|| FirstFlight::new(progress, round_trip)),
+                    first_flight: progress.is_reply.then(|| FirstFlight::new(now)),
                 };
                 self.streams.insert(place, transfer);
                 // The first read has no rate. If it takes most of the window, the second read is a round trip away.
@@ -205,8 +205,8 @@ impl Transfers {
         };
         let is_ample = self.room(progress) >= RESERVED_BYTES;
         let transfer = &mut self.streams[place];
-        if let Some(flight) = transfer.first_flight.take_if(|flight| flight.is_over(now)) {
-            self.sufficient = flight.sufficient_window(transfer.read_bytes, initial, self.sufficient);
+        if let Some(flight) = transfer.first_flight.take_if(|flight| !flight.add(bytes, now, round_trip)) {
+            self.sufficient = flight.sufficient_window(initial, round_trip).or(self.sufficient);
         }
         transfer.read_bytes = transfer.read_bytes.saturating_add(bytes);
         transfer.has_limited |= is_used_up || transfer.growth > 0;

@@ -48,8 +48,11 @@ impl CallStream {
         }
     }
 
-    /// Returns whether the stream has neither bytes nor an end to read.
-    pub(super) fn is_silent(&mut self) -> bool {
+    /// Returns whether an idle stream may carry another call. If it has bytes or an end to read, the server has closed it.
+    pub(super) fn is_reusable(&mut self) -> bool {
+        if matches!(self, Self::Open { stream, .. } if stream.has_excess_window()) {
+            return false;
+        }
         let mut byte = [0];
         let mut buffer = ReadBuf::new(&mut byte);
         Pin::new(self).poll_read(&mut Context::from_waker(Waker::noop()), &mut buffer).is_pending()

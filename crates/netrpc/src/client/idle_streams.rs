@@ -23,8 +23,7 @@ impl IdleStreams {
     #[inline]
     pub fn lease(&self) -> StreamLease<'_> {
         let mut stream = self.0.lock().pop();
-        // A stream that is not silent was closed by the server meanwhile.
-        while stream.as_mut().is_some_and(|stream| !stream.get_mut().is_silent()) {
+        while stream.as_mut().is_some_and(|stream| !stream.get_mut().is_reusable()) {
             stream = self.0.lock().pop();
         }
         StreamLease { idle: self, stream }

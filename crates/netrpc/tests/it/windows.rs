@@ -1,11 +1,18 @@
 //! Windows beyond yamux's initial one, on a server like Consul's, which has no limit on memory.
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use proconsul_netrpc::{MultiplexedClient, server::Limits, write_request_header};
 use proconsul_types::RequestSeq;
 use proconsul_yamux::{Config, Connection, Event, Session, Side};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, copy, duplex, sink, split},
+    sync::{mpsc, watch},
     time::{Instant, sleep, timeout},
 };
 
@@ -45,6 +52,43 @@ async fn a_later_large_reply_takes_one_round_trip_also_beside_parked_queries() {
         assert_eq!(client.call::<String>("Test.Big", &(3 * MIB)).await.unwrap().len(), 3 * MIB);
         assert!(began.elapsed() <= ROUND_TRIP * round_trips, "{:?}", began.elapsed());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_large_reply_begins_with_little_more_than_the_link_carries_in_a_round_trip() {
+    const PACKETS_PER_ROUND_TRIP: u32 = 80;
+    const PACKET_BYTES: usize = MIB / PACKETS_PER_ROUND_TRIP as usize;
+    let ((server, _bench), (here, near), (far, there)) = (server(Limits::default()), duplex(MIB), duplex(MIB));
+    tokio::spawn(server.session(there, connection()));
+    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) = (split(near), split(far));
+    let (written, (packets, mut queue)) = (Arc::new(AtomicUsize::new(0)), mpsc::channel(1000));
+    let (is_down, mut link) = watch::channel(false);
+    let counted = Arc::clone(&written);
+    tokio::spawn(async move { copy(&mut from_client, &mut to_server).await });
+    // The link takes all that the server writes, as TCP does with a large congestion window.
+    tokio::spawn(async move {
+        let mut packet = vec![0; PACKET_BYTES];
+        while let Ok(length @ 1..) = from_server.read(&mut packet).await {
+            counted.fetch_add(length, Relaxed);
+            _ = packets.send((Instant::now() + ROUND_TRIP, packet[..length].to_vec())).await;
+        }
+    });
+    tokio::spawn(async move {
+        while let Some((due, packet)) = queue.recv().await {
+            tokio::time::sleep_until(due.max(Instant::now() + ROUND_TRIP / PACKETS_PER_ROUND_TRIP)).await;
+            _ = link.wait_for(|is_down| !is_down).await.map(drop);
+            _ = to_client.write_all(&packet).await;
+        }
+    });
+    let client = MultiplexedClient::new(here);
+    for _ in 0..2 {
+        assert_eq!(client.call::<String>("Test.Big", &(3 * MIB)).await.unwrap().len(), 3 * MIB);
+    }
+
+    is_down.send_replace(true);
+    written.store(0, Relaxed);
+    timeout(ROUND_TRIP * 10, client.call::<String>("Test.Big", &(3 * MIB))).await.unwrap_err();
+    assert!((MIB..MIB * 3 / 2).contains(&written.load(Relaxed)), "{written:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -73,6 +73,13 @@ impl Stream {
         self.shared.lock().lend(self.cell, bytes);
     }
 
+    /// Returns true if an earlier reply has left this stream a larger window than the next reply should begin with. yamux cannot take a
+    /// window back, so the next exchange needs another stream.
+    #[doc(hidden)]
+    pub fn has_excess_window(&self) -> bool {
+        self.shared.lock().has_excess_window(self.cell)
+    }
+
     /// As [`reset`](Self::reset), for an exchange whose caller has gone. Bytes that have not left are withdrawn, and a Consul server gets the
     /// reset only when that cannot end its session.
     #[doc(hidden)]

@@ -64,6 +64,13 @@ impl<T> Session<T> {
         }
     }
 
+    /// Returns true if the peer may send more on this stream than a reply is granted in advance.
+    #[cfg(feature = "tokio")]
+    #[inline]
+    pub(crate) fn has_excess_window(&self, key: StreamKey) -> bool {
+        self.stream(key).is_some_and(|stream| stream.recv.outstanding() > self.reply_window())
+    }
+
     pub(super) fn reply_window(&self) -> u32 {
         self.windows.remembered(self.config.window(), self.unread_bytes as usize)
     }

@@ -137,6 +137,10 @@ impl Inner {
         Poll::Ready(Ok(written))
     }
 
+    pub(in crate::driver) fn has_excess_window(&self, id: CellId) -> bool {
+        self.cells.get(id).is_some_and(|cell| self.session.has_excess_window(cell.key))
+    }
+
     /// Returns true while the session is in doubt, because this process has paused for so long that the peer's keepalive
     /// may have closed it. A request would then be lost, and nobody could tell that it was not read. So exchanges wait for
     /// a pong. If the session ends instead, they have not begun, and can take another connection.
