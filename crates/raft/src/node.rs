@@ -89,6 +89,8 @@ pub(crate) struct Node {
     lease_end: AtomicU64,
     /// See [`Raft::is_behind_leader`](crate::Raft::is_behind_leader). Every call looks at it, without a lock.
     pub(crate) is_behind_leader: AtomicBool,
+    /// A copy of [`State::holds_snapshot_back`], for the same reason.
+    pub(crate) holds_snapshot_back: AtomicBool,
     /// Locked while the state machine changes, so that an image belongs to one index.
     applying: Arc<AsyncMutex<HeldBack>>,
     /// The state before the first entry.
@@ -138,6 +140,8 @@ impl Node {
         };
         let former_end = self.lease_end.swap(lease_end, SeqCst);
         let begins_serving = lease_end > former_end && former_end <= self.micros(state.now);
+        let begins_holding =
+            !self.holds_snapshot_back.swap(state.holds_snapshot_back(), SeqCst) && state.holds_snapshot_back();
         let is_behind = state.holds_snapshot_back() && state.leader.is_some();
         let falls_behind = !self.is_behind_leader.swap(is_behind, SeqCst) && is_behind;
         let view_changed = std::mem::take(&mut state.view_changed);
@@ -146,6 +150,9 @@ impl Node {
             self.timer.notify_one();
         }
         drop(state);
+        if begins_holding {
+            tracing::info!("a received snapshot is held back until the leader shows that it is committed");
+        }
         if view_changed || begins_serving || falls_behind {
             self.leader_changes.send_replace(());
         }

@@ -145,6 +145,15 @@ impl Raft {
         self.0.is_behind_leader.load(SeqCst)
     }
 
+    /// Content of the snapshot that this server holds back, with or without a leader. It may never be committed, so answer nothing
+    /// from it. It shows which permissions of the older state may have been withdrawn.
+    pub fn held_snapshot(&self) -> Option<Arc<dyn Image>> {
+        if !self.0.holds_snapshot_back.load(SeqCst) {
+            return None;
+        }
+        self.0.state().received.as_ref()?.upgrade()
+    }
+
     /// Age to report with a stale read: the [`last_contact`](Self::last_contact) or, while a snapshot is held back, the time since
     /// this server last had all that was committed. `None`: the state machine has not caught up since the start.
     pub fn state_age(&self) -> Option<Duration> {

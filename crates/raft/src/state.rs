@@ -1,10 +1,15 @@
 //! Everything that a server knows of its cluster, and the decisions that follow from it.
-use std::{cmp::Reverse, collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::VecDeque,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
 use crate::{
-    Configuration, Entry, Position, Role, Server, View,
+    Configuration, Entry, Image, Position, Role, Server, View,
     storage::{SnapshotMeta, Vote, promises::Floor},
     tail::Tail,
     tenure::{Follower, Stamp, Tenure},
@@ -37,6 +42,8 @@ pub(crate) struct State {
     /// Last entry that the state machine reflects. It is behind `applied` while a snapshot is held back, and ahead of `applied` while the
     /// log is received again after a rollback.
     pub(crate) visible: Position,
+    /// Content of the latest received snapshot. It is alive for as long as the snapshot is held back.
+    pub(crate) received: Option<Weak<dyn Image>>,
     /// Stands in for the entries that this server acknowledged before a rollback.
     pub(crate) floor: Floor,
     /// Newest snapshot of applied entries.
@@ -106,6 +113,7 @@ impl State {
             overheard_term: 0,
             contact: None,
             current_at: None,
+            received: None,
             started: now,
             inherited_lease: now,
             granted_lease: Duration::ZERO,

@@ -77,8 +77,12 @@ impl Node {
     pub(crate) async fn install(&self, meta: SnapshotMeta, image: Arc<dyn Image>) {
         let mut held = self.applying.lock().await;
         let is_new = meta.last.index > self.state().visible.index;
-        self.free(std::mem::replace(&mut held, is_new.then_some(image)));
-        self.update(|state| state.set_installed(meta));
+        let former = std::mem::replace(&mut *held, is_new.then_some(image));
+        self.update(|state| {
+            state.received = held.as_ref().map(Arc::downgrade);
+            state.set_installed(meta);
+        });
+        self.free(former);
     }
 
     /// Gives the state machine the snapshot that is held back, if it ends at or before the committed `index`.
@@ -105,8 +109,8 @@ impl Node {
     /// the server has caught up since; until then nobody reads it.
     pub(super) async fn forget(&self) {
         let mut held = self.applying.lock().await;
-        self.free(held.take());
         self.update(State::roll_back);
+        self.free(held.take());
         if self.state().catch_up_to.is_none() {
             self.replace(Position::default(), Arc::clone(&self.empty));
         }
@@ -114,7 +118,7 @@ impl Node {
 
     fn replace(&self, last: Position, image: Arc<dyn Image>) {
         let old = self.machine.image();
-        self.machine.replace(last.index, image);
+        self.machine.replace(last.index, Arc::clone(&image));
         self.update(|state| state.visible = last);
         self.free(Some(old));
     }

@@ -144,6 +144,7 @@ impl Node {
             started,
             lease_end: Default::default(),
             is_behind_leader: Default::default(),
+            holds_snapshot_back: Default::default(),
             applying: Arc::default(),
             ballot: Default::default(),
             administration: Default::default(),

@@ -89,6 +89,11 @@ pub trait Leadership: Send + Sync {
         false
     }
 
+    /// A snapshot that is newer than the store, and not known to be committed. No token that differs in it is resolved from the store.
+    fn held_snapshot(&self) -> Option<Snapshot> {
+        None
+    }
+
     /// True if stale reads and subscriptions may be answered from the store.
     fn serves_stale_reads(&self) -> bool {
         self.last_contact().is_some() && !self.is_behind_leader()

@@ -24,18 +24,20 @@ use super::{
 };
 use crate::support::{promptly, until};
 
-/// Gives a follower a snapshot in its leader's name, at an index that the leader does not commit during the test.
-async fn hold_back(follower: &Server) {
+const FAR_INDEX: u64 = 100_000;
+
+/// Gives a follower a snapshot of `source` in its leader's name, at an index that the leader does not commit during the test.
+async fn hold_back(follower: &Server, source: &Server, index: u64) {
     let (raft, mut content) = (follower.raft().unwrap(), Vec::new());
     let view = raft.view();
     let leader = view.leader.unwrap();
-    write_snapshot(&follower.store().snapshot(), &mut content).unwrap();
+    write_snapshot(&source.store().snapshot(), &mut content).unwrap();
     let request = Request::InstallSnapshot(InstallSnapshotRequest {
         header: Header::new(&leader.id, &leader.address),
         snapshot_version: 1,
         term: view.term,
         last_log_term: view.term,
-        last_log_index: 100_000,
+        last_log_index: index,
         configuration: view.configuration.encode(),
         configuration_index: view.configuration_index,
         size: content.len() as i64,
@@ -48,7 +50,13 @@ async fn hold_back(follower: &Server) {
         served = raft.serve(stream) => panic!("{served:?}"),
         response = promptly("the response", link.read_u8()) => drop(response.unwrap()),
     }
-    assert_eq!(raft.progress().snapshot.index, 100_000);
+    assert_eq!(raft.progress().snapshot.index, index);
+}
+
+/// Resolves a token as the agent's own endpoints, xDS and gRPC do. No call for them is forwarded.
+async fn may_read(server: &Server, secret: &Value) -> Result<bool, String> {
+    let rights = server.services().context.rights(Some(&Token::new(secret.as_str().unwrap()))).await;
+    rights.map(|rights| rights.allows(Access::KeyRead(&"k".into()))).map_err(|fault| fault.text.to_string())
 }
 
 #[tokio::test]
@@ -66,7 +74,7 @@ async fn a_follower_that_holds_a_snapshot_back_forwards_reads_and_ends_its_waits
     let query = json!({"Key": "k", "AllowStale": true, "MinQueryIndex": follower.store().snapshot().index});
     let falls_behind = async {
         until("the query to be parked", async || follower.lot().counts().parked > 0).await;
-        hold_back(follower).await;
+        hold_back(follower, follower, FAR_INDEX).await;
     };
     tokio::join!(call(follower, "KVS.Get", query), falls_behind).0.unwrap();
     let ended = async {
@@ -95,15 +103,15 @@ async fn a_follower_that_holds_a_snapshot_back_forwards_reads_and_ends_its_waits
 }
 
 #[tokio::test]
-async fn a_follower_that_holds_a_snapshot_back_has_the_leader_resolve_every_token() {
-    let cluster = Cluster::start(3, guarded).await;
-    let [leader, behind, _] = cluster.roles().await;
-    let (leader, follower) = (cluster.server(leader), cluster.server(behind));
+async fn a_follower_that_holds_a_snapshot_back_accepts_no_withdrawn_permission() {
+    let mut cluster = Cluster::start(3, guarded).await;
+    let [first, behind, other] = cluster.roles().await;
+    let (leader, follower) = (cluster.server(first), cluster.server(behind));
     let manage = async |method: &str, mut request: Value| {
         request["Token"] = MANAGEMENT.into();
         call(leader, method, request).await.unwrap()
     };
-    let deleted = reader(leader, false).await;
+    let (deleted, unchanged) = (reader(leader, false).await, reader(leader, false).await);
     let mut policy =
         manage("ACL.PolicySet", json!({"Policy": {"Name": "p", "Rules": r#"key "k" { policy = "read" }"#}})).await;
     let mut role =
@@ -112,17 +120,12 @@ async fn a_follower_that_holds_a_snapshot_back_has_the_leader_resolve_every_toke
     let by_policy = token_with(json!({"Policies": [{"Name": "p"}]})).await;
     let by_role = token_with(json!({"Roles": [{"Name": "r"}]})).await;
     cluster.settled().await;
-    // The agent's own endpoints, xDS and gRPC resolve their tokens this way. No call for them is forwarded.
-    let may_read = async |secret: &Value| {
-        let rights = follower.services().context.rights(Some(&Token::new(secret.as_str().unwrap()))).await;
-        rights.map(|rights| rights.allows(Access::KeyRead(&"k".into()))).map_err(|fault| fault.text.to_string())
-    };
     for is_behind in [false, true] {
         if is_behind {
-            hold_back(follower).await;
+            hold_back(follower, follower, FAR_INDEX).await;
         }
         for secret in [&deleted, &by_policy, &by_role] {
-            assert_eq!(may_read(secret).await, Ok(true), "{is_behind}");
+            assert_eq!(may_read(follower, secret).await, Ok(true), "{is_behind}");
         }
     }
 
@@ -135,12 +138,24 @@ async fn a_follower_that_holds_a_snapshot_back_has_the_leader_resolve_every_toke
     manage("ACL.RoleSet", json!({"Role": role})).await;
     let created = reader(leader, false).await;
 
-    assert_eq!(may_read(&deleted).await, Err("ACL not found".to_owned()));
+    assert_eq!(may_read(follower, &deleted).await, Err("ACL not found".to_owned()));
     for (secret, may) in [(&by_policy, false), (&by_role, false), (&json!(""), false), (&created, true)] {
-        assert_eq!(may_read(secret).await, Ok(may), "{secret}");
+        assert_eq!(may_read(follower, secret).await, Ok(may), "{secret}");
     }
     for method in ["KVS.Get", "Operator.RaftGetConfiguration"] {
         let refused = call(follower, method, json!({"Key": "k", "Token": deleted, "AllowStale": true})).await;
         assert!(refused.unwrap_err().contains("ACL not found"), "{method}");
+    }
+
+    // The leader's next snapshot has these changes, and then the leader is lost.
+    hold_back(follower, leader, 2 * FAR_INDEX).await;
+    for number in [other, first] {
+        cluster.stop(number).await;
+    }
+    until("the loss of the leader", async || cluster.raft(behind).view().leader.is_none()).await;
+    let follower = cluster.server(behind);
+    assert_eq!(may_read(follower, &unchanged).await, Ok(true));
+    for secret in [&deleted, &by_policy, &by_role, &created] {
+        assert_eq!(may_read(follower, secret).await, Err("No cluster leader".to_owned()), "{secret}");
     }
 }
