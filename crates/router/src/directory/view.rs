@@ -78,7 +78,9 @@ impl Directory {
             Some(since) if listed.is_merely_suspected() => {
                 remark_since("it is suspected, because a ping or a new connection is overdue", since);
             }
-            Some(since) if self.has_breaker && health.refuses() => remark_since("it refuses connections", since),
+            Some(since) if self.has_breaker && health.refuses() => {
+                remark_since("its connections are refused, or fail their handshake", since)
+            }
             Some(since) if self.has_breaker => remark_since("its calls get no response", since),
             _ => {}
         }
