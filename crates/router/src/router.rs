@@ -121,8 +121,12 @@ impl Inner {
     }
 
     pub(crate) fn suspect(&self, pick: &Pick) {
-        if self.directory.lock().suspect(pick, now()) {
-            self.has_silent_server.store(true, Relaxed);
+        let mut directory = self.directory.lock();
+        let is_new = directory.suspect(pick, now());
+        // Gossip may have cleared the suspicion of a server that is still left out.
+        self.has_silent_server.store(directory.has_silent_server(), Relaxed);
+        drop(directory);
+        if is_new {
             self.metrics.suspected.increment(1);
             self.unreachable.notify_one();
             tracing::info!(server = %pick.server, "a server is slow to respond, and new calls prefer other servers");

@@ -530,6 +530,12 @@ fn a_call_at_its_limit_reports_the_handlers_status_and_not_a_lost_connection() {
     assert_eq!([10926, 15918].map(|seed| run(seed, None)), [Ok(()), Ok(())]);
 }
 
+/// In this run, gossip reports a server anew while a read waits for its overdue dial, and the only other server is down.
+#[test]
+fn an_agents_read_returns_to_a_slow_server_whose_suspicion_gossip_has_cleared() {
+    assert_eq!(run(319962, None), Ok(()));
+}
+
 /// The search for each bug begins at the seed that found it last time, and goes on through all others. If a change
 /// makes this test slow, copy the seeds that it prints into the table.
 #[test]
