@@ -377,6 +377,7 @@ impl Listed {
                 Reachability::Down
             }
             _ if choice.waits_out_silence && self.was_unreachable(choice) => Reachability::LeftOut,
+            true if self.health.paused_until.is_some_and(|until| now < until) => Reachability::Paused,
             true => Reachability::Reachable,
             false if self.is_merely_suspected() => Reachability::Suspected,
             false if !self.health.is_suspected && choice.redialable.contains(&self.id) => Reachability::Refused,

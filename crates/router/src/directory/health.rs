@@ -48,6 +48,8 @@ pub(crate) struct Health {
     breaker: Option<Breaker>,
     /// A pong or a dial is overdue.
     pub(crate) is_suspected: bool,
+    /// End of the pause after a failed dial, if new calls are to avoid the server meanwhile.
+    pub(crate) paused_until: Option<Instant>,
 }
 
 /// An unbroken series of failures.
@@ -172,7 +174,7 @@ impl Health {
         self.failures = 0;
         self.answered = Some(now);
         self.forget_silence();
-        self.breaker = None;
+        (self.breaker, self.paused_until) = (None, None);
     }
 
     /// Leaves the server out until a trial succeeds.

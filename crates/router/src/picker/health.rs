@@ -7,6 +7,8 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reachability {
     Reachable,
+    /// Its latest dial has failed, and the pause before the next one is not over.
+    Paused,
     /// A ping or a dial is overdue, and no attempt has failed.
     Suspected,
     /// It is left out because it has refused connections, and the pause between its dials is over. Only a retry tells it from `LeftOut`.
@@ -36,6 +38,8 @@ pub(crate) enum Fitness {
     Fresh,
     /// It has refused connections, and may have restarted since. Finding out costs a retry one round trip and none of its attempts.
     Refused,
+    /// It cannot be dialled yet. Like gRPC's subchannel in `TRANSIENT_FAILURE`, it has no turn and adds nothing to its priority's share.
+    Paused,
     Tried,
     /// See [`Condition::is_last_resort`].
     LastResort,
@@ -60,8 +64,9 @@ impl Condition {
             Reachability::Suspected | Reachability::Refused | Reachability::LeftOut => {
                 (Fitness::LeftOut, Fitness::LeftOutAndTried)
             }
-            Reachability::Reachable if !self.is_serving => (Fitness::NotServing, Fitness::NotServingAndTried),
-            Reachability::Reachable if self.is_last_resort => (Fitness::LastResort, Fitness::LastResortAndTried),
+            _ if !self.is_serving => (Fitness::NotServing, Fitness::NotServingAndTried),
+            _ if self.is_last_resort => (Fitness::LastResort, Fitness::LastResortAndTried),
+            Reachability::Paused => (Fitness::Paused, Fitness::Tried),
             Reachability::Reachable => (Fitness::Fresh, Fitness::Tried),
         };
         if self.is_tried { tried } else { untried }
@@ -71,14 +76,20 @@ impl Condition {
 impl Fitness {
     /// Returns true if the server is reachable and serving. The first two stages ask only this, so that faults steer only among siblings.
     pub(crate) fn is_usable(self) -> bool {
-        self < Self::Suspected && self != Self::Refused
+        self < Self::Suspected && !matches!(self, Self::Refused | Self::Paused)
     }
 
     /// Returns true if the server may get an attempt, and the call has not tried it.
     pub(crate) fn is_untried(self) -> bool {
         matches!(
             self,
-            Self::Fresh | Self::Refused | Self::LastResort | Self::Suspected | Self::NotServing | Self::LeftOut
+            Self::Fresh
+                | Self::Refused
+                | Self::Paused
+                | Self::LastResort
+                | Self::Suspected
+                | Self::NotServing
+                | Self::LeftOut
         )
     }
 

@@ -233,7 +233,13 @@ impl Attempt<'_> {
         // Calls that fail fast report the pause's cause, and the loss of another call is no error for them.
         if let Some(cause) = failure.filter(|cause| cause.is_unsent() || !plan.fails_between_dials) {
             let last = pauses.remove(&self.pick.id);
-            pauses.insert(self.pick.id, DialPause::after(last, cause, plan.redial, now, router.random()));
+            let pause = DialPause::after(last, cause, plan.redial, now, router.random());
+            let until = pause.until;
+            pauses.insert(self.pick.id, pause);
+            drop(pauses);
+            if let Some(listed) = router.directory.lock().listed(&self.pick).filter(|_| plan.tries_all_addresses) {
+                listed.health.paused_until = Some(until);
+            }
         } else if is_connected {
             pauses.remove(&self.pick.id);
         }

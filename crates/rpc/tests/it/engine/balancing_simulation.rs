@@ -361,6 +361,12 @@ fn retries_do_not_distort_the_shares_of_priorities() {
     assert_eq!(run_under(Some(Balance::LatencyAndLoad), 7879, None), Ok(()));
 }
 
+/// In these runs, many calls begin during the pause after a refused dial.
+#[test]
+fn a_server_has_no_turn_and_no_share_between_its_dials() {
+    assert_eq!([312618, 313505, 315034].map(|seed| run(seed, None)), [Ok(()), Ok(()), Ok(())]);
+}
+
 /// In these runs most calls are denied, so a second faulty server is ejected long after the first.
 #[test]
 fn a_failing_server_does_not_inherit_the_turns_of_an_ejected_one() {
