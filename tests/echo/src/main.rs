@@ -27,8 +27,9 @@ struct Options {
     /// Systems to measure. The default is all.
     #[arg(long, value_delimiter = ',', default_values_t = System::value_variants().to_vec(), hide_default_value = true)]
     systems: Vec<System>,
-    /// For the shop: order, quiet, orders, upload, shared-upload, chain, compute or beside. For the echo: sizes of a
-    /// byte string, `record` for a structure of 1 KiB, or `stream` for replies of 100 bytes.
+    /// For the shop: order, quiet, orders, upload, shared-upload, chain, compute or beside, and on net/rpc also upload-64k,
+    /// upload-8m, upload-text, download-64k, download or download-8m. For the echo: sizes of a byte string,
+    /// `record` for a structure of 1 KiB, or `stream` for replies of 100 bytes.
     #[arg(
         long,
         alias = "bytes",

@@ -65,6 +65,8 @@ pub struct Figures {
     pub calls_per_second: f64,
     /// Times that a thread of the client or the server has slept and woken, for each call.
     pub wake_ups: f64,
+    /// Page faults of the client and of the server, for each call.
+    pub page_faults: [f64; 2],
 }
 
 /// Resident bytes for each idle connection.
@@ -149,6 +151,7 @@ fn medians(rounds: &[Figures]) -> Figures {
         p99: median(|round| round.p99),
         calls_per_second: median(|round| round.calls_per_second),
         wake_ups: median(|round| round.wake_ups),
+        page_faults: [median(|round| round.page_faults[0]), median(|round| round.page_faults[1])],
     }
 }
 
@@ -195,16 +198,23 @@ impl Pair {
 
     fn round(&mut self, millis: u64) -> Result<Figures> {
         let wake_ups_before = self.wake_ups()?;
+        let faults_before = self.page_faults()?;
         let before = self.cpu_nanos()?;
         let began = Instant::now();
         let calls = self.client.command(&format!("run {millis}"), Duration::from_millis(millis))?;
         let calls_per_second = calls as f64 / began.elapsed().as_secs_f64();
         let after = self.cpu_nanos()?;
         let wake_ups = (self.wake_ups()? - wake_ups_before) / calls as f64;
+        let faults_after = self.page_faults()?;
+        let page_faults = [0, 1].map(|side| (faults_after[side] - faults_before[side]) / calls as f64);
         let [client, server] = [0, 1].map(|side| (after[side] - before[side]) / 1000.0 / calls as f64);
         let p50 = self.client.command("percentile 50", Duration::ZERO)? as f64 / 1000.0;
         let p99 = self.client.command("percentile 99", Duration::ZERO)? as f64 / 1000.0;
-        Ok(Figures { client, server, both: client + server, p50, p99, calls_per_second, wake_ups })
+        Ok(Figures { client, server, both: client + server, p50, p99, calls_per_second, wake_ups, page_faults })
+    }
+
+    fn page_faults(&self) -> Result<[f64; 2]> {
+        Ok([self.client.page_faults()?, self.server.page_faults()?])
     }
 
     fn wake_ups(&self) -> Result<f64> {
@@ -275,6 +285,13 @@ impl Process {
 
     fn wake_ups(&self) -> Result<f64> {
         self.sum_of_threads("status", "\nvoluntary_ctxt_switches:")
+    }
+
+    /// Returns the minor faults of all threads: the eighth field of `stat` after the program's name.
+    fn page_faults(&self) -> Result<f64> {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
+        let field = stat.rsplit_once(')').and_then(|(_, fields)| fields.split_whitespace().nth(7));
+        Ok(field.context("/proc has no page faults")?.parse()?)
     }
 
     /// Adds up the number that follows `label` in a file of each thread.

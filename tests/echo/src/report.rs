@@ -58,6 +58,7 @@ pub fn tables(Results { cells, memory }: &Results) -> Vec<Table> {
         with_peers("net/rpc: an idle connection, kB", &[ProconsulRpc, Tarpc, VoloThrift, GoNetrpc], &memory),
         with_peers("gRPC: an idle connection, kB", &[ProconsulGrpc, Tonic, GrpcGo], &memory),
         pairs("CPU of client/server, µs", cells, |all| [all.client, all.server]),
+        pairs("page faults of client/server", cells, |all| all.page_faults),
         pairs("latency, p50/p99, µs", cells, |all| [all.p50, all.p99]),
     ]
 }
@@ -74,7 +75,7 @@ pub fn headline_label(cell: &Cell) -> Option<String> {
         Message::Shop(Job::Quiet) => return Some("a small record every 10 ms".to_owned()),
         Message::Shop(Job::Order) => "a small record",
         Message::Shop(Job::Orders) => "a reply of 200 records",
-        Message::Shop(Job::Upload) => "a request of 1 MiB",
+        Message::Shop(Job::Upload) if cell.case.shape.in_flight > 1 => "a request of 1 MiB",
         Message::Shop(Job::SharedUpload) => "1 MiB with shared_bytes",
         Message::Shop(Job::Chain) => "a chain of two calls",
         _ => return None,

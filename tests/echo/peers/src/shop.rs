@@ -35,7 +35,7 @@ pub static TOKEN: LazyLock<String> = LazyLock::new(|| {
 pub static OWN_ADDRESS: OnceLock<SocketAddr> = OnceLock::new();
 
 const LISTED_ORDERS: u64 = 200;
-const ATTACHMENT_BYTES: usize = 1 << 20;
+const MIB: usize = 1 << 20;
 const COMPUTING: Duration = Duration::from_micros(400);
 const LONG_COMPUTING: Duration = Duration::from_millis(50);
 
@@ -57,6 +57,22 @@ pub enum Job {
     Beside = 6,
     /// An order after a pause of 10 ms, in which all threads fall asleep.
     Quiet = 7,
+    /// A request with 64 KiB in a field.
+    #[value(name = "upload-64k")]
+    SmallUpload = 8,
+    /// A request with 8 MiB in a field.
+    #[value(name = "upload-8m")]
+    LargeUpload = 9,
+    /// A request with 1 MiB in a `String`.
+    UploadText = 10,
+    /// A reply with 64 KiB in a field.
+    #[value(name = "download-64k")]
+    SmallDownload = 11,
+    /// A reply with 1 MiB in a field.
+    Download = 12,
+    /// A reply with 8 MiB in a field.
+    #[value(name = "download-8m")]
+    LargeDownload = 13,
 }
 
 /// The request and the reply of every job.
@@ -97,7 +113,9 @@ impl Job {
     pub fn in_flight(self) -> &'static [usize] {
         match self {
             Self::Order => &[1, 32],
-            Self::Orders | Self::Upload | Self::SharedUpload | Self::Chain => &[8],
+            Self::Orders | Self::SharedUpload | Self::UploadText | Self::Chain => &[8],
+            Self::SmallUpload | Self::Upload | Self::LargeUpload => &[1, 8],
+            Self::SmallDownload | Self::Download | Self::LargeDownload => &[1, 8],
             Self::Beside | Self::Quiet => &[1],
             Self::Compute => &[16],
         }
@@ -108,19 +126,44 @@ impl Job {
         matches!(self, Self::Compute | Self::Beside)
     }
 
+    /// Returns true if the job only compares large messages on net/rpc with tarpc's.
+    pub fn is_for_netrpc(self) -> bool {
+        self == Self::UploadText
+            || (self.attachment_bytes() != [0, 0] && !matches!(self, Self::Upload | Self::SharedUpload))
+    }
+
+    /// Returns the length of the attachment in the request and in the reply.
+    fn attachment_bytes(self) -> [usize; 2] {
+        match self {
+            Self::SmallUpload => [MIB / 16, 0],
+            Self::Upload | Self::SharedUpload => [MIB, 0],
+            Self::LargeUpload => [8 * MIB, 0],
+            Self::SmallDownload => [0, MIB / 16],
+            Self::Download => [0, MIB],
+            Self::LargeDownload => [0, 8 * MIB],
+            _ => [0, 0],
+        }
+    }
+
     pub fn request(self) -> Basket {
-        static ATTACHMENT: LazyLock<Bytes> =
-            LazyLock::new(|| (0..ATTACHMENT_BYTES).map(|at| (at % 251) as u8).collect());
-        let attachment =
-            if matches!(self, Self::Upload | Self::SharedUpload) { ATTACHMENT.clone() } else { Bytes::new() };
-        Basket { job: self.into(), orders: vec![Order::sample(1)], attachment }
+        let note = (self == Self::UploadText).then(|| "n".repeat(MIB));
+        let [sent, _] = self.attachment_bytes();
+        Basket { job: self.into(), orders: vec![Order { note, ..Order::sample(1) }], attachment: attachment(sent) }
     }
 
     pub fn check(self, reply: &Basket) -> Result<()> {
         let expected = if self == Self::Orders { LISTED_ORDERS } else { 1 };
         ensure!(reply.orders.len() as u64 == expected && reply.orders[0].lines.len() == 3, "the reply lacks orders");
+        let [_, returned] = self.attachment_bytes();
+        ensure!(reply.attachment.len() == returned, "the download is cut");
         Ok(())
     }
+}
+
+/// Returns an attachment without allocating or copying it.
+fn attachment(bytes: usize) -> Bytes {
+    static CONTENT: LazyLock<Bytes> = LazyLock::new(|| (0..8 * MIB).map(|at| (at % 251) as u8).collect());
+    if bytes == 0 { Bytes::new() } else { CONTENT.slice(..bytes) }
 }
 
 impl Order {
@@ -162,8 +205,20 @@ pub async fn handle(
     match basket.job() {
         Job::Order | Job::Quiet => {}
         Job::Orders => basket.orders = (0..LISTED_ORDERS).map(Order::sample).collect(),
-        Job::Upload | Job::SharedUpload => {
-            ensure!(std::mem::take(&mut basket.attachment).len() == ATTACHMENT_BYTES, "the upload is cut")
+        Job::UploadText => {
+            let note = basket.orders.first_mut().and_then(|order| order.note.take());
+            ensure!(note.is_some_and(|note| note.len() == MIB), "the text is cut");
+        }
+        job @ (Job::SmallUpload
+        | Job::Upload
+        | Job::LargeUpload
+        | Job::SharedUpload
+        | Job::SmallDownload
+        | Job::Download
+        | Job::LargeDownload) => {
+            let [sent, returned] = job.attachment_bytes();
+            ensure!(basket.attachment.len() == sent, "the upload is cut");
+            basket.attachment = attachment(returned);
         }
         job @ (Job::Compute | Job::Beside) => {
             let length = if job == Job::Compute { COMPUTING } else { LONG_COMPUTING };

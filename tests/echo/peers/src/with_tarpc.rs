@@ -7,9 +7,11 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use tarpc::{
     context::{self, Context},
-    serde_transport::Transport,
+    serde::{Serialize, de::DeserializeOwned},
+    serde_transport::{self, Transport},
     server::{BaseChannel, Channel},
     tokio_serde::formats::Bincode,
+    tokio_util::codec::LengthDelimitedCodec,
 };
 use tokio::{runtime::Runtime, sync::OnceCell};
 
@@ -20,6 +22,9 @@ use crate::{
     shop::{self, Basket},
     transfer,
 };
+
+/// The limit on a message. tarpc's default of 8 MiB is too low for a field of that size.
+const FRAME_BYTES_MAX: usize = 16 << 20;
 
 #[tarpc::service]
 pub trait Echo {
@@ -59,9 +64,15 @@ async fn forward(basket: Basket) -> Result<Basket> {
     place(SECOND.get_or_try_init(|| connect(address)).await?, basket).await
 }
 
+fn transport<In: DeserializeOwned, Out: Serialize>(
+    stream: Box<dyn Io>,
+) -> Transport<Box<dyn Io>, In, Out, Bincode<In, Out>> {
+    let frames = LengthDelimitedCodec::builder().max_frame_length(FRAME_BYTES_MAX).new_framed(stream);
+    serde_transport::new(frames, Bincode::default())
+}
+
 async fn connect(address: SocketAddr) -> Result<EchoClient> {
-    let transport = Transport::from((net::connect(address).await?, Bincode::default()));
-    Ok(EchoClient::new(tarpc::client::Config::default(), transport).spawn())
+    Ok(EchoClient::new(tarpc::client::Config::default(), transport(net::connect(address).await?)).spawn())
 }
 
 async fn place(client: &EchoClient, basket: Basket) -> Result<Basket> {
@@ -79,7 +90,7 @@ pub fn load(load: Load) -> Result<()> {
 }
 
 async fn serve_connection(stream: Box<dyn Io>) {
-    let calls = BaseChannel::with_defaults(Transport::from((stream, Bincode::default()))).execute(Mirror.serve());
+    let calls = BaseChannel::with_defaults(transport(stream)).execute(Mirror.serve());
     calls.for_each(|call| async { drop(tokio::spawn(call)) }).await;
 }
 
