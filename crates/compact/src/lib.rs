@@ -31,7 +31,7 @@ pub use exact::{
     check_fallback, decode, decode_like, decode_verified, encode_verified, encode_with_gaps, have_same_contents,
     offers_to, settle,
 };
-pub use message::{ENVELOPE_BYTES, Parts, counted_bytes, is_compact, number_field, whole_length};
+pub use message::{ENVELOPE_BYTES, Parts, counted_bytes, declared_length, is_compact, number_field, whole_length};
 pub use ser::{Outcome, encode_into};
-pub use sharing::{Gaps, SHARED_BYTES_MIN, lending, shared};
+pub use sharing::{Gaps, SHARED_BYTES_MIN, lending, recycled, shared};
 pub use survey::{ByteStrings, byte_strings, digest, has_two_forms};

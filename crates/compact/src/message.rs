@@ -34,8 +34,14 @@ pub fn is_compact(bytes: &[u8]) -> bool {
 /// Returns the length of the message in the compact form with which `bytes` begin, if all of it is there.
 #[inline]
 pub fn whole_length(bytes: &[u8]) -> Option<usize> {
-    let [EXTENSION32, a, b, c, d, TYPE, ref rest @ ..] = *bytes else { return None };
-    Some(EXTENSION_HEAD_BYTES + rest.get(..u32::from_be_bytes([a, b, c, d]) as usize)?.len())
+    declared_length(bytes).filter(|length| *length <= bytes.len())
+}
+
+/// Returns the length that the envelope at the start of `bytes` declares. The rest of the message may not have arrived.
+#[inline]
+pub fn declared_length(bytes: &[u8]) -> Option<usize> {
+    let [EXTENSION32, a, b, c, d, TYPE, ..] = *bytes else { return None };
+    EXTENSION_HEAD_BYTES.checked_add(u32::from_be_bytes([a, b, c, d]) as usize)
 }
 
 /// Returns what a message of `length` bytes that begins with `start` counts towards a limit on its size. The envelope is free, so that a

@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use proconsul_budget::Scoped;
+use proconsul_budget::{LARGE_REQUEST_BYTES, Scoped, spare::Recycled};
 
 /// Size from which sharing a buffer is cheaper than copying it.
 pub const SHARED_BYTES_MIN: usize = 16 * 1024;
@@ -33,6 +33,12 @@ pub fn shared(slice: &[u8]) -> Option<Bytes> {
         (whole.start <= part.start && part.end <= whole.end).then(|| buffer.slice_ref(slice))
     };
     LENT.try_with(|lent| lent.borrow().as_ref().and_then(share)).ok()?
+}
+
+/// Turns a message into [`Bytes`]. The buffer of a large message serves a later one once those are dropped.
+#[inline]
+pub fn recycled(message: Vec<u8>) -> Bytes {
+    if message.len() < LARGE_REQUEST_BYTES { message.into() } else { Bytes::from_owner(Recycled::new(message)) }
 }
 
 /// The contents of the byte strings that an encoder has left out of its output. The envelope counts them.

@@ -1,6 +1,8 @@
 #![cfg_attr(any(feature = "tokio", not(doctest)), doc = include_str!("../README.md"))]
 mod answer; // a handler's answer: a reply now, a reply later, or a fault
 mod call; // one request: header facts and body
+#[cfg(feature = "tokio")]
+mod declared_buffer; // the buffer for a large message of a declared length
 mod extras; // keys of a header for services other than Consul's
 mod fault; // an error that is sent to the caller
 mod header; // request and response headers

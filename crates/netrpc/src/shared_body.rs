@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use proconsul_budget::{LARGE_REQUEST_BYTES, Scoped};
+use proconsul_budget::{LARGE_REQUEST_BYTES, Scoped, spare};
 
 use crate::Call;
 
@@ -31,8 +31,19 @@ impl Call<'_> {
             let is_shared = buffer.start <= body.start && body.end <= buffer.end && self.body.len() > lent.len() / 2;
             is_shared.then(|| lent.slice_ref(self.body))
         };
-        LENT.with_borrow(|lent| lent.as_ref().and_then(share)).unwrap_or_else(|| Bytes::copy_from_slice(self.body))
+        LENT.with_borrow(|lent| lent.as_ref().and_then(share)).unwrap_or_else(|| copy(self.body))
     }
+}
+
+#[inline]
+fn copy(body: &[u8]) -> Bytes {
+    if body.len() < LARGE_REQUEST_BYTES || !proconsul_compact::is_compact(body) {
+        return Bytes::copy_from_slice(body);
+    }
+    let mut buffer = Vec::new();
+    spare::reserve(&mut buffer, body.len());
+    buffer.extend_from_slice(body);
+    proconsul_compact::recycled(buffer)
 }
 
 #[cfg(test)]

@@ -92,7 +92,7 @@ pub(super) fn text(out: &mut Vec<u8>, text: &str) -> Result {
 pub(crate) fn string(out: &mut Vec<u8>, kind: Counted, bytes: &[u8]) -> Result {
     head(out, kind, bytes.len())?;
     if bytes.len() > SPARE_BYTES {
-        out.reserve(bytes.len() + SPARE_BYTES);
+        proconsul_budget::spare::reserve(out, bytes.len() + SPARE_BYTES);
     }
     out.extend_from_slice(bytes);
     Ok(())

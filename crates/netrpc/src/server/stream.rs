@@ -2,7 +2,12 @@
 use std::{future::Future, task::Context, time::Instant};
 
 use bytes::Bytes;
-use proconsul_budget::{LARGE_REQUEST_BYTES, spend};
+use proconsul_budget::{
+    LARGE_REQUEST_BYTES,
+    spare::{Loan, Recycled},
+    spend,
+};
+use proconsul_compact::{declared_length, is_compact};
 use proconsul_msgpack::GoStr;
 
 use super::{
@@ -11,7 +16,7 @@ use super::{
     memory::{MessageKind, Unfinished},
     turn::{After, AnswerSink, Turn},
 };
-use crate::{Answer, BODY_BYTES_MAX, Fault, Intake, lending};
+use crate::{Answer, BODY_BYTES_MAX, Fault, Intake, declared_buffer::declared_buffer, lending};
 
 /// A net/rpc stream. An idle one holds no buffer.
 #[derive(Debug, Default)]
@@ -19,6 +24,8 @@ pub(super) struct Stream {
     intake: Intake,
     /// Bytes that have arrived and are not used yet: the beginning of a request, or requests behind the pending one.
     held: Vec<u8>,
+    /// Counts `held` while it is a spare buffer that the request has not filled.
+    loan: Loan,
     /// Memory of the header that `intake` keeps until its body is complete.
     header_bytes: u32,
     /// Length of the incomplete body when it was last checked for errors.
@@ -46,20 +53,12 @@ const TAIL_BYTES: usize = 4096;
 /// Buffered bytes that count as one unit of work. They are copied to new pages and scanned, which costs more than a plain copy.
 const BUFFERED_BYTES_PER_UNIT: usize = 16;
 
-/// Appends to the buffer of an incomplete request, whose body has announced that so many bytes are `missing` after this chunk.
-fn append(held: &mut Vec<u8>, chunk: &[u8], missing: usize) {
-    let (len, needed) = (held.len(), held.len() + chunk.len());
-    if len < LARGE_REQUEST_BYTES && needed >= LARGE_REQUEST_BYTES && missing > 0 {
-        // The body has just become large. With room for what it announces, its bytes are not copied again as more of them arrive.
-        held.reserve_exact(chunk.len() + missing.min(BODY_BYTES_MAX) + TAIL_BYTES);
-    } else if len >= LARGE_REQUEST_BYTES && held.capacity() < needed {
-        let capacity = match needed {
-            ..=STEPWISE_BYTES_MAX => (4 * len).min(STEPWISE_BYTES_MAX),
-            _ => (BODY_BYTES_MAX + STEPWISE_BYTES_MAX).max(len + len / 2),
-        };
-        held.reserve_exact(capacity.max(needed) - len);
+/// Returns the capacity to which the buffer of a large request grows when so many bytes have arrived.
+fn growth_step(arrived: usize) -> usize {
+    match arrived {
+        ..=STEPWISE_BYTES_MAX => (4 * arrived).min(STEPWISE_BYTES_MAX) + TAIL_BYTES,
+        _ => (BODY_BYTES_MAX + STEPWISE_BYTES_MAX).max(arrived + arrived / 2),
     }
-    held.extend_from_slice(chunk);
 }
 
 /// Charges the connection's turn for the bytes that one read has added to its buffers.
@@ -124,14 +123,23 @@ impl Stream {
     pub(super) fn close(&mut self) {
         self.intake.closed();
         *self.intake.additions() = None;
-        self.header_bytes = 0;
+        (self.header_bytes, self.loan) = (0, Loan::default());
         (self.held, self.since, self.pending, self.deferred) = (Vec::new(), None, None, false);
     }
 
     /// Keeps bytes without parsing them.
     pub(super) fn hold(&mut self, chunk: &[u8]) {
-        let missing = self.missing().saturating_sub(chunk.len());
-        append(&mut self.held, chunk, missing);
+        let arrived = self.held.len() + chunk.len();
+        if arrived >= LARGE_REQUEST_BYTES && arrived > self.held.capacity() {
+            let step = growth_step(arrived);
+            match declared_length(if self.held.is_empty() { chunk } else { &self.held }) {
+                Some(declared) if declared >= arrived => {
+                    (self.held, self.loan) = declared_buffer(&self.held, declared, step)
+                }
+                _ => self.held.reserve_exact(step - self.held.len()),
+            }
+        }
+        self.held.extend_from_slice(chunk);
     }
 
     /// Takes the bytes behind the pending call, which has taken over the stream.
@@ -141,10 +149,6 @@ impl Stream {
 
     /// As [`hold`](Self::hold), for the beginning of a request: starts its read timeout.
     pub(super) fn begin(&mut self, chunk: &[u8], now: Instant) {
-        if self.held.is_empty() && chunk.len() >= LARGE_REQUEST_BYTES {
-            // The rest of the request often fits then, and this part is not copied again.
-            self.held.reserve(2 * chunk.len());
-        }
         self.hold(chunk);
         if !self.intake.is_busy() {
             self.since.get_or_insert(now);
@@ -227,18 +231,18 @@ impl Stream {
             self.hold(chunk);
         }
         let mut held = std::mem::take(&mut self.held);
-        let large = (held.len() >= LARGE_REQUEST_BYTES).then(|| Bytes::from(std::mem::take(&mut held)));
-        let data = large.as_deref().unwrap_or(if held.is_empty() { chunk } else { &held });
+        let large = (held.len() >= LARGE_REQUEST_BYTES).then(|| Recycled::new(std::mem::take(&mut held)));
+        let data = large.as_ref().map_or(if held.is_empty() { chunk } else { &held }, Recycled::as_ref);
         let (mut at, calls, errors) = (0, turn.served, turn.errors);
         let received = self.since.unwrap_or(now);
         let mut serve = || turn.serve(sink, id, &mut self.intake, data, &mut at, received, cx);
         let mut after = match &large {
-            Some(large) => lending(large, serve),
+            Some(large) => lending(&Bytes::from_owner(large.clone()), serve),
             None => serve(),
         };
         let rest = &data[at.min(data.len())..];
         if turn.served != calls {
-            (self.since, self.probed) = (None, 0);
+            (self.since, self.probed, self.loan) = (None, 0, Loan::default());
         }
         if after == After::Wait && !rest.is_empty() && rest.len() >= 2 * self.probed as usize {
             self.probed = u32::try_from(rest.len()).unwrap_or(u32::MAX);
@@ -254,17 +258,15 @@ impl Stream {
             After::Pending(number) => self.pending = Some(number),
             After::Wait | After::BlockedOnPeer | After::LargePending => {}
         }
-        let announced = self.intake.announced_bytes(rest.len());
-        if after == After::Wait && at > 0 && rest.len() >= LARGE_REQUEST_BYTES && announced > 0 {
-            append(&mut self.held, rest, announced);
+        if after == After::Wait && at > 0 && rest.len() >= LARGE_REQUEST_BYTES && is_compact(rest) {
+            // The header is read, so the body moves to a buffer for its declared length.
+            self.hold(rest);
         } else if after != After::Close {
-            if let Some(mut large) = large {
+            if let Some(large) = large {
                 // The allocation is reused, unless a call has kept it. Then only the requests behind that call are copied.
-                let rest = large.split_off(at.min(large.len()));
-                drop(large);
-                self.held = if rest.is_empty() { Vec::new() } else { rest.into() };
+                self.held = large.into_rest(at);
             } else if held.is_empty() {
-                self.held = rest.to_vec();
+                self.hold(rest);
             } else if at > 0 {
                 held.drain(..at.min(held.len()));
                 if !held.is_empty() {

@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use proconsul_compact::{ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, counted_bytes};
+use proconsul_compact::{ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, counted_bytes, recycled};
 use proconsul_msgpack::EncodeError;
 use proconsul_netrpc::{Encode, Form, Payload, Payloads};
 
@@ -182,7 +182,7 @@ pub(super) fn payload_of(encoded: Vec<u8>) -> Payload {
     if encoded.len() < SHARED_BYTES_MIN {
         Payload { start: encoded, ..Payload::default() }
     } else {
-        Payload { tail: Some(encoded.into()), ..Payload::default() }
+        Payload { tail: Some(recycled(encoded)), ..Payload::default() }
     }
 }
 

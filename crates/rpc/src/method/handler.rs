@@ -123,7 +123,7 @@ impl ReplyCapacity {
         if capacity != expected {
             self.0.store(capacity, Relaxed);
         }
-        Ok(encoded.into())
+        Ok(proconsul_compact::recycled(encoded))
     }
 }
 

@@ -9,6 +9,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+/// Free capacity of a reader's buffer from which on the stream receives into that buffer.
+const ROOM_BYTES_MIN: usize = 16 * 1024;
+
 /// A stream of a yamux connection.
 ///
 /// Reading ends with 0 bytes when the peer has finished. It fails with `ConnectionReset` when the peer reset the stream, or
@@ -54,15 +57,19 @@ impl Stream {
 
     /// Appends all received bytes to `into`, and returns their number. An empty `into` is replaced by the stream's own buffer, which
     /// saves a copy. It reports the end of the stream and errors as `poll_read` does.
+    ///
+    /// While a reader waits for the rest of a message, the stream takes over the free capacity of `into`. The next bytes then arrive
+    /// right behind the earlier ones, and the next call joins both parts without a copy.
     #[doc(hidden)]
     pub fn poll_read_all(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
         let mut received = BytesMut::new();
-        let polled = self.shared.lock().poll_input(self.cell, cx, |input| received = std::mem::take(input));
-        if into.is_empty() {
-            *into = received;
-        } else {
-            into.extend_from_slice(&received);
+        let mut inner = self.shared.lock();
+        let polled = inner.poll_input(self.cell, cx, |input| received = std::mem::take(input));
+        if polled.is_pending() && !into.is_empty() && into.capacity() - into.len() >= ROOM_BYTES_MIN {
+            inner.receive_into(self.cell, into.split_off(into.len()));
         }
+        drop(inner);
+        into.unsplit(received);
         polled
     }
 

@@ -111,7 +111,7 @@ impl Inner {
                 self.on_response(stream);
                 if let Some(cell) = self.cell_of(stream) {
                     cell.exchange.on_data();
-                    if more && cell.input.is_empty() {
+                    if more && cell.input.capacity() == 0 {
                         // The rest of the frame often fits then, and this part is not copied again.
                         cell.input.reserve(2 * bytes.len());
                     }

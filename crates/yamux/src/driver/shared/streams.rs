@@ -104,6 +104,13 @@ impl Inner {
         Poll::Ready(Ok(count))
     }
 
+    /// Makes `room` the buffer for the next bytes of a stream that has no unread ones.
+    pub(in crate::driver) fn receive_into(&mut self, id: CellId, room: BytesMut) {
+        if let Some(cell) = self.cells.get_mut(id) {
+            cell.input = room;
+        }
+    }
+
     pub(in crate::driver) fn poll_write(
         &mut self,
         id: CellId,
