@@ -5,6 +5,7 @@
 
 mod batch;
 mod control;
+mod read_buffer;
 mod rest;
 mod shared;
 mod stream;
@@ -15,6 +16,7 @@ use crate::session::earliest;
 use crate::stall::Stall;
 use batch::Batch;
 pub use control::{Control, Incoming, PingError};
+pub use read_buffer::ReadBuffer;
 use rest::{Order, Rest};
 use shared::{Inner, Shared, Status};
 use std::cell::Cell;
@@ -35,7 +37,7 @@ pub const OUTPUT_WRITERS_MAX: usize = 256 * 1024;
 /// answers to pings, refusals and window updates.
 pub const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Size of the read buffer. Most large frames fit, and take one system call.
+/// Bytes that are read before other tasks of the thread get their turn.
 const READ_BYTES: usize = 256 * 1024;
 /// Number of reads before other tasks of the thread get their turn. They also get it after [`READ_BYTES`].
 const READS_PER_POLL: usize = 16;
@@ -44,7 +46,7 @@ const GATHERED_BYTES_MAX: usize = 16 * 1024;
 
 thread_local! {
     /// The read buffer belongs to the thread, so an idle connection owns none.
-    static READ_BUFFER: Cell<Option<Box<[u8]>>> = const { Cell::new(None) };
+    static READ_BUFFER: Cell<Option<ReadBuffer>> = const { Cell::new(None) };
     /// Room for the tasks that one read wakes.
     static READERS: Cell<Vec<Waker>> = const { Cell::new(Vec::new()) };
 }
@@ -149,7 +151,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         }
         let mut total = 0;
         for reads in 1..=READS_PER_POLL {
-            let mut space = READ_BUFFER.take().unwrap_or_else(|| vec![0; READ_BYTES].into());
+            let mut space = READ_BUFFER.take().unwrap_or_default();
             let read = self.poll_input(cx, &mut space, &mut status);
             READ_BUFFER.set(Some(space));
             let read = read?;
@@ -182,7 +184,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             return Ok(Poll::Pending);
         }
         // Each ping in the input adds its own length to the output.
-        let mut buffer = ReadBuf::new(&mut space[..room.min(READ_BYTES)]);
+        let mut buffer = ReadBuf::new(&mut space[..room.min(ReadBuffer::BYTES)]);
         match Pin::new(&mut self.io).poll_read(cx, &mut buffer) {
             Poll::Pending => Ok(Poll::Pending),
             Poll::Ready(Err(error)) => Err(Some(error.into())),

@@ -1,8 +1,7 @@
 //! Read and write buffers, one pair for each thread, borrowed by a connection for its turn. An idle connection holds none.
 use std::cell::{Cell, RefCell};
 
-/// Size of the read buffer: a stream's window. A request that arrives within one read is decoded in place, without a copy.
-pub(super) const READ_BYTES: usize = 256 * 1024;
+use proconsul_yamux::ReadBuffer;
 
 /// Capacity up to which a buffer is kept after the turn; a larger one is shrunk or freed. Large answers come again, and
 /// allocating for each answer costs more than keeping the memory.
@@ -12,9 +11,10 @@ const KEEP_BYTES: usize = 2 * 1024 * 1024;
 const SPARE_MAX: usize = 4;
 
 /// The two buffers of a turn.
+#[derive(Default)]
 pub(super) struct Buffers {
-    /// Bytes read; always [`READ_BYTES`] long.
-    pub(super) input: Box<[u8]>,
+    /// Bytes read. A request that arrives within one read is decoded in place, without a copy.
+    pub(super) input: ReadBuffer,
     /// Bytes to write; empty between turns.
     pub(super) output: Vec<u8>,
 }
@@ -27,7 +27,7 @@ thread_local! {
 impl Buffers {
     /// Takes this thread's buffers.
     pub(super) fn borrow() -> Self {
-        TURN.take().unwrap_or_else(|| Self { input: vec![0; READ_BYTES].into_boxed_slice(), output: Vec::new() })
+        TURN.take().unwrap_or_default()
     }
 
     /// Returns the buffers to the thread. `output` has been written or moved elsewhere by now.
