@@ -64,6 +64,17 @@ impl Backlog {
         self.chunks.push_back(Chunk::Shared(bytes));
     }
 
+    /// Takes the first `count` bytes without a copy, if they are many and lie in one shared chunk.
+    pub(crate) fn pop_shared(&mut self, count: usize) -> Option<Bytes> {
+        let Some(Chunk::Shared(front)) = self.chunks.front_mut() else { return None };
+        let taken = (COPIED_CHUNK_BYTES < count && count <= front.len()).then(|| front.split_to(count))?;
+        if front.is_empty() {
+            self.chunks.pop_front();
+        }
+        self.len -= count;
+        Some(taken)
+    }
+
     /// Moves the first `count` bytes (at most [`Self::len`]) to the end of `output`.
     pub(crate) fn pop_into(&mut self, mut count: usize, output: &mut Vec<u8>) {
         self.len -= count;

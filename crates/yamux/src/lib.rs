@@ -20,12 +20,12 @@ mod window; // flow control
 
 pub use config::*;
 #[cfg(feature = "tokio")]
+#[doc(hidden)]
+pub use driver::ReadBuffer;
+#[cfg(feature = "tokio")]
 pub use driver::{
     Connection, ConnectionError, Control, Driver, Incoming, OUTPUT_BYTES_MAX, OUTPUT_WRITERS_MAX, PingError, Stream,
 };
-#[cfg(feature = "tokio")]
-#[doc(hidden)]
-pub use driver::ReadBuffer;
 pub use error::{FrameError, OpenError, SessionError};
 pub use frame::{Flags, HEADER_BYTES, Header, Kind};
 pub use session::{Event, FrameStart, PingId, Session, StreamKey, Written};

@@ -1,6 +1,6 @@
 //! Bytes that the peer has not taken yet.
 use std::{
-    io,
+    io::{self, IoSlice},
     pin::Pin,
     task::{Context, Poll},
     time::{Duration, Instant},
@@ -83,6 +83,28 @@ impl Unsent {
         Ok(())
     }
 
+    /// As [`write`](Self::write), with `payload` behind `output`. Only the bytes that the peer does not take at once are copied.
+    pub(super) fn write_with<IO: AsyncWrite + Unpin>(
+        &mut self,
+        io: &mut IO,
+        output: &mut Vec<u8>,
+        mut payload: &[u8],
+        now: Instant,
+        cx: &mut Context<'_>,
+    ) -> io::Result<()> {
+        let parts = [IoSlice::new(output), IoSlice::new(payload)];
+        if self.len() == 0
+            && let Poll::Ready(count) = unbudgeted(cx, |cx| Pin::new(&mut *io).poll_write_vectored(cx, &parts))?
+        {
+            payload = &payload[count.saturating_sub(output.len())..];
+            output.drain(..count.min(output.len()));
+            (self.bytes, self.start) = (spare(output.len() + payload.len()), 0);
+        }
+        self.bytes.append(output);
+        self.bytes.extend_from_slice(payload);
+        self.write(io, output, now, cx)
+    }
+
     /// Returns the time at which the peer has read nothing for `limit`; `None` when nothing is unwritten.
     pub(super) fn deadline(&self, limit: Duration) -> Option<Instant> {
         self.stall.deadline(limit)
@@ -130,12 +152,35 @@ mod tests {
             Poll::Ready(Ok(count))
         }
 
+        fn poll_write_vectored(
+            self: Pin<&mut Self>,
+            cx: &mut Context<'_>,
+            parts: &[IoSlice<'_>],
+        ) -> Poll<io::Result<usize>> {
+            self.poll_write(cx, &parts.iter().flat_map(|part| part.to_vec()).collect::<Vec<_>>())
+        }
+
         fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
             Poll::Ready(Ok(()))
         }
 
         fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
             Poll::Ready(Ok(()))
+        }
+    }
+
+    #[test]
+    fn a_payload_follows_its_header_wherever_the_socket_stops() {
+        let mut cx = Context::from_waker(Waker::noop());
+        for room in 0..=16 {
+            let (mut io, mut unsent) = (LimitedWriter { room, got: Vec::new() }, Unsent::default());
+            for (header, payload) in [(b"one:", b"abcd"), (b"two:", b"efgh")] {
+                unsent.write_with(&mut io, &mut header.to_vec(), payload, Instant::now(), &mut cx).unwrap();
+            }
+            assert_eq!(unsent.len(), 16 - room);
+            io.room = usize::MAX;
+            unsent.write(&mut io, &mut Vec::new(), Instant::now(), &mut cx).unwrap();
+            assert_eq!((&io.got[..], unsent.bytes.capacity()), (&b"one:abcdtwo:efgh"[..], 0));
         }
     }
 

@@ -417,7 +417,7 @@ impl<T> Session<T> {
             }
             return;
         }
-        if self.drain_backlog(key) {
+        if self.drain_backlog(key, None) {
             if self.pending.is_empty() {
                 self.remove(key);
             } else {

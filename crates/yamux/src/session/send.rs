@@ -159,8 +159,15 @@ impl<T> Session<T> {
     /// Sends one frame of the backlog whose turn it is, and returns its stream, which may have no backlog or be gone.
     #[doc(hidden)]
     pub fn send_deferred(&mut self) -> Option<StreamKey> {
+        self.send_deferred_with(None)
+    }
+
+    /// As [`send_deferred`](Self::send_deferred), but a large shared payload goes into `payload` instead of the output. The embedder
+    /// must send it right behind the output, before the session adds anything to that.
+    #[doc(hidden)]
+    pub fn send_deferred_with(&mut self, payload: Option<&mut Bytes>) -> Option<StreamKey> {
         let key = self.transfers.as_mut()?.deferred.pop_front()?;
-        if self.drain_backlog(key) {
+        if self.drain_backlog(key, payload) {
             self.remove(key);
         }
         Some(key)
@@ -223,14 +230,22 @@ impl<T> Session<T> {
 
     /// Frames as much of the backlog as the window allows, then FIN if the stream was finished. Returns true if both sides are
     /// closed then; the caller frees the stream.
-    pub(super) fn drain_backlog(&mut self, stream: StreamKey) -> bool {
+    pub(super) fn drain_backlog(&mut self, stream: StreamKey, payload: Option<&mut Bytes>) -> bool {
         let (now, frame_bytes_max) = (self.clock, self.frame_length(usize::MAX));
         let Some(entry) = self.stream_mut(stream) else { return false };
         let Some(mut backlog) = entry.backlog.take() else { return false };
         let (id, count) = (entry.id, entry.send.take(backlog.len().min(frame_bytes_max)));
+        // FIN would get between the header and the payload.
+        let payload = payload.filter(|_| !entry.finishing);
         if count > 0 {
             self.output.extend_from_slice(&data_header(id, count).encode());
-            backlog.pop_into(count, &mut self.output);
+            if let Some(payload) = payload
+                && let Some(shared) = backlog.pop_shared(count)
+            {
+                *payload = shared;
+            } else {
+                backlog.pop_into(count, &mut self.output);
+            }
             backlog.moved = now;
             self.backlog_bytes -= count;
         }

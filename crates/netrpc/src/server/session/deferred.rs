@@ -6,6 +6,7 @@
 //! their call's [own buffer](crate::server::Duplex).
 use std::{future::Future, task::Context, time::Instant};
 
+use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::SessionServer;
@@ -33,9 +34,14 @@ where
     pub(super) fn send_deferred(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<(), End> {
         let mut writes = 0;
         while writes < WRITES_PER_TURN && self.can_send_deferred() {
-            while self.session.has_room(self.unsent.len())
-                && let Some(key) = self.session.send_deferred()
+            let mut payload = Bytes::new();
+            while payload.is_empty()
+                && self.session.has_room(self.unsent.len())
+                && let Some(key) = self.session.send_deferred_with(self.io.is_write_vectored().then_some(&mut payload))
             {
+                if !payload.is_empty() {
+                    self.flush_with(&payload, now, cx)?;
+                }
                 let awaited = self.session.get_mut(key).is_some_and(|entry| std::mem::take(&mut entry.awaits_turn));
                 if !awaited || self.pump_pipe(key, &[], true).is_none() {
                     self.writable(key, now, cx);
@@ -44,6 +50,14 @@ where
             self.flush(now, cx)?;
             writes += 1;
         }
+        Ok(())
+    }
+
+    /// Writes the output, and behind it a frame's payload from where it is.
+    fn flush_with(&mut self, payload: &[u8], now: Instant, cx: &mut Context<'_>) -> Result<(), End> {
+        let before = self.unsent.len() + self.session.output_len() + payload.len();
+        self.unsent.write_with(&mut self.io, self.session.output_mut(), payload, now, cx)?;
+        self.session.after_write(before - self.unsent.len(), self.unsent.len(), || now);
         Ok(())
     }
 }
