@@ -37,9 +37,10 @@ pub const OUTPUT_WRITERS_MAX: usize = 256 * 1024;
 /// answers to pings, refusals and window updates.
 pub const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes that are read before other tasks of the thread get their turn.
-const READ_BYTES: usize = 256 * 1024;
-/// Number of reads before other tasks of the thread get their turn. They also get it after [`READ_BYTES`].
+/// Bytes that are read before other tasks of the thread get their turn. tokio wakes a second worker for a task that yields, so a
+/// window's worth of data must not be enough for that.
+const BYTES_PER_POLL: usize = 1024 * 1024;
+/// Number of reads before other tasks of the thread get their turn, however small the reads are.
 const READS_PER_POLL: usize = 16;
 /// Average size of the data for each reader up to which the readers' next writes are gathered.
 const GATHERED_BYTES_MAX: usize = 16 * 1024;
@@ -158,7 +159,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             if let Poll::Ready(count) = read {
                 total += count;
             }
-            let reads_on = read.is_ready() && total < READ_BYTES && reads < READS_PER_POLL;
+            let reads_on = read.is_ready() && total < BYTES_PER_POLL && reads < READS_PER_POLL;
             if (status.waiting > 0 || status.has_writers) && !(reads_on && order == Order::ReadFirst) {
                 status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
             }

@@ -252,7 +252,7 @@ where
                 return Poll::Ready(Err(error));
             }
             self.turn.lookahead.end_if_spent();
-            spend_on_buffering(held, self.held);
+            spend_on_buffering(held, self.held, self.turn.has_own_services());
         }
         if self.turn.has_own_services() {
             self.gather.count(pending.saturating_sub(left), self.turn.calls.len().saturating_sub(left));

@@ -227,7 +227,7 @@ where
             }
             let held = self.stream.held();
             self.stream.serve(&mut self.turn, &mut sink, (), chunk, now, cx);
-            spend_on_buffering(held, self.stream.held());
+            spend_on_buffering(held, self.stream.held(), self.turn.has_own_services());
         }
         if self.turn.memory.as_mut().is_some_and(|account| !account.poll_due(cx).is_empty()) {
             cx.waker().wake_by_ref();

@@ -3,7 +3,7 @@ use std::{future::Future, task::Context, time::Instant};
 
 use bytes::Bytes;
 use proconsul_budget::{
-    LARGE_REQUEST_BYTES,
+    BYTES_PER_UNIT, LARGE_REQUEST_BYTES,
     spare::{Loan, Recycled},
     spend,
 };
@@ -64,8 +64,11 @@ fn growth_step(arrived: usize) -> usize {
 /// Charges the connection's turn for the bytes that one read has added to its buffers.
 ///
 /// This is done between reads. If the turn ended within a read, the incomplete request would be put off, and its timeout would restart.
-pub(super) fn spend_on_buffering(held_before: usize, held: usize) {
-    spend(held.saturating_sub(held_before) / BUFFERED_BYTES_PER_UNIT);
+///
+/// A user's services pay only for a copy, because a compact message is not scanned, and its buffer is usually a spare one.
+pub(super) fn spend_on_buffering(held_before: usize, held: usize, has_own_services: bool) {
+    let bytes_per_unit = if has_own_services { BYTES_PER_UNIT } else { BUFFERED_BYTES_PER_UNIT };
+    spend(held.saturating_sub(held_before) / bytes_per_unit);
 }
 
 impl Stream {
