@@ -14,8 +14,9 @@ use std::{
 
 use crate::LARGE_REQUEST_BYTES;
 
-/// Limit on the capacity of all spare buffers, together with the buffers that are [on loan](borrow).
-pub const SPARE_BYTES_MAX: usize = 64 << 20;
+/// Limit on the capacity of all spare buffers, together with the buffers that are [on loan](borrow). It is the size of eight of the
+/// largest requests.
+pub const SPARE_BYTES_MAX: usize = 128 << 20;
 
 /// Number of spare buffers, which bounds the time of a search.
 const SPARE_BUFFERS_MAX: usize = 64;
@@ -24,7 +25,7 @@ const SPARE_BUFFERS_MAX: usize = 64;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Room in each size class for the other fields of a message whose large field has a round size.
-const HEADROOM_BYTES: usize = 8 * 1024;
+const HEADROOM_BYTES: usize = 7 * 1024;
 
 static POOL: Mutex<Pool> = Mutex::new(Pool::new());
 
@@ -42,7 +43,7 @@ pub fn reserve(buffer: &mut Vec<u8>, additional: usize) {
     }
     // Growth stays geometric, for a message with many large fields.
     let capacity = size_class(needed.max(2 * buffer.len()));
-    let Some(mut spare) = pool().take(capacity) else { return buffer.reserve_exact(capacity - buffer.len()) };
+    let Some(mut spare) = take(capacity, 0) else { return buffer.reserve_exact(capacity - buffer.len()) };
     spare.extend_from_slice(buffer);
     *buffer = spare;
 }
@@ -53,10 +54,7 @@ pub fn reserve(buffer: &mut Vec<u8>, additional: usize) {
 /// together hold no more than [`SPARE_BYTES_MAX`].
 pub fn borrow(declared_bytes: usize) -> Option<(Vec<u8>, Loan)> {
     let capacity = size_class(declared_bytes.min(SPARE_BYTES_MAX));
-    let mut pool = pool();
-    let buffer = pool.take(capacity)?;
-    pool.lent_bytes += capacity;
-    Some((buffer, Loan(capacity as u32)))
+    Some((take(capacity, capacity)?, Loan(capacity as u32)))
 }
 
 /// Counts a [borrowed](borrow) buffer towards [`SPARE_BYTES_MAX`] until it is dropped. The default counts nothing.
@@ -118,6 +116,12 @@ impl Drop for Returning {
     }
 }
 
+/// Takes a spare buffer, and counts `lent_bytes` for it. Without one, older buffers are freed for the allocation that follows.
+fn take(capacity: usize, lent_bytes: usize) -> Option<Vec<u8>> {
+    let taken = pool().take(capacity, lent_bytes);
+    taken.ok()
+}
+
 /// Frees unused buffers, until none is left.
 fn sweep() {
     let mut has_buffers = true;
@@ -154,21 +158,25 @@ impl Pool {
     }
 
     /// Takes the newest buffer of a class, which is the most likely to be in the processor's cache.
-    fn take(&mut self, capacity: usize) -> Option<Vec<u8>> {
-        let position = self.spares.iter().rposition(|spare| spare.buffer.capacity() == capacity)?;
-        self.spares.remove(position).map(|spare| spare.buffer)
+    ///
+    /// If there is none, the error has the oldest buffers, of up to twice that capacity in all. So messages of many sizes do not pile up
+    /// buffers of every class, and a small message does not evict the buffer of a large one.
+    fn take(&mut self, capacity: usize, lent_bytes: usize) -> Result<Vec<u8>, Vec<Spare>> {
+        let position = self.spares.iter().rposition(|spare| spare.buffer.capacity() == capacity);
+        let Some(spare) = position.and_then(|position| self.spares.remove(position)) else {
+            let count = count_within(self.spares.iter(), 2 * capacity);
+            return Err(self.spares.drain(..count).collect());
+        };
+        self.lent_bytes += lent_bytes;
+        Ok(spare.buffer)
     }
 
     /// Adds a buffer, and returns the oldest buffers for which there is no room any more.
     fn keep(&mut self, mut buffer: Vec<u8>) -> Vec<Spare> {
         buffer.clear();
         self.spares.push_back(Spare { buffer, is_swept: false });
-        let mut bytes = self.lent_bytes;
-        let fitting = self.spares.iter().rev().take(SPARE_BUFFERS_MAX).take_while(|spare| {
-            bytes += spare.buffer.capacity();
-            bytes <= SPARE_BYTES_MAX
-        });
-        let excess = self.spares.len() - fitting.count();
+        let newest = self.spares.iter().rev().take(SPARE_BUFFERS_MAX);
+        let excess = self.spares.len() - count_within(newest, SPARE_BYTES_MAX - self.lent_bytes);
         self.spares.drain(..excess).collect()
     }
 
@@ -177,5 +185,80 @@ impl Pool {
         let count = self.spares.iter().take_while(|spare| spare.is_swept).count();
         self.spares.iter_mut().for_each(|spare| spare.is_swept = true);
         self.spares.drain(..count).collect()
+    }
+}
+
+/// Returns the number of first buffers whose capacities together are at most `bytes_max`.
+fn count_within<'p>(spares: impl Iterator<Item = &'p Spare>, bytes_max: usize) -> usize {
+    let sums = spares.scan(0, |sum, spare| {
+        *sum += spare.buffer.capacity();
+        Some(*sum)
+    });
+    sums.take_while(|sum| *sum <= bytes_max).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn pool_of(capacities: &[usize]) -> Pool {
+        let mut pool = Pool::new();
+        capacities.iter().for_each(|capacity| drop(pool.keep(Vec::with_capacity(*capacity))));
+        pool
+    }
+
+    fn capacities(pool: &Pool) -> Vec<usize> {
+        pool.spares.iter().map(|spare| spare.buffer.capacity()).collect()
+    }
+
+    #[test]
+    fn a_size_class_wastes_at_most_a_quarter_and_is_never_a_power_of_two() {
+        for bytes in (LARGE_REQUEST_BYTES..20 * MIB).step_by(4093) {
+            let class = size_class(bytes);
+            assert!((bytes..=bytes + bytes / 4).contains(&class) && size_class(class) == class, "{bytes}");
+            // Those are the capacities of buffers that have grown by themselves.
+            assert!(!class.is_power_of_two(), "{bytes}");
+        }
+    }
+
+    #[test]
+    fn spare_and_lent_buffers_together_stay_within_the_limit() {
+        let quarter = SPARE_BYTES_MAX / 4;
+        let mut pool = pool_of(&[quarter; 5]);
+        assert_eq!(capacities(&pool), [quarter; 4]);
+        let _lent = [(); 3].map(|()| pool.take(quarter, quarter).ok().unwrap());
+        assert_eq!(pool.keep(Vec::with_capacity(quarter)).len(), 1);
+        assert_eq!(capacities(&pool), [quarter]);
+        assert_eq!(pool_of(&[1024; 2 * SPARE_BUFFERS_MAX]).spares.len(), SPARE_BUFFERS_MAX);
+    }
+
+    #[test]
+    fn a_miss_evicts_old_buffers_of_about_its_own_size() {
+        let mut pool = pool_of(&[8 * MIB, MIB, 2 * MIB]);
+        assert!(pool.take(3 * MIB, 0).is_err_and(|evicted| evicted.is_empty()));
+        assert!(pool.take(5 * MIB, 0).is_err());
+        assert_eq!(capacities(&pool), [2 * MIB]);
+    }
+
+    #[test]
+    fn a_buffer_is_freed_unless_it_was_used_since_the_previous_sweep() {
+        let mut pool = pool_of(&[MIB, 2 * MIB]);
+        assert!(pool.take_unused().is_empty());
+        let used = pool.take(MIB, 0).ok().unwrap();
+        pool.keep(used);
+        assert_eq!(pool.take_unused().len(), 1);
+        assert_eq!(capacities(&pool), [MIB]);
+    }
+
+    #[test]
+    fn the_rest_of_a_buffer_is_copied_only_while_a_clone_uses_it() {
+        let shared = Recycled::new(b"request".to_vec());
+        let start = shared.as_ref().as_ptr();
+        assert_eq!(shared.clone().into_rest(2), b"quest");
+        assert_eq!(shared.as_ref(), b"request");
+        let rest = shared.into_rest(2);
+        assert_eq!((&rest[..], rest.as_ptr()), (&b"quest"[..], start));
     }
 }

@@ -287,3 +287,27 @@ impl Stream {
         after
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proconsul_yamux::INITIAL_WINDOW_BYTES;
+
+    use super::*;
+
+    /// Returns the capacity of a stream that has received the first bytes of a compact message.
+    fn capacity_after(arrived: usize, declared: usize) -> usize {
+        let mut message = Vec::new();
+        proconsul_compact::encode_into(&mut message, &"x".repeat(declared)).unwrap();
+        let mut stream = Stream::default();
+        message[..arrived].chunks(16 * 1024).for_each(|chunk| stream.hold(chunk));
+        assert_eq!(stream.held, message[..arrived]);
+        stream.held.capacity()
+    }
+
+    #[test]
+    fn a_declared_length_allocates_no_more_than_the_bytes_that_have_arrived_would() {
+        assert!(capacity_after(64 * 1024, 15 << 20) <= INITIAL_WINDOW_BYTES as usize);
+        assert!(capacity_after(STEPWISE_BYTES_MAX, 15 << 20) <= STEPWISE_BYTES_MAX + TAIL_BYTES);
+        assert!((3 << 20..4 << 20).contains(&capacity_after(2 << 20, 3 << 20)));
+    }
+}

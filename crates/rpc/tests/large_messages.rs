@@ -1,0 +1,75 @@
+//! The memory that large messages allocate. This binary has one test, because the allocator counts the whole process.
+use std::{alloc::System, time::Duration};
+
+use bytes::Bytes;
+use proconsul_rpc::{Client, Result, Server};
+use stats_alloc::{INSTRUMENTED_SYSTEM, Region, Stats, StatsAlloc};
+
+#[global_allocator]
+static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
+
+const MIB: usize = 1 << 20;
+const CALLS: usize = 8;
+
+static CONTENT: [u8; 3 * MIB] = [7; 3 * MIB];
+
+#[proconsul_rpc::service]
+trait Files {
+    async fn put(&self, content: Bytes) -> Result<usize>;
+    async fn put_text(&self, text: String) -> Result<usize>;
+    async fn get(&self, bytes: usize) -> Result<Bytes>;
+}
+
+impl Files for () {
+    async fn put(&self, content: Bytes) -> Result<usize> {
+        Ok(content.len())
+    }
+
+    async fn put_text(&self, text: String) -> Result<usize> {
+        Ok(text.len())
+    }
+
+    async fn get(&self, bytes: usize) -> Result<Bytes> {
+        Ok(Bytes::from_static(&CONTENT[..bytes]))
+    }
+}
+
+/// Returns the bytes that a call allocates once earlier calls have left their buffers.
+async fn allocated_by(call: impl AsyncFn() -> Result<()>) -> Result<usize> {
+    let mut least = usize::MAX;
+    for _ in 0..CALLS {
+        let region = Region::new(ALLOCATOR);
+        call().await?;
+        least = least.min(region.change().bytes_allocated);
+    }
+    Ok(least)
+}
+
+fn held(Stats { bytes_allocated, bytes_deallocated, .. }: Stats) -> usize {
+    bytes_allocated.saturating_sub(bytes_deallocated)
+}
+
+#[tokio::test]
+async fn large_messages_reuse_their_buffers_and_an_idle_connection_holds_none() -> Result<()> {
+    let server = Server::builder().service(FilesServer::new(())).bind(([127, 0, 0, 1], 0)).await?;
+    let client = FilesClient::new(&Client::builder().servers([server.address()]).build().await?);
+    // This makes the connection, and the buffers of the thread.
+    client.get(1).await?;
+    let whole_test = Region::new(ALLOCATOR);
+
+    // The receiver's value takes 3 MiB, and a copy of the sender's `String` as much again.
+    let (content, bytes) = (Bytes::from_static(&CONTENT), CONTENT.len());
+    let request = allocated_by(async || Ok(assert_eq!(client.put(content.clone()).await?, bytes))).await?;
+    let text = allocated_by(async || Ok(assert_eq!(client.put_text("x".repeat(bytes)).await?, bytes))).await?;
+    let reply = allocated_by(async || Ok(assert!(client.get(bytes).await? == content))).await?;
+    assert!(request < bytes + MIB && text < 2 * bytes + MIB && reply < bytes + MIB, "{request}, {text}, {reply}");
+
+    // A thread of the process frees the spare buffers, by the real clock. The output buffers of this thread stay.
+    let is_idle = async {
+        while held(whole_test.change()) >= bytes {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), is_idle).await.expect("the buffers are freed");
+    Ok(())
+}
