@@ -8,6 +8,8 @@
 //! [`spend`] must leave shared data consistent when it unwinds. With `panic = "abort"` nothing is interrupted.
 //!
 //! Without the feature `tokio` there is only [`spend`], which does nothing then. Not here: what a call is, and which calls are reads.
+//!
+//! The module `spare` saves those threads the page faults of large messages.
 #[cfg(feature = "tokio")]
 mod alarm; // a timer that calls share
 #[cfg(feature = "tokio")]

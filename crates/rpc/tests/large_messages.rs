@@ -51,7 +51,7 @@ fn held(Stats { bytes_allocated, bytes_deallocated, .. }: Stats) -> usize {
 
 #[tokio::test]
 async fn large_messages_reuse_their_buffers_and_an_idle_connection_holds_none() -> Result<()> {
-    let server = Server::builder().service(FilesServer::new(())).bind(([127, 0, 0, 1], 0)).await?;
+    let server = Server::builder().service(FilesServer::new(())).bind("127.0.0.1:0").await?;
     let client = FilesClient::new(&Client::builder().servers([server.address()]).build().await?);
     // This makes the connection, and the buffers of the thread.
     client.get(1).await?;

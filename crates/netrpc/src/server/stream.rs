@@ -136,7 +136,8 @@ impl Stream {
         if arrived >= LARGE_REQUEST_BYTES && arrived > self.held.capacity() {
             let step = growth_step(arrived);
             match declared_length(if self.held.is_empty() { chunk } else { &self.held }) {
-                Some(declared) if declared >= arrived => {
+                // A still larger buffer is reallocated, which remaps its pages where a copy would stall the thread.
+                Some(declared) if arrived <= declared.min(BODY_BYTES_MAX) => {
                     (self.held, self.loan) = declared_buffer(&self.held, declared, step)
                 }
                 _ => self.held.reserve_exact(step - self.held.len()),
