@@ -35,11 +35,11 @@ impl Files for () {
 }
 
 /// Returns the bytes that a call allocates once earlier calls have left their buffers.
-async fn allocated_by(call: impl AsyncFn() -> Result<()>) -> Result<usize> {
+async fn allocated_by(call: impl AsyncFn() -> Result<bool>) -> Result<usize> {
     let mut least = usize::MAX;
     for _ in 0..CALLS {
         let region = Region::new(ALLOCATOR);
-        call().await?;
+        assert!(call().await?, "the message has arrived whole");
         least = least.min(region.change().bytes_allocated);
     }
     Ok(least)
@@ -59,9 +59,9 @@ async fn large_messages_reuse_their_buffers_and_an_idle_connection_holds_none() 
 
     // The receiver's value takes 3 MiB, and a copy of the sender's `String` as much again.
     let (content, bytes) = (Bytes::from_static(&CONTENT), CONTENT.len());
-    let request = allocated_by(async || Ok(assert_eq!(client.put(content.clone()).await?, bytes))).await?;
-    let text = allocated_by(async || Ok(assert_eq!(client.put_text("x".repeat(bytes)).await?, bytes))).await?;
-    let reply = allocated_by(async || Ok(assert!(client.get(bytes).await? == content))).await?;
+    let request = allocated_by(async || Ok(client.put(content.clone()).await? == bytes)).await?;
+    let text = allocated_by(async || Ok(client.put_text("x".repeat(bytes)).await? == bytes)).await?;
+    let reply = allocated_by(async || Ok(client.get(bytes).await? == content)).await?;
     assert!(request < bytes + MIB && text < 2 * bytes + MIB && reply < bytes + MIB, "{request}, {text}, {reply}");
 
     // A thread of the process frees the spare buffers, by the real clock. The output buffers of this thread stay.

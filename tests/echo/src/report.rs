@@ -83,7 +83,7 @@ pub fn headline_label(cell: &Cell) -> Option<String> {
     Some(format!("{job}, {} in flight", cell.case.shape.in_flight))
 }
 
-/// Returns the README's table: the two rows of small records, and the upload, in which proconsul is furthest behind.
+/// Returns the README's table: the two rows of small records, and the upload.
 fn headline(cells: &[Cell]) -> Table {
     let columns = ["gRPC ÷ tonic", "with mTLS", "service traits ÷ tarpc", "with mTLS"];
     let mut table = Table::new("CPU for each call", columns.map(String::from).into());
