@@ -1,5 +1,5 @@
 //! The memory that large messages allocate. This binary has one test, because the allocator counts the whole process.
-use std::{alloc::System, time::Duration};
+use std::{alloc::System, sync::LazyLock, time::Duration};
 
 use bytes::Bytes;
 use proconsul_rpc::{Client, Result, Server};
@@ -11,18 +11,18 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 const MIB: usize = 1 << 20;
 const CALLS: usize = 8;
 
-static CONTENT: [u8; 3 * MIB] = [7; 3 * MIB];
+static CONTENT: LazyLock<Bytes> = LazyLock::new(|| (0..3 * MIB).map(|at| (at % 251) as u8).collect());
 
 #[proconsul_rpc::service]
 trait Files {
-    async fn put(&self, content: Bytes) -> Result<usize>;
+    async fn put(&self, content: Bytes) -> Result<bool>;
     async fn put_text(&self, text: String) -> Result<usize>;
     async fn get(&self, bytes: usize) -> Result<Bytes>;
 }
 
 impl Files for () {
-    async fn put(&self, content: Bytes) -> Result<usize> {
-        Ok(content.len())
+    async fn put(&self, content: Bytes) -> Result<bool> {
+        Ok(content == *CONTENT)
     }
 
     async fn put_text(&self, text: String) -> Result<usize> {
@@ -30,7 +30,7 @@ impl Files for () {
     }
 
     async fn get(&self, bytes: usize) -> Result<Bytes> {
-        Ok(Bytes::from_static(&CONTENT[..bytes]))
+        Ok(CONTENT.slice(..bytes))
     }
 }
 
@@ -53,15 +53,15 @@ fn held(Stats { bytes_allocated, bytes_deallocated, .. }: Stats) -> usize {
 async fn large_messages_reuse_their_buffers_and_an_idle_connection_holds_none() -> Result<()> {
     let server = Server::builder().service(FilesServer::new(())).bind("127.0.0.1:0").await?;
     let client = FilesClient::new(&Client::builder().servers([server.address()]).build().await?);
-    // This makes the connection, and the buffers of the thread.
+    // This makes the content, the connection and the buffers of the thread.
     client.get(1).await?;
     let whole_test = Region::new(ALLOCATOR);
 
     // The receiver's value takes 3 MiB, and a copy of the sender's `String` as much again.
-    let (content, bytes) = (Bytes::from_static(&CONTENT), CONTENT.len());
-    let request = allocated_by(async || Ok(client.put(content.clone()).await? == bytes)).await?;
+    let bytes = CONTENT.len();
+    let request = allocated_by(async || Ok(client.put(CONTENT.clone()).await?)).await?;
     let text = allocated_by(async || Ok(client.put_text("x".repeat(bytes)).await? == bytes)).await?;
-    let reply = allocated_by(async || Ok(client.get(bytes).await? == content)).await?;
+    let reply = allocated_by(async || Ok(client.get(bytes).await? == *CONTENT)).await?;
     assert!(request < bytes + MIB && text < 2 * bytes + MIB && reply < bytes + MIB, "{request}, {text}, {reply}");
 
     // A thread of the process frees the spare buffers, by the real clock. The output buffers of this thread stay.

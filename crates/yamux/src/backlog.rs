@@ -99,6 +99,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_many_bytes_of_one_shared_chunk_come_out_without_a_copy() {
+        let (mut backlog, shared) = (Backlog::new(Instant::now()), Bytes::from(vec![1; 100_000]));
+        backlog.push_shared(shared.clone());
+        backlog.push_copy(&shared);
+        assert!(backlog.pop_shared(10).is_none() && backlog.pop_shared(100_001).is_none());
+        for start in [0, 50_000] {
+            assert_eq!(backlog.pop_shared(50_000).unwrap().as_ptr(), shared[start..].as_ptr());
+        }
+        assert_eq!((backlog.pop_shared(50_000), backlog.len()), (None, 100_000));
+    }
+
+    #[test]
     fn bytes_come_out_in_the_order_they_went_in_whatever_the_cuts() {
         let mut backlog = Backlog::new(Instant::now());
         backlog.push_copy(b"abc");
