@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use proconsul_netrpc::Fault;
 use proconsul_state::{
-    WatchSet,
+    Tables, WatchSet,
     acl::{TokenLink, is_expired},
 };
 use proconsul_structs::{
@@ -20,7 +20,7 @@ use super::{
     AclSettings,
     expanded::expand,
     gate::{local_tokens_enabled, not_found, now, to_tokens},
-    stored::{Stored, found, has_secret},
+    stored::{Stored, found},
 };
 use crate::{
     Access, Services, View,
@@ -32,17 +32,22 @@ use crate::{
 pub(super) const REDACTED: &str = "<hidden>";
 
 /// Leaves a secret that this follower lacks to the leader: an agent would cache "ACL not found" for a token that is just created.
+/// So does a token that differs in a snapshot which this follower holds back: an agent would accept it although it is deleted.
 pub(super) fn route_read(services: &Services, request: &mut AclTokenGetRequest) -> Result<Route, Fault> {
     if !local_tokens_enabled(services) {
         return Ok(to_primary(services, &mut request.datacenter));
     }
     let context = &services.context;
     let may_lag = request.token_id_type != AclTokenIdType::Accessor && !context.leadership.leads();
-    Ok(if may_lag && !has_secret(&context.store.snapshot(), request.token_id.reveal()) {
-        Route::Leader
-    } else {
-        Route::AsSent
-    })
+    let is_outdated = || {
+        let written_at = |at: &Tables| {
+            let (_, token) = at.token_by_secret(request.token_id.reveal(), &mut WatchSet::off());
+            token.map(|token| token.raft_index.modify_index)
+        };
+        let stored = written_at(&context.store.snapshot());
+        stored.is_none() || context.leadership.held_snapshot().is_some_and(|held| written_at(&held) != stored)
+    };
+    Ok(if may_lag && is_outdated() { Route::Leader } else { Route::AsSent })
 }
 
 /// Asks the primary datacenter for its global tokens if this one stores none.

@@ -104,7 +104,11 @@ async fn a_follower_that_holds_a_snapshot_back_forwards_reads_and_ends_its_waits
 
 #[tokio::test]
 async fn a_follower_that_holds_a_snapshot_back_accepts_no_withdrawn_permission() {
-    let mut cluster = Cluster::start(3, guarded).await;
+    let mut cluster = Cluster::start(3, |setup| {
+        guarded(setup);
+        setup.config.rpc_hold_timeout = Duration::from_secs(1);
+    })
+    .await;
     let [first, behind, other] = cluster.roles().await;
     let (leader, follower) = (cluster.server(first), cluster.server(behind));
     let manage = async |method: &str, mut request: Value| {
@@ -158,4 +162,8 @@ async fn a_follower_that_holds_a_snapshot_back_accepts_no_withdrawn_permission()
     for secret in [&deleted, &by_policy, &by_role, &created] {
         assert_eq!(may_read(follower, secret).await, Err("No cluster leader".to_owned()), "{secret}");
     }
+    // A client agent resolves its callers' tokens by this read, which needs no permission.
+    let read = |secret| json!({"TokenID": secret, "TokenIDType": "secret", "AllowStale": true});
+    call(follower, "ACL.TokenRead", read(unchanged)).await.unwrap();
+    assert_eq!(call(follower, "ACL.TokenRead", read(deleted)).await.unwrap_err(), "No cluster leader");
 }
