@@ -16,6 +16,7 @@ const APART: &[(&str, &str)] = &[
     ("proconsul-gossip", "interop"), // needs Go peers; `cargo xtask interop` builds and runs it alone
     ("proconsul-raft", "simulation"), // sets the panic hook and the global tracing subscriber
     ("proconsul-rpc", "allocations"), // counts the allocations of its process
+    ("proconsul-rpc", "large_messages"), // counts the allocations of its process
     ("proconsul-rpc", "traces"),     // installs the tracer of its process
     ("proconsul-tests", "grpc_bad_input"), // measures the memory of its process
     ("proconsul-tests", "interop"),  // needs Go peers
