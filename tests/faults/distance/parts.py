@@ -87,9 +87,16 @@ def _catch_up(deployment: Deployment, servers: list[Agent], writes: int, snapsho
     with deployment.network.resetting([leader.host], [follower.host], PORTS["server"]):
         Call(leader, "PUT", "kv/missed", _SMALL).repeat(callers=200, calls=writes // 200)
         leader.call("PUT", f"kv/{mark}", "")
+        index = leader.http("GET", f"kv/{mark}").index
         time.sleep(3 if snapshot_bytes else 0)  # for the leader's snapshot
         deployment.line.observer = observe
-    wait_for("the follower has caught up", lambda: follower.http("GET", f"kv/{mark}?stale"), SETUP_SECONDS, pause=0.02)
+
+    def serves_last_write() -> bool:
+        follower.http("GET", f"kv/{mark}?stale")
+        # A follower that holds a snapshot back forwards that read to its leader.
+        return int(follower.call("GET", "agent/self")["Stats"]["raft"]["applied_index"]) >= index
+
+    wait_for("the follower has caught up", serves_last_write, SETUP_SECONDS, pause=0.02)
     if sum(size for _, size in packets) <= snapshot_bytes / 2:
         raise Failure("the follower has caught up without the transfer that is to be measured")
     return time.monotonic() - packets[0][0]
