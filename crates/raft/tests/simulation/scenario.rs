@@ -15,7 +15,7 @@ pub(crate) enum Scenario {
     ForeignCluster,
     /// Partitions leave the logs unequal, and a recovery by `peers.json` follows.
     Recovery,
-    /// The leader is cut off. Its timeout may be ten times as long as that of the other servers.
+    /// The leader is cut off. Its timeout may be ten times as long as its followers' timeout.
     UnequalLeases,
 }
 
