@@ -135,13 +135,13 @@ async fn large_answers_that_are_read_all_come_however_many_there_are() {
     let rig = rig();
     let mut reading = Vec::new();
     for _ in 0..40 {
-        let mut stream = ask(&rig.control, 4 * MIB).await;
-        reading.push(tokio::spawn(async move { stream.read_exact(&mut vec![0; 4 * MIB]).await }));
+        let mut client = Client::new(rig.control.open().await.expect("a stream"));
+        reading.push(tokio::spawn(async move { client.call::<String>("Test.Big", &(4 * MIB)).await }));
     }
     for answer in reading {
-        answer.await.expect("no panic").expect("a whole answer");
+        assert_eq!(answer.await.expect("no panic").expect("a whole answer").len(), 4 * MIB);
     }
-    assert!(rig.resets.lock().is_empty());
+    assert!(rig.resets.lock().is_empty(), "{:?}", rig.resets.lock());
 }
 
 #[tokio::test]
