@@ -53,7 +53,7 @@ pub fn reserve(buffer: &mut Vec<u8>, additional: usize) {
 /// Keep the loan until the message has arrived. The pool is not refilled in its place, so all peers that stop within their messages
 /// together hold no more than [`SPARE_BYTES_MAX`].
 pub fn borrow(declared_bytes: usize) -> Option<(Vec<u8>, Loan)> {
-    let capacity = size_class(declared_bytes.min(SPARE_BYTES_MAX));
+    let capacity = (declared_bytes <= SPARE_BYTES_MAX).then(|| size_class(declared_bytes))?;
     Some((take(capacity, capacity)?, Loan(capacity as u32)))
 }
 

@@ -44,7 +44,7 @@ impl Receiver {
         let Self { unread, allowance, is_reply, now, .. } = *self;
         let left = &mut self.outstanding[stream as usize];
         let (initial, outstanding) = (INITIAL, left.saturating_sub(bytes));
-        if let Some(bytes) = self.windows.measurable(*left - outstanding, outstanding) {
+        if let Some(bytes) = self.windows.measurable_as(is_reply, *left - outstanding, outstanding) {
             let progress = Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now };
             self.windows.record_with_least(progress, self.least, self.is_used_up);
         }
@@ -79,6 +79,16 @@ fn small_calls_short_links_and_unknown_links_are_not_measured() {
     assert_eq!(windows.measurable(16_000, INITIAL - 16_000), None);
     windows.observe_round_trip(Duration::from_micros(100));
     assert_eq!(windows.measurable(INITIAL, 0), None);
+}
+
+#[test]
+fn on_a_short_link_only_a_fast_reply_gets_a_larger_window() {
+    for (micros_per_window, grows) in [(100, true), (10_000, false)] {
+        let mut receiver = Receiver { is_reply: true, ..Receiver::new() };
+        receiver.windows.observe_round_trip(Duration::from_micros(20));
+        let size = (0..8).fold(0, |_, _| receiver.read(0, INITIAL / 4, Duration::from_micros(micros_per_window / 4)));
+        assert_eq!(size > INITIAL, grows);
+    }
 }
 
 #[test]

@@ -5,7 +5,8 @@ use crate::{BUDGET_BYTES, REMEMBERED_BYTES_MAX, WINDOW_BYTES_MAX, flight::FirstF
 
 /// Reads are measured in steps of this size, so that small calls need neither a clock nor any state.
 const STEP_BYTES: u32 = 16 * 1024;
-/// Below this round trip, the smallest initial window carries a gigabyte a second, and nothing is measured.
+/// Below this round trip, the smallest initial window carries a gigabyte a second, and no stream of items is measured. A reply is
+/// measured as if the round trip were this long, because each window update that it needs costs both sides a wake-up.
 const ROUND_TRIP_MICROS_MIN: u32 = 250;
 /// A longer round trip is taken for a queue on a narrow link, which larger windows would lengthen.
 const ROUND_TRIP_MICROS_MAX: u32 = 1_000_000;
@@ -143,7 +144,14 @@ impl ReceiveWindows {
     /// bytes fall with each read, so the steps that they cross add up small reads without a counter.
     #[inline]
     pub fn measurable(&self, read: u32, outstanding: u32) -> Option<u32> {
-        if !(ROUND_TRIP_MICROS_MIN..UNKNOWN).contains(&self.round_trip_micros) {
+        self.measurable_as(false, read, outstanding)
+    }
+
+    /// As [`measurable`](Self::measurable), for a read that may be [part of a reply](Progress::is_reply).
+    #[doc(hidden)]
+    #[inline]
+    pub fn measurable_as(&self, is_reply: bool, read: u32, outstanding: u32) -> Option<u32> {
+        if !self.knows_round_trip() || self.round_trip_micros < ROUND_TRIP_MICROS_MIN && !is_reply {
             return None;
         }
         let steps = outstanding.saturating_add(read).div_ceil(STEP_BYTES) - outstanding.div_ceil(STEP_BYTES);
@@ -162,7 +170,7 @@ impl ReceiveWindows {
     /// link neither happens, so no more data waits there in front of small calls.
     #[doc(hidden)]
     pub fn record_with_least(&mut self, progress: Progress, least: u32, is_used_up: bool) {
-        let round_trip = Duration::from_micros(self.round_trip_micros.into());
+        let round_trip = Duration::from_micros(self.round_trip_micros.max(ROUND_TRIP_MICROS_MIN).into());
         self.transfers.get_or_insert_default().record(progress, least, is_used_up, round_trip);
     }
 

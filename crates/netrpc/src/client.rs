@@ -1,6 +1,7 @@
 //! Calls methods of a server over any byte stream: a whole connection (type byte 0) or a yamux stream (byte 4).
 mod call_stream; // stream of a session that carries one call after another
 mod idle_streams; // streams that wait for their next call
+mod large_reply; // buffers of large replies
 mod multiplexed; // concurrent calls on one connection
 mod upload; // large requests, which a server may stop reading
 
@@ -16,8 +17,6 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, BytesMut};
-use proconsul_budget::LARGE_REQUEST_BYTES;
-use proconsul_compact::{declared_length, recycled};
 use proconsul_msgpack::{DecodeError, EncodeError, GoStr, Scan, Scanner, Value};
 use proconsul_types::{RequestSeq, Secret};
 use serde::{Serialize, de::DeserializeOwned};
@@ -31,7 +30,6 @@ pub use self::{
 };
 use crate::{
     Extras, Form, HEADER_BYTES_MAX, Metadata, Payload, ResponseHeader,
-    declared_buffer::declared_buffer,
     header::{
         ExtendedResponse, ResponseFlags, TokenUse, Written, read_confirming_response, read_usual_response,
         write_header_with_additions,
@@ -47,9 +45,6 @@ const RESPONSE_HEADER_BYTES_MAX: usize = HEADER_BYTES_MAX * 4;
 
 /// Size of the first read of a response, and the least by which the buffer grows for later reads.
 const READ_BYTES: usize = 16 * 1024;
-
-/// Free room that the buffer of a large reply has before each read, unless the reply ends earlier: a stream's initial window.
-const WINDOW_BYTES: usize = proconsul_yamux::INITIAL_WINDOW_BYTES as usize;
 
 /// Room for a request's header, which is shorter for every method of Consul.
 const HEADER_ROOM_BYTES: usize = 192;
@@ -397,16 +392,15 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     /// Reads one msgpack value.
     async fn value(&mut self, seq: RequestSeq, limit: usize) -> Result<Bytes, CallError> {
         if proconsul_compact::whole_length(&self.input) == Some(self.input.len()) {
-            return Ok(std::mem::take(&mut self.input).freeze());
+            return Ok(large_reply::freeze(std::mem::take(&mut self.input)));
         }
         let mut scanner = Scanner::standard();
-        let (mut scanned, mut loan) = (0, None);
+        let mut scanned = 0;
         loop {
             match scanner.feed(&self.input[scanned..])? {
                 // Splitting would allocate a reference count.
                 Scan::Complete { used } if scanned + used == self.input.len() => {
-                    let value = std::mem::take(&mut self.input);
-                    return Ok(if loan.is_some() { recycled(value.into()) } else { value.freeze() });
+                    return Ok(large_reply::freeze(std::mem::take(&mut self.input)));
                 }
                 Scan::Complete { used } => return Ok(self.input.split_to(scanned + used).freeze()),
                 Scan::More => scanned = self.input.len(),
@@ -414,12 +408,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
             if scanned > limit {
                 return Err(CallError::TooLarge(limit));
             }
-            if let Some(declared) = declared_length(&self.input).filter(|declared| *declared >= LARGE_REQUEST_BYTES)
-                && self.input.capacity() < declared.min(scanned + WINDOW_BYTES)
-            {
-                let (buffer, lent) = declared_buffer(&self.input, declared, 4 * scanned + WINDOW_BYTES);
-                (self.input, loan) = (Bytes::from(buffer).into(), Some(lent));
-            }
+            large_reply::grow(&mut self.input);
             if self.read_more().await? == 0 {
                 return Err(CallError::Lost(seq));
             }

@@ -12,22 +12,25 @@ mod stream;
 
 use crate::config::{Code, Config, Side};
 use crate::error::SessionError;
-use crate::session::earliest;
+use crate::frame::HEADER_BYTES;
+use crate::session::{NextRead, earliest};
 use crate::stall::Stall;
 use batch::Batch;
+use bytes::BufMut;
 pub use control::{Control, Incoming, PingError};
 pub use read_buffer::ReadBuffer;
 use rest::{Order, Rest};
+pub use shared::ReplyBuffer;
 use shared::{Inner, Shared, Status};
 use std::cell::Cell;
 use std::future::Future;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Instant;
 pub use stream::Stream;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 /// Bytes waiting to be written to a connection at which the streams' writers have to wait. Streams take turns within
@@ -37,7 +40,7 @@ pub const OUTPUT_WRITERS_MAX: usize = 256 * 1024;
 /// answers to pings, refusals and window updates.
 pub const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes that are read before other tasks of the thread get their turn. tokio wakes a second worker for a task that yields, so a
+/// Bytes that are read or written before other tasks of the thread get their turn. tokio wakes a second worker for a task that yields, so a
 /// window's worth of data must not be enough for that.
 const BYTES_PER_POLL: usize = 1024 * 1024;
 /// Number of reads before other tasks of the thread get their turn, however small the reads are.
@@ -159,17 +162,19 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             if let Poll::Ready(count) = read {
                 total += count;
             }
-            let reads_on = read.is_ready() && total < BYTES_PER_POLL && reads < READS_PER_POLL;
-            if (status.waiting > 0 || status.has_writers) && !(reads_on && order == Order::ReadFirst) {
+            let reads_on = read.is_ready() && total <= BYTES_PER_POLL && reads < READS_PER_POLL;
+            let has_output = status.waiting > 0 || status.has_writers || status.can_continue;
+            if has_output && !(reads_on && order == Order::ReadFirst) {
+                total += if status.can_continue { OUTPUT_WRITERS_MAX } else { 0 };
                 status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
             }
             if status.is_closing {
                 return Err(None);
             }
-            if read.is_pending() {
+            if read.is_pending() && !status.can_continue {
                 return self.poll_timers(cx, status);
             }
-            if !reads_on {
+            if total > BYTES_PER_POLL {
                 break;
             }
         }
@@ -185,16 +190,40 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             return Ok(Poll::Pending);
         }
         // Each ping in the input adds its own length to the output.
-        let mut buffer = ReadBuf::new(&mut space[..room.min(ReadBuffer::BYTES)]);
-        match Pin::new(&mut self.io).poll_read(cx, &mut buffer) {
+        let wanted = if status.next_read == Some(NextRead::Header) { HEADER_BYTES } else { ReadBuffer::BYTES };
+        let polled = match self.poll_read_in_place(cx, status.next_read, space) {
+            Some(polled) => polled,
+            None => {
+                let mut buffer = ReadBuf::new(&mut space[..room.min(wanted)]);
+                let polled = Pin::new(&mut self.io).poll_read(cx, &mut buffer);
+                polled.map_ok(|()| (buffer.filled().len(), buffer.filled().len()))
+            }
+        };
+        match polled {
             Poll::Pending => Ok(Poll::Pending),
             Poll::Ready(Err(error)) => Err(Some(error.into())),
-            Poll::Ready(Ok(())) if buffer.filled().is_empty() => Err(self.at_end_of_input()),
-            Poll::Ready(Ok(())) => {
-                *status = self.receive(buffer.filled(), cx).map_err(|error| Some(error.into()))?;
-                Ok(Poll::Ready(buffer.filled().len()))
+            Poll::Ready(Ok((0, _))) => Err(self.at_end_of_input()),
+            Poll::Ready(Ok((read, in_space))) => {
+                *status = self.receive(&space[..in_space], cx).map_err(|error| Some(error.into()))?;
+                Ok(Poll::Ready(read))
             }
         }
+    }
+
+    /// Reads a large frame into its reply's buffer, if it has one. Returns the number of bytes, and of those that are left in `space`.
+    #[inline]
+    fn poll_read_in_place(
+        &mut self,
+        cx: &mut Context<'_>,
+        next_read: Option<NextRead>,
+        space: &mut [u8],
+    ) -> Option<Poll<io::Result<(usize, usize)>>> {
+        let NextRead::Payload(key, wanted) = next_read? else { return None };
+        let mut reply = self.shared.lock().take_reply(key, wanted)?;
+        let polled = pin!(self.io.read_buf(&mut (&mut reply).limit(wanted))).poll(cx);
+        let read = if let Poll::Ready(Ok(read)) = polled { read } else { 0 };
+        let in_space = self.shared.lock().return_reply(key, reply, read, space);
+        Some(polled.map_ok(|read| (read, in_space)))
     }
 
     /// Passes input to the streams, and wakes their readers.
@@ -265,6 +294,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             }
             self.shared.lock().handle_timeout(now).map_err(|error| Some(error.into()))?;
             status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
+            if status.can_continue {
+                cx.waker().wake_by_ref();
+            }
         }
     }
 

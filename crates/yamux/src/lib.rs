@@ -20,14 +20,16 @@ mod window; // flow control
 
 pub use config::*;
 #[cfg(feature = "tokio")]
-#[doc(hidden)]
-pub use driver::ReadBuffer;
-#[cfg(feature = "tokio")]
 pub use driver::{
     Connection, ConnectionError, Control, Driver, Incoming, OUTPUT_BYTES_MAX, OUTPUT_WRITERS_MAX, PingError, Stream,
 };
+#[cfg(feature = "tokio")]
+#[doc(hidden)]
+pub use driver::{ReadBuffer, ReplyBuffer};
 pub use error::{FrameError, OpenError, SessionError};
 pub use frame::{Flags, HEADER_BYTES, Header, Kind};
+#[doc(hidden)]
+pub use session::NextRead;
 pub use session::{Event, FrameStart, PingId, Session, StreamKey, Written};
 pub use stall::Stall;
 pub use stream::{Flag, StreamId, StreamState, Violation, on_flag};

@@ -6,6 +6,7 @@
 
 mod additions;
 mod growth;
+mod in_place; // large frames that are read into their messages
 mod open;
 mod receive;
 mod send;
@@ -18,6 +19,7 @@ use crate::deadlines::Deadlines;
 use crate::error::SessionError;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 use crate::stream::{Stream, StreamId, StreamState};
+pub use in_place::NextRead;
 use proconsul_flow::ReceiveWindows;
 pub use receive::Event;
 use receive::{Body, Pending};
@@ -87,6 +89,8 @@ pub struct Session<T> {
     /// Bytes in all streams' backlogs.
     backlog_bytes: usize,
     body: Body,
+    /// The latest frame is [large](in_place).
+    is_frame_large: bool,
     pending: Pending,
     /// Stream that both sides have closed. Its last event is being handled; the next call of `receive` frees it.
     closed_by_both: Option<StreamKey>,
@@ -126,6 +130,7 @@ impl<T> Session<T> {
             over: None,
             backlog_bytes: 0,
             body: Body::default(),
+            is_frame_large: false,
             pending: Pending::default(),
             closed_by_both: None,
             next_id: match side {

@@ -125,6 +125,18 @@ pub fn on_flag(state: StreamState, flag: Flag) -> Result<StreamState, Violation>
     })
 }
 
+/// How a stream's data is read, which decides how its window is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reading {
+    /// At the reader's own pace.
+    Items,
+    /// The stream carries calls whose replies are read whole.
+    Replies,
+    /// The same, and the peer's window has room for the rest of the current reply, so no update is due.
+    #[cfg_attr(not(feature = "tokio"), expect(dead_code, reason = "only the driver knows a reply's length"))]
+    ReplyWithinWindow,
+}
+
 /// State of one stream: 32 bytes and the embedder's `T`.
 #[derive(Debug)]
 pub(crate) struct Stream<T> {
@@ -137,8 +149,7 @@ pub(crate) struct Stream<T> {
     pub(crate) unacked: bool,
     /// FIN is sent after the backlog.
     pub(crate) finishing: bool,
-    /// The stream carries calls whose replies are read whole.
-    pub(crate) is_unary: bool,
+    pub(crate) reading: Reading,
     pub(crate) backlog: Option<Box<Backlog>>,
     pub(crate) data: T,
 }

@@ -81,6 +81,12 @@ impl RecvWindow {
         self.held
     }
 
+    /// Returns the bytes that the peer may still send.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn granted(self) -> u32 {
+        self.granted
+    }
+
     /// Returns true if the peer may send nothing more.
     pub(crate) fn is_used_up(self) -> bool {
         self.granted == 0

@@ -2,12 +2,14 @@
 use std::{
     io::{self, IoSlice},
     pin::Pin,
-    task::{Context, Poll, Waker, ready},
+    task::{Context, Poll, ready},
 };
 
 use bytes::{Bytes, BytesMut};
-use proconsul_yamux::{Control, Stream};
+use proconsul_yamux::{Control, ReplyBuffer, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::large_reply;
 
 /// A stream for calls. A call whose request the server has certainly not read fails with an [`OpenError`](proconsul_yamux::OpenError).
 #[derive(Debug)]
@@ -48,18 +50,15 @@ impl CallStream {
         }
     }
 
-    /// Returns whether an idle stream may carry another call. If it has bytes or an end to read, the server has closed it.
-    pub(super) fn is_reusable(&mut self) -> bool {
-        if matches!(self, Self::Open { stream, .. } if stream.has_excess_window()) {
-            return false;
-        }
-        let mut byte = [0];
-        let mut buffer = ReadBuf::new(&mut byte);
-        Pin::new(self).poll_read(&mut Context::from_waker(Waker::noop()), &mut buffer).is_pending()
+    /// Returns whether an idle stream may carry another call.
+    pub(super) fn is_reusable(&self) -> bool {
+        matches!(self, Self::Open { stream, .. } if stream.is_reusable())
     }
 
     pub(super) fn poll_read_all(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
-        self.stream()?.poll_read_all(cx, into)
+        // A client's buffer is empty only before a header or a body.
+        let reply_buffer = into.is_empty().then_some(large_reply::buffer as ReplyBuffer);
+        self.stream()?.poll_read_reply(cx, into, reply_buffer)
     }
 
     /// See [`Stream::lend`].

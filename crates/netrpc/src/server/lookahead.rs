@@ -15,8 +15,8 @@ use proconsul_types::{Category, MethodRow};
 /// Time without input after which the server may have paused for as long as a client waits.
 const SILENCE_MIN: Duration = Duration::from_millis(100);
 
-/// Reads after which the requests begin although the input goes on. So many full reads exceed what a socket buffers.
-const READS_MAX: u8 = 32;
+/// Bytes that reads may ask for, after which the requests begin although the input goes on. That exceeds what a socket buffers.
+const WANTED_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Held {
@@ -29,26 +29,28 @@ enum Held {
 #[derive(Debug, Default)]
 pub(super) struct Lookahead {
     held: Held,
-    reads: u8,
+    wanted_bytes: u32,
 }
 
 impl Lookahead {
-    /// Notes a read before its bytes are served. `may_cancel`: it has a reset, or more bytes may wait behind it.
+    /// Notes a read of up to `wanted_bytes`, before its bytes are served. `may_cancel`: it has a reset, or more bytes may wait behind it.
     #[inline]
-    pub(super) fn on_read(&mut self, may_cancel: bool, silence: Duration) {
+    pub(super) fn on_read(&mut self, wanted_bytes: usize, may_cancel: bool, silence: Duration) {
         let wanted = match may_cancel {
             true => Held::Everything,
             false if silence >= SILENCE_MIN => Held::Effects,
             false => Held::Nothing,
         };
         self.held = self.held.max(wanted);
-        self.reads += u8::from(self.is_on());
+        if self.is_on() {
+            self.wanted_bytes += wanted_bytes.min(WANTED_BYTES_MAX as usize) as u32;
+        }
     }
 
     /// Ends the lookahead if it has had all its reads. Call it after a read's bytes are served.
     #[inline]
     pub(super) fn end_if_spent(&mut self) {
-        if self.reads >= READS_MAX {
+        if self.wanted_bytes >= WANTED_BYTES_MAX {
             self.end();
         }
     }

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::{Buf, Bytes, buf::Chain};
 use proconsul_yamux::Stall;
 use tokio::io::AsyncWrite;
 
@@ -28,6 +29,8 @@ const COPY_BYTES_MAX: usize = 4 * 1024;
 /// Output that could not be written in the turn that made it.
 #[derive(Debug, Default)]
 pub(super) struct Unsent {
+    /// Output that comes before `bytes`: a frame's payload in the buffer of its response, and all that precedes it.
+    shared: Option<Box<Chain<Bytes, Bytes>>>,
     bytes: Vec<u8>,
     start: usize,
     stall: Stall,
@@ -35,7 +38,29 @@ pub(super) struct Unsent {
 
 impl Unsent {
     pub(super) fn len(&self) -> usize {
-        self.bytes.len() - self.start
+        self.shared.as_ref().map_or(0, Buf::remaining) + self.bytes.len() - self.start
+    }
+
+    pub(super) fn has_shared(&self) -> bool {
+        self.shared.is_some()
+    }
+
+    /// Appends `output`, and behind it a `payload` that is written from where it is. Only one payload may wait.
+    pub(super) fn push_shared(&mut self, output: &mut Vec<u8>, payload: Bytes) {
+        if !payload.is_empty() {
+            let before = [&self.bytes[self.start..], output].concat();
+            self.shared = Some(Box::new(Bytes::from(before).chain(payload)));
+            self.bytes.clear();
+            self.start = 0;
+            output.clear();
+        }
+    }
+
+    /// Copies the waiting payload, which would keep the whole buffer of a response alive that no longer counts towards any limit.
+    pub(super) fn copy_shared(&mut self) {
+        if let Some(shared) = &mut self.shared {
+            *shared.last_mut() = Bytes::copy_from_slice(shared.last_ref());
+        }
     }
 
     /// Writes the rest of earlier turns, then `output`. Bytes that the peer does not take are kept. `output` is empty afterwards.
@@ -47,13 +72,14 @@ impl Unsent {
         cx: &mut Context<'_>,
     ) -> io::Result<()> {
         let before = self.len() + output.len();
-        while self.start < self.bytes.len() {
+        self.write_shared(io, cx)?;
+        while !self.has_shared() && self.start < self.bytes.len() {
             match write_some(io, &self.bytes[self.start..], cx)? {
                 0 => break,
                 count => self.start += count,
             }
         }
-        if self.start == self.bytes.len() {
+        if self.len() == 0 {
             let mut taken = 0;
             while taken < output.len() {
                 match write_some(io, &output[taken..], cx)? {
@@ -83,26 +109,17 @@ impl Unsent {
         Ok(())
     }
 
-    /// As [`write`](Self::write), with `payload` behind `output`. Only the bytes that the peer does not take at once are copied.
-    pub(super) fn write_with<IO: AsyncWrite + Unpin>(
-        &mut self,
-        io: &mut IO,
-        output: &mut Vec<u8>,
-        mut payload: &[u8],
-        now: Instant,
-        cx: &mut Context<'_>,
-    ) -> io::Result<()> {
-        let parts = [IoSlice::new(output), IoSlice::new(payload)];
-        if self.len() == 0
-            && let Poll::Ready(count) = unbudgeted(cx, |cx| Pin::new(&mut *io).poll_write_vectored(cx, &parts))?
-        {
-            payload = &payload[count.saturating_sub(output.len())..];
-            output.drain(..count.min(output.len()));
-            (self.bytes, self.start) = (spare(output.len() + payload.len()), 0);
+    #[inline]
+    fn write_shared<IO: AsyncWrite + Unpin>(&mut self, io: &mut IO, cx: &mut Context<'_>) -> io::Result<()> {
+        while let Some(shared) = &mut self.shared {
+            let parts = [IoSlice::new(shared.first_ref()), IoSlice::new(shared.last_ref())];
+            match written(unbudgeted(cx, |cx| Pin::new(&mut *io).poll_write_vectored(cx, &parts)))? {
+                0 => break,
+                count if count < shared.remaining() => shared.advance(count),
+                _ => self.shared = None,
+            }
         }
-        self.bytes.append(output);
-        self.bytes.extend_from_slice(payload);
-        self.write(io, output, now, cx)
+        Ok(())
     }
 
     /// Returns the time at which the peer has read nothing for `limit`; `None` when nothing is unwritten.
@@ -122,7 +139,11 @@ impl Unsent {
 
 /// Writes some bytes and returns their number. 0 means that the peer takes none now and the task will be woken.
 fn write_some<IO: AsyncWrite + Unpin>(io: &mut IO, bytes: &[u8], cx: &mut Context<'_>) -> io::Result<usize> {
-    match unbudgeted(cx, |cx| Pin::new(&mut *io).poll_write(cx, bytes)) {
+    written(unbudgeted(cx, |cx| Pin::new(&mut *io).poll_write(cx, bytes)))
+}
+
+fn written(polled: Poll<io::Result<usize>>) -> io::Result<usize> {
+    match polled {
         Poll::Ready(Ok(0)) => Err(io::ErrorKind::WriteZero.into()),
         Poll::Ready(result) => result,
         Poll::Pending => Ok(0),
@@ -174,13 +195,17 @@ mod tests {
         let mut cx = Context::from_waker(Waker::noop());
         for room in 0..=16 {
             let (mut io, mut unsent) = (LimitedWriter { room, got: Vec::new() }, Unsent::default());
-            for (header, payload) in [(b"one:", b"abcd"), (b"two:", b"efgh")] {
-                unsent.write_with(&mut io, &mut header.to_vec(), payload, Instant::now(), &mut cx).unwrap();
-            }
+            let payload = Bytes::from(b"abcd".to_vec());
+            unsent.write(&mut io, &mut b"one:".to_vec(), Instant::now(), &mut cx).unwrap();
+            unsent.push_shared(&mut b"two:".to_vec(), payload.clone());
+            unsent.write(&mut io, &mut b"efgh".to_vec(), Instant::now(), &mut cx).unwrap();
+            assert_eq!(payload.is_unique(), room >= 12, "the payload waits where it is");
+            unsent.copy_shared();
+            assert!(payload.is_unique());
             assert_eq!(unsent.len(), 16 - room);
             io.room = usize::MAX;
             unsent.write(&mut io, &mut Vec::new(), Instant::now(), &mut cx).unwrap();
-            assert_eq!((&io.got[..], unsent.bytes.capacity()), (&b"one:abcdtwo:efgh"[..], 0));
+            assert_eq!((&io.got[..], unsent.bytes.capacity()), (&b"one:two:abcdefgh"[..], 0));
         }
     }
 

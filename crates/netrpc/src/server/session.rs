@@ -8,6 +8,7 @@ mod deferred; // large responses and streams of items, which take turns at the s
 mod describe; // description of a session
 mod duplex; // streams that calls have taken over
 mod gather; // one write for the replies of several tasks
+mod input; // reads from the socket
 mod memory; // the session's part in the server's bound on memory
 mod pressure; // back pressure: queues, rejects and resets streams
 mod sink; // writes responses into frames
@@ -24,8 +25,9 @@ use std::{
 
 use proconsul_budget::connection_turn_is_over;
 use proconsul_yamux::{Event, Session, Side, StreamKey, StreamState};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite};
 
+use self::input::Read;
 use super::{
     Connection, End, OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, ResetCause, RpcService, Server, Stop,
     buffers::Buffers,
@@ -217,6 +219,8 @@ where
         self.turn.large_answers.begin_turn();
         let pending = self.turn.calls.len();
         self.take_answers(now, cx);
+        // The header of a large response leaves together with the first frame of its body.
+        self.send_deferred(usize::from(self.session.output_len() > 0), now, cx)?;
         let left = self.turn.calls.len();
         for read in 0.. {
             self.flush(now, cx)?;
@@ -233,19 +237,18 @@ where
                 cx.waker().wake_by_ref();
                 break;
             }
-            let mut buffer = ReadBuf::new(input);
-            match super::unbudgeted(cx, |cx| Pin::new(&mut self.io).poll_read(cx, &mut buffer)) {
+            let held = self.held;
+            let Read { bytes, wanted, in_input } = match self.poll_read(input, now, cx) {
                 Poll::Pending if self.turn.lookahead.end() && !self.blocked_on_peer.is_empty() => continue,
                 Poll::Pending => break,
                 Poll::Ready(result) => result?,
-            }
-            let mut chunk = buffer.filled();
-            if chunk.is_empty() {
+            };
+            if bytes == 0 {
                 return Poll::Ready(Ok(()));
             }
-            let may_cancel = buffer.remaining() == 0 || self.session.has_reset(chunk);
-            self.turn.lookahead.on_read(may_cancel, now.saturating_duration_since(self.session.last_input()));
-            let held = self.held;
+            let mut chunk = &input[..in_input];
+            let may_cancel = bytes == wanted || self.session.has_reset(chunk);
+            self.turn.lookahead.on_read(wanted, may_cancel, now.saturating_duration_since(self.session.last_input()));
             if let Err(error) = self.receive(&mut chunk, now, cx) {
                 // Responses to earlier requests are still sent, if the peer reads them.
                 self.flush(now, cx)?;
@@ -257,7 +260,7 @@ where
         if self.turn.has_own_services() {
             self.gather.count(pending.saturating_sub(left), self.turn.calls.len().saturating_sub(left));
         }
-        self.send_deferred(now, cx)?;
+        self.send_deferred(deferred::WRITES_PER_TURN, now, cx)?;
         self.serve_large_pending(now, cx);
         self.make_room_for_held_reads(now);
         self.settle_memory(now, cx);
@@ -377,16 +380,23 @@ where
     /// Buffers a part of a frame. A frame is parsed only once it is complete, because Go's reader sees no part of the frame
     /// earlier either. The stream's window limits the buffered bytes.
     fn keep(&mut self, key: StreamKey, bytes: &[u8], now: Instant) {
-        let last_data_ms = self.millis(now);
         let Some(entry) = self.session.get_mut(key) else { return };
         if entry.stream.is_closed() {
             self.session.consumed(key, bytes.len());
             return;
         }
-        entry.stream.begin(bytes, now);
+        entry.stream.hold(bytes);
+        self.count_kept(key, bytes.len(), now);
+    }
+
+    /// Counts the bytes that a stream has just buffered of an incomplete frame.
+    fn count_kept(&mut self, key: StreamKey, bytes: usize, now: Instant) {
+        let last_data_ms = self.millis(now);
+        let Some(entry) = self.session.get_mut(key) else { return };
+        entry.stream.begin(now);
         entry.last_data_ms = last_data_ms;
-        self.held += bytes.len();
-        entry.uncredited = entry.uncredited.saturating_add(bytes.len() as u32);
+        self.held += bytes;
+        entry.uncredited = entry.uncredited.saturating_add(bytes as u32);
         if !std::mem::replace(&mut entry.in_slow, true) {
             self.forget_closed_streams();
             self.slow.push_back((now, key));
@@ -421,6 +431,9 @@ where
     }
 
     fn reset(&mut self, key: StreamKey) {
+        if self.session.backlog_bytes(key) > 0 {
+            self.unsent.copy_shared();
+        }
         let Some(entry) = self.session.release(key) else { return };
         self.held -= entry.stream.held();
         self.release_memory(key, entry.piped, entry.promised);

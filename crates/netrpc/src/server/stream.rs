@@ -16,7 +16,7 @@ use super::{
     memory::{MessageKind, Unfinished},
     turn::{After, AnswerSink, Turn},
 };
-use crate::{Answer, BODY_BYTES_MAX, Fault, Intake, declared_buffer::declared_buffer, lending};
+use crate::{Answer, BODY_BYTES_MAX, Fault, HEADER_BYTES_MAX, Intake, declared_buffer::declared_buffer, lending};
 
 /// A net/rpc stream. An idle one holds no buffer.
 #[derive(Debug, Default)]
@@ -151,9 +151,18 @@ impl Stream {
         std::mem::take(&mut self.held)
     }
 
-    /// As [`hold`](Self::hold), for the beginning of a request: starts its read timeout.
-    pub(super) fn begin(&mut self, chunk: &[u8], now: Instant) {
-        self.hold(chunk);
+    /// Takes the buffer of a large request for one read, if its header has arrived and the buffer has room for so many more bytes.
+    pub(super) fn take_buffer(&mut self, bytes: usize) -> Option<Vec<u8>> {
+        let has_room = self.held.len() > HEADER_BYTES_MAX && bytes <= self.held.capacity() - self.held.len();
+        has_room.then(|| self.take_held())
+    }
+
+    pub(super) fn return_buffer(&mut self, held: Vec<u8>) {
+        self.held = held;
+    }
+
+    /// Starts the read timeout of a request whose beginning is [held](Self::hold).
+    pub(super) fn begin(&mut self, now: Instant) {
         if !self.intake.is_busy() {
             self.since.get_or_insert(now);
         }

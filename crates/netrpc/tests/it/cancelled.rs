@@ -54,6 +54,19 @@ async fn a_request_whose_reset_has_arrived_does_not_begin_however_much_lies_betw
     }
 }
 
+/// Each of these frames takes two reads, which must not end the search for a reset any sooner.
+#[tokio::test(start_paused = true)]
+async fn a_request_whose_reset_has_arrived_behind_large_frames_does_not_begin() {
+    let mut upload = Vec::new();
+    proconsul_netrpc::write_request_header(&mut upload, "Test.Echo", RequestSeq(1), None);
+    upload.extend_from_slice(b"\xdb\x00\xf0\x00\x00"); // a text of 15 MiB
+    upload.resize(256 * 1024, b'x');
+    let uploads = (2..26).map(|number| frame(Kind::Data, Flags::SYN, 2 * number + 1, &upload));
+    let between = uploads.collect::<Vec<_>>().concat();
+    let arrived = [counted_call(1), counted_call(3), between, frame(Kind::WindowUpdate, Flags::RST, 1, &[])].concat();
+    assert_eq!(begun_after_a_pause(&arrived, false).await, 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_request_does_not_begin_after_its_connection_has_ended() {
     assert_eq!(begun_after_a_pause(&counted_call(1), true).await, 0);

@@ -18,6 +18,7 @@ mod http_proxy; // tunnels by CONNECT
 #[path = "../../examples/jobs.rs"]
 mod jobs; // the example
 mod kept_tokens; // tokens that are not sent with every request
+mod large_values; // large messages beside small and dropped calls
 mod layers; // tower on both sides
 #[cfg(target_os = "linux")]
 mod names; // a name whose first address is silent

@@ -2,16 +2,18 @@
 
 mod driving; // operations of the driver: input, timeouts, end
 mod exchanges; // requests that are withdrawn, cancelled, or known to be unread
+mod loans; // large writes, which are not copied
+mod replies; // large replies, which are received whole
 mod streams; // operations of a stream's handle: read, write, close
 mod wakers; // tasks that wait for the same event
 
-use super::OUTPUT_WRITERS_MAX;
 use super::batch::Parts;
 use crate::config::{Config, Side};
 use crate::deadlines::Deadlines;
 use crate::error::OpenError;
-use crate::session::{PingId, Session, StreamKey};
-use bytes::{Bytes, BytesMut};
+use crate::session::{NextRead, PingId, Session, StreamKey};
+use bytes::BytesMut;
+pub use replies::ReplyBuffer;
 use slab::Slab;
 use std::collections::VecDeque;
 use std::io;
@@ -22,10 +24,6 @@ use tokio::sync::oneshot;
 
 /// Size from which a write is large: it waits for its turn at a full output, and its lent bytes are not copied.
 const LARGE_WRITE_BYTES: usize = 16 * 1024;
-
-/// Size of the largest buffer that is lent. A part keeps its whole buffer alive until it is written, also after a reset of its stream,
-/// and the output has room for 16 parts. So a larger buffer is copied piece by piece.
-const LENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Index of a [`Cell`]. The session stores it for each stream; `None` once the stream's handle is gone.
 pub(super) type CellId = usize;
@@ -44,12 +42,14 @@ impl Shared {
             is_driver_woken: false,
             openers: wakers::WakerSet::default(),
             output_waiters: Vec::new(),
+            continued_writers: VecDeque::new(),
             pongs: Vec::new(),
             end_waiters: Vec::new(),
             parts: Parts::default(),
             is_vectored,
             last_output_bytes: 0,
             writing: 0,
+            continued_bytes: 0,
             exchanges: exchanges::Exchanges::default(),
             blocked: Deadlines::default(),
             phase: Phase::Running,
@@ -84,6 +84,9 @@ pub(super) struct Status {
     pub(super) waiting: usize,
     /// Streams wait for room in the output.
     pub(super) has_writers: bool,
+    /// The driver can [continue](loans) a write.
+    pub(super) can_continue: bool,
+    pub(super) next_read: Option<NextRead>,
     pub(super) is_closing: bool,
     /// The output has the beginning of an exchange.
     pub(super) begins_exchange: bool,
@@ -109,9 +112,12 @@ struct Cell {
     /// This side has reset the stream at its open timeout or its close timeout.
     is_overdue: bool,
     exchange: exchanges::Exchange,
-    /// See [`super::Stream::lend`].
-    #[expect(clippy::box_collection, reason = "few streams have a loan, and the others pay for one pointer")]
-    lent: Option<Box<Vec<Bytes>>>,
+    /// See [`super::Stream::lend`]. Few streams have a loan, and the others pay for one pointer.
+    loans: Option<Box<loans::Loans>>,
+    /// The reader waits for the beginning of a [reply](replies).
+    reply_buffer: Option<ReplyBuffer>,
+    /// Length of the reply with which `input` begins, if that has a buffer for all of it. Its bytes are credited as they arrive.
+    reply_bytes: u32,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -125,7 +131,9 @@ impl Cell {
             is_reset: false,
             is_overdue: false,
             exchange: exchanges::Exchange::default(),
-            lent: None,
+            loans: None,
+            reply_buffer: None,
+            reply_bytes: 0,
             reader: None,
             writer: None,
         }
@@ -157,6 +165,8 @@ pub(super) struct Inner {
     openers: wakers::WakerSet,
     /// Streams whose writers wait for output to be written, oldest first, with the bytes that each would write.
     output_waiters: Vec<(CellId, usize)>,
+    /// Streams whose writes the driver [continues](loans), in the order of their turns.
+    continued_writers: VecDeque<CellId>,
     pongs: Vec<(PingId, oneshot::Sender<Duration>)>,
     end_waiters: Vec<Waker>,
     /// Output that comes before the session's output.
@@ -167,6 +177,8 @@ pub(super) struct Inner {
     last_output_bytes: usize,
     /// Bytes that the driver took from the session's output and has not written yet.
     pub(super) writing: usize,
+    /// Bytes of continued writes with which that output ends.
+    continued_bytes: usize,
     exchanges: exchanges::Exchanges,
     /// Dropped streams whose peers have used up their windows, with the times of their resets.
     blocked: Deadlines,
@@ -205,7 +217,7 @@ impl Inner {
         if !self.is_running() {
             return Poll::Ready(Err(OpenError::Over));
         }
-        if self.check_pause(now) || self.output_waiting() >= OUTPUT_WRITERS_MAX {
+        if self.check_pause(now) || self.room() == 0 {
             self.openers.register(cx.waker());
             return Poll::Pending;
         }

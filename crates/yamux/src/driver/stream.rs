@@ -1,16 +1,13 @@
 //! A stream as `AsyncRead` and `AsyncWrite`.
 
 use super::now;
-use super::shared::{CellId, Shared};
+use super::shared::{CellId, ReplyBuffer, Shared};
 use crate::stream::StreamId;
 use bytes::{Bytes, BytesMut};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-/// Free capacity of a reader's buffer from which on the stream receives into that buffer.
-const ROOM_BYTES_MIN: usize = 16 * 1024;
 
 /// A stream of a yamux connection.
 ///
@@ -57,34 +54,48 @@ impl Stream {
 
     /// Appends all received bytes to `into`, and returns their number. An empty `into` is replaced by the stream's own buffer, which
     /// saves a copy. It reports the end of the stream and errors as `poll_read` does.
-    ///
-    /// While a reader waits for the rest of a message, the stream takes over the free capacity of `into`. The next bytes then arrive
-    /// right behind the earlier ones, and the next call joins both parts without a copy.
     #[doc(hidden)]
     pub fn poll_read_all(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
+        self.poll_read_reply(cx, into, None)
+    }
+
+    /// As [`poll_read_all`](Self::poll_read_all). With a `reply_buffer`, the next byte begins a reply. If that reply is large and gets a
+    /// buffer, the stream is ready only when all of it has arrived, or the stream has ended.
+    #[doc(hidden)]
+    pub fn poll_read_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        into: &mut BytesMut,
+        reply_buffer: Option<ReplyBuffer>,
+    ) -> Poll<io::Result<usize>> {
         let mut received = BytesMut::new();
         let mut inner = self.shared.lock();
         let polled = inner.poll_input(self.cell, cx, |input| received = std::mem::take(input));
-        if polled.is_pending() && !into.is_empty() && into.capacity() - into.len() >= ROOM_BYTES_MIN {
-            inner.receive_into(self.cell, into.split_off(into.len()));
+        if let (Poll::Pending, Some(reply_buffer)) = (&polled, reply_buffer) {
+            inner.await_reply(self.cell, reply_buffer);
         }
         drop(inner);
-        into.unsplit(received);
+        if into.is_empty() {
+            *into = received;
+        } else {
+            into.extend_from_slice(&received);
+        }
         polled
     }
 
     /// Lets the next writes share `bytes` instead of copying them, if their last part is the rest of `bytes`. The loan ends when such a
-    /// write takes all its parts. A stream may have several loans.
+    /// write takes all its parts. A stream may have several loans. Such a write may go on while it is pending, so repeat it until it
+    /// is ready, or give the stream up.
     #[doc(hidden)]
     pub fn lend(&mut self, bytes: &Bytes) {
         self.shared.lock().lend(self.cell, bytes);
     }
 
-    /// Returns true if an earlier reply has left this stream a larger window than the next reply should begin with. yamux cannot take a
-    /// window back, so the next exchange needs another stream.
+    /// Returns true if an idle stream may carry another exchange. It may not if it has bytes or an end to read, or if an earlier reply has
+    /// left it a larger window than the next reply should begin with: yamux cannot take a window back.
     #[doc(hidden)]
-    pub fn has_excess_window(&self) -> bool {
-        self.shared.lock().has_excess_window(self.cell)
+    pub fn is_reusable(&self) -> bool {
+        self.shared.lock().is_reusable(self.cell)
     }
 
     /// As [`reset`](Self::reset), for an exchange whose caller has gone. Bytes that have not left are withdrawn, and a Consul server gets the

@@ -9,6 +9,7 @@ use proconsul_flow::Progress;
 
 use super::{Session, StreamKey};
 use crate::config::ADAPTIVE_WINDOW;
+use crate::stream::Reading;
 
 impl<T> Session<T> {
     /// As [`consumed`](Self::consumed), and fits the stream's window to its reader's rate, with the `least` size of
@@ -26,8 +27,10 @@ impl<T> Session<T> {
         let Some(stream) = self.stream(key) else { return };
         let read = bytes.min(stream.recv.held() as usize) as u32;
         let outstanding = stream.recv.outstanding() - read;
-        if let Some(bytes) = self.windows.measurable(read, outstanding).filter(|_| stream.state.can_receive()) {
-            let (stream, is_reply, is_used_up) = (stream.id.0, stream.is_unary, stream.recv.is_used_up());
+        let is_reply = stream.reading != Reading::Items;
+        let measurable = self.windows.measurable_as(is_reply, read, outstanding);
+        if let Some(bytes) = measurable.filter(|_| stream.state.can_receive()) {
+            let (stream, is_used_up) = (stream.id.0, stream.recv.is_used_up());
             let (initial, unread) = (self.config.window(), self.unread_bytes.saturating_sub(read) as usize);
             let (now, allowance) = circumstances();
             let progress = Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now };
@@ -55,13 +58,49 @@ impl<T> Session<T> {
     #[cfg(feature = "tokio")]
     #[inline]
     pub(crate) fn expect_reply(&mut self, key: StreamKey) {
-        let Some(stream) = self.stream(key).filter(|stream| stream.is_unary) else { return };
+        let Some(stream) = self.stream(key).filter(|stream| stream.reading != Reading::Items) else { return };
         let (id, window) = (stream.id, self.reply_window());
         let missing = window.saturating_sub(stream.recv.outstanding());
         self.windows.finish(id.0);
         if window > self.config.window() && missing >= self.config.window() / 2 {
             self.grant_ahead(key, missing);
         }
+    }
+
+    /// Notes that the current reply lacks so many bytes.
+    ///
+    /// Each window update wakes the peer. So once the window's size covers those bytes, at most one more update is sent. It leaves the
+    /// initial window for the next reply, and no excess that would keep the stream from being reused.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn expect_rest(&mut self, key: StreamKey, missing: usize) {
+        let Some(stream) = self.stream(key).filter(|stream| stream.reading == Reading::Replies) else { return };
+        let initial = self.config.window();
+        // The rest of the current frame has been taken from the window already.
+        let missing = u32::try_from(missing.saturating_sub(self.body.remaining())).unwrap_or(u32::MAX);
+        let lacking = missing.saturating_add(initial).saturating_sub(stream.recv.granted());
+        if lacking >= initial / 2 {
+            if missing > self.windows.size(stream.id.0, initial) {
+                return;
+            }
+            self.grant_ahead(key, lacking);
+        }
+        if let Some(stream) = self.stream_mut(key) {
+            stream.reading = Reading::ReplyWithinWindow;
+        }
+    }
+
+    /// Notes that a reply for which [`expect_rest`](Self::expect_rest) was called has been read.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn end_reply(&mut self, key: StreamKey) {
+        if let Some(stream) = self.stream_mut(key).filter(|stream| stream.reading == Reading::ReplyWithinWindow) {
+            stream.reading = Reading::Replies;
+        }
+    }
+
+    /// Returns a stream's unread bytes, and the bytes that its peer may still send.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn outstanding(&self, key: StreamKey) -> usize {
+        self.stream(key).map_or(0, |stream| stream.recv.outstanding() as usize)
     }
 
     /// Returns true if the peer may send more on this stream than a reply is granted in advance.

@@ -3,7 +3,7 @@
 use super::{Session, StreamKey, waits_for_ack};
 use crate::error::{OpenError, SessionError};
 use crate::frame::{Flags, Kind};
-use crate::stream::{Stream, StreamId, StreamState};
+use crate::stream::{Reading, Stream, StreamId, StreamState};
 use crate::window::{INITIAL_WINDOW_BYTES, RecvWindow, SendWindow};
 use std::num::NonZeroU32;
 use std::time::Instant;
@@ -26,7 +26,8 @@ impl<T> Session<T> {
         self.unacked += 1;
         let window = if is_unary { self.reply_window() } else { self.config.window() };
         if let Some(stream) = self.stream_mut(key) {
-            (stream.recv, stream.is_unary) = (RecvWindow::new(window), is_unary);
+            stream.recv = RecvWindow::new(window);
+            stream.reading = if is_unary { Reading::Replies } else { Reading::Items };
         }
         self.announce(id, Flags::SYN, window);
         if let Some(timeout) = self.config.stream_open_timeout {
@@ -72,7 +73,7 @@ impl<T> Session<T> {
             state,
             unacked: state == StreamState::SynSent,
             finishing: false,
-            is_unary: false,
+            reading: Reading::Items,
             backlog: None,
             data,
         });

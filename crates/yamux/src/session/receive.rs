@@ -1,10 +1,11 @@
 //! Turns received frames into events.
 
+use super::in_place::LARGE_FRAME_BYTES;
 use super::{PingId, Session, StreamKey, live};
 use crate::config::Code;
 use crate::error::SessionError;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
-use crate::stream::{Flag, StreamId, StreamState, Violation, on_flag};
+use crate::stream::{Flag, Reading, StreamId, StreamState, Violation, on_flag};
 use std::time::{Duration, Instant};
 
 /// Event of a session.
@@ -52,9 +53,9 @@ const PING_REQUEST: [u8; 4] = [0, Kind::Ping as u8, 0, Flags::SYN.0.to_be_bytes(
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Body {
     /// Bytes of the frame that have not arrived yet.
-    remaining: u32,
+    pub(super) remaining: u32,
     /// Stream of the frame; `None` if its data is dropped. Stays set until the frame's last part has been handled.
-    stream: Option<StreamKey>,
+    pub(super) stream: Option<StreamKey>,
 }
 
 impl Body {
@@ -183,6 +184,14 @@ impl<T> Session<T> {
         }
     }
 
+    /// As [`grant_ahead`](Self::grant_ahead), and the same update restores the configured window. So no other one follows before `bytes`
+    /// have arrived, which would wake the sender once more.
+    #[doc(hidden)]
+    pub fn reopen_and_grant_ahead(&mut self, stream: StreamKey, bytes: u32) {
+        let used = self.stream(stream).map_or(0, |entry| self.config.window().saturating_sub(entry.recv.outstanding()));
+        self.grant_ahead(stream, bytes.saturating_add(used));
+    }
+
     #[inline]
     fn next_pending(&mut self) -> Option<Event<'static>> {
         let event = self.pending.next(self.body.remaining == 0)?;
@@ -231,7 +240,11 @@ impl<T> Session<T> {
     #[inline]
     fn grant_if_due(&mut self, stream: StreamKey) {
         let entry = self.streams.get_mut(stream.slot as usize).filter(|entry| entry.generation == stream.generation);
-        let Some(entry) = entry.filter(|entry| entry.state.can_receive()) else { return };
+        let Some(entry) =
+            entry.filter(|entry| entry.state.can_receive() && entry.reading != Reading::ReplyWithinWindow)
+        else {
+            return;
+        };
         if let Some(delta) = entry.recv.update_due(self.windows.size(entry.id.0, self.config.window())) {
             let id = entry.id;
             self.control(Kind::WindowUpdate, Flags::NONE, id.0, delta);
@@ -268,6 +281,7 @@ impl<T> Session<T> {
         now: Instant,
         make: &mut impl FnMut() -> T,
     ) -> Result<Option<Event<'static>>, SessionError> {
+        self.is_frame_large = header.kind == Kind::Data && header.length >= LARGE_FRAME_BYTES;
         match header.kind {
             Kind::Data | Kind::WindowUpdate => self.on_stream_frame(header, make).map(|()| None),
             Kind::Ping => Ok(self.on_ping(header, now)),

@@ -43,6 +43,10 @@ impl<T> Session<T> {
 
     /// As [`write`](Self::write), but the backlog shares the bytes instead of copying them.
     pub fn write_shared(&mut self, stream: StreamKey, mut bytes: Bytes) -> Written {
+        if bytes.len() > self.frame_length(bytes.len()) && self.is_open_for_write(stream) {
+            // The backlog is needed anyway, and it can send the first frame without a copy too.
+            return self.keep(stream, bytes.len(), |backlog| backlog.push_shared(bytes));
+        }
         match self.frame_prefix(stream, &bytes) {
             Err(closed) => closed,
             Ok(framed) if framed == bytes.len() => Written::Framed,

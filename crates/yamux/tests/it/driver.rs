@@ -3,6 +3,7 @@
 mod endings; // closes, failures, timeouts
 mod exchanges; // requests that are withdrawn, cancelled or unread
 mod flow; // data, half-close, windows, wake-ups
+mod large_messages; // writes and replies that the driver completes by itself
 mod oracle; // the `yamux` crate on the other end
 mod output; // gathered writes, lent buffers, a full connection
 mod stalls; // outages, narrow links, pauses of the process

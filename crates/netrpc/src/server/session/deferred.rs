@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Number of writes of deferred frames, after which the task reads requests and yields to other connections.
-const WRITES_PER_TURN: usize = 4;
+pub(super) const WRITES_PER_TURN: usize = 4;
 
 impl<IO, S, F> SessionServer<IO, S, F>
 where
@@ -26,22 +26,19 @@ where
 {
     #[inline]
     pub(super) fn can_send_deferred(&self) -> bool {
-        self.session.has_deferred() && self.session.has_room(self.unsent.len())
+        self.session.has_deferred() && self.session.has_room(self.unsent.len()) && !self.unsent.has_shared()
     }
 
-    /// Sends deferred frames until the socket is full or the turn is over.
+    /// Sends deferred frames until the socket is full, in at most so many writes.
     #[inline]
-    pub(super) fn send_deferred(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<(), End> {
+    pub(super) fn send_deferred(&mut self, writes_max: usize, now: Instant, cx: &mut Context<'_>) -> Result<(), End> {
         let mut writes = 0;
-        while writes < WRITES_PER_TURN && self.can_send_deferred() {
-            let mut payload = Bytes::new();
-            while payload.is_empty()
-                && self.session.has_room(self.unsent.len())
-                && let Some(key) = self.session.send_deferred_with(self.io.is_write_vectored().then_some(&mut payload))
-            {
-                if !payload.is_empty() {
-                    self.flush_with(&payload, now, cx)?;
-                }
+        while writes < writes_max && self.can_send_deferred() {
+            while self.can_send_deferred() {
+                let mut payload = Bytes::new();
+                let shared = self.io.is_write_vectored().then_some(&mut payload);
+                let Some(key) = self.session.send_deferred_with(shared) else { break };
+                self.unsent.push_shared(self.session.output_mut(), payload);
                 let awaited = self.session.get_mut(key).is_some_and(|entry| std::mem::take(&mut entry.awaits_turn));
                 if !awaited || self.pump_pipe(key, &[], true).is_none() {
                     self.writable(key, now, cx);
@@ -50,14 +47,6 @@ where
             self.flush(now, cx)?;
             writes += 1;
         }
-        Ok(())
-    }
-
-    /// Writes the output, and behind it a frame's payload from where it is.
-    fn flush_with(&mut self, payload: &[u8], now: Instant, cx: &mut Context<'_>) -> Result<(), End> {
-        let before = self.unsent.len() + self.session.output_len() + payload.len();
-        self.unsent.write_with(&mut self.io, self.session.output_mut(), payload, now, cx)?;
-        self.session.after_write(before - self.unsent.len(), self.unsent.len(), || now);
         Ok(())
     }
 }

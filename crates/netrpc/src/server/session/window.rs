@@ -21,7 +21,7 @@ impl<IO, S, F> SessionServer<IO, S, F> {
         {
             entry.promised += bytes as u32;
             self.promised += bytes;
-            self.session.grant_ahead(key, bytes as u32);
+            self.session.reopen_and_grant_ahead(key, bytes as u32);
             return true;
         }
         false

@@ -21,6 +21,8 @@ impl Inner {
         Status {
             waiting: self.output_waiting(),
             has_writers: !self.output_waiters.is_empty(),
+            can_continue: self.writing == 0 && !self.continued_writers.is_empty(),
+            next_read: self.session.next_read(),
             // An end of input need not follow the peer's last frame: a standard output, for example, stays open.
             is_closing: self.is_closing() || self.session.is_remote_drained(),
             begins_exchange: self.exchanges.has_begun(),
@@ -35,11 +37,12 @@ impl Inner {
 
     /// Returns the number of bytes that streams may add to the output.
     pub(super) fn room(&self) -> usize {
-        OUTPUT_WRITERS_MAX.saturating_sub(self.output_waiting())
+        OUTPUT_WRITERS_MAX.saturating_sub(self.output_waiting() - self.continued_bytes.min(self.writing))
     }
 
     /// Moves all output into `batch`, which is empty.
     pub(in crate::driver) fn take_output(&mut self, batch: &mut Batch) {
+        self.continued_bytes = self.continue_writes();
         std::mem::swap(&mut self.parts, &mut batch.parts);
         self.session.swap_output(&mut batch.frames);
         self.last_output_bytes = batch.frames.len();
@@ -109,23 +112,15 @@ impl Inner {
             }
             Event::Data { stream, bytes, more } => {
                 self.on_response(stream);
-                if let Some(cell) = self.cell_of(stream) {
-                    cell.exchange.on_data();
-                    if more && cell.input.capacity() == 0 {
-                        // The rest of the frame often fits then, and this part is not copied again.
-                        cell.input.reserve(2 * bytes.len());
-                    }
-                    cell.input.extend_from_slice(bytes);
-                    if let Some(reader) = cell.reader.take() {
-                        readers.push(reader);
-                    }
+                if let Some(&Some(id)) = self.session.get(stream) {
+                    readers.extend(self.on_data(id, bytes, more));
                 } else if !more {
                     self.reset_if_blocked(stream, now);
                 }
             }
             Event::Writable(stream) => {
-                if let Some(cell) = self.cell_of(stream) {
-                    wake(&mut cell.writer);
+                if let Some(&Some(id)) = self.session.get(stream) {
+                    self.on_writable(id);
                 }
             }
             Event::Finished(stream) => {
@@ -217,6 +212,7 @@ impl Inner {
             cell.mark_reset();
         }
         self.output_waiters.clear();
+        self.continued_writers.clear();
         self.pongs.clear();
         wake(&mut self.accepting.waker);
         self.wake_openers();

@@ -137,8 +137,10 @@ impl Inner {
         Poll::Ready(Ok(written))
     }
 
-    pub(in crate::driver) fn has_excess_window(&self, id: CellId) -> bool {
-        self.cells.get(id).is_some_and(|cell| self.session.has_excess_window(cell.key))
+    pub(in crate::driver) fn is_reusable(&self, id: CellId) -> bool {
+        self.cells.get(id).is_some_and(|cell| {
+            cell.input.is_empty() && !cell.is_finished && !cell.is_reset && !self.session.has_excess_window(cell.key)
+        })
     }
 
     /// Returns true while the session is in doubt, because this process has paused for so long that the peer's keepalive

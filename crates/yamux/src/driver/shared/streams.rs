@@ -1,6 +1,6 @@
 //! Operations of a stream's handle on the shared state: read, write, close.
 
-use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, LENT_BYTES_MAX, over, unread, was_reset};
+use super::{Cell, CellId, Inner, over, unread, was_reset};
 use crate::driver::{OUTPUT_WRITERS_MAX, now};
 use crate::frame::HEADER_BYTES;
 use crate::session::StreamKey;
@@ -17,24 +17,6 @@ const RESET_DELAY: Duration = Duration::from_millis(500);
 const OVERDUE: &str = "the yamux stream was reset, because the peer did not acknowledge or close it in time";
 
 impl Cell {
-    /// Returns the position of the loan whose rest is the last of `parts`, and the lent bytes.
-    fn loan_of(&self, parts: &[IoSlice<'_>]) -> Option<(usize, &Bytes)> {
-        let (loans, last) = (self.lent.as_ref()?, parts.last()?);
-        loans
-            .iter()
-            .enumerate()
-            .find(|(_, lent)| last.as_ptr_range().end == lent.as_ptr_range().end && last.len() <= lent.len())
-    }
-
-    fn end_loan(&mut self, written: &[IoSlice<'_>]) {
-        if let Some((position, _)) = self.loan_of(written) {
-            self.lent.take_if(|loans| {
-                loans.remove(position);
-                loans.is_empty()
-            });
-        }
-    }
-
     /// Returns the error of a stream that was reset, or whose session is over.
     fn error(&self, is_over: bool) -> io::Error {
         match self.exchange.unread {
@@ -77,7 +59,7 @@ impl Inner {
     ) -> Poll<io::Result<usize>> {
         let is_over = !self.is_running();
         let Some(cell) = self.cells.get_mut(id) else { return Poll::Ready(Err(over())) };
-        if cell.input.is_empty() {
+        if cell.input.is_empty() || cell.is_within_reply() {
             // A reset after the peer's FIN does not turn the end of the data into an error.
             return match cell {
                 Cell { is_finished: true, .. } => Poll::Ready(Ok(0)),
@@ -94,21 +76,18 @@ impl Inner {
         if cell.input.is_empty() {
             cell.input = BytesMut::new(); // an idle stream holds no buffer
         }
-        let key = cell.key;
+        let (key, credited) = (cell.key, count.min(cell.reply_bytes as usize));
+        (cell.reply_buffer, cell.reply_bytes) = (None, cell.reply_bytes - credited as u32);
         let before = self.session.output_len();
-        self.session.consumed_adaptively(key, count, 0, || (now(), usize::MAX));
+        self.session.consumed_adaptively(key, count - credited, 0, || (now(), usize::MAX));
+        if credited > 0 {
+            self.session.end_reply(key);
+        }
         if self.session.output_len() > before {
             self.session.probe_round_trip(now);
             self.wake_driver();
         }
         Poll::Ready(Ok(count))
-    }
-
-    /// Makes `room` the buffer for the next bytes of a stream that has no unread ones.
-    pub(in crate::driver) fn receive_into(&mut self, id: CellId, room: BytesMut) {
-        if let Some(cell) = self.cells.get_mut(id) {
-            cell.input = room;
-        }
     }
 
     pub(in crate::driver) fn poll_write(
@@ -125,13 +104,18 @@ impl Inner {
         if length == 0 {
             return Poll::Ready(Ok(0));
         }
+        if let Some(written) = self.cells[id].take_continued(parts) {
+            return Poll::Ready(Ok(written));
+        }
         let room = self.room().min(self.rest_of_turn(id));
         let count = self.write(id, parts, room);
         if count > 0 {
             return Poll::Ready(Ok(count));
         }
         self.cells[id].writer = Some(cx.waker().clone());
-        if room == 0 && self.output_waiters.iter().all(|(waiting, _)| *waiting != id) {
+        if self.continue_later(id, parts) {
+            self.wake_driver();
+        } else if room == 0 && self.output_waiters.iter().all(|(waiting, _)| *waiting != id) {
             self.output_waiters.push((id, length.min(self.session.send_window(key) as usize)));
         }
         Poll::Pending
@@ -146,7 +130,7 @@ impl Inner {
         if count == 0 {
             return 0;
         }
-        match self.lent_part(id, parts, count) {
+        match self.cells[id].lent_part(parts, count) {
             Some(lent) => self.write_frame_with(key, &parts[..parts.len() - 1], lent),
             None => self.write_frame(key, parts, count),
         }
@@ -164,25 +148,8 @@ impl Inner {
         self.exchanges.rest_of_turn(&self.cells[id].exchange, self.session.frame_bytes_max())
     }
 
-    pub(in crate::driver) fn lend(&mut self, id: CellId, bytes: &Bytes) {
-        if self.is_vectored
-            && bytes.len() <= LENT_BYTES_MAX
-            && let Some(cell) = self.cells.get_mut(id)
-        {
-            cell.lent.get_or_insert_default().push(bytes.clone());
-        }
-    }
-
-    /// Returns what a write of `count` bytes takes of the last of `parts`, if that is large and has been lent.
-    fn lent_part(&self, id: CellId, parts: &[IoSlice<'_>], count: usize) -> Option<Bytes> {
-        let (_, lent) = self.cells.get(id)?.loan_of(parts)?;
-        let (last, earlier) = parts.split_last()?;
-        let taken = last.get(..count.checked_sub(earlier.iter().map(|part| part.len()).sum())?)?;
-        (taken.len() >= LARGE_WRITE_BYTES).then(|| lent.slice_ref(taken))
-    }
-
     /// Makes one frame of `copied` and `lent`. The stream's window has room for them.
-    fn write_frame_with(&mut self, key: StreamKey, copied: &[IoSlice<'_>], lent: Bytes) {
+    pub(super) fn write_frame_with(&mut self, key: StreamKey, copied: &[IoSlice<'_>], lent: Bytes) {
         self.session.announce_data(key, copied.iter().map(|part| part.len()).sum::<usize>() + lent.len());
         let output = self.session.output_mut();
         copied.iter().for_each(|part| output.extend_from_slice(part));
@@ -192,7 +159,7 @@ impl Inner {
     }
 
     /// Puts the first `count` bytes of `parts` into one frame. The stream's window has room for them.
-    fn write_frame(&mut self, key: StreamKey, parts: &[IoSlice<'_>], mut count: usize) {
+    pub(super) fn write_frame(&mut self, key: StreamKey, parts: &[IoSlice<'_>], mut count: usize) {
         let output = self.session.output_mut();
         if output.capacity() - output.len() < HEADER_BYTES + count {
             // Each step of growth copies all earlier frames. So the output grows at once to its last length or, if it is large
@@ -210,7 +177,7 @@ impl Inner {
         self.session.end_data(frame);
     }
 
-    fn writable_key(&self, id: CellId) -> io::Result<StreamKey> {
+    pub(super) fn writable_key(&self, id: CellId) -> io::Result<StreamKey> {
         let cell = self.cells.get(id).ok_or_else(over)?;
         if cell.is_reset || !self.is_running() {
             Err(cell.error(!self.is_running()))
@@ -251,6 +218,7 @@ impl Inner {
     pub(in crate::driver) fn drop_handle(&mut self, id: CellId, now: Instant) {
         let Some(cell) = self.cells.try_remove(id) else { return };
         self.output_waiters.retain(|(waiting, _)| *waiting != id);
+        self.continued_writers.retain(|waiting| *waiting != id);
         if let Some(place) = self.session.get_mut(cell.key) {
             *place = None;
         }

@@ -211,27 +211,6 @@ async fn a_vectored_write_is_one_frame_that_ends_with_the_window() {
 }
 
 #[tokio::test]
-async fn a_waiting_reader_lends_its_free_capacity_to_the_stream_and_gets_it_back() {
-    let ((client, _in, _a), (_server, mut incoming, _b)) = pair(4096);
-    let mut writer = client.open().await.expect("open");
-    let mut reader = soon(incoming.accept()).await.expect("a stream");
-    let mut received = bytes::BytesMut::with_capacity(100_000);
-    received.extend_from_slice(b"head");
-    let start = received.as_ptr();
-    let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
-    assert!(reader.poll_read_all(&mut cx, &mut received).is_pending());
-    assert_eq!(received.capacity(), 4);
-
-    let rest = content(1, 90_000);
-    soon(writer.write_all(&rest)).await.expect("written");
-    while received.len() < 4 + rest.len() {
-        soon(std::future::poll_fn(|cx| reader.poll_read_all(cx, &mut received))).await.expect("read");
-    }
-    assert!(received == [b"head", &rest[..]].concat());
-    assert_eq!((received.as_ptr(), received.capacity()), (start, 100_000));
-}
-
-#[tokio::test]
 async fn a_reader_that_takes_the_buffer_gets_every_byte_and_opens_the_window() {
     for capacity in [4096, 1 << 20] {
         let ((client, _in, _a), (_server, mut incoming, _b)) = pair(capacity);

@@ -116,9 +116,10 @@ async fn a_lent_buffer_counts_as_output_and_is_kept_only_until_it_is_written() {
     let shared = Bytes::from(vec![1; 100_000]);
     first.lend(&shared);
     first.write_all(&shared).await.expect("room");
-    let too_large = Bytes::from(vec![2; (4 << 20) + 1]);
+    let too_large = Bytes::from(vec![0; 64 << 20]);
     second.lend(&too_large);
     assert!(second.write(&too_large).await.expect("room") <= OUTPUT_WRITERS_MAX - shared.len());
+    drop(second);
     assert!(!shared.is_unique() && too_large.is_unique());
     soon(peer.read_exact(&mut vec![0; 101_000])).await.expect("the first frame");
     assert!(shared.is_unique());

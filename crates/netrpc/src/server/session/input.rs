@@ -1,0 +1,75 @@
+//! Reads from the socket: into the thread's read buffer or, within a large frame, straight into the buffer of its request.
+use std::{
+    future::Future,
+    io,
+    pin::{Pin, pin},
+    task::{Context, Poll, ready},
+    time::Instant,
+};
+
+use bytes::BufMut;
+use proconsul_yamux::{HEADER_BYTES, NextRead, StreamKey};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+
+use super::SessionServer;
+use crate::{
+    Answer, Fault,
+    server::{RpcService, unbudgeted},
+};
+
+/// The result of one read.
+pub(super) struct Read {
+    /// 0 is the end of the connection.
+    pub(super) bytes: usize,
+    /// Bytes that the read has asked for. If it has got them all, more may be waiting.
+    pub(super) wanted: usize,
+    /// Bytes at the start of the read buffer, which the session has not seen yet.
+    pub(super) in_input: usize,
+}
+
+impl<IO, S, F> SessionServer<IO, S, F>
+where
+    IO: AsyncRead + AsyncWrite + Unpin,
+    S: RpcService<F>,
+    F: Future<Output = Result<Answer, Fault>> + Unpin,
+{
+    #[inline]
+    pub(super) fn poll_read(&mut self, input: &mut [u8], now: Instant, cx: &mut Context<'_>) -> Poll<io::Result<Read>> {
+        let wanted = match self.session.next_read() {
+            Some(NextRead::Header) => HEADER_BYTES,
+            Some(NextRead::Payload(key, wanted)) => match self.poll_read_in_place(key, wanted, input, now, cx) {
+                Some(polled) => return polled,
+                None => input.len(),
+            },
+            None => input.len(),
+        };
+        let mut buffer = ReadBuf::new(&mut input[..wanted]);
+        ready!(unbudgeted(cx, |cx| Pin::new(&mut self.io).poll_read(cx, &mut buffer)))?;
+        let bytes = buffer.filled().len();
+        Poll::Ready(Ok(Read { bytes, wanted, in_input: bytes }))
+    }
+
+    /// Returns `None` if the stream has no buffer with room for the `wanted` bytes.
+    fn poll_read_in_place(
+        &mut self,
+        key: StreamKey,
+        wanted: usize,
+        input: &mut [u8],
+        now: Instant,
+        cx: &mut Context<'_>,
+    ) -> Option<Poll<io::Result<Read>>> {
+        let mut request = self.session.get_mut(key)?.stream.take_buffer(wanted)?;
+        let before = request.len();
+        let polled = unbudgeted(cx, |cx| pin!(self.io.read_buf(&mut (&mut request).limit(wanted))).poll(cx));
+        let in_place = self.session.receive_in_place(request.len() - before, now);
+        let rest = request.drain(before + in_place..);
+        let in_input = rest.len();
+        input[..in_input].copy_from_slice(rest.as_slice());
+        drop(rest);
+        self.session.get_mut(key)?.stream.return_buffer(request);
+        if in_place > 0 {
+            self.count_kept(key, in_place, now);
+        }
+        Some(polled.map_ok(|bytes| Read { bytes, wanted, in_input }))
+    }
+}

@@ -1,0 +1,46 @@
+//! Lets an embedder read the payload of a large frame into its message's own buffer, instead of copying it there from a read buffer.
+//!
+//! Such a read also takes the header of the next frame, so a series of large frames needs one read each. That header and the payload's
+//! last byte go through [`Session::receive`] as usual. So a frame always ends there, with all its events.
+use std::time::Instant;
+
+use super::{Session, StreamKey};
+use crate::frame::HEADER_BYTES;
+
+/// Length from which a frame is worth a read of its own.
+pub(super) const LARGE_FRAME_BYTES: u32 = 128 * 1024;
+
+/// What the next read should take, within or after a large frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NextRead {
+    /// Only a header, because another large frame is likely.
+    Header,
+    /// So many bytes: the rest of this stream's frame, and a header.
+    Payload(StreamKey, usize),
+}
+
+impl<T> Session<T> {
+    /// Returns what to read next. `None`: as much as there is.
+    #[doc(hidden)]
+    #[inline]
+    pub fn next_read(&self) -> Option<NextRead> {
+        match (self.is_frame_large, self.body.remaining()) {
+            (false, _) => None,
+            (true, 0) => Some(NextRead::Header),
+            (true, rest) => Some(NextRead::Payload(self.body.stream?, rest + HEADER_BYTES)),
+        }
+    }
+
+    /// Takes note of the bytes that were `read` for a [`NextRead::Payload`], and returns how many of them stay where they are. They count
+    /// as an [`Event::Data`](super::Event::Data) with `more`. Pass the others to [`receive`](Self::receive).
+    #[doc(hidden)]
+    pub fn receive_in_place(&mut self, read: usize, now: Instant) -> usize {
+        let count = read.min(self.body.remaining().saturating_sub(1));
+        if let Some(stream) = self.body.stream.filter(|_| count > 0) {
+            (self.clock, self.last_input) = (now, now);
+            self.body.remaining -= count as u32;
+            self.confirm_reading(stream);
+        }
+        count
+    }
+}
