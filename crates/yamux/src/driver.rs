@@ -34,14 +34,15 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 /// Bytes waiting to be written to a connection at which the streams' writers have to wait. Streams take turns within
-/// them: each adds as much to a write as the connection takes in a short time, which is 16 KiB on a narrow link.
+/// them: each adds as much to a write as the connection takes in a short time, which is 16 KiB on a narrow link. The large
+/// requests of a net/rpc client get as many bytes again.
 pub const OUTPUT_WRITERS_MAX: usize = 256 * 1024;
 /// Bytes waiting to be written to a connection at which nothing is read from it. The room above [`OUTPUT_WRITERS_MAX`] is for
 /// answers to pings, refusals and window updates.
 pub const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes that are read or written before other tasks of the thread get their turn. tokio wakes a second worker for a task that yields, so a
-/// window's worth of data must not be enough for that.
+/// Bytes that are read or written before other tasks of the thread get their turn. tokio wakes a second worker for a task that
+/// yields, so a window's worth of data must not be enough for that.
 const BYTES_PER_POLL: usize = 1024 * 1024;
 /// Number of reads before other tasks of the thread get their turn, however small the reads are.
 const READS_PER_POLL: usize = 16;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, buf::Chain};
-use proconsul_yamux::Stall;
+use proconsul_yamux::{Stall, StreamKey};
 use tokio::io::AsyncWrite;
 
 use super::{
@@ -29,37 +29,45 @@ const COPY_BYTES_MAX: usize = 4 * 1024;
 /// Output that could not be written in the turn that made it.
 #[derive(Debug, Default)]
 pub(super) struct Unsent {
-    /// Output that comes before `bytes`: a frame's payload in the buffer of its response, and all that precedes it.
-    shared: Option<Box<Chain<Bytes, Bytes>>>,
+    /// Output that comes before `bytes`.
+    shared: Option<Box<SharedFrame>>,
     bytes: Vec<u8>,
     start: usize,
     stall: Stall,
 }
 
+/// A frame whose payload is still in the buffer of its response.
+#[derive(Debug)]
+struct SharedFrame {
+    stream: StreamKey,
+    /// The output up to the frame's header, and the payload.
+    parts: Chain<Bytes, Bytes>,
+}
+
 impl Unsent {
     pub(super) fn len(&self) -> usize {
-        self.shared.as_ref().map_or(0, Buf::remaining) + self.bytes.len() - self.start
+        self.shared.as_ref().map_or(0, |shared| shared.parts.remaining()) + self.bytes.len() - self.start
     }
 
     pub(super) fn has_shared(&self) -> bool {
         self.shared.is_some()
     }
 
-    /// Appends `output`, and behind it a `payload` that is written from where it is. Only one payload may wait.
-    pub(super) fn push_shared(&mut self, output: &mut Vec<u8>, payload: Bytes) {
+    /// Appends `output`, and behind it a stream's `payload`, which is written from where it is. Only one payload may wait.
+    pub(super) fn push_shared(&mut self, output: &mut Vec<u8>, stream: StreamKey, payload: Bytes) {
         if !payload.is_empty() {
             let before = [&self.bytes[self.start..], output].concat();
-            self.shared = Some(Box::new(Bytes::from(before).chain(payload)));
+            self.shared = Some(Box::new(SharedFrame { stream, parts: Bytes::from(before).chain(payload) }));
             self.bytes.clear();
             self.start = 0;
             output.clear();
         }
     }
 
-    /// Copies the waiting payload, which would keep the whole buffer of a response alive that no longer counts towards any limit.
-    pub(super) fn copy_shared(&mut self) {
-        if let Some(shared) = &mut self.shared {
-            *shared.last_mut() = Bytes::copy_from_slice(shared.last_ref());
+    /// Copies the waiting payload of a stream that is reset. It would keep a whole response alive that no longer counts towards any limit.
+    pub(super) fn copy_shared(&mut self, stream: StreamKey) {
+        if let Some(shared) = self.shared.as_mut().filter(|shared| shared.stream == stream) {
+            *shared.parts.last_mut() = Bytes::copy_from_slice(shared.parts.last_ref());
         }
     }
 
@@ -111,7 +119,7 @@ impl Unsent {
 
     #[inline]
     fn write_shared<IO: AsyncWrite + Unpin>(&mut self, io: &mut IO, cx: &mut Context<'_>) -> io::Result<()> {
-        while let Some(shared) = &mut self.shared {
+        while let Some(shared) = self.shared.as_mut().map(|shared| &mut shared.parts) {
             let parts = [IoSlice::new(shared.first_ref()), IoSlice::new(shared.last_ref())];
             match written(unbudgeted(cx, |cx| Pin::new(&mut *io).poll_write_vectored(cx, &parts)))? {
                 0 => break,
@@ -154,6 +162,8 @@ fn written(polled: Poll<io::Result<usize>>) -> io::Result<usize> {
 mod tests {
     use std::task::Waker;
 
+    use proconsul_yamux::{Config, Session, Side};
+
     use super::*;
 
     /// A writer that takes `room` bytes, then none until `room` grows.
@@ -193,14 +203,15 @@ mod tests {
     #[test]
     fn a_payload_follows_its_header_wherever_the_socket_stops() {
         let mut cx = Context::from_waker(Waker::noop());
+        let stream = Session::new(Side::Client, Config::default(), Instant::now()).open(Instant::now(), ()).unwrap();
         for room in 0..=16 {
             let (mut io, mut unsent) = (LimitedWriter { room, got: Vec::new() }, Unsent::default());
             let payload = Bytes::from(b"abcd".to_vec());
             unsent.write(&mut io, &mut b"one:".to_vec(), Instant::now(), &mut cx).unwrap();
-            unsent.push_shared(&mut b"two:".to_vec(), payload.clone());
+            unsent.push_shared(&mut b"two:".to_vec(), stream, payload.clone());
             unsent.write(&mut io, &mut b"efgh".to_vec(), Instant::now(), &mut cx).unwrap();
             assert_eq!(payload.is_unique(), room >= 12, "the payload waits where it is");
-            unsent.copy_shared();
+            unsent.copy_shared(stream);
             assert!(payload.is_unique());
             assert_eq!(unsent.len(), 16 - room);
             io.room = usize::MAX;

@@ -237,7 +237,7 @@ where
                 cx.waker().wake_by_ref();
                 break;
             }
-            let held = self.held;
+            let (held, silence) = (self.held, now.saturating_duration_since(self.session.last_input()));
             let Read { bytes, wanted, in_input } = match self.poll_read(input, now, cx) {
                 Poll::Pending if self.turn.lookahead.end() && !self.blocked_on_peer.is_empty() => continue,
                 Poll::Pending => break,
@@ -248,7 +248,7 @@ where
             }
             let mut chunk = &input[..in_input];
             let may_cancel = bytes == wanted || self.session.has_reset(chunk);
-            self.turn.lookahead.on_read(wanted, may_cancel, now.saturating_duration_since(self.session.last_input()));
+            self.turn.lookahead.on_read(wanted, may_cancel, silence);
             if let Err(error) = self.receive(&mut chunk, now, cx) {
                 // Responses to earlier requests are still sent, if the peer reads them.
                 self.flush(now, cx)?;
@@ -431,9 +431,7 @@ where
     }
 
     fn reset(&mut self, key: StreamKey) {
-        if self.session.backlog_bytes(key) > 0 {
-            self.unsent.copy_shared();
-        }
+        self.unsent.copy_shared(key);
         let Some(entry) = self.session.release(key) else { return };
         self.held -= entry.stream.held();
         self.release_memory(key, entry.piped, entry.promised);

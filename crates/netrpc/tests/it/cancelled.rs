@@ -1,15 +1,16 @@
 //! A server that wakes from a pause finds requests, and behind them their cancellations.
 use std::time::Duration;
 
+use bytes::Bytes;
 use proconsul_netrpc::server::Limits;
 use proconsul_types::RequestSeq;
 use proconsul_yamux::{Flags, Header, Kind};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, duplex},
-    time::sleep,
+    time::{sleep, timeout},
 };
 
-use crate::common::{connection, server};
+use crate::common::{connection, server, until};
 
 const PAUSE: Duration = Duration::from_secs(15);
 
@@ -36,7 +37,7 @@ async fn begun_after_a_pause(arrived: &[u8], is_closed: bool) -> usize {
     }
     sleep(PAUSE).await;
     let serving = tokio::spawn(serving);
-    let _still_open = tokio::time::timeout(PAUSE, client.read_to_end(&mut Vec::new())).await;
+    let _still_open = timeout(PAUSE, client.read_to_end(&mut Vec::new())).await;
     assert_eq!(serving.is_finished(), is_closed);
     bench.big()
 }
@@ -70,6 +71,43 @@ async fn a_request_whose_reset_has_arrived_behind_large_frames_does_not_begin() 
 #[tokio::test(start_paused = true)]
 async fn a_request_does_not_begin_after_its_connection_has_ended() {
     assert_eq!(begun_after_a_pause(&counted_call(1), true).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_request_that_is_completed_during_a_pause_does_not_begin_after_its_connection_has_ended() {
+    let ((server, _bench), (mut client, socket)) = (server(Limits::default()), duplex(1 << 20));
+    let mut serving = Box::pin(server.session(socket, connection()));
+    let mut request = Vec::new();
+    proconsul_netrpc::write_request_header(&mut request, "Test.Echo", RequestSeq(1), None);
+    proconsul_msgpack::encode_into(&mut request, &"x".repeat(200_000)).unwrap();
+    let frame = frame(Kind::Data, Flags::SYN, 1, &request);
+    client.write_all(&frame[..100_000]).await.unwrap();
+    assert!(timeout(Duration::from_millis(1), &mut serving).await.is_err());
+    client.write_all(&frame[100_000..]).await.unwrap();
+    client.shutdown().await.unwrap();
+    sleep(PAUSE).await;
+    serving.await.unwrap();
+    let written = client.read_to_end(&mut Vec::new()).await.unwrap();
+    assert!(written < 1000, "the request has been echoed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_frees_a_large_response_of_which_a_frame_waits_for_the_socket() {
+    let ((server, bench), (mut client, socket)) = (server(Limits::default()), duplex(4096));
+    tokio::spawn(server.session(socket, connection()));
+    let mut request = Vec::new();
+    proconsul_netrpc::write_request_header(&mut request, "Test.Park", RequestSeq(1), None);
+    request.push(0xc0);
+    let grant = Header { kind: Kind::WindowUpdate, flags: Flags::NONE, stream: 1, length: 8 << 20 }.encode();
+    client.write_all(&[&frame(Kind::Data, Flags::SYN, 1, &request)[..], &grant].concat()).await.unwrap();
+    until("the call", || !bench.parked.lock().is_empty()).await;
+    let response = Bytes::from(vec![0; 4 << 20]);
+    bench.parked.lock().drain().for_each(|(_, call)| call.send(Ok(response.clone())));
+    client.read_exact(&mut vec![0; 1 << 20]).await.unwrap();
+    sleep(Duration::from_millis(1)).await;
+    assert!(!response.is_unique());
+    client.write_all(&frame(Kind::WindowUpdate, Flags::RST, 1, &[])).await.unwrap();
+    until("the response to be freed", || response.is_unique()).await;
 }
 
 #[tokio::test(start_paused = true)]
