@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use proconsul_netrpc::Fault;
 use proconsul_state::{
-    Tables, WatchSet,
+    WatchSet,
     acl::{TokenLink, is_expired},
 };
 use proconsul_structs::{
@@ -37,17 +37,8 @@ pub(super) fn route_read(services: &Services, request: &mut AclTokenGetRequest) 
     if !local_tokens_enabled(services) {
         return Ok(to_primary(services, &mut request.datacenter));
     }
-    let context = &services.context;
-    let may_lag = request.token_id_type != AclTokenIdType::Accessor && !context.leadership.leads();
-    let is_outdated = || {
-        let written_at = |at: &Tables| {
-            let (_, token) = at.token_by_secret(request.token_id.reveal(), &mut WatchSet::off());
-            token.map(|token| token.raft_index.modify_index)
-        };
-        let stored = written_at(&context.store.snapshot());
-        stored.is_none() || context.leadership.held_snapshot().is_some_and(|held| written_at(&held) != stored)
-    };
-    Ok(if may_lag && is_outdated() { Route::Leader } else { Route::AsSent })
+    let may_lag = request.token_id_type != AclTokenIdType::Accessor && !services.context.leadership.leads();
+    Ok(if may_lag && !services.acl.has_current(request.token_id.reveal()) { Route::Leader } else { Route::AsSent })
 }
 
 /// Asks the primary datacenter for its global tokens if this one stores none.

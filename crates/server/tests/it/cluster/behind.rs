@@ -151,6 +151,11 @@ async fn a_follower_that_holds_a_snapshot_back_accepts_no_withdrawn_permission()
         assert!(refused.unwrap_err().contains("ACL not found"), "{method}");
     }
 
+    // A client agent fetches the roles of its callers' tokens.
+    let resolve = json!({"RoleIDs": [role["ID"]], "Token": by_role, "AllowStale": true});
+    let resolved = &call(follower, "ACL.RoleResolve", resolve).await.unwrap()["Roles"][0];
+    assert!(resolved["Name"] == "r" && resolved["Policies"][0].is_null(), "{resolved}");
+
     // The leader's next snapshot has these changes, and then the leader is lost.
     hold_back(follower, leader, 2 * FAR_INDEX).await;
     for number in [other, first] {
@@ -165,5 +170,7 @@ async fn a_follower_that_holds_a_snapshot_back_accepts_no_withdrawn_permission()
     // A client agent resolves its callers' tokens by this read, which needs no permission.
     let read = |secret| json!({"TokenID": secret, "TokenIDType": "secret", "AllowStale": true});
     call(follower, "ACL.TokenRead", read(unchanged)).await.unwrap();
-    assert_eq!(call(follower, "ACL.TokenRead", read(deleted)).await.unwrap_err(), "No cluster leader");
+    for secret in [deleted, by_policy, by_role] {
+        assert_eq!(call(follower, "ACL.TokenRead", read(secret)).await.unwrap_err(), "No cluster leader");
+    }
 }

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     Failure, Rights,
-    acl::{Identity, identity::ids},
+    acl::{Identity, identity::ids, stored::has_secret},
 };
 
 impl Resolver {
@@ -45,6 +45,12 @@ impl Resolver {
     /// Returns true if the snapshot that is held back adds, changes or deletes this token, or one of its roles or policies.
     pub(super) fn differs_in_held_snapshot(&self, secret: SecretRef<'_>, at: &Tables) -> bool {
         self.held_snapshot().is_some_and(|held| self.modify_indexes(secret, &held) != self.modify_indexes(secret, at))
+    }
+
+    /// Returns true if the state store has this token, and no snapshot that is held back has it otherwise.
+    pub(in crate::acl) fn has_current(&self, secret: &[u8]) -> bool {
+        let at = self.store.snapshot();
+        has_secret(&at, secret) && !self.differs_in_held_snapshot(SecretRef(secret), &at)
     }
 
     /// Lists the indexes at which a stored token, its roles and its policies were last written.
