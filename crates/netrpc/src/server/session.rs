@@ -8,7 +8,7 @@ mod deferred; // large responses and streams of items, which take turns at the s
 mod describe; // description of a session
 mod duplex; // streams that calls have taken over
 mod gather; // one write for the replies of several tasks
-mod input; // reads from the socket
+mod input; // reads from the socket, and buffers incomplete frames
 mod memory; // the session's part in the server's bound on memory
 mod pressure; // back pressure: queues, rejects and resets streams
 mod sink; // writes responses into frames
@@ -375,34 +375,6 @@ where
         } else {
             self.serve(key, bytes, now, cx);
         }
-    }
-
-    /// Buffers a part of a frame. A frame is parsed only once it is complete, because Go's reader sees no part of the frame
-    /// earlier either. The stream's window limits the buffered bytes.
-    fn keep(&mut self, key: StreamKey, bytes: &[u8], now: Instant) {
-        let Some(entry) = self.session.get_mut(key) else { return };
-        if entry.stream.is_closed() {
-            self.session.consumed(key, bytes.len());
-            return;
-        }
-        entry.stream.hold(bytes);
-        self.count_kept(key, bytes.len(), now);
-    }
-
-    /// Counts the bytes that a stream has just buffered of an incomplete frame.
-    fn count_kept(&mut self, key: StreamKey, bytes: usize, now: Instant) {
-        let last_data_ms = self.millis(now);
-        let Some(entry) = self.session.get_mut(key) else { return };
-        entry.stream.begin(now);
-        entry.last_data_ms = last_data_ms;
-        self.held += bytes;
-        entry.uncredited = entry.uncredited.saturating_add(bytes as u32);
-        if !std::mem::replace(&mut entry.in_slow, true) {
-            self.forget_closed_streams();
-            self.slow.push_back((now, key));
-        }
-        self.pace_request(key, now);
-        self.refuse_unfinished(now);
     }
 
     fn finished(&mut self, key: StreamKey, now: Instant, cx: &mut Context<'_>) {

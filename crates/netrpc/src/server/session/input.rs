@@ -72,4 +72,32 @@ where
         }
         Some(polled.map_ok(|bytes| Read { bytes, wanted, in_input }))
     }
+
+    /// Buffers a part of a frame. A frame is parsed only once it is complete, because Go's reader sees no part of the frame
+    /// earlier either. The stream's window limits the buffered bytes.
+    pub(super) fn keep(&mut self, key: StreamKey, bytes: &[u8], now: Instant) {
+        let Some(entry) = self.session.get_mut(key) else { return };
+        if entry.stream.is_closed() {
+            self.session.consumed(key, bytes.len());
+            return;
+        }
+        entry.stream.hold(bytes);
+        self.count_kept(key, bytes.len(), now);
+    }
+
+    /// Counts the bytes that a stream has just buffered of an incomplete frame.
+    fn count_kept(&mut self, key: StreamKey, bytes: usize, now: Instant) {
+        let last_data_ms = self.millis(now);
+        let Some(entry) = self.session.get_mut(key) else { return };
+        entry.stream.begin(now);
+        entry.last_data_ms = last_data_ms;
+        self.held += bytes;
+        entry.uncredited = entry.uncredited.saturating_add(bytes as u32);
+        if !std::mem::replace(&mut entry.in_slow, true) {
+            self.forget_closed_streams();
+            self.slow.push_back((now, key));
+        }
+        self.pace_request(key, now);
+        self.refuse_unfinished(now);
+    }
 }
