@@ -408,7 +408,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
             if scanned > limit {
                 return Err(CallError::TooLarge(limit));
             }
-            large_reply::grow(&mut self.input);
+            large_reply::make_room(&mut self.input, proconsul_yamux::INITIAL_WINDOW_BYTES as usize);
             if self.read_more().await? == 0 {
                 return Err(CallError::Lost(seq));
             }

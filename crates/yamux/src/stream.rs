@@ -133,7 +133,6 @@ pub(crate) enum Reading {
     /// The stream carries calls whose replies are read whole.
     Replies,
     /// The same, and the peer's window has room for the rest of the current reply, so no update is due.
-    #[cfg_attr(not(feature = "tokio"), expect(dead_code, reason = "only the driver knows a reply's length"))]
     ReplyWithinWindow,
 }
 

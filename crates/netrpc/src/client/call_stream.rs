@@ -57,7 +57,7 @@ impl CallStream {
 
     pub(super) fn poll_read_all(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
         // A client's buffer is empty only before a header or a body.
-        let reply_buffer = into.is_empty().then_some(large_reply::buffer as ReplyBuffer);
+        let reply_buffer = into.is_empty().then_some(large_reply::make_room as ReplyBuffer);
         self.stream()?.poll_read_reply(cx, into, reply_buffer)
     }
 

@@ -16,7 +16,7 @@ use super::{
     memory::{MessageKind, Unfinished},
     turn::{After, AnswerSink, Turn},
 };
-use crate::{Answer, BODY_BYTES_MAX, Fault, HEADER_BYTES_MAX, Intake, declared_buffer::declared_buffer, lending};
+use crate::{Answer, BODY_BYTES_MAX, Fault, HEADER_BYTES_MAX, Intake, declared_buffer::reserve_declared, lending};
 
 /// A net/rpc stream. An idle one holds no buffer.
 #[derive(Debug, Default)]
@@ -136,9 +136,9 @@ impl Stream {
         if arrived >= LARGE_REQUEST_BYTES && arrived > self.held.capacity() {
             let step = growth_step(arrived);
             match declared_length(if self.held.is_empty() { chunk } else { &self.held }) {
-                // A still larger buffer is reallocated, which remaps its pages where a copy would stall the thread.
+                // A still larger request takes no spare buffer, because the copy would stall the thread.
                 Some(declared) if arrived <= declared.min(BODY_BYTES_MAX) => {
-                    (self.held, self.loan) = declared_buffer(&self.held, declared, step)
+                    self.loan = reserve_declared(&mut self.held, declared, step)
                 }
                 _ => self.held.reserve_exact(step - self.held.len()),
             }

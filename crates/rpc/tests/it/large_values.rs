@@ -3,8 +3,12 @@ use std::{sync::LazyLock, time::Duration};
 
 use bytes::Bytes;
 use fastrand::Rng;
+use futures_util::FutureExt;
 use proconsul_rpc::{Client, Result, Server};
-use tokio::{task::JoinSet, time::timeout};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 const KIB: usize = 1024;
 
@@ -53,4 +57,20 @@ async fn every_byte_arrives_in_its_own_message() {
         });
     }
     callers.join_all().await;
+}
+
+/// `StreamExt::buffered` leaves its futures like this while its consumer is busy.
+#[tokio::test(start_paused = true)]
+async fn large_replies_arrive_while_their_calls_are_not_polled() {
+    const BYTES: usize = 5 * KIB * KIB;
+    let server = Server::builder().service(SlicesServer::new(())).in_memory().await.unwrap();
+    let client = SlicesClient::new(&Client::builder().in_memory(&server).build().await.unwrap());
+    client.swap(0, Bytes::new(), 1).await.unwrap();
+    let mut calls: Vec<_> = (0..20).map(|_| Box::pin(client.swap(0, Bytes::new(), BYTES))).collect();
+    assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
+    sleep(Duration::from_secs(30)).await;
+    timeout(Duration::from_secs(1), client.swap(0, Bytes::new(), 1)).await.unwrap().unwrap();
+    for call in calls {
+        assert!(call.await.unwrap() == Some(CONTENT.slice(..BYTES)));
+    }
 }

@@ -114,9 +114,9 @@ struct Cell {
     exchange: exchanges::Exchange,
     /// See [`super::Stream::lend`]. Few streams have a loan, and the others pay for one pointer.
     loans: Option<Box<loans::Loans>>,
-    /// The reader waits for the beginning of a [reply](replies).
+    /// The reader waits for a [reply](replies).
     reply_buffer: Option<ReplyBuffer>,
-    /// Length of the reply with which `input` begins, if that has a buffer for all of it. Its bytes are credited as they arrive.
+    /// Length of the reply with which `input` begins, if that is received whole. Its bytes are credited as they arrive.
     reply_bytes: u32,
     reader: Option<Waker>,
     writer: Option<Waker>,

@@ -59,8 +59,8 @@ impl Stream {
         self.poll_read_reply(cx, into, None)
     }
 
-    /// As [`poll_read_all`](Self::poll_read_all). With a `reply_buffer`, the next byte begins a reply. If that reply is large and gets a
-    /// buffer, the stream is ready only when all of it has arrived, or the stream has ended.
+    /// As [`poll_read_all`](Self::poll_read_all). With a `reply_buffer`, the next byte begins a reply. If it accepts that reply, the
+    /// stream is ready only when all of the reply has arrived, or the stream has ended.
     #[doc(hidden)]
     pub fn poll_read_reply(
         &mut self,

@@ -1,8 +1,8 @@
 //! Large replies, which the driver receives whole before it wakes their reader.
 //!
-//! A reader that takes each piece as it arrives is woken for every read of the connection, and copies every byte once more. So a reader
-//! may leave a [`ReplyBuffer`], which gives the driver a buffer for the whole reply. The memory is then in use anyway, so the driver opens
-//! the window by itself as the bytes arrive.
+//! A reader that takes each piece as it arrives is woken for every read of the connection, and copies every byte once more. And if its
+//! future is not polled for a while, the peer has to keep the reply, or give it up. So a reader may leave a [`ReplyBuffer`], which makes
+//! room for the reply. The reader would take all of it into memory anyway, so the driver opens the window by itself as the bytes arrive.
 
 use super::{Cell, CellId, Inner};
 use crate::driver::now;
@@ -11,9 +11,9 @@ use crate::session::{Session, StreamKey};
 use bytes::BytesMut;
 use std::task::Waker;
 
-/// Gets the first bytes of a reply, and the stream's window. It may return a buffer that begins with those bytes and has room for the
-/// rest, and the reply's length.
-pub type ReplyBuffer = fn(&[u8], usize) -> Option<(BytesMut, u32)>;
+/// Gets the bytes of a reply that have arrived, and the stream's window. If the reply is to be received whole, it returns the reply's
+/// length, and makes room for its rest or at least for that window. It is called again when that room is used up.
+pub type ReplyBuffer = fn(&mut BytesMut, usize) -> Option<u32>;
 
 /// Length from which a whole frame may be the beginning of a large reply.
 const FIRST_FRAME_BYTES_MIN: usize = 16 * 1024;
@@ -33,13 +33,18 @@ impl Cell {
     fn receive(&mut self, mut bytes: &[u8], more: bool, window: impl FnOnce() -> usize) -> usize {
         let in_reply = |cell: &Self| cell.input.len().min(cell.reply_bytes as usize);
         let before = in_reply(self);
-        if let Some(reply_buffer) = self.reply_buffer.take_if(|_| more || bytes.len() >= FIRST_FRAME_BYTES_MIN) {
-            let shown;
-            (shown, bytes) = bytes.split_at(bytes.len().min(SHOWN_BYTES));
-            self.input.extend_from_slice(shown);
-            if let Some(found) = reply_buffer(&self.input, window()) {
-                (self.input, self.reply_bytes) = found;
+        match self.reply_buffer {
+            Some(make_room) if self.reply_bytes == 0 && (more || bytes.len() >= FIRST_FRAME_BYTES_MIN) => {
+                let shown;
+                (shown, bytes) = bytes.split_at(bytes.len().min(SHOWN_BYTES));
+                self.input.extend_from_slice(shown);
+                self.reply_bytes = make_room(&mut self.input, window()).unwrap_or(0);
+                self.reply_buffer.take_if(|_| self.reply_bytes == 0);
             }
+            Some(make_room) if self.is_within_reply() && self.input.capacity() - self.input.len() < bytes.len() => {
+                make_room(&mut self.input, window());
+            }
+            _ => {}
         }
         if more && self.reply_bytes == 0 && self.input.len() < FIRST_FRAME_BYTES_MIN {
             // The rest of the frame often fits then, and this part is not copied again.

@@ -34,11 +34,10 @@ fn message(length: usize) -> Vec<u8> {
     [&(length as u32).to_be_bytes()[..], &content(length as u32, length - 4)].concat()
 }
 
-fn buffer_for(arrived: &[u8], _window: usize) -> Option<(BytesMut, u32)> {
-    let length = u32::from_be_bytes(*arrived.first_chunk()?);
-    let mut buffer = BytesMut::with_capacity(length as usize + 100);
-    buffer.extend_from_slice(arrived);
-    Some((buffer, length))
+/// Makes room for a few windows at a time.
+fn buffer_for(arrived: &mut BytesMut, window: usize) -> Option<u32> {
+    arrived.reserve(3 * window);
+    Some(u32::from_be_bytes(*arrived.first_chunk()?))
 }
 
 /// Opens a stream for replies, and returns it with its other end.
