@@ -423,7 +423,7 @@ impl AsyncWrite for Dialled {
     }
 
     fn is_write_vectored(&self) -> bool {
-        matches!(self.io, Io::Plain(_))
+        true
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -7,7 +7,7 @@ use std::{
     cell::Cell,
     fmt,
     future::poll_fn,
-    io,
+    io::{self, IoSlice},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -132,6 +132,21 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> TlsStream<IO, S> {
         if unsent.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
+    /// Writes the records that `encrypt` makes in a buffer. It returns the length of their plaintext, and their own length.
+    fn poll_encrypt(
+        &mut self,
+        cx: &mut Context<'_>,
+        encrypt: impl FnOnce(&mut Session<S>, &mut [u8]) -> io::Result<(usize, usize)>,
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_send(cx))?;
+        with_records(|records| {
+            let (taken, length) = encrypt(&mut self.session, records)?;
+            let written = write_available(&mut self.io, &records[..length], cx)?;
+            self.session.unsent.extend_from_slice(&records[written..length]);
+            Poll::Ready(Ok(taken))
+        })
+    }
+
     /// Reads from the socket once, and decrypts every complete record.
     fn poll_receive(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         with_records(|records| {
@@ -204,15 +219,20 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> AsyncRead for TlsStream<IO, S>
 
 impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> AsyncWrite for TlsStream<IO, S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, plaintext: &[u8]) -> Poll<io::Result<usize>> {
-        let this = &mut *self;
-        ready!(this.poll_send(cx))?;
         let plaintext = &plaintext[..plaintext.len().min(TRANSFER_BYTES_MAX)];
-        with_records(|records| {
-            let length = this.session.encrypt(plaintext, records)?;
-            let written = write_available(&mut this.io, &records[..length], cx)?;
-            this.session.unsent.extend_from_slice(&records[written..length]);
-            Poll::Ready(Ok(plaintext.len()))
-        })
+        self.poll_encrypt(cx, |session, records| Ok((plaintext.len(), session.encrypt(plaintext, records)?)))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_encrypt(cx, |session, records| session.encrypt_parts(parts, TRANSFER_BYTES_MAX, records))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

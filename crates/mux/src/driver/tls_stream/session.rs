@@ -1,5 +1,5 @@
 //! A TLS session on rustls's unbuffered interface. It keeps only bytes that somebody has not taken yet.
-use std::io;
+use std::io::{self, IoSlice};
 
 use bytes::BytesMut;
 use tokio::io::ReadBuf;
@@ -12,6 +12,9 @@ use tokio_rustls::rustls::{
 
 /// Limit on the records of an incomplete handshake message, with their overhead. rustls's buffered interface has the same.
 pub(super) const INCOMPLETE_BYTES_MAX: usize = 0xffff;
+
+/// Plaintext of a full record.
+const RECORD_BYTES: usize = 16 * 1024;
 
 /// A client's or a server's connection. rustls has no trait for the two.
 pub(in crate::driver) trait Side: Unpin {
@@ -153,6 +156,39 @@ impl<S: Side> Session<S> {
     /// Encrypts `plaintext` into `records`, and returns the length of the records.
     pub(super) fn encrypt(&mut self, plaintext: &[u8], records: &mut [u8]) -> io::Result<usize> {
         self.write(|traffic| traffic.encrypt(plaintext, records))
+    }
+
+    /// Encrypts up to `bytes_max` of the `parts` into `records`, whose end is scratch space. Returns the length of that plaintext, and the
+    /// length of the records.
+    ///
+    /// The records are as full as if the parts were one. So only the bytes of a record that spans several parts are copied together first.
+    pub(super) fn encrypt_parts(
+        &mut self,
+        parts: &[IoSlice<'_>],
+        bytes_max: usize,
+        records: &mut [u8],
+    ) -> io::Result<(usize, usize)> {
+        let (records, gathered) = records.split_at_mut(records.len() - RECORD_BYTES);
+        let (mut taken, mut length, mut gathered_bytes) = (0, 0, 0);
+        for part in parts {
+            let part = &part[..part.len().min(bytes_max - taken)];
+            taken += part.len();
+            let (start, rest) = part.split_at(part.len().min((RECORD_BYTES - gathered_bytes) % RECORD_BYTES));
+            gathered[gathered_bytes..][..start.len()].copy_from_slice(start);
+            gathered_bytes += start.len();
+            if gathered_bytes == RECORD_BYTES {
+                length += self.encrypt(gathered, &mut records[length..])?;
+                gathered_bytes = 0;
+            }
+            let (whole_records, end) = rest.split_at(rest.len() - rest.len() % RECORD_BYTES);
+            if !whole_records.is_empty() {
+                length += self.encrypt(whole_records, &mut records[length..])?;
+            }
+            gathered[gathered_bytes..][..end.len()].copy_from_slice(end);
+            gathered_bytes += end.len();
+        }
+        length += self.encrypt(&gathered[..gathered_bytes], &mut records[length..])?;
+        Ok((taken, length))
     }
 
     /// Queues `close_notify`, unless the session has ended already. `records` is scratch space.

@@ -212,6 +212,23 @@ proptest! {
             prop_assert_eq!(pair.buffered_capacity(), 0);
         }
     }
+
+    #[test]
+    fn a_vectored_write_makes_the_records_of_a_contiguous_one(
+        lengths in prop::collection::vec(prop_oneof![0..20_usize, 16_370..16_400_usize, 0..80_000_usize], 1..8),
+    ) {
+        let parts: Vec<Vec<u8>> = lengths.iter().map(|length| (0..*length).map(|at| (at % 251) as u8).collect()).collect();
+        let slices: Vec<_> = parts.iter().map(|part| IoSlice::new(part)).collect();
+        let [mut vectored, mut contiguous] = [(); 2].map(|()| Pair::connect(usize::MAX, usize::MAX, None));
+        for pair in [&mut vectored, &mut contiguous] {
+            pair.run_client().expect("valid records");
+        }
+        let taken = done(Pin::new(&mut vectored.server).poll_write_vectored(&mut context(), &slices)).expect("written");
+        prop_assert_eq!(taken, done(contiguous.write(&parts.concat())).expect("written"));
+        prop_assert_eq!(vectored.server.io.output.len(), contiguous.server.io.output.len());
+        vectored.run_client().expect("valid records");
+        prop_assert!(vectored.received == parts.concat()[..taken]);
+    }
 }
 
 #[test]
