@@ -18,8 +18,11 @@ fn streams_of_logs_and_metrics_end_with_their_token() {
         let (head, stream) = open(http(&server), "GET", &format!("/v1/agent/{path}?token={SECRET}"), &[], b"").unwrap();
         assert_eq!(head.status, 200);
         assert_eq!(request(http(&server), verb, &record, &[], body.as_bytes()).unwrap().status, 200);
-        let mut lines = stream.lines().map(Result::unwrap);
-        eventually("the last chunk arrives", || lines.next().is_none_or(|line| line == "0"));
+        // An interval of metrics may end meanwhile, with thousands of lines.
+        let began = std::time::Instant::now();
+        for _ in stream.lines().map(Result::unwrap).take_while(|line| line != "0") {
+            assert!(began.elapsed() < proconsul_testkit::PATIENCE, "{path} goes on");
+        }
     }
 }
 
