@@ -210,16 +210,17 @@ impl GrpcRequest {
         let value_bytes: usize = head.headers.values().map(HeaderValue::len).sum();
         let mut block = Vec::with_capacity(USUAL_HEAD_BYTES + value_bytes);
         let limit = shared.request_header_bytes_max.load(Relaxed);
-        let mut fits_without = |baggage| {
+        let mut fits_without = |baggage, limit| {
             block.clear();
             self.put_head(&mut block, server, head, attempts_before, baggage);
             !hpack::exceeds(&block, limit)
         };
         // Baggage that the program has not set is not for Consul, and must not fail a call.
         let fits = match head.extensions.get::<InheritedBaggage>() {
-            None => fits_without(None),
-            baggage if server.settings.is_consul_port => fits_without(baggage),
-            baggage => fits_without(None) || fits_without(baggage),
+            None => fits_without(None, limit),
+            baggage if server.settings.is_consul_port => fits_without(baggage, limit),
+            // h2, and so tonic, also rejects a block that has exactly the announced size.
+            baggage => fits_without(None, limit.saturating_sub(1)) || fits_without(baggage, limit),
         };
         if !fits {
             let text = format!("the request's metadata exceeds the server's `max_header_list_size` of {limit} bytes");
