@@ -370,14 +370,21 @@ pub(crate) fn late(to: &Peer, limit: Duration) -> Cause {
     Cause::Dial(Arc::new(DialError { server: address_or_name(to), step: Step::Connect, cause }))
 }
 
+/// The words with which rustls reports a peer's alert. Under TLS 1.3, the rejection of a client's certificate arrives in place of the
+/// server's first frame, and the transports pass on only its text. That text has its own remedy.
+#[doc(hidden)]
+pub const TLS_ALERT: &str = "received fatal alert";
+
 /// Error of a connection that failed before the server's first frame, and so before any call. `None`: the server stayed silent.
 pub(crate) fn no_greeting(server: String, protocol: &str, why: Option<&dyn fmt::Display>) -> Cause {
     let kind = if why.is_some() { io::ErrorKind::ConnectionAborted } else { io::ErrorKind::TimedOut };
-    let why = why.unwrap_or(&"the server has accepted the connection and stayed silent");
-    let text = format!(
-        "{why}, before its first frame of {protocol}; check that the server is up, has room for another connection, speaks this protocol \
-         on this port, and uses TLS exactly if the client does"
-    );
+    let mut text = why.unwrap_or(&"the server has accepted the connection and stayed silent").to_string();
+    if !text.contains(TLS_ALERT) {
+        text += &format!(
+            ", before its first frame of {protocol}; check that the server is up, has room for another connection, speaks this protocol \
+             on this port, and uses TLS exactly if the client does"
+        );
+    }
     Cause::Dial(Arc::new(DialError { server, step: Step::Connect, cause: DialCause::Io(io::Error::new(kind, text)) }))
 }
 

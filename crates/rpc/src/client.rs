@@ -93,6 +93,9 @@ struct Servers {
     cancels_upload_with_replies: bool,
     /// The session of [`ClientBuilder::build_on`].
     given: Option<Arc<proconsul_router::RpcSession>>,
+    /// Knows each server's proxy, which a [`ConnectError`] names.
+    #[cfg(feature = "http-proxy")]
+    dialler: Arc<dial::Dialler>,
     /// The runtime that has built the client. The tasks and timers of streams and watches are there, whoever polls them.
     runtime: tokio::runtime::Handle,
     #[cfg(feature = "grpc")]

@@ -532,6 +532,8 @@ impl ClientBuilder {
             message_bytes_max: self.message_bytes_max,
             cancels_upload_with_replies: self.cancels_upload_with_replies,
             given: self.given,
+            #[cfg(feature = "http-proxy")]
+            dialler,
             runtime: tokio::runtime::Handle::current(),
         });
         let dispatching = Arc::clone(&servers);

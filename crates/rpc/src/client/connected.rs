@@ -3,7 +3,7 @@ use std::{error::Error, fmt, io, time::Duration};
 
 use proconsul_router::{Cause, DialCause, DialStep, ErrorChain, engine::Unconnected};
 
-use super::{Client, dial::WRONG_CERTIFICATE};
+use super::{Client, dial::is_wrong_certificate};
 
 /// The error of [`Client::wait_for_connection`]. Its message has a line for each server, with the cause and the remedy.
 ///
@@ -12,6 +12,9 @@ pub struct ConnectError {
     protocol: Protocol,
     timeout: Duration,
     servers: Unconnected,
+    /// The proxy of a server that has stayed silent. The user may not know of a proxy that comes from the environment.
+    #[cfg(feature = "http-proxy")]
+    proxy: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,7 +47,7 @@ impl Client {
     /// Fails if there is no connection after `timeout`.
     pub async fn wait_for_connection(&self, timeout: Duration) -> Result<(), ConnectError> {
         let connected = self.0.servers.router.wait_for_session(timeout).await;
-        connected.map_err(|servers| ConnectError { protocol: Protocol::NetRpc, timeout, servers })
+        connected.map_err(|servers| ConnectError::new(self, Protocol::NetRpc, timeout, servers))
     }
 }
 
@@ -68,11 +71,23 @@ impl super::Channel {
     /// Fails if there is no connection after `timeout`.
     pub async fn wait_for_connection(&self, timeout: Duration) -> Result<(), ConnectError> {
         let connected = self.client.0.servers.grpc.wait_for_connection(timeout).await;
-        connected.map_err(|servers| ConnectError { protocol: Protocol::Grpc, timeout, servers })
+        connected.map_err(|servers| ConnectError::new(&self.client, Protocol::Grpc, timeout, servers))
     }
 }
 
 impl ConnectError {
+    #[cfg_attr(not(feature = "http-proxy"), expect(unused_variables, reason = "the client only knows the proxy"))]
+    fn new(client: &Client, protocol: Protocol, timeout: Duration, servers: Unconnected) -> Self {
+        Self {
+            #[cfg(feature = "http-proxy")]
+            proxy: (servers.iter().filter(|(_, cause)| is_silent(cause.as_ref())))
+                .find_map(|(server, _)| client.0.servers.dialler.proxy_of(server)),
+            protocol,
+            timeout,
+            servers,
+        }
+    }
+
     /// Returns each server's name with the error of its latest dial. The error is `None` if no dial has ended in time.
     ///
     /// ```
@@ -105,6 +120,13 @@ impl fmt::Display for ConnectError {
                 )?,
             }
         }
+        #[cfg(feature = "http-proxy")]
+        if let Some(proxy) = &self.proxy {
+            write!(
+                f,
+                "\nThe client connects through the proxy {proxy}: check that it responds, and reaches the servers."
+            )?;
+        }
         let may_be_grpc = self.servers.iter().any(|(_, cause)| may_be_another_protocol(cause.as_ref()));
         if cfg!(feature = "grpc") && self.protocol == Protocol::NetRpc && may_be_grpc {
             f.write_str("\nIf the servers speak only gRPC, call `wait_for_connection` on `client.channel()`.")?;
@@ -113,11 +135,18 @@ impl fmt::Display for ConnectError {
     }
 }
 
+/// Returns true if no dial of a server has ended, or its latest dial has timed out.
+#[cfg(feature = "http-proxy")]
+fn is_silent(cause: Option<&Cause>) -> bool {
+    cause.is_none_or(|cause| matches!(cause, Cause::Dial(error) if matches!(error.cause, DialCause::TimedOut(_))))
+}
+
 /// Returns true if a server has stayed silent, or has rejected the client's first bytes.
 fn may_be_another_protocol(cause: Option<&Cause>) -> bool {
     let Some(Cause::Dial(error)) = cause else { return cause.is_none() };
     match (error.step, &error.cause) {
-        (DialStep::Handshake, DialCause::Io(error)) => error.kind() != WRONG_CERTIFICATE,
+        (step, DialCause::Io(error)) if is_wrong_certificate(step, error) => false,
+        (DialStep::Handshake, DialCause::Io(_)) => true,
         (_, DialCause::Io(error)) => matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::TimedOut),
         _ => false,
     }

@@ -18,7 +18,7 @@ use proconsul_mux::{
     driver::dial::{Cause, DialError, Step, Via, connect_from, dial_from},
     preamble,
 };
-use proconsul_router::{Io, Peer, SERVICE_DIAL_TIMEOUT};
+use proconsul_router::{Io, Peer, SERVICE_DIAL_TIMEOUT, pool::TLS_ALERT};
 use tokio::{io::AsyncWriteExt, net::ToSocketAddrs, time::timeout};
 #[cfg(feature = "tls")]
 use {
@@ -34,7 +34,7 @@ use self::consul_port::{ConsulFallback, FailedProbes};
 use super::target::{Scheme, Target};
 
 /// The kind of a handshake's error if the client's settings do not accept the server's certificate.
-pub(super) const WRONG_CERTIFICATE: io::ErrorKind = io::ErrorKind::InvalidInput;
+const WRONG_CERTIFICATE: io::ErrorKind = io::ErrorKind::InvalidInput;
 
 /// Returns a byte stream to a server, on which nothing has been written.
 pub(super) type Tunnel =
@@ -92,6 +92,13 @@ impl Dialler {
             return matches!(proxy.of(target), Ok(None));
         }
         self.tunnel.is_none()
+    }
+
+    /// Returns the address of the proxy through which this server is reached.
+    #[cfg(feature = "http-proxy")]
+    pub(super) fn proxy_of(&self, server: &Peer) -> Option<String> {
+        let proxy = self.proxy.as_ref()?.of(Target::of_name(&server.name).ok()?).ok()??;
+        Some(proxy::address_of(&proxy))
     }
 
     pub(super) async fn open(self: &Arc<Self>, to: &Peer, route: Route) -> Result<Box<dyn Io>, DialError> {
@@ -190,6 +197,16 @@ async fn connect_unix(path: &str) -> io::Result<Box<dyn Io>> {
     return Ok(Box::new(tokio::net::UnixStream::connect(path).await?));
     #[cfg(not(unix))]
     Err(io::Error::other(format!("this platform has no Unix sockets such as {path}")))
+}
+
+/// Returns true if a dial has failed because one side does not accept the other's certificate.
+pub(super) fn is_wrong_certificate(step: Step, error: &io::Error) -> bool {
+    #[cfg(feature = "tls")]
+    if let Some(rustls::Error::InvalidCertificate(_)) = proconsul_tls::tls_error(error) {
+        return true;
+    }
+    // An alert during the handshake may also come from a server that has not understood net/rpc's type byte.
+    if step == Step::Handshake { error.kind() == WRONG_CERTIFICATE } else { error.to_string().contains(TLS_ALERT) }
 }
 
 /// Adds the method that fixes a failed handshake to its cause.

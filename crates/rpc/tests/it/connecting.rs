@@ -202,8 +202,9 @@ async fn a_wrong_port_or_certificate_is_named_with_its_remedy() {
         ] {
             let error = system.causes(&builder.build().await.unwrap()).await;
             assert!(error.contains(expected), "{error}");
-            let is_about_the_port_or_the_ca = expected.contains("running") || expected.contains("CA");
-            assert!(!(is_about_the_port_or_the_ca && error.contains("only gRPC")), "{error}");
+            // Only a server that closes the connection without a word leaves the cause open.
+            let has_guesses = error.contains("only gRPC") || error.contains("check that the server is up");
+            assert_eq!(has_guesses, expected.contains("uses TLS"), "{error}");
         }
         system.wait(&to(server.address()).tls(ca.client("a").unwrap()).build().await.unwrap(), PATIENCE).await.unwrap();
     }

@@ -158,6 +158,24 @@ async fn a_proxy_that_is_down_is_not_bypassed() {
 }
 
 #[tokio::test]
+async fn the_wait_for_a_connection_names_a_proxy_that_stays_silent() {
+    const BRIEFLY: Duration = Duration::from_millis(20);
+    // The kernel accepts the connections, and nobody reads them.
+    let silent = TcpListener::bind(ANY_PORT).await.unwrap();
+    let address = silent.local_addr().unwrap();
+    let builder =
+        || Client::builder().servers(["shop.invalid:7000"]).http_proxy(format!("http://{CREDENTIALS}@{address}"));
+    for system in SYSTEMS {
+        let while_dialling = system.wait(&builder().build().await.unwrap(), BRIEFLY).await.unwrap_err().to_string();
+        let after_a_dial = system.causes(&builder().connect_timeout(BRIEFLY).build().await.unwrap()).await;
+        for error in [while_dialling, after_a_dial] {
+            assert!(error.contains(&format!("through the proxy {address}")), "{error}");
+            assert_no_credentials(&error);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_proxy_that_cannot_be_used_fails_the_build() {
     let to = |server: &str, url: &str| Client::builder().servers([server]).http_proxy(url);
     for (builder, expected) in [

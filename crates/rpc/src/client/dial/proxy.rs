@@ -82,10 +82,15 @@ fn parse(url: &str) -> Option<Matcher> {
     (follows_credentials && has_valid_port && !authority.contains('@') && uri.host() != Some("")).then_some(matcher)
 }
 
+/// Returns the proxy's `host:port`.
+pub(super) fn address_of(proxy: &Intercept) -> String {
+    format!("{}:{}", proxy.uri().host().unwrap_or_default(), proxy.uri().port_u16().unwrap_or(80))
+}
+
 impl Dialler {
     /// Returns a byte stream to `server`, which is `host:port`. The proxy resolves that host.
     pub(super) async fn through_proxy(&self, proxy: &Intercept, server: &str) -> io::Result<Box<dyn Io>> {
-        let address = format!("{}:{}", proxy.uri().host().unwrap_or_default(), proxy.uri().port_u16().unwrap_or(80));
+        let address = address_of(proxy);
         let failed = |what: String| io::Error::other(format!("the proxy {address} {what}"));
         let tcp = self.connect_tcp(address.as_str()).await;
         let tcp =
