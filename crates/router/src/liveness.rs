@@ -144,13 +144,15 @@ impl Liveness {
         let mut pong = pin!(Fuse::terminated());
         loop {
             let seen = last_input();
+            let needs_sample = |silence: &Silence, has_calls| silence.round_trip.needs_sample(has_calls, now());
             let (next, is_ping_due) = match self.check(&mut silence, seen) {
-                NextCheck::Rest => (None, false),
-                NextCheck::At(next) => (Some(next), false),
+                NextCheck::Rest => (None, needs_sample(&silence, false)),
+                NextCheck::Idle(next) => (Some(next), needs_sample(&silence, false)),
+                NextCheck::At(next) => (Some(next), needs_sample(&silence, true)),
                 NextCheck::Ping(next) => (Some(next), true),
                 NextCheck::Close => return,
             };
-            if (is_ping_due || silence.round_trip.needs_sample(next.is_some(), now())) && pong.is_terminated() {
+            if is_ping_due && pong.is_terminated() {
                 let sent = now();
                 pong.set(ping().map(move |has_pong| has_pong.then(|| now() - sent)).fuse());
             }

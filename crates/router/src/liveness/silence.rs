@@ -47,6 +47,8 @@ pub(crate) struct Timing {
     /// That silence doubles with each pong until it reaches this length, and then becomes `interval_max`.
     pub(crate) doubles_up_to: Duration,
     pub(crate) interval_max: Duration,
+    /// Silence without calls that leads to a ping. `None`: only a server that owes responses is pinged.
+    pub(crate) idle_ping: Option<Duration>,
     pub(crate) ping_timeout: Duration,
     /// Time after a ping at which the connection is closed. `None`: silence does not close it.
     pub(crate) keepalive_timeout: Option<Duration>,
@@ -59,6 +61,7 @@ impl Timing {
         first_ping: SILENCE,
         doubles_up_to: Duration::MAX,
         interval_max: PING_INTERVAL_MAX,
+        idle_ping: None,
         ping_timeout: PING_TIMEOUT,
         keepalive_timeout: None,
         counts_whole_silence: false,
@@ -90,6 +93,8 @@ pub(super) struct Silence {
 pub(super) enum NextCheck {
     /// Check again when a call begins, or when a silent server sends something.
     Rest,
+    /// No call waits. Check again when one begins, or at this time.
+    Idle(Instant),
     /// Check again at this time.
     At(Instant),
     /// Ping the server, and check again at this time.
@@ -148,11 +153,22 @@ impl Silence {
                 if self.allowed < doubles_up_to { doubled(self.allowed, interval_max) } else { interval_max };
         }
         if !is_owed {
-            return NextCheck::Rest;
+            return self.check_idle(now, last_input);
         }
         self.since = self.since.max(last_input);
         let due = self.since + self.allowed;
         if now < due { NextCheck::At(due) } else { self.ping(now) }
+    }
+
+    fn check_idle(&mut self, now: Instant, last_input: Instant) -> NextCheck {
+        match self.timing.idle_ping.and_then(|silence| last_input.checked_add(silence)) {
+            None => NextCheck::Rest,
+            Some(due) if now < due => NextCheck::Idle(due),
+            Some(_) => {
+                self.since = last_input;
+                self.ping(now)
+            }
+        }
     }
 
     /// Returns whether a call that begins now has to ask for an earlier check.

@@ -15,7 +15,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_netrpc::client::{self, CallStream, Client, RequestBody, RequestParts};
 use proconsul_types::Secret;
-use proconsul_yamux::{Config, Connection, ConnectionError, Control, OpenError, PingError, SessionError, Side};
+use proconsul_yamux::{
+    Config, Connection, ConnectionError, Control, OpenError, PingError, SessionError, Side, WRITE_TIMEOUT,
+};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, timeout},
@@ -99,7 +101,8 @@ impl RpcSession {
         let calls = Calls::default();
         let closes = control.clone();
         let liveness = Arc::clone(&calls.liveness);
-        let timing = options.ping_timeout.map(|ping_timeout| Timing { ping_timeout, ..Timing::DEFAULT });
+        let idle_ping = idle_ping(&options.yamux);
+        let timing = options.ping_timeout.map(|ping_timeout| Timing { idle_ping, ping_timeout, ..Timing::DEFAULT });
         proconsul_budget::standby::spawn(async move {
             // The driver comes first: what has arrived is read before the server is judged.
             let end = tokio::select! {
@@ -313,6 +316,15 @@ fn is_misconfigured(error: &ConnectionError) -> bool {
         ConnectionError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
         _ => matches!(error, ConnectionError::Session(SessionError::Frame(_))),
     }
+}
+
+/// Returns the silence after which the server of an idle connection has missed the keepalive's ping, and has to be checked.
+///
+/// yamux begins no request on such a connection, so the router must not give it any. With Consul's timeout the connection closes
+/// instead, and needs no check.
+fn idle_ping(yamux: &Config) -> Option<Duration> {
+    let interval = yamux.keepalive_interval.filter(|_| yamux.write_timeout > WRITE_TIMEOUT)?;
+    Some(interval.saturating_add(WRITE_TIMEOUT / 2))
 }
 
 /// Follows the silence of a session for ever. yamux has its own keepalive, which closes the connection.

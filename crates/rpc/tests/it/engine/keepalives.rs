@@ -98,6 +98,22 @@ async fn a_repeatable_call_leaves_a_forgotten_connection_after_answered_requests
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_avoids_a_server_that_has_missed_the_ping_of_an_idle_connection() {
+    for idle_seconds in [35, 41, 60, 100, 115] {
+        let world = World::new(3).await;
+        let client = world.client().await;
+        let frozen = Job::write(0).send(&client, System::NetRpc).await.unwrap();
+        // The server freezes only once the connection has come to rest.
+        sleep(SECOND * 2).await;
+        world.machines[frozen].freeze(true);
+        sleep(SECOND * idle_seconds).await;
+        let (server, waited) = timed(Job::write(0).send(&client, System::NetRpc)).await;
+        assert_ne!(server.unwrap(), frozen);
+        assert!(waited < SECOND * 3, "{waited:?} after {idle_seconds} s without calls");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_server_gives_a_silent_client_the_time_that_is_set() {
     let longer_writes = Limits { write_timeout: SECOND * 15, ..Limits::default() };
     for (row, (builder, seconds)) in [
