@@ -32,7 +32,8 @@ impl ClientBuilder {
     /// pings, the timeout alone is that limit.
     ///
     /// Shorten the times to notice a dead server sooner. Raise the timeout for a server whose only thread may compute for minutes. To
-    /// outlast a longer outage, raise [the server's](crate::ServerBuilder::netrpc_keepalive) too.
+    /// outlast a longer outage, raise [the server's](crate::ServerBuilder::netrpc_keepalive) too. Raise the timeouts and not the
+    /// intervals, because TCP's own keepalive closes a connection that has had no ping and no answer for 150 s.
     ///
     /// ```
     /// use std::time::Duration;
