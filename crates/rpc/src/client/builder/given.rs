@@ -33,7 +33,7 @@ impl ClientBuilder {
     ///
     /// Shorten the times to notice a dead server sooner. Raise the timeout for a server whose only thread may compute for minutes. To
     /// outlast a longer outage, raise [the server's](crate::ServerBuilder::netrpc_keepalive) too. Raise the timeouts and not the
-    /// intervals, because TCP's own keepalive closes a connection that has had no ping and no answer for 150 s.
+    /// intervals, because the server's TCP keepalive closes a connection after an outage of 150 s without a ping.
     ///
     /// ```
     /// use std::time::Duration;
