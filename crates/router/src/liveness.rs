@@ -144,14 +144,14 @@ impl Liveness {
         let mut pong = pin!(Fuse::terminated());
         loop {
             let seen = last_input();
-            let needs_sample = |silence: &Silence, has_calls| silence.round_trip.needs_sample(has_calls, now());
-            let (next, is_ping_due) = match self.check(&mut silence, seen) {
-                NextCheck::Rest => (None, needs_sample(&silence, false)),
-                NextCheck::Idle(next) => (Some(next), needs_sample(&silence, false)),
-                NextCheck::At(next) => (Some(next), needs_sample(&silence, true)),
-                NextCheck::Ping(next) => (Some(next), true),
+            let check = self.check(&mut silence, seen);
+            let next = match check {
+                NextCheck::Rest => None,
+                NextCheck::Idle(next) | NextCheck::At(next) | NextCheck::Ping(next) => Some(next),
                 NextCheck::Close => return,
             };
+            let is_ping_due = matches!(check, NextCheck::Ping(_))
+                || silence.round_trip.needs_sample(matches!(check, NextCheck::At(_)), now());
             if is_ping_due && pong.is_terminated() {
                 let sent = now();
                 pong.set(ping().map(move |has_pong| has_pong.then(|| now() - sent)).fuse());

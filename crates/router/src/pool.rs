@@ -370,8 +370,8 @@ pub(crate) fn late(to: &Peer, limit: Duration) -> Cause {
     Cause::Dial(Arc::new(DialError { server: address_or_name(to), step: Step::Connect, cause }))
 }
 
-/// The words with which rustls reports a peer's alert. Under TLS 1.3, the rejection of a client's certificate arrives in place of the
-/// server's first frame, and the transports pass on only its text. That text has its own remedy.
+/// The prefix of rustls's error message for a peer's alert. Under TLS 1.3, a server rejects a client certificate with an alert in place
+/// of its first frame. The transports report that alert only as a message, which already includes the remedy.
 #[doc(hidden)]
 pub const TLS_ALERT: &str = "received fatal alert";
 

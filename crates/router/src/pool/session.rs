@@ -320,8 +320,8 @@ fn is_misconfigured(error: &ConnectionError) -> bool {
 
 /// Returns the silence after which the server of an idle connection has missed the keepalive's ping, and has to be checked.
 ///
-/// yamux begins no request on such a connection, so the router must not give it any. With Consul's timeout the connection closes
-/// instead, and needs no check.
+/// yamux sends no new request on such a connection, because a peer with the default [`WRITE_TIMEOUT`] may have closed it. The check
+/// begins halfway through that timeout, so that the router already avoids the server. Without a longer timeout, the connection closes instead.
 fn idle_ping(yamux: &Config) -> Option<Duration> {
     let interval = yamux.keepalive_interval.filter(|_| yamux.write_timeout > WRITE_TIMEOUT)?;
     Some(interval.saturating_add(WRITE_TIMEOUT / 2))
