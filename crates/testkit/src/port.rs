@@ -32,7 +32,8 @@ impl ReservedPort {
 mod tests {
     use std::{
         io::ErrorKind,
-        net::{TcpListener, TcpStream},
+        net::{Shutdown, TcpListener, TcpStream},
+        os::fd::OwnedFd,
     };
 
     use super::*;
@@ -43,8 +44,11 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(TcpSocket::new_v4().unwrap().bind(port.address).unwrap_err().kind(), ErrorKind::AddrInUse);
             assert_eq!(TcpStream::connect(port.address).unwrap_err().kind(), ErrorKind::ConnectionRefused);
-            let _server = TcpListener::bind(port.address).unwrap();
+            let server = TcpListener::bind(port.address).unwrap();
             TcpStream::connect(port.address).unwrap();
+            // A child process of another test holds a copy of the descriptor until its `exec`, so a close alone may leave the
+            // socket listening.
+            TcpStream::from(OwnedFd::from(server)).shutdown(Shutdown::Both).unwrap();
         }
     }
 }
