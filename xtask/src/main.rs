@@ -24,12 +24,9 @@ mod pgo; // the release binary that a profile has optimized
 mod platforms; // type checks for other operating systems
 mod release_check; // the checks that CI leaves to a release
 mod released; // public APIs compared with those of a released version
-mod releases; // the table of released versions
 mod routes; // the routing diagram
 mod run; // child processes
 mod rustdoc; // the libraries' items as JSON
-mod shapes; // records the public types of a released version
-mod signatures; // released signatures compared with today's sources
 mod sim; // simulated clusters with faults
 mod supported; // the supported crates with the oldest Rust, with each feature alone, and in rustdoc
 mod tidy; // rules that no compiler checks
@@ -61,8 +58,6 @@ const COMMANDS: &[Command] = &[
     command("routes", "the routing diagram in docs/rpc, from the route table", routes::run),
     command("licences", "licences, sources and advisories of all dependencies, by cargo-deny", licences::run),
     command("released", "public APIs beside those of a released version", released::run),
-    command("shapes", "VERSION: records the public types of a released version, for a test", shapes::run),
-    command("signatures", "released functions, traits and constants beside today's sources", signatures::run),
     command("fuzz", "every fuzz target for a while (default 60 s each), on its corpus", fuzz::run),
     command("sim", "simulated clusters with faults; --from N repeats a seed", sim::run),
     command("faults", "real servers under kills, partitions, costly calls and bad days", faults::run),

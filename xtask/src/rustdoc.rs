@@ -8,7 +8,7 @@ use anyhow::Result;
 
 use crate::run::{command, succeed};
 
-/// Packages whose API no version has promised. The other internal crates keep what they offered in 0.1.3.
+/// Packages whose API no version has promised.
 pub(crate) const NEVER_RELEASED: &[&str] =
     &["proconsul", "proconsul-cli", "proconsul-fuzzing", "proconsul-testkit", "proconsul-tests", "xtask"];
 

@@ -9,10 +9,8 @@ mod features; // features of dependencies, with and without tests
 mod files; // the files of the checkout
 mod ignored_tests; // the reasons for which a test may be ignored
 mod layers; // dependencies between crates, by layer
-mod legacy; // the place of deprecated items
 mod manifests; // supported and internal crates, and what a registry needs
 mod paths; // absolute paths of one machine
-mod public_api; // the crates that a supported API may name
 mod router_modules; // the direction of imports within the router
 mod source; // the lengths of source files
 mod test_targets; // binaries of integration tests, and tests that are never built
@@ -29,8 +27,8 @@ Checks the layers and families of the crates, their rows in crates/README.md and
 that the router's modules import in one direction, that cores need no tokio, that tests turn on no further
 features of dependencies, the lengths of source files, that CI builds and runs every test, that a crate has one
 binary of integration tests, and that no file has a path of one machine.
-It also checks that each crate is supported or internal, which crates a supported API names, that deprecated items stand in `legacy`,
-and that builder methods have examples and the manual's Rust is compiled. Clippy checks the other rules: see `cargo xtask ci --help`.";
+It also checks that each crate is supported or internal, and that
+builder methods have examples and the manual's Rust is compiled. Clippy checks the other rules: see `cargo xtask ci --help`.";
 
 /// Violations of a rule, one line each.
 type Complaints = Vec<String>;
@@ -50,8 +48,6 @@ const RULES: &[Rule] = &[
     Rule { name: "cores without tokio", check: cores::check },
     Rule { name: "features", check: features::check },
     Rule { name: "manifests", check: manifests::check },
-    Rule { name: "public API", check: public_api::check },
-    Rule { name: "legacy modules", check: legacy::check },
     Rule { name: "examples", check: examples::check },
     Rule { name: "source files", check: source::check },
     Rule { name: "ignored tests", check: ignored_tests::check },

@@ -2,7 +2,7 @@
 use anyhow::Result;
 
 use crate::{
-    codegen, dist, emulators, faults, interop, licences, outside, package, platforms, signatures, supported, tidy,
+    codegen, dist, emulators, faults, interop, licences, outside, package, platforms, supported, tidy,
     tutorial, ui,
 };
 
@@ -53,7 +53,6 @@ pub(super) const STEPS: &[Step] = &[
     run("workflow", "actionlint .github/workflows/ci.yml").needs("actionlint"),
     ours("shell", "shellcheck on the scripts of CI and of the packages", dist::lint_scripts).needs("shellcheck"),
     ours("tidy", "cargo xtask tidy", || tidy::run(&[])),
-    ours("api", "cargo xtask signatures", || signatures::run(&[])),
     ours("codegen", "cargo xtask codegen --check", || codegen::run(&["--check".to_owned()])),
     // The code of the fault harness and its unit tests.
     ours("faults", "cargo xtask faults --check", faults::check).needs("go python_linters"),

@@ -21,7 +21,6 @@ const APART: &[(&str, &str)] = &[
     ("proconsul-tests", "grpc_bad_input"), // measures the memory of its process
     ("proconsul-tests", "interop"),  // needs Go peers
     ("proconsul-tests", "memory"),   // measures the memory of its process
-    ("proconsul-tests", "shapes"),   // fails by not compiling, which would stop the other tests
     ("proconsul-tests", "tls_strain"), // raises the limit of descriptors, and measures memory
     ("proconsul-tests", "vanishing"), // measures the memory of its process
 ];
