@@ -2,8 +2,7 @@
 use anyhow::Result;
 
 use crate::{
-    codegen, dist, emulators, faults, interop, licences, outside, package, platforms, supported, tidy,
-    tutorial, ui,
+    codegen, dist, emulators, faults, interop, licences, outside, package, platforms, supported, tidy, tutorial, ui,
 };
 
 /// The runs that have a step.
