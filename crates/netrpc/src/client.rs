@@ -142,7 +142,8 @@ impl<'a> RequestParts<'a> {
             form: self.form,
         };
         // The caller's own baggage wins, and inherited baggage must not make the header too long for the server.
-        if let Some(baggage) = trace.as_ref().and_then(|trace| trace.baggage()).filter(|_| self.passes_baggage)
+        if let Some(baggage) =
+            trace.as_ref().and_then(|trace| trace.baggage_to_forward()).filter(|_| self.passes_baggage)
             && self.metadata.values(proconsul_trace::BAGGAGE_KEY).next().is_none()
         {
             let (start, mut metadata) = (out.len(), self.metadata.clone());

@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    Bridge, Hops, TraceParent,
+    Bridge, Hops, TraceParent, Tracer,
     state::{BAGGAGE, STATE},
 };
 
@@ -66,8 +66,7 @@ impl Context {
         self.state.as_deref()
     }
 
-    /// Adds the values of the caller's `baggage` headers, up to [`BAGGAGE_BYTES_MAX`](crate::BAGGAGE_BYTES_MAX). The
-    /// calls that are made in this context forward them, except to Consul.
+    /// Adds the values of the caller's `baggage` headers, up to [`BAGGAGE_BYTES_MAX`](crate::BAGGAGE_BYTES_MAX).
     ///
     /// ```
     /// use proconsul_trace::{Context, TraceParent};
@@ -80,9 +79,15 @@ impl Context {
         Self { baggage: BAGGAGE.join(values).map(Baggage), ..self }
     }
 
-    /// Returns the `baggage` for the next process, in printable ASCII. Its values are still percent-encoded.
+    /// Returns the `baggage`, in printable ASCII. Its values are still percent-encoded.
     pub fn baggage(&self) -> Option<&str> {
         self.baggage.as_ref().map(|baggage| &*baggage.0)
+    }
+
+    /// Returns the [`baggage`](Self::baggage) for the next process, if this process has installed a [`Tracer`] or joined
+    /// OpenTelemetry. Baggage may hold users' data, which a program without tracing does not expect to send.
+    pub fn baggage_to_forward(&self) -> Option<&str> {
+        self.baggage().filter(|_| Tracer::installed().is_some() || Bridge::installed().is_some())
     }
 
     /// Begins a trace at a client that wants the [`Hops`] of its calls.

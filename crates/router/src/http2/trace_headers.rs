@@ -30,7 +30,7 @@ pub fn propagate_trace(span: &Span, headers: &mut HeaderMap, is_forwarded: bool)
         Some(_) => headers.insert(HOPS_KEY, HeaderValue::from_static("1")),
         None => headers.remove(HOPS_KEY),
     };
-    let baggage = trace.baggage().filter(|_| !is_forwarded && !headers.contains_key(BAGGAGE_KEY))?;
+    let baggage = trace.baggage_to_forward().filter(|_| !is_forwarded && !headers.contains_key(BAGGAGE_KEY))?;
     let baggage = HeaderValue::from_str(baggage).ok()?;
     headers.insert(BAGGAGE_KEY, baggage.clone());
     Some(InheritedBaggage(baggage))

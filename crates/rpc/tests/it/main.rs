@@ -1,6 +1,7 @@
 //! The crate as its users see it: servers and clients on the loopback, or in memory under a paused clock.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
+mod baggage; // a process without a tracer
 mod builders; // mistakes that the builders reject
 mod calls; // net/rpc calls, and what their errors say
 mod cancelling; // dropped calls, and calls that cross the end of their connection

@@ -33,6 +33,7 @@ fn traced(command: &str) -> tonic::Request<Text> {
 
 #[tokio::test(start_paused = true)]
 async fn a_handler_and_its_stream_pass_the_trace_on() {
+    proconsul_rpc::join_opentelemetry();
     let (_servers, channel) = two_hops().await;
     let mut echo = EchoClient::new(channel);
     for (command, expected) in [

@@ -7,6 +7,7 @@ use crate::fixture::*;
 #[tokio::test(start_paused = true)]
 async fn baggage_of_any_size_arrives_or_is_left_out_and_fails_no_call() {
     const LIMIT: u32 = 600;
+    proconsul_rpc::join_opentelemetry();
     let server = tonic::transport::Server::builder().http2_max_header_list_size(LIMIT).add_service(echo());
     let channel = Peer::tonic(server).channel().await;
     let mut has_arrived = Vec::new();
