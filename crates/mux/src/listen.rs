@@ -2,6 +2,8 @@
 //!
 //! As in Go, `0.0.0.0` and `::` both mean every address of both families. Such a socket is an IPv6 socket that also takes IPv4, and
 //! reports an IPv4 peer as `::ffff:a.b.c.d`. Pass every peer's address through [`canonical`] before it is counted, compared or logged.
+//!
+//! The ports of other programs use [`tcp_exactly`], for which `0.0.0.0` is IPv4 alone.
 use std::{
     io,
     net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket},
@@ -14,11 +16,24 @@ use socket2::{Domain, Socket, Type};
 /// # Errors
 /// An error of the operating system.
 pub fn tcp(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
-    let socket = bind(address, |domain| {
-        let socket = Socket::new(domain, Type::STREAM, None)?;
-        socket.set_reuse_address(true)?;
-        Ok(socket)
-    })?;
+    listening(bind(address, open_tcp)?, backlog)
+}
+
+/// Like [`tcp`], but `0.0.0.0` listens on IPv4 alone.
+///
+/// # Errors
+/// An error of the operating system.
+pub fn tcp_exactly(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
+    listening(bind_exactly(address, open_tcp)?, backlog)
+}
+
+fn open_tcp(domain: Domain) -> io::Result<Socket> {
+    let socket = Socket::new(domain, Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    Ok(socket)
+}
+
+fn listening(socket: Socket, backlog: i32) -> io::Result<TcpListener> {
     socket.listen(backlog)?;
     Ok(socket.into())
 }
@@ -49,22 +64,24 @@ pub fn destination(local: SocketAddr, to: SocketAddr) -> SocketAddr {
 
 /// Binds a socket that `open` creates. An unspecified address gets both families, or only its own if the machine has no IPv6.
 fn bind(address: SocketAddr, open: impl Fn(Domain) -> io::Result<Socket>) -> io::Result<Socket> {
-    let bind_to = |address: SocketAddr| {
-        let socket = open(Domain::for_address(address))?;
-        if address.is_ipv6() {
-            socket.set_only_v6(false)?;
-        }
-        socket.set_nonblocking(true)?;
-        socket.bind(&address.into())?;
-        io::Result::Ok(socket)
-    };
     if address.ip().is_unspecified() {
-        match bind_to((Ipv6Addr::UNSPECIFIED, address.port()).into()) {
+        match bind_exactly((Ipv6Addr::UNSPECIFIED, address.port()).into(), &open) {
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => {}
             bound => return bound,
         }
     }
-    bind_to(address)
+    bind_exactly(address, open)
+}
+
+/// Binds a socket of the address's own family. `::` also takes IPv4, whatever the system's default is.
+fn bind_exactly(address: SocketAddr, open: impl Fn(Domain) -> io::Result<Socket>) -> io::Result<Socket> {
+    let socket = open(Domain::for_address(address))?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    Ok(socket)
 }
 
 #[cfg(test)]

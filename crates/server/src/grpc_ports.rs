@@ -137,7 +137,7 @@ fn bind(at: PortAt, key: &'static str, places: &[ListenAt]) -> Result<Vec<Listen
     for place in places {
         let ListenAt::Ip(ip) = place else { continue };
         let address = SocketAddr::new(*ip, port);
-        match Listener::bind(address) {
+        match Listener::bind_dual_stack(address) {
             Ok(listener) => {
                 // A port that the operating system chose is the same on every address.
                 port = listener.address().port();

@@ -66,13 +66,25 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Binds `address`. Connections that it accepts inherit `TCP_NODELAY` and keepalive from it. An unspecified address
-    /// listens on IPv4 and IPv6.
+    /// Binds `address`. Connections that it accepts inherit `TCP_NODELAY` and keepalive from it. `0.0.0.0` listens on
+    /// IPv4 alone, and `[::]` on IPv4 and IPv6.
     ///
     /// # Errors
     /// An error of the operating system.
-    pub fn bind(mut address: SocketAddr) -> io::Result<Self> {
-        let tcp = TcpListener::from_std(listen::tcp(address, BACKLOG)?)?;
+    pub fn bind(address: SocketAddr) -> io::Result<Self> {
+        Self::new(listen::tcp_exactly(address, BACKLOG)?, address)
+    }
+
+    /// Like [`bind`](Self::bind), but `0.0.0.0` also listens on IPv6, as Consul's ports do.
+    ///
+    /// # Errors
+    /// An error of the operating system.
+    pub fn bind_dual_stack(address: SocketAddr) -> io::Result<Self> {
+        Self::new(listen::tcp(address, BACKLOG)?, address)
+    }
+
+    fn new(tcp: std::net::TcpListener, mut address: SocketAddr) -> io::Result<Self> {
+        let tcp = TcpListener::from_std(tcp)?;
         configure_tcp(&tcp)?;
         address.set_port(tcp.local_addr()?.port());
         Ok(Self { tcp, address })

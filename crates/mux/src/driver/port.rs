@@ -95,7 +95,8 @@ impl Port {
     /// As [`tls`](Self::tls), but also serves connections in clear. Their clients are not authenticated, even if `config`
     /// requires certificates.
     #[cfg(feature = "tls")]
-    pub fn optional_tls(self, config: impl Into<Arc<ServerConfig>>) -> Self {
+    pub fn optional_tls(mut self, config: impl Into<Arc<ServerConfig>>) -> Self {
+        self.handler.table.has_tls_conflict |= self.handler.requires_tls;
         let mut port = self.tls(config);
         port.handler.requires_tls = false;
         port
@@ -151,7 +152,7 @@ impl Port {
     /// it closes the remaining connections, whose reads and writes fail from then on.
     ///
     /// # Errors
-    /// Two routes overlap, or a route cannot be reached. The port then fails at once, and accepts nothing.
+    /// Two routes overlap, a route cannot be reached, or the TLS settings conflict. The port then fails at once, and accepts nothing.
     pub async fn run(self, stop: impl Future) -> Result<(), RouteError> {
         let (stopping, table) = (self.stopping(), &self.handler.table);
         // A program that spawns this future would not see the error.

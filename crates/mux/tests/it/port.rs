@@ -337,3 +337,14 @@ async fn a_dialler_that_lacks_tls_does_not_blame_the_address() {
     let error = Dialler::new(Alpn("feed")).connect(address).await.unwrap_err();
     assert_eq!(error.to_string(), format!("dialling {address} failed"));
 }
+
+#[tokio::test]
+async fn a_port_whose_settings_would_drop_tls_does_not_start() {
+    for (port, remedy) in [
+        (in_memory().0.tls(server_config()).optional_tls(server_config()), "call only one of them"),
+        (in_memory().0.tls_after_byte(3), "call `tls`"),
+    ] {
+        let error = port.run(async {}).await.unwrap_err();
+        assert!(error.to_string().contains(remedy), "{error}");
+    }
+}

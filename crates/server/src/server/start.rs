@@ -145,7 +145,7 @@ impl Basis {
         let tls = secure::load(&config)?;
         let admin = Bound::new(&config).await.map_err(|source| StartError::Admin { source })?;
         let address = config.server_address();
-        let rpc = Listener::bind(address).map_err(|source| StartError::Bind { address, source })?;
+        let rpc = Listener::bind_dual_stack(address).map_err(|source| StartError::Bind { address, source })?;
         let (rpc_address, grpc) = (rpc.address(), GrpcPorts::bind(&config)?);
         let basis = Self {
             here: Here { datacenter: config.datacenter.clone(), node: config.node_name.clone() },

@@ -65,17 +65,16 @@ impl Match {
 
 /// The reason why a [`Port`](super::Port) cannot serve its routes.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the route {route:?} {problem}")]
-pub struct RouteError {
-    route: String,
-    problem: String,
-}
+#[error("{0}")]
+pub struct RouteError(String);
 
 /// The routes of a port, by their positions.
 #[derive(Debug, Default)]
 pub(super) struct RouteTable {
     pub(super) routes: Vec<(String, Vec<Match>)>,
     pub(super) has_tls: bool,
+    /// `optional_tls` has followed `tls`.
+    pub(super) has_tls_conflict: bool,
     pub(super) tls_byte: Option<u8>,
 }
 
@@ -88,10 +87,18 @@ impl RouteTable {
         self.matches().find(|(_, way)| *way == wanted).map(|(at, _)| at)
     }
 
-    /// Checks that each route can be reached, and that no connection could belong to two routes.
+    /// Checks that the TLS settings agree, that each route can be reached, and that no connection could belong to two routes.
     pub(super) fn check(&self) -> Result<(), RouteError> {
+        if self.has_tls_conflict {
+            return Err(RouteError(
+                "`optional_tls` would serve in clear what `tls` protects: call only one of them".into(),
+            ));
+        }
+        if self.tls_byte.is_some() && !self.has_tls {
+            return Err(RouteError("the port has `tls_after_byte`, but would serve in clear: call `tls` too".into()));
+        }
         for (at, (name, ways)) in self.routes.iter().enumerate() {
-            let fail = |problem| Err(RouteError { route: name.clone(), problem });
+            let fail = |problem: String| Err(RouteError(format!("the route {name:?} {problem}")));
             if !ways.iter().any(|way| self.has_tls || !matches!(way, Match::Alpn(_))) {
                 return fail("cannot be reached: give it a type byte, or an ALPN name on a port with TLS".into());
             }

@@ -205,7 +205,7 @@ impl Port {
     }
 
     pub(crate) fn start_at(address: &str, settings: Settings) -> Self {
-        let listener = Listener::bind(address.parse().expect("an address")).expect("a port");
+        let listener = Listener::bind_dual_stack(address.parse().expect("an address")).expect("a port");
         let address = listener.address();
         let registry = Registry::new();
         let (stop, stopped) = oneshot::channel();
