@@ -16,7 +16,6 @@ pub use crate::http2::{
     answer::{may_have_run, with_outcome},
     health::{HealthCall, HealthCaller, HealthReports},
     overload::Overload,
-    transport::NOT_GRPC_ENCODING,
 };
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use crate::legacy::any_server::AnyServer;

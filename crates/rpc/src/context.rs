@@ -56,7 +56,7 @@ impl RequestHead {
 }
 
 impl Context {
-    /// Returns the called method: `Service.Method` for net/rpc, and `/package.Service/Method` for gRPC.
+    /// Returns the called method: `Service.Method` for net/rpc, `/package.Service/Method` for gRPC, and the path for plain HTTP.
     pub fn method(&self) -> &str {
         match &self.head {
             RequestHead::NetRpc { method, .. } => method,

@@ -1,25 +1,30 @@
 //! Errors of calls and of builders.
 mod outcome; // what a handler returns
+mod sources; // go to the log, and not to the peer
 mod typed; // the error of a method that declares its error type
 
 use std::{error::Error, fmt, io};
 
 use proconsul_router::{Cause, ErrorChain};
 
+#[cfg(feature = "grpc")]
+pub(crate) use self::sources::log_sources;
 pub(crate) use self::{
     outcome::ErrorText,
+    sources::text_for_peer,
     typed::{Failure, FromFailure},
 };
 pub use self::{
     outcome::{Outcome, TypedOutcome, boxed_error},
     typed::TypedError,
 };
-use crate::OwnProtocol;
+use crate::{OwnProtocol, stream::frames::FrameError};
 
 /// A boxed error of any type. Both `?` and `"text".into()` convert to it.
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
 /// The usual return type of a handler. By default, the client gets only the text of an error, as [`CallError::Failed`].
+/// The error's sources go to the server's log.
 pub type Result<T, E = BoxError> = std::result::Result<T, E>;
 
 /// The error of a call. The variant says whether the handler has run, and so whether it is safe to call again.
@@ -97,8 +102,9 @@ impl fmt::Debug for CallError {
     }
 }
 
-/// Prints a cause with its sources, and a gRPC status by its message and code. tonic's own text would add the metadata, and the source in
-/// the format of `Debug`.
+/// Prints a failure of the transport with its sources, and a gRPC status by its message and code.
+///
+/// The error of a client's layer is printed without its sources, because a handler may return this text to its own caller.
 struct CauseText<'a>(&'a BoxError);
 
 impl fmt::Display for CauseText<'_> {
@@ -107,7 +113,10 @@ impl fmt::Display for CauseText<'_> {
         if let Some(status) = self.0.downcast_ref::<tonic::Status>() {
             return write!(f, "{} (gRPC status {:?})", status.message(), status.code());
         }
-        write!(f, "{}", ErrorChain(&**self.0))
+        if self.0.is::<Cause>() || self.0.is::<Expired>() || self.0.is::<FrameError>() {
+            return write!(f, "{}", ErrorChain(&**self.0));
+        }
+        fmt::Display::fmt(self.0, f)
     }
 }
 
@@ -189,6 +198,11 @@ pub enum BuildError {
     /// There are external gRPC services, but no listener for them.
     #[error("the external gRPC services have no listener: call `external_listener`")]
     NoExternalListener,
+    /// A path of `ServerBuilder::public_http` is malformed, or is listed twice.
+    #[error(
+        "{0:?} cannot be a public path: list each path once and in full, such as /metrics, without a query or a wildcard"
+    )]
+    PublicPath(String),
     /// A certificate, a key or a CA cannot be used.
     #[error("the certificates cannot be used: {0}")]
     Certificates(BoxError),

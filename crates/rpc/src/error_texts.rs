@@ -5,12 +5,11 @@
 use std::fmt::Display;
 
 use proconsul_netrpc::Fault;
-use proconsul_router::ErrorChain;
 use proconsul_types::WireText;
 
 use crate::{
     BoxError, CallError,
-    error::DeadlinePassed,
+    error::{DeadlinePassed, text_for_peer},
     method::{Returns, Signature},
     stream::ServerStops,
 };
@@ -68,7 +67,7 @@ pub(crate) fn of_handler(method: &str, error: &BoxError) -> Fault {
     if error.is::<ServerStops>() {
         return aborted(error);
     }
-    let text = ErrorChain(&**error).to_string();
+    let text = text_for_peer(Some(method), &**error);
     let is_misleading = text.is_empty() || text.starts_with("rpc") || text == WireText::NO_LEADER.as_str();
     Fault::answer(if is_misleading { format!("handler of {method}: {text}") } else { text })
 }

@@ -23,8 +23,8 @@ pub struct RateLimited;
 /// A [server layer](crate::ServerBuilder::layer) that rate-limits each caller separately. Clones share their rates and their state.
 ///
 /// Each caller has two rates, in calls per second. The read rate applies to [repeatable](Context::is_repeatable) net/rpc methods and to
-/// watches. The write rate applies to all other methods, including every gRPC method. A caller can use ten seconds' worth of its rate in
-/// one burst.
+/// watches. The write rate applies to all other methods, including gRPC and plain HTTP. A caller can use ten seconds' worth of its rate
+/// in one burst.
 ///
 /// ```
 /// use proconsul_rpc::{CallerRates, LimitCallers, Server};

@@ -22,7 +22,8 @@ fn with_prometheus(builder: ServerBuilder) -> Result<ServerBuilder> {
             upkeep.run_upkeep();
         }
     });
-    Ok(builder.http(axum::Router::new().route("/metrics", axum::routing::get(async move || prometheus.render()))))
+    let router = axum::Router::new().route("/metrics", axum::routing::get(async move || prometheus.render()));
+    Ok(builder.public_http(["/metrics"], router))
 }
 
 async fn serve(address: &str) -> Result<Server> {

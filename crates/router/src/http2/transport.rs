@@ -30,8 +30,6 @@ use crate::{Cause, cause::Fact, pool::Progress};
 const PREVIOUS_KEY: HeaderName = HeaderName::from_static("grpc-previous-rpc-attempts");
 /// A server marks its refusals only for this agent, because other clients would pass the mark on.
 const USER_AGENT: &str = concat!("grpc-rust-proconsul/", env!("CARGO_PKG_VERSION"));
-/// The `grpc-encoding` that a server with layers adds to its plain HTTP requests.
-pub const NOT_GRPC_ENCODING: &str = "not-a-grpc-request";
 /// Room in a request's header block for all but the values of its metadata.
 const USUAL_HEAD_BYTES: usize = 256;
 
@@ -248,7 +246,7 @@ impl GrpcRequest {
             has_agent |= name == header::USER_AGENT;
             let is_replaced =
                 attempts_before > 0 && name == PREVIOUS_KEY || self.deadline.is_some() && name == deadline::TIMEOUT_KEY;
-            if !is_replaced && !is_of_rest_request(&head.headers, name, value) {
+            if !is_replaced && !is_of_rest_request(&head.headers, name) {
                 hpack::put_field(block, name, value);
             }
         }
@@ -270,11 +268,10 @@ impl GrpcRequest {
 }
 
 /// Returns true for a header that a REST handler has forwarded as metadata, and that would make the gRPC call fail.
-fn is_of_rest_request(headers: &HeaderMap, name: &HeaderName, value: &HeaderValue) -> bool {
-    // A request of another type keeps the invalid encoding, which guards the layers of the server that has added it.
+fn is_of_rest_request(headers: &HeaderMap, name: &HeaderName) -> bool {
     let is_grpc =
         || headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-    (name == header::CONTENT_LENGTH || name == header::HOST || value == NOT_GRPC_ENCODING) && is_grpc()
+    (name == header::CONTENT_LENGTH || name == header::HOST) && is_grpc()
 }
 
 /// Applies the header changes of the attempt's split, and then its route's, as Envoy does.

@@ -322,7 +322,8 @@ impl ClientBuilder {
     }
 
     /// Sends an authentication token with every call, which the server reads with [`Context::token`](crate::Context::token). On gRPC, it is
-    /// the metadata `x-consul-token`. [`Client::set_token`] replaces it later.
+    /// the metadata `x-consul-token`. A request that has this metadata already keeps it.
+    /// [`Client::set_token`] replaces the token later.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().token("s3cret");

@@ -9,11 +9,12 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use http::HeaderValue;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use proconsul_router::{
     grpc::{BalanceKey, HealthCall, HealthCaller, Repeatable, limit_time, may_have_run, with_outcome},
     key_of,
 };
+use proconsul_types::Secret;
 use tokio::time::Instant;
 use tonic::{Status, body::Body};
 use tower_service::Service;
@@ -218,8 +219,8 @@ impl Servers {
             .filter(|_| !(self.grpc_timeout.is_default && request.headers().contains_key("grpc-timeout")))
     }
 
-    /// Puts the options into a request. What the request has already stays, except a later deadline. Returns the time that is left for the
-    /// head of the response, within the client's `limit`.
+    /// Puts the options into a request, whose own deadline stays if it is earlier. The client's token is only a default. Returns the time
+    /// that is left for the head of the response, within the client's `limit`.
     fn apply(
         &self,
         options: &CallOptions,
@@ -228,7 +229,7 @@ impl Servers {
         request: &mut http::Request<Body>,
     ) -> Result<Option<Duration>, BoxError> {
         let headers = request.headers_mut();
-        options.check()?;
+        options.replace_headers(headers)?;
         let limit = limits.time_left(limit)?;
         let left = |deadline: Instant| deadline.saturating_duration_since(Instant::now());
         if let Some(deadline) = limits.own_deadline() {
@@ -237,15 +238,34 @@ impl Servers {
         if let Some(deadline) = limits.inherited(DeadlineInheritance::UntilResponse) {
             headers.insert(RESPONSE_TIMEOUT_KEY, u64::try_from(left(deadline).as_millis()).unwrap_or(u64::MAX).into());
         }
-        if let Some(token) = self.token(options) {
-            headers.entry(TOKEN_KEY).or_insert(HeaderValue::from_str(token.reveal())?).set_sensitive(true);
-        }
-        for (key, value) in options.metadata.entries() {
-            headers.try_entry(key)?.or_insert(HeaderValue::from_str(value)?);
+        if options.token.is_none()
+            && let Some(token) = self.token(options)
+        {
+            headers.entry(TOKEN_KEY).or_insert(token_value(&token)?).set_sensitive(true);
         }
         if let Some(key) = options.key {
             request.extensions_mut().get_or_insert(BalanceKey::from(key));
         }
         Ok(limit)
     }
+}
+
+impl CallOptions {
+    /// Sets the token and the metadata. They replace all values of their headers, which an outside caller may have chosen.
+    pub(super) fn replace_headers(&self, headers: &mut HeaderMap) -> Result<(), BoxError> {
+        self.check()?;
+        if let Some(token) = &self.token {
+            headers.try_insert(TOKEN_KEY, token_value(token)?)?;
+        }
+        for (key, value) in self.metadata.entries() {
+            headers.try_insert(HeaderName::try_from(key)?, HeaderValue::from_str(value)?)?;
+        }
+        Ok(())
+    }
+}
+
+fn token_value(token: &Secret) -> Result<HeaderValue, BoxError> {
+    let mut value = HeaderValue::from_str(token.reveal())?;
+    value.set_sensitive(true);
+    Ok(value)
 }

@@ -20,6 +20,7 @@ const ENTRY_BYTES: usize = 32;
 /// Options for individual calls: a deadline, metadata, a token and a load-balancing key. Pass them to [`Client::with_options`], or to
 /// `with_options` of a service trait's client.
 ///
+/// The token and the metadata replace a gRPC request's own headers of the same names, such as those of a request that a gateway forwards.
 /// If the token or the metadata is invalid, the call fails with `NotRun`.
 #[derive(Clone, Default)]
 #[must_use = "pass the options to `with_options`"]

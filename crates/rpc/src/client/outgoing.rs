@@ -103,12 +103,19 @@ impl Outgoing {
         })
     }
 
-    /// Returns the metadata of a gRPC call, and `None` for net/rpc.
+    /// Returns the metadata of a gRPC call, and `None` for net/rpc. It includes the token and the metadata of the call's
+    /// [options](CallOptions) so far, so a layer can change those too.
     #[cfg(feature = "grpc")]
     pub fn metadata_mut(&mut self) -> Option<&mut http::HeaderMap> {
         match &mut self.request {
             Request::NetRpc(..) => None,
-            Request::Grpc(request) => Some(request.headers_mut()),
+            Request::Grpc(request) => {
+                // Invalid options stay, and fail the call behind the layers.
+                if self.options.replace_headers(request.headers_mut()).is_ok() {
+                    (self.options.token, self.options.metadata) = Default::default();
+                }
+                Some(request.headers_mut())
+            }
         }
     }
 

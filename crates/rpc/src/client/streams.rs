@@ -11,7 +11,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt, stream};
 use proconsul_netrpc::client::Client as BareClient;
-use proconsul_router::{CallExtras, Cause, Code, ErrorChain, RpcStream, engine::OpenCall};
+use proconsul_router::{CallExtras, Cause, Code, RpcStream, engine::OpenCall};
 use proconsul_trace::Span;
 use tokio::{
     io::{AsyncWriteExt, ReadHalf, WriteHalf},
@@ -343,7 +343,7 @@ async fn send_requests(
         Result::<_>::Ok(Frame::End)
     };
     let sent = AssertUnwindSafe(sending).catch_unwind().await.unwrap_or_else(|_| Err("it has panicked".into()));
-    let last = sent.unwrap_or_else(|error| Frame::error(ErrorChain(&*error).to_string().as_bytes()));
+    let last = sent.unwrap_or_else(|error| Frame::error(crate::error::text_for_peer(None, &*error).as_bytes()));
     let _the_reader_reports_a_cut = last.write(&mut writer).await;
     writer
 }

@@ -27,7 +27,7 @@ impl Response {
     /// Calls `inspect` with the final status and the trailers of a gRPC call.
     ///
     /// `inspect` is dropped without being called if the call is cancelled first, for example at its deadline. It is never called for
-    /// net/rpc.
+    /// net/rpc, or for a response of plain HTTP.
     ///
     /// ```
     /// use proconsul_rpc::{Response, Server};

@@ -38,7 +38,7 @@ use crate::{BoxError, BuildError, Limits, Method, Next, Response, Service, layer
 pub struct ServerBuilder {
     methods: Vec<Method>,
     layers: Layers<Incoming>,
-    guard: Option<Arc<dyn Guard>>,
+    guards: Vec<Arc<dyn Guard>>,
     limits: Limits,
     keepalive: Option<Keepalive>,
     keeps_consuls_keepalive: bool,
@@ -67,11 +67,11 @@ impl ServerBuilder {
         self
     }
 
-    /// Adds a tower layer around all gRPC and net/rpc handlers, on all listeners. The first layer is the outermost one.
+    /// Adds a tower layer around all gRPC, net/rpc and plain HTTP handlers, on all listeners. The first layer is the outermost one.
     ///
     /// - The layer's service is created once and cloned for each call, so a concurrency limit applies to the whole server.
-    /// - A layer's error is sent to the caller. Return [`Denied`](crate::Denied) to deny a caller.
-    /// - **Plain HTTP, custom protocols, and the built-in ping and health services bypass the layers.**
+    /// - The caller gets the text of a layer's error, without its sources. Return [`Denied`](crate::Denied) to deny a caller.
+    /// - The paths of `public_http`, custom protocols, and the built-in ping and health services bypass the layers.
     /// - A layer sees the gRPC path that the client has sent, even if a `grpc_layer` rewrites it later.
     /// - A watch passes through the layers when its long poll arrives, and again before it returns a change. It waits outside them.
     ///
@@ -103,8 +103,18 @@ impl ServerBuilder {
         Self { certificates: Some(certificates), ..self }
     }
 
-    /// Installs a [guard](crate::guard), which authorizes each call before the layers. It also covers plain HTTP, gRPC health checks and
+    /// Returns true if [`tls`](Self::tls) was called, for `proconsul-mesh`.
+    #[cfg(feature = "tls")]
+    #[doc(hidden)]
+    pub fn has_tls(&self) -> bool {
+        self.certificates.is_some()
+    }
+
+    /// Adds a [guard](crate::guard), which authorizes each call before the layers. It also covers public paths, gRPC health checks and
     /// custom protocols, which bypass the layers. The server must use mTLS, or every call is denied.
+    ///
+    /// If there are several guards, all of them must allow a call. The last one is asked first, and names the
+    /// [calling service](crate::Context::calling_service).
     ///
     /// ```
     /// # use proconsul_rpc::{Certificates, Server, ServerBuilder, guard::Guard};
@@ -115,7 +125,8 @@ impl ServerBuilder {
     #[cfg(all(feature = "grpc", feature = "tls"))]
     pub fn guard(mut self, guard: Arc<dyn Guard>) -> Self {
         self.grpc.is_guarded = true;
-        Self { guard: Some(guard), ..self }
+        self.guards.insert(0, guard);
+        self
     }
 
     /// Serves a custom protocol on the main listener. A client selects it by an ALPN name, or by a *type byte*, the first byte of its
@@ -300,7 +311,7 @@ impl ServerBuilder {
     /// Listens on `host:port` or `unix://PATH`, and returns the running server. Unlike tonic's `serve`, it returns as soon as the listener
     /// is open.
     ///
-    /// As in Go, and unlike in tonic, `0.0.0.0` also listens on IPv6, so a firewall has to cover both.
+    /// `0.0.0.0` listens on IPv4 alone, and `[::]` on IPv4 and IPv6.
     ///
     /// Port 0 selects a free port. The file of a Unix socket must not exist yet, and is removed when the server stops.
     ///
@@ -368,8 +379,8 @@ impl ServerBuilder {
         Ok(server)
     }
 
-    /// Starts a server without a listener and without TLS. Connect to it with [`Server::client`] in a test, which also works under tokio's
-    /// paused clock, or pass it connections with [`Server::serve_connection`].
+    /// Starts a server without a listener. Connect to it with [`Server::client`] in a test, which needs no TLS and also works under
+    /// tokio's paused clock. Unless it has certificates, you can pass it connections with [`Server::serve_connection`].
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -385,6 +396,11 @@ impl ServerBuilder {
     }
 
     async fn start(self, allows_alpn: bool, tls: Option<ServerTls>) -> Result<Server, BuildError> {
+        // A server in memory does not load its certificates.
+        #[cfg(feature = "tls")]
+        let requires_tls = tls.is_some() || self.has_tls();
+        #[cfg(not(feature = "tls"))]
+        let requires_tls = false;
         let (own_protocols, own_handlers): (Vec<_>, Vec<_>) = self.protocols.into_iter().unzip();
         check_protocols(&own_protocols, allows_alpn)?;
         #[cfg(feature = "grpc")]
@@ -417,7 +433,8 @@ impl ServerBuilder {
             admission: Admission::new(self.connections_max),
             handshake_timeout: self.handshake_timeout.unwrap_or(SERVICE_HANDSHAKE_TIMEOUT),
             tls,
-            guard: self.guard,
+            requires_tls,
+            guards: self.guards,
             own_protocols,
             own_handlers,
             stop,

@@ -97,7 +97,7 @@ impl Server {
 
 impl Port {
     async fn serve_given(self: Arc<Self>, mut io: Transport, origin: Origin) -> io::Result<()> {
-        if self.tls.is_some() {
+        if self.requires_tls {
             let text =
                 "the server requires TLS: pass the connection to `Listener::incoming`, or use a server without TLS";
             return Err(io::Error::new(io::ErrorKind::Unsupported, text));

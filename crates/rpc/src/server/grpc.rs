@@ -4,6 +4,7 @@ mod descriptors; // the descriptors that one listener shows
 mod health; // the health service of one listener
 mod http1; // HTTP/1 connections
 mod http_facts; // the connection and the route of a plain HTTP request
+mod plain_http; // public paths, preflights, and the way through the layers
 mod routes; // layers that see HTTP
 mod services; // the choice of a service, behind the layers
 mod unread; // whether a request was dropped unread
@@ -15,7 +16,6 @@ use proconsul_grpc_server::{
     Application, Connection, GrpcServerSettings, Handler, IsInline, Mark, Peer, Surface, reflection,
     with_http_semantics,
 };
-use proconsul_router::{ErrorChain, grpc::NOT_GRPC_ENCODING};
 use proconsul_types::{GrpcListener, Stop};
 use tokio::sync::watch;
 use tonic::{Code, Status, body::Body, codegen::BoxFuture};
@@ -32,6 +32,7 @@ pub(super) use self::{
 use self::{
     health::{ListenerHealth, ListingHealth},
     http_facts::WithOrigin,
+    plain_http::{AsHttp2, Preflights, PublicPaths},
     routes::{HttpLayer, ResponseFuture, Routed},
     services::ListenerServices,
 };
@@ -43,6 +44,7 @@ use crate::{
     BoxError, BuildError, Context, Denied, Next, RateLimited, Response,
     connections::OpenConnections,
     context::{Caller, RequestHead},
+    error::{log_sources, text_for_peer},
     layers::{Calling, FOREIGN_RESPONSE, Reply},
 };
 
@@ -59,6 +61,8 @@ pub(super) struct Services {
     pub(super) descriptors: Vec<&'static [u8]>,
     pub(super) http_layers: Vec<HttpLayer>,
     pub(super) plain_http: Option<Arc<dyn Handler>>,
+    /// The paths that bypass the layers, each with its service.
+    pub(super) public_http: Vec<(String, Arc<dyn Handler>)>,
     /// The label `server.address` in the metrics of plain HTTP.
     pub(super) http_service_name: Option<String>,
     /// `None`: the default.
@@ -143,14 +147,24 @@ impl Shared<'_> {
         let is_fallback_for_all = is_port && all.is_fallback_for_all;
         let health = if is_fallback_for_all { names_of(&named).map(|_| None)? } else { self.add_built_in(&mut named)? };
 
-        let has_layers = self.layers.is_some() || self.http_layers.is_some();
-        let pages = router.clone().map(|service| Arc::new(PlainHttp { service, has_layers }) as Arc<dyn Handler>);
         let takes_unknown = self.http_layers.is_some() || fallback.is_some() || router.is_some();
-        let services = Arc::new(ListenerServices { named: named.iter().cloned().collect(), fallback, router });
-        let routed = Arc::new(Routed { services, layers: self.http_layers.clone() });
-        let mut entrance: Arc<dyn Handler> = Arc::new(BehindLayers { handler: routed, layers: self.layers.clone() });
-        if let Some(pages) = pages.clone() {
-            entrance = Arc::new(Preflights { pages, services: entrance });
+        let services = ListenerServices {
+            named: named.iter().cloned().collect(),
+            fallback,
+            router: router.clone(),
+            is_plain_http: false,
+        };
+        let mut entrance = self.behind_layers(services);
+        let mut pages = match &router {
+            Some(router) => Some(self.behind_layers(ListenerServices::plain_http(Arc::clone(router)))),
+            None => is_fallback_for_all.then(|| Arc::clone(&entrance)),
+        };
+        if self.http_layers.is_some() {
+            pages = pages.map(|pages| Arc::new(AsHttp2(pages)) as Arc<dyn Handler>);
+        }
+        let pages = PublicPaths::before(pages, if is_port { &all.public_http } else { &[] })?;
+        if let Some(router) = router {
+            entrance = Arc::new(Preflights { router, service_names: names_of(&named)?, services: entrance });
         }
 
         let guarded = |handler| guarded_if(all.is_guarded, handler, Protocol::Grpc);
@@ -167,12 +181,17 @@ impl Shared<'_> {
         Ok(Application {
             services: named.iter().map(|&(name, _)| (name, guarded(entrance_of(name)))).collect(),
             unknown: takes_unknown.then(|| guarded(Arc::clone(&entrance))),
-            plain_http: pages.or(is_fallback_for_all.then_some(entrance)).map(for_plain_http),
+            plain_http: pages.map(for_plain_http),
             settings: all.settings.clone(),
             memory: Arc::clone(&self.common.memory),
             is_inline: Some(is_inline),
             tasks: self.tasks.clone(),
         })
+    }
+
+    fn behind_layers(&self, services: ListenerServices) -> Arc<dyn Handler> {
+        let routed = Routed { services: Arc::new(services), layers: self.http_layers.clone() };
+        Arc::new(BehindLayers { handler: Arc::new(routed), layers: self.layers.clone() })
     }
 
     /// Adds health and reflection, unless the user has services of their names. Returns the health service if it has added one.
@@ -212,50 +231,6 @@ fn context_of(request: &mut http::Request<Body>) -> Context {
         is_repeatable: false,
         deadline: request.extensions().get::<Peer>().and_then(|peer| peer.deadline).map(Into::into),
         values: Vec::new(),
-    }
-}
-
-/// The service for plain HTTP, whose requests pass no layer.
-struct PlainHttp {
-    service: Arc<dyn Handler>,
-    has_layers: bool,
-}
-
-impl Handler for PlainHttp {
-    fn call(&self, mut request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
-        let context = context_of(&mut request);
-        request.extensions_mut().insert(context);
-        if self.has_layers {
-            // A router may contain a generated server, which serves its paths whatever their content type. So a caller could pass the
-            // layers by with `text/plain`. But before any handler, that server refuses a compression which it does not know.
-            request.headers_mut().insert("grpc-encoding", http::HeaderValue::from_static(NOT_GRPC_ENCODING));
-        }
-        self.service.call_when_ready(request)
-    }
-}
-
-/// Offers a browser's preflight of a gRPC-Web call to the service for plain HTTP first. A preflight has no token, so a CORS layer in that
-/// service could not respond from behind the server's layers.
-struct Preflights {
-    pages: Arc<dyn Handler>,
-    services: Arc<dyn Handler>,
-}
-
-impl Handler for Preflights {
-    fn call(&self, request: http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> {
-        if request.method() != http::Method::OPTIONS {
-            return self.services.call(request);
-        }
-        let (head, body) = request.into_parts();
-        let (offered, services) =
-            (self.pages.call(http::Request::from_parts(head.clone(), Body::empty())), Arc::clone(&self.services));
-        Box::pin(async move {
-            let response = offered.await?;
-            if response.headers().contains_key(http::header::ACCESS_CONTROL_ALLOW_ORIGIN) {
-                return Ok(response);
-            }
-            services.call(http::Request::from_parts(head, body)).await
-        })
     }
 }
 
@@ -305,10 +280,13 @@ pub(super) fn dispatch(handler: &dyn Handler, context: Context, request: http::R
     Box::pin(responding.map(|Ok(response)| Ok(Response(Reply::Grpc(Box::new(response))))))
 }
 
-/// Returns the status for the error of a layer.
+/// Returns the status for the error of a layer, and logs the sources, which the status lacks.
 pub(crate) fn status_of(error: BoxError) -> Status {
     let error = match error.downcast::<Status>() {
-        Ok(status) => return *status,
+        Ok(status) => {
+            log_sources(None, &*status);
+            return *status;
+        }
         Err(error) => error,
     };
     let code = if error.is::<Denied>() {
@@ -320,5 +298,5 @@ pub(crate) fn status_of(error: BoxError) -> Status {
     } else {
         Code::Unknown
     };
-    Status::new(code, ErrorChain(&*error).to_string())
+    Status::new(code, text_for_peer(None, &*error))
 }

@@ -1,6 +1,6 @@
 //! Authorization that covers all of a server's traffic, and closes open streams when their permission is revoked.
 //!
-//! A layer cannot do this. Plain HTTP, health checks and custom protocols bypass the layers, and a layer sees a stream only when it opens.
+//! A layer cannot do this. Public paths, health checks and custom protocols bypass the layers, and a layer sees a stream only when it opens.
 //! A guard checks everything except `Status.Ping` and the transport's own pings. `proconsul-mesh` uses a guard to enforce intentions.
 //!
 //! Install a [`Guard`] with `ServerBuilder::guard`, which requires the features `grpc` and `tls`. A server with a guard also does the
@@ -47,7 +47,7 @@ mod http; // gRPC and plain HTTP
 
 use std::{borrow::Cow, future::pending, sync::Arc};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::select_all};
 use proconsul_mux::driver::Stream;
 use tokio::sync::watch;
 
@@ -87,38 +87,48 @@ pub trait CallHead: Sync {
     fn header(&self, name: &str) -> Vec<Cow<'_, [u8]>>;
 }
 
-/// A server's guard, and the service at the other end of one connection.
-pub(super) struct ConnectionGuard {
-    pub(super) guard: Arc<dyn Guard>,
-    /// `None`: the connection has no service's certificate, and every call is denied.
-    pub(super) service: Option<String>,
-}
+/// A server's guards, each with its name for the service at the other end of one connection. If a guard has no name for the service,
+/// every call is denied.
+pub(super) struct ConnectionGuard(pub(super) Vec<(Arc<dyn Guard>, Option<String>)>);
 
 impl ConnectionGuard {
     /// A connection in memory has no `io`.
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS has certificates"))]
-    pub(super) fn new(guard: &Arc<dyn Guard>, io: Option<&Stream>) -> Arc<Self> {
+    pub(super) fn new(guards: &[Arc<dyn Guard>], io: Option<&Stream>) -> Arc<Self> {
         #[cfg(feature = "tls")]
-        let service = io.and_then(|io| guard.identify(io.peer_certificates().first()?));
+        let identify = |guard: &dyn Guard| guard.identify(io?.peer_certificates().first()?);
         #[cfg(not(feature = "tls"))]
-        let service = None;
-        Arc::new(Self { guard: Arc::clone(guard), service })
+        let identify = |_: &dyn Guard| None;
+        Arc::new(Self(guards.iter().map(|guard| (Arc::clone(guard), identify(&**guard))).collect()))
+    }
+
+    pub(super) fn service(&self) -> Option<&str> {
+        self.0.first()?.1.as_deref()
     }
 
     pub(super) fn check(&self, call: Option<&dyn CallHead>) -> Result<(), Denied> {
-        self.guard.check(self.service.as_deref().ok_or_else(unidentified)?, call)
+        self.0.iter().try_for_each(|(guard, service)| guard.check(service.as_deref().ok_or_else(unidentified)?, call))
+    }
+
+    /// Subscribes to the changes of each guard.
+    fn changes(&self) -> Vec<watch::Receiver<()>> {
+        self.0.iter().map(|(guard, _)| guard.changes()).collect()
     }
 
     /// Waits until [`check`](Self::check) fails.
     pub(super) async fn revoked(&self, call: Option<&dyn CallHead>) -> Denied {
         // The subscription precedes the check, so that no change falls between them.
-        let mut changes = self.guard.changes();
+        let mut changes = self.changes();
         loop {
             if let Err(denied) = self.check(call) {
                 return denied;
             }
-            if changes.changed().await.is_err() {
+            if changes.is_empty() {
                 return pending().await;
+            }
+            let (changed, position, _) = select_all(changes.iter_mut().map(|changes| changes.changed().boxed())).await;
+            if changed.is_err() {
+                changes.swap_remove(position);
             }
         }
     }
@@ -139,7 +149,7 @@ impl Context {
     /// }
     /// ```
     pub fn calling_service(&self) -> Option<&str> {
-        self.caller.guard()?.service.as_deref()
+        self.caller.guard()?.service()
     }
 
     /// Asks the server's guard, if it has one, about a net/rpc call.

@@ -11,6 +11,7 @@ use crate::{
 };
 
 /// The request type of a [server's layers](crate::ServerBuilder::layer): one gRPC or net/rpc call, whose argument is not decoded yet.
+/// A plain HTTP request appears as a gRPC call, with its headers as the metadata.
 pub struct Incoming(pub(super) Request);
 
 /// Each layer moves the call, so all of it is in one box.

@@ -39,7 +39,7 @@ impl OwnConnection {
 
     /// Returns the name of the client's service, as [`Context::calling_service`](crate::Context::calling_service) does.
     pub fn calling_service(&self) -> Option<&str> {
-        self.caller.guard()?.service.as_deref()
+        self.caller.guard()?.service()
     }
 
     /// A denial cancels the handler, but the handler may have moved the connection to another task.

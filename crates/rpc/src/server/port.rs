@@ -74,7 +74,10 @@ pub(crate) struct Port {
     /// 0 is no limit.
     pub(super) handshake_timeout: Duration,
     pub(super) tls: Option<ServerTls>,
-    pub(super) guard: Option<Arc<dyn Guard>>,
+    /// The builder had certificates, even if the server has no listener to use them on.
+    pub(super) requires_tls: bool,
+    /// In the order in which they are asked.
+    pub(super) guards: Vec<Arc<dyn Guard>>,
     pub(super) own_protocols: Vec<OwnProtocol>,
     /// In the order of `own_protocols`.
     pub(super) own_handlers: Vec<OwnHandler>,
@@ -101,7 +104,7 @@ impl Port {
     }
 
     pub(super) fn guard_for(&self, io: Option<&Stream>) -> Option<Arc<ConnectionGuard>> {
-        self.guard.as_ref().map(|guard| ConnectionGuard::new(guard, io))
+        (!self.guards.is_empty()).then(|| ConnectionGuard::new(&self.guards, io))
     }
 
     /// Returns a future that is ready once the server is asked to stop at least this urgently.

@@ -91,7 +91,7 @@ impl Context {
     /// ```
     #[must_use]
     pub fn with_calling_service(self, service: impl Into<String>) -> Self {
-        let guard = Arc::new(ConnectionGuard { guard: Arc::new(AllowAll), service: Some(service.into()) });
+        let guard = Arc::new(ConnectionGuard(vec![(Arc::new(AllowAll), Some(service.into()))]));
         Self { caller: Caller::new(None, NO_STOP.subscribe(), Some(guard), None), ..self }
     }
 }

@@ -325,3 +325,15 @@ async fn a_watch_ends_with_its_given_connection_after_one_error() {
         assert_not_run(values.changed().await, "the watch has ended");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_server_in_memory_that_has_certificates_serves_no_given_connection() {
+    let certificates = proconsul_rpc::TestCa::new().unwrap().server().unwrap();
+    let server = Node::new("alpha").builder().tls(certificates).in_memory().await.unwrap();
+    let (near, far) = duplex(4096);
+    let serving = server.serve_connection(far);
+    let client = Client::builder().build_on(near).await.unwrap();
+    LaboratoryClient::new(&client).name().await.unwrap_err();
+    assert_eq!(serving.await.unwrap_err().kind(), ErrorKind::Unsupported);
+    assert_eq!(LaboratoryClient::new(&server.client().await.unwrap()).name().await.unwrap(), "alpha");
+}

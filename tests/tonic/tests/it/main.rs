@@ -5,8 +5,9 @@ mod blocking; // handlers that block their thread
 mod channel; // the channel against tonic's server, and against proxies
 mod dialling; // addresses, certificates and wrong servers
 mod distance; // receive windows on long and on narrow links
+mod error_sources; // what a caller and the log get of an error
 mod fixture; // a service that obeys commands, and clients of it
-mod gateways; // REST handlers in front of gRPC services
+mod gateways; // handlers that forward requests to gRPC services
 mod go; // grpc-go's interoperability suite, and h2spec
 mod health; // health and reflection
 mod interop; // the service and the client of the interoperability suite

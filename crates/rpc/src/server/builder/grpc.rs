@@ -41,8 +41,7 @@ impl ServerBuilder {
     /// Serves tonic's `Routes` on the main listener, like tonic's `add_routes`.
     ///
     /// This replaces the [fallback](Self::grpc_fallback), and the built-in health and reflection services. Unless you set
-    /// [`http`](Self::http), the routes also get plain HTTP requests, which then pass through the layers.
-    /// A gRPC error in response to such a request gets its HTTP status, such as 401 for `UNAUTHENTICATED`.
+    /// [`http`](Self::http), the routes also get plain HTTP requests.
     ///
     /// ```
     /// fn serving(routes: impl proconsul_rpc::GrpcHandler + 'static) -> proconsul_rpc::ServerBuilder {
@@ -113,7 +112,8 @@ impl ServerBuilder {
     /// [`layer`](Self::layer).
     ///
     /// - The layer must preserve the request's extensions.
-    /// - It also sees gRPC-Web calls, including those over HTTP/1. The built-in health service bypasses it.
+    /// - It also sees gRPC-Web calls and [plain HTTP](Self::http). A plain request appears as HTTP/2, so that `GrpcWebLayer` passes it.
+    /// - The built-in health service and [public paths](Self::public_http) bypass it.
     /// - If it rewrites the path, the new path selects the service.
     /// - If it rejects a call and drops the request unread, the caller gets `NotRun`. If it has read the request, it could have forwarded
     ///   the call, so the caller gets `MayHaveRun`.
@@ -168,15 +168,16 @@ impl ServerBuilder {
     /// Serves plain HTTP on the main listener with a tower service, such as an axum router. The server's TLS settings apply, and each
     /// request has a [`Context`](crate::Context) in its extensions.
     ///
-    /// **Plain HTTP bypasses the server's layers**, so the service must authenticate its callers itself.
+    /// Requests pass through the server's [`layer`](Self::layer)s and [`grpc_layer`](Self::grpc_layer)s, where
+    /// [`Context::method`](crate::Context::method) is their path. A rejection gets the HTTP status of its gRPC code, such as 403 for
+    /// [`Denied`](crate::Denied) and 401 for `UNAUTHENTICATED`. Use [`public_http`](Self::public_http) for paths that need no token.
     ///
     /// If the service panics, the caller gets the status 500. If a response's body fails, panics or differs from its
     /// `Content-Length`, the caller gets an error while it reads. The service need not read a request's body.
     ///
-    /// The service also gets gRPC and gRPC-Web calls to services that the server does not know, and those calls do pass through the layers.
-    /// A server with layers adds an invalid `grpc-encoding` header to plain HTTP requests. That keeps a caller from bypassing the layers by
-    /// calling a gRPC service in your router with another content type. A [`Channel`](crate::Channel) drops that header,
-    /// so a handler can forward its headers as the metadata of a gRPC call.
+    /// The service also gets gRPC and gRPC-Web calls to services that the server does not know. A browser's preflight of a gRPC-Web
+    /// call has no token, so the service may answer it before the layers, with CORS headers only. Other preflights pass the layers, so
+    /// for a REST API that browsers call, add the CORS layer and then the token check with `grpc_layer`.
     ///
     /// The metrics and spans of an `axum::Router` have its routes. Any other service reports them through
     /// [`HttpRoute`](crate::HttpRoute), and so does a router that you have wrapped in another type.
@@ -187,6 +188,22 @@ impl ServerBuilder {
     /// ```
     pub fn http(mut self, service: impl Handler + 'static) -> Self {
         self.grpc.plain_http = Some(crate::server::grpc::reporting_routes(service));
+        self
+    }
+
+    /// Serves exactly these `paths` of plain HTTP with `service`, **without the layers**. Use it for metrics and probes, whose callers
+    /// have no token. The server's TLS settings and guards still apply.
+    ///
+    /// A path matches in full, with any HTTP method and query, and has no wildcards. Other paths go to [`http`](Self::http), even if
+    /// `service` has routes for them. Call this method again for another service.
+    ///
+    /// ```
+    /// let probes = axum::Router::<()>::new().route("/ready", axum::routing::get(async || "yes"));
+    /// let builder = proconsul_rpc::Server::builder().public_http(["/ready"], probes);
+    /// ```
+    pub fn public_http(mut self, paths: impl IntoIterator<Item: AsRef<str>>, service: impl Handler + 'static) -> Self {
+        let service = crate::server::grpc::reporting_routes(service);
+        self.grpc.public_http.extend(paths.into_iter().map(|path| (path.as_ref().to_owned(), Arc::clone(&service))));
         self
     }
 

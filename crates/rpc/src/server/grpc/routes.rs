@@ -15,7 +15,7 @@ use tonic::{Code, Status, body::Body, codegen::BoxFuture};
 use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 use tower_service::Service;
 
-use super::{services::ListenerServices, status_of, unread::Unread};
+use super::{plain_http::restore_version, services::ListenerServices, status_of, unread::Unread};
 use crate::{BoxError, layers::Passes};
 
 pub(super) type Responding = BoxFuture<Response<Body>, Infallible>;
@@ -55,6 +55,7 @@ impl GrpcRoutes {
                 .remove()
                 .ok_or("a `grpc_layer` has dropped the request's extensions: keep them")?;
             passes.count()?;
+            restore_version(&mut request);
             Ok::<_, BoxError>(services.call(request).await?)
         }));
         (!layers.is_empty()).then(|| layers.into_iter().rev().fold(innermost, |next, wrap| wrap(next)))
@@ -106,6 +107,10 @@ impl Routed {
         let Some(layers) = &self.layers else { return self.services.call(request).left_future() };
         let passes = Passes::default();
         request.extensions_mut().insert(Destination { services: Arc::clone(&self.services), passes: passes.clone() });
+        if self.services.is_plain_http {
+            // A plain response needs no mark, and a handler that forwards an observed body could not see that it is empty.
+            return layers.call_when_ready(request).left_future().right_future();
+        }
         let (request, unread) = Unread::observe(request);
         let responding = layers.call_when_ready(request).map(move |Ok(mut response)| {
             let is_error = !response.status().is_success() || code_of(&response).is_some_and(|code| code != Code::Ok);
@@ -121,7 +126,7 @@ impl Routed {
             }
             Ok(response)
         });
-        responding.right_future()
+        responding.right_future().right_future()
     }
 }
 

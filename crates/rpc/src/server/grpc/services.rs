@@ -10,6 +10,7 @@ use super::{
     routes::{Responding, ResponseFuture, code_of},
     unread::Unread,
 };
+use crate::error::log_sources;
 
 /// The services of one listener.
 pub(super) struct ListenerServices {
@@ -18,14 +19,22 @@ pub(super) struct ListenerServices {
     pub(super) fallback: Option<Arc<dyn Handler>>,
     /// The service for plain HTTP, which may be a router with gRPC services in it.
     pub(super) router: Option<Arc<dyn Handler>>,
+    /// The requests are not gRPC calls, so the router gets them unchanged.
+    pub(super) is_plain_http: bool,
 }
 
 impl ListenerServices {
+    /// Sends every request to `router`.
+    pub(super) fn plain_http(router: Arc<dyn Handler>) -> Self {
+        Self { named: BTreeMap::new(), fallback: None, router: Some(router), is_plain_http: true }
+    }
+
     pub(super) fn call(&self, request: Request<Body>) -> impl ResponseFuture + use<> {
         let (name, _) = split_path(request.uri().path()).unwrap_or_default();
         let service = self.named.get(name).or(self.fallback.as_ref());
         let is_web_over_http1 = request.version() < Version::HTTP_2 && is_grpc_web(request.headers());
         let responding: Responding = match (service, &self.router) {
+            (_, Some(router)) if self.is_plain_http => router.call_when_ready(request),
             // No layer has translated this call. The router may have the service too, with its own translation.
             (Some(service), Some(router)) if is_web_over_http1 => {
                 call_router(&**router, request, Some(Arc::clone(service)))
@@ -51,8 +60,11 @@ fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> im
     let target = request.uri().path_and_query().cloned();
     let (request, unread) = Unread::observe(request);
     service.call_when_ready(request).map(move |Ok(mut response)| {
+        if let Some(status) = response.extensions().get::<Status>() {
+            log_sources(target.as_ref().map(PathAndQuery::path), status);
+            return Ok(response);
+        }
         let is_unknown_method = code_of(&response) == Some(Code::Unimplemented)
-            && response.extensions().get::<Status>().is_none()
             && !response.headers().contains_key(Status::GRPC_MESSAGE)
             && unread.take().is_some();
         if !is_unknown_method {

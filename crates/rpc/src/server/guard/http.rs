@@ -106,8 +106,8 @@ impl CallHead for KeptHead {
 /// The permission of one part of a call.
 struct Permit {
     head: Arc<KeptHead>,
-    /// Has a change if the decisions are newer than the last check.
-    changes: watch::Receiver<()>,
+    /// One of them has a change if a guard's decisions are newer than the last check.
+    changes: Vec<watch::Receiver<()>>,
     /// Only a part that has to wait asks to be woken for a denial.
     revoked: Option<BoxFuture<'static, Denied>>,
 }
@@ -115,7 +115,7 @@ struct Permit {
 impl Permit {
     fn request(request: &Request<Body>) -> Result<Self, Denied> {
         let connection = request.extensions().get::<Caller>().and_then(Caller::guard).ok_or_else(unidentified)?;
-        let changes = connection.guard.changes();
+        let changes = connection.changes();
         let head = KeptHead {
             connection: Arc::clone(connection),
             verb: request.method().clone(),
@@ -132,8 +132,8 @@ impl Permit {
         cx: &mut Context<'_>,
         part: impl FnOnce(&mut Context<'_>) -> Poll<T>,
     ) -> Poll<Result<T, Denied>> {
-        if self.changes.has_changed().unwrap_or(true) {
-            self.changes.mark_unchanged();
+        if self.changes.iter().any(|changes| changes.has_changed().unwrap_or(true)) {
+            self.changes.iter_mut().for_each(watch::Receiver::mark_unchanged);
             self.head.connection.check(Some(&*self.head))?;
         }
         if let Poll::Ready(output) = part(cx) {

@@ -8,13 +8,13 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt;
 use proconsul_netrpc::{Arity, Fault};
-use proconsul_router::ErrorChain;
 use serde::de::DeserializeOwned;
 
 use super::{Requests, memory::CallCharge};
 use crate::{
     Context, Method, Next, Result,
     codec::Limit,
+    error::text_for_peer,
     error_texts,
     layers::{Passing, Reply},
     method::{Failure, Returns, Start, arguments},
@@ -94,10 +94,14 @@ pub(super) fn outcome(mut passing: Passing) -> impl Future<Output = Result<Reply
             Ok(response) => return Poll::Ready(Ok(response.0)),
             Err(stopped) => stopped,
         };
-        Poll::Ready(Err(match passing.passes.failure_behind(&stopped.error) {
-            Some(own) => own,
-            None if may_have_run(&stopped, &passing.passes) => error_texts::aborted(ErrorChain(&*stopped.error)).into(),
-            None => error_texts::refused(ErrorChain(&*stopped.error)).into(),
-        }))
+        Poll::Ready(Err(passing.passes.failure_behind(&stopped.error).unwrap_or_else(|| {
+            let text = text_for_peer(None, &*stopped.error);
+            if may_have_run(&stopped, &passing.passes) {
+                error_texts::aborted(text)
+            } else {
+                error_texts::refused(text)
+            }
+            .into()
+        })))
     })
 }

@@ -64,7 +64,7 @@ async fn no_content_type_leads_to_a_routers_grpc_service_past_the_layers() {
             assert_eq!(*count.borrow(), 0, "{method} {content_type}");
         }
     }
-    assert!(piped.http1("GET /ready", "", b"").await.ends_with("yes"));
+    assert!(piped.http1("GET /ready", "token: 1\r\n", b"").await.ends_with("yes"));
 }
 
 #[tokio::test(start_paused = true)]

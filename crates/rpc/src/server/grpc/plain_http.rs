@@ -1,0 +1,126 @@
+//! The way of a plain HTTP request through the layers, and the two ways past them: public paths, and the preflights of gRPC-Web.
+use std::{collections::BTreeMap, future::ready, sync::Arc};
+
+use futures_util::FutureExt;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header, uri::PathAndQuery};
+use proconsul_grpc_server::{Handler, split_path};
+use tonic::body::Body;
+
+use super::{context_of, routes::Responding};
+use crate::BuildError;
+
+/// Calls a service without the layers.
+fn call_directly(service: &(dyn Handler + 'static), mut request: Request<Body>) -> Responding {
+    let context = context_of(&mut request);
+    request.extensions_mut().insert(context);
+    service.call_when_ready(request)
+}
+
+/// Serves the public paths, and passes every other request to the layers.
+pub(super) struct PublicPaths {
+    public: BTreeMap<String, Arc<dyn Handler>>,
+    /// `None`: the server has only public paths.
+    layered: Option<Arc<dyn Handler>>,
+}
+
+impl PublicPaths {
+    /// Returns the handler of all plain HTTP requests, or `None` if the server has no service for them.
+    pub(super) fn before(
+        layered: Option<Arc<dyn Handler>>,
+        paths: &[(String, Arc<dyn Handler>)],
+    ) -> Result<Option<Arc<dyn Handler>>, BuildError> {
+        let mut public = BTreeMap::new();
+        for (path, service) in paths {
+            let is_exact = path.starts_with('/')
+                && !path.contains(['*', '{'])
+                && path.parse::<PathAndQuery>().is_ok_and(|parsed| parsed.path() == path);
+            if !is_exact || public.insert(path.clone(), Arc::clone(service)).is_some() {
+                return Err(BuildError::PublicPath(path.clone()));
+            }
+        }
+        Ok(if public.is_empty() { layered } else { Some(Arc::new(Self { public, layered })) })
+    }
+}
+
+impl Handler for PublicPaths {
+    fn call(&self, request: Request<Body>) -> Responding {
+        match (self.public.get(request.uri().path()), &self.layered) {
+            (Some(service), _) => call_directly(&**service, request),
+            (None, Some(layered)) => layered.call(request),
+            (None, None) => {
+                let mut response = Response::new(Body::empty());
+                *response.status_mut() = StatusCode::NOT_FOUND;
+                ready(Ok(response)).boxed()
+            }
+        }
+    }
+}
+
+/// The HTTP version with which a plain request has arrived.
+#[derive(Clone, Copy)]
+struct ActualVersion(Version);
+
+/// Shows plain requests to the `grpc_layer`s as HTTP/2, because `GrpcWebLayer` responds 400 to any HTTP/1 request that is not gRPC-Web.
+pub(super) struct AsHttp2(pub(super) Arc<dyn Handler>);
+
+impl Handler for AsHttp2 {
+    fn call(&self, mut request: Request<Body>) -> Responding {
+        let actual = ActualVersion(std::mem::replace(request.version_mut(), Version::HTTP_2));
+        request.extensions_mut().insert(actual);
+        self.0.call(request)
+    }
+}
+
+/// Undoes [`AsHttp2`] behind the layers.
+pub(super) fn restore_version(request: &mut Request<Body>) {
+    if let Some(ActualVersion(version)) = request.extensions_mut().remove() {
+        *request.version_mut() = version;
+    }
+}
+
+/// Offers a browser's preflight of a gRPC-Web call to the service for plain HTTP first. A preflight has no token, so a CORS layer in that
+/// service could not respond from behind the server's layers.
+///
+/// Anybody can send such a request. So only the path of a gRPC method is offered, and only the CORS headers of the response are returned.
+pub(super) struct Preflights {
+    pub(super) router: Arc<dyn Handler>,
+    pub(super) service_names: Vec<&'static str>,
+    pub(super) services: Arc<dyn Handler>,
+}
+
+impl Preflights {
+    /// The router may have gRPC services too, whose names the server does not know. Protobuf's style guide capitalizes them.
+    fn is_method(&self, path: &str) -> bool {
+        let (prefixed, _) = split_path(path).unwrap_or_default();
+        let service = prefixed.rsplit('/').next().unwrap_or_default();
+        let unqualified = service.rsplit('.').next().unwrap_or_default();
+        self.service_names.contains(&service) || unqualified.starts_with(|first: char| first.is_ascii_uppercase())
+    }
+}
+
+impl Handler for Preflights {
+    fn call(&self, request: Request<Body>) -> Responding {
+        if request.method() != Method::OPTIONS || !self.is_method(request.uri().path()) {
+            return self.services.call(request);
+        }
+        let (head, body) = request.into_parts();
+        let mut offer = Request::from_parts(head.clone(), Body::empty());
+        // A generated server in the router serves its paths whatever the HTTP method. But before any handler, it rejects a compression
+        // that it does not know.
+        offer.headers_mut().insert("grpc-encoding", HeaderValue::from_static("not-a-grpc-request"));
+        let (offered, services) = (call_directly(&*self.router, offer), Arc::clone(&self.services));
+        Box::pin(async move {
+            let response = offered.await?;
+            if !response.headers().contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN) {
+                return services.call(Request::from_parts(head, body)).await;
+            }
+            let headers = response.headers().iter();
+            let cors =
+                headers.filter(|(name, _)| name.as_str().starts_with("access-control-") || *name == header::VARY);
+            let mut permission = Response::new(Body::empty());
+            *permission.status_mut() = response.status();
+            permission.headers_mut().extend(cors.map(|(name, value)| (name.clone(), value.clone())));
+            Ok(permission)
+        })
+    }
+}
