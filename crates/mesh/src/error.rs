@@ -79,6 +79,15 @@ pub enum Error {
     Build(#[from] BuildError),
 }
 
+impl Error {
+    /// Returns the error for a builder whose own certificates the mesh would replace.
+    pub(crate) fn own_certificates(method_of_agent: &str) -> Self {
+        Self::Setting(format!(
+            "the mesh has its own certificates: remove `tls` from the builder, or use `Agent::{method_of_agent}`, which keeps yours"
+        ))
+    }
+}
+
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 //!
 //! Start with [`Mesh`] or with the [`guide`]. For service discovery without mTLS, use [`Agent`].
+mod address_family; // whether the registered address is IPv6
 mod agent; // the local agent's HTTP API
 mod chain; // a service's compiled discovery chain
 mod error; // errors with their remedies

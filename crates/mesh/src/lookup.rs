@@ -91,8 +91,8 @@ impl Lookup {
         self
     }
 
-    /// Changes other settings of the client, such as its timeout, layers or balancing. In the mesh, the mesh's certificates replace any TLS
-    /// configuration that you set here.
+    /// Changes other settings of the client, such as its timeout, layers or balancing. In the mesh, the client has the mesh's certificates,
+    /// so setting `tls` is an error.
     ///
     /// ```
     /// # async fn example(mesh: proconsul_mesh::Mesh) -> proconsul_rpc::Result<()> {
@@ -105,6 +105,9 @@ impl Lookup {
 
     async fn build(self) -> Result<Client, Error> {
         let Self { agent, identity, selection, mut client } = self;
+        if identity.is_some() && client.has_tls() {
+            return Err(Error::own_certificates("client"));
+        }
         let own_datacenter = identity.as_ref().map(|identity| identity.datacenter());
         let lists = upstream::follow(&agent, selection, own_datacenter).await?;
         let current = Arc::new(Mutex::new(ServerNames::default()));

@@ -56,8 +56,8 @@ impl Mesh {
         &self.identity.service
     }
 
-    /// Prepares to register `server` as an instance of this service. [`Registration::bind`] starts and registers it. The mesh's
-    /// certificates and intentions replace any TLS configuration and guard that `server` has.
+    /// Prepares to register `server` as an instance of this service. [`Registration::bind`] starts and registers it. If `server`
+    /// has a guard, both that guard and the intentions must allow a call. It gets the mesh's certificates, so setting `tls` is an error.
     pub fn register(&self, server: ServerBuilder) -> Registration {
         Registration::new(self.agent.clone(), Some(Arc::clone(&self.identity)), self.service().to_owned(), server)
     }

@@ -1,12 +1,12 @@
 //! The settings with which a server is registered.
-use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt::Display, net::SocketAddrV4, sync::Arc, time::Duration};
 
 use proconsul_rpc::{BuildError, Listener, Server, ServerBuilder};
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::{
-    Agent, Error, Instance,
+    Agent, Error, Instance, address_family,
     agent::check_name,
     identity::Identity,
     instance::registrar::{Definition, Registrar, check_id, watch_token},
@@ -156,7 +156,7 @@ impl Registration {
     }
 
     /// Starts the server on `host:port`, and registers it. Port 0 selects a free port. If the host is `0.0.0.0` or `[::]`, the instance is
-    /// registered with the address of the agent's node.
+    /// registered with the address of the agent's node. `0.0.0.0` listens on IPv4 alone, unless the registered address is IPv6.
     ///
     /// In the mesh, the server reads its intentions before it opens the port.
     ///
@@ -170,6 +170,15 @@ impl Registration {
     /// Fails if the agent is unreachable or rejects a setting, if the ACL token may not register the service, or if the server cannot be
     /// built.
     pub async fn bind(self, address: impl Display) -> Result<Instance, Error> {
+        let mut address = address.to_string();
+        let registered_host = self.advertised.as_ref().map_or("", |(host, _)| host);
+        if let Ok(given) = address.parse::<SocketAddrV4>()
+            && given.ip().is_unspecified()
+            && !self.is_registered_elsewhere
+            && Box::pin(address_family::is_ipv6(&self.agent, registered_host)).await
+        {
+            address = format!("[::]:{}", given.port());
+        }
         Box::pin(self.start(|server| server.bind(address))).await
     }
 
@@ -198,6 +207,9 @@ impl Registration {
         let mut watches = JoinSet::new();
         let mut guard = None;
         if let Some(identity) = self.identity.clone() {
+            if server.has_tls() {
+                return Err(Error::own_certificates("register"));
+            }
             let (intentions, tasks) = Intentions::follow(&self.agent, &self.service).await?;
             (guard, watches) = (Some(Arc::clone(&intentions)), tasks);
             server = server.keep_consuls_keepalive().guard(intentions.clone());

@@ -1,13 +1,21 @@
 //! Intentions hold on every way into a server.
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures_util::stream;
 use proconsul_mesh::Instance;
-use proconsul_rpc::{CallError, CallOptions, Certificates, Client, wire::SCHEMA_METHOD};
+use proconsul_rpc::{
+    CallError, CallOptions, Certificates, Client, Denied, TestCa,
+    guard::{CallHead, Guard},
+    wire::SCHEMA_METHOD,
+};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
+    sync::watch,
 };
 use tonic::{Code, Status, body::Body};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
@@ -56,6 +64,7 @@ async fn every_way(instance: &Instance, client: &Client, raw: &RawCaller, is_all
         ("health", grpc_passes(HealthClient::new(client.channel()).check(HealthCheckRequest::default()).await)),
         ("reflection", grpc_passes(reflection.server_reflection_info(stream::empty()).await)),
         ("HTTP/1", raw.status(instance.address(), "GET /page", &[]).await.unwrap() != 403),
+        ("a public path", raw.status(instance.address(), "GET /public", &[]).await.unwrap() != 403),
         ("HTTP/2", page.status() != 403),
         ("an own protocol", soon(own.read_u8()).await.is_ok()),
     ] {
@@ -246,4 +255,65 @@ async fn a_denial_in_a_restored_snapshot_is_enforced_before_the_blocking_query_e
         }
     })
     .await;
+}
+
+/// A guard that has its own name for callers, and admits them while its value is true.
+struct Switch(watch::Sender<bool>, watch::Sender<()>);
+
+impl Switch {
+    fn set(&self, is_open: bool) {
+        self.0.send_replace(is_open);
+        self.1.send_replace(());
+    }
+}
+
+impl Guard for Switch {
+    fn identify(&self, _: &[u8]) -> Option<String> {
+        Some("a visitor".into())
+    }
+
+    fn check(&self, caller: &str, _: Option<&dyn CallHead>) -> Result<(), Denied> {
+        if caller == "a visitor" && *self.0.borrow() { Ok(()) } else { Err(Denied::new("it is switched off")) }
+    }
+
+    fn changes(&self) -> watch::Receiver<()> {
+        self.1.subscribe()
+    }
+}
+
+#[tokio::test]
+async fn a_call_needs_both_the_intentions_and_the_servers_own_guard() {
+    let datacenter = Datacenter::start().await;
+    datacenter.shop_to("billing", "allow").await;
+    let switch = Arc::new(Switch(watch::Sender::new(false), watch::Sender::new(())));
+    let server = server("a").external_grpc(Echo).external_listener(ANY_PORT).guard(switch.clone());
+    let instance = datacenter.join("billing").await.register(server).bind(ANY_PORT).await.unwrap();
+    let client = datacenter.join("shop").await.client("billing").await.unwrap();
+    let raw = RawCaller::new(&datacenter, Some("shop")).await;
+    soon(every_way(&instance, &client, &raw, false)).await;
+
+    switch.set(true);
+    soon(every_way(&instance, &client, &raw, true)).await;
+    assert_eq!(grpc_caller(&client).await.unwrap(), "shop");
+    let mut streams = OpenStreams::open(&client).await;
+    switch.set(false);
+    assert!(!grpc_passes(soon(streams.grpc.message()).await));
+    assert!(soon(streams.netrpc.message()).await.unwrap_err().to_string().contains("it is switched off"));
+
+    switch.set(true);
+    let mut streams = OpenStreams::open(&client).await;
+    datacenter.shop_to("billing", "deny").await;
+    assert!(!grpc_passes(soon(streams.grpc.message()).await));
+    soon(every_way(&instance, &client, &raw, false)).await;
+}
+
+#[tokio::test]
+async fn the_mesh_rejects_a_builder_with_certificates_of_its_own() {
+    let datacenter = Datacenter::start().await;
+    let (mesh, ca) = (datacenter.join("billing").await, TestCa::new().unwrap());
+    let of_server = mesh.register(server("a").tls(ca.server().unwrap())).bind(ANY_PORT).await.unwrap_err();
+    let of_client = mesh.client("shop").configure(|client| client.tls(ca.client("a").unwrap())).await.unwrap_err();
+    for error in [of_server, of_client] {
+        assert!(error.to_string().contains("remove `tls`"), "{error}");
+    }
 }

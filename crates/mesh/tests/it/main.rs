@@ -4,6 +4,8 @@
 //! the services then use a client agent in front of the server, and the tests check times, and wait for the removal of a killed instance.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
+#[cfg(target_os = "linux")]
+mod address_families; // IPv4 and IPv6 of the unspecified address
 mod bad_input; // errors with their remedies, and secrets
 mod canaries; // rollbacks and failover, for each way to call a service
 mod connections; // expired callers, and idle connections

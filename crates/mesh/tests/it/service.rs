@@ -93,7 +93,7 @@ impl tower::Service<Request<Body>> for Echo {
 
 pub(crate) fn server(label: &str) -> ServerBuilder {
     let probe = ProbeServer::new(Labelled(label.to_owned(), Watched::new(1)));
-    Server::builder().service(probe).grpc(Echo).http(Echo).protocol(
+    Server::builder().service(probe).grpc(Echo).http(Echo).public_http(["/public"], Echo).protocol(
         OwnProtocol::TypeByte(OWN_BYTE),
         async |connection| {
             let (mut from, mut to) = tokio::io::split(connection);
