@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_router::{Destination, Outgoing, Persistence, SendError, waits_for_news};
-use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method};
+use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method, is_repeatable};
 use proconsul_types::MethodRow;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
@@ -16,9 +16,8 @@ use tokio::time::{Instant, timeout};
 use crate::{
     CallError, CallOptions, Cause, ConnectError, Dialler, Options, Transport, Watch, WatchOptions,
     cluster::{Found, HERE},
-    error::Failure,
     gate::Gates,
-    is_repeatable, lifetime, persistence_of,
+    lifetime, persistence_of,
     servers::Servers,
 };
 
@@ -110,22 +109,9 @@ impl Client {
         M::Request: Serialize,
         M::Reply: DeserializeOwned,
     {
-        self.call_with_outcome::<M>(request, options).await.map_err(|failure| failure.error)
-    }
-
-    /// As [`call_with`](Self::call_with), with an error that says whether the call may have run.
-    pub(crate) async fn call_with_outcome<M: Method>(
-        &self,
-        request: &M::Request,
-        options: CallOptions,
-    ) -> Result<M::Reply, Failure>
-    where
-        M::Request: Serialize,
-        M::Reply: DeserializeOwned,
-    {
-        let here = |cause: Cause| Failure { may_have_run: !cause.is_unsent(), error: self.failed(M::ROW, cause) };
+        let here = |cause| self.failed(M::ROW, cause);
         let body = proconsul_msgpack::to_vec(request).map_err(|error| here(Cause::Encode(Arc::new(error))))?;
-        let reply = self.send(M::ROW, &body, options).await?;
+        let reply = self.call_raw(M::ROW, &body, options).await?;
         proconsul_msgpack::from_bytes(&reply).map_err(|error| here(Cause::Decode(Arc::new(error))))
     }
 
@@ -157,17 +143,12 @@ impl Client {
         body: &[u8],
         options: CallOptions,
     ) -> Result<Bytes, CallError> {
-        self.send(row, body, options).await.map_err(|failure| failure.error)
-    }
-
-    async fn send(&self, row: &'static MethodRow, body: &[u8], options: CallOptions) -> Result<Bytes, Failure> {
         let limit = match options.timeout {
             None => lifetime(row, body, &self.0.options),
             Some(limit) => Some(limit).filter(|limit| !limit.is_zero()),
         };
         let body = &*self.0.options.token.as_ref().map_or(Cow::Borrowed(body), |token| token.add_to(body));
-        let unsent =
-            |cause| Failure { error: CallError { attempts: 0, ..self.failed(row, cause) }, may_have_run: false };
+        let unsent = |cause| CallError { attempts: 0, has_reached_handler: false, ..self.failed(row, cause) };
         let began = Instant::now();
         let gate = self.0.gates.of(body);
         let longest = limit.unwrap_or(Duration::MAX);
@@ -175,7 +156,7 @@ impl Client {
         let call = Outgoing {
             method: row.name,
             body,
-            repeatable: !options.once && is_repeatable(row, body),
+            repeatable: !options.once && is_repeatable(row.name, body),
             waits: waits_for_news(row, body),
             timeout: limit.map(|limit| limit.saturating_sub(began.elapsed())),
             caller: None,
@@ -188,16 +169,12 @@ impl Client {
         // The router gives each attempt of a blocking query its full time, but a limit that the caller has set is for all of them.
         let overall = if call.waits && options.timeout.is_some() { call.timeout } else { None };
         let send = || router.send(Destination::Datacenter(HERE), call, persistence.into());
-        let timed_out = |_| Failure { error: self.failed(row, Cause::TimedOut(longest)), may_have_run: true };
+        let timed_out = |_| self.failed(row, Cause::TimedOut(longest));
         let result = match overall {
             None => send().await,
             Some(left) => timeout(left, send()).await.map_err(timed_out)?,
         };
-        result.map_err(|error| {
-            let has_reached_handler = error.may_have_run();
-            let error = self.0.call_error(row, error, longest);
-            Failure { may_have_run: has_reached_handler && !error.is_rejection(), error }
-        })
+        result.map_err(|error| self.0.call_error(row, error, longest))
     }
 
     /// Repeats a blocking query, and yields every reply that differs from the previous reply: see [`Watch`].
@@ -251,12 +228,14 @@ impl Client {
 
     /// Error of a call whose request cannot be encoded, or whose reply cannot be decoded.
     pub(crate) fn failed(&self, row: &'static MethodRow, cause: Cause) -> CallError {
-        CallError { method: row.name, peer: self.0.peer(), attempts: 1, cause }
+        let has_reached_handler = !cause.is_unsent();
+        CallError { method: row.name, peer: self.0.peer(), attempts: 1, cause, has_reached_handler }
     }
 }
 
 impl Inner {
     fn call_error(&self, row: &'static MethodRow, error: SendError, limit: Duration) -> CallError {
+        let has_reached_handler = error.may_have_run();
         let peer = match (error.server, &self.way) {
             (None, _) => self.peer(),
             (Some(server), Way::Given(_)) => Arc::clone(&server.name),
@@ -268,7 +247,7 @@ impl Inner {
             (Cause::TimedOut(_), _) => Cause::TimedOut(limit),
             (cause, _) => cause,
         };
-        CallError { method: row.name, peer, attempts: error.attempts, cause }
+        CallError { method: row.name, peer, attempts: error.attempts, cause, has_reached_handler }
     }
 
     /// The server that the next call goes to, or the name of the cluster, as errors have it.

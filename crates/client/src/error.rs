@@ -19,16 +19,15 @@ pub struct CallError {
     /// Cause of the last attempt's failure.
     #[source]
     pub cause: Cause,
-}
-
-/// A failed call, with what is known about all its attempts.
-pub(crate) struct Failure {
-    pub(crate) error: CallError,
-    /// False only if no server can have applied the call.
-    pub(crate) may_have_run: bool,
+    pub(crate) has_reached_handler: bool,
 }
 
 impl CallError {
+    /// Returns false only if no server can have applied the call, so that a write is safe to send again.
+    pub fn may_have_run(&self) -> bool {
+        self.has_reached_handler && !self.is_rejection()
+    }
+
     /// Advice on a retry. A write is not repeated once a server may have applied it.
     pub fn advice(&self, operation: Operation) -> Advice {
         self.cause.advice(operation)
@@ -49,7 +48,7 @@ impl CallError {
     }
 
     /// Returns true if a server's error shows that the call was not applied, although it has passed the dispatch.
-    pub(crate) fn is_rejection(&self) -> bool {
+    fn is_rejection(&self) -> bool {
         let without_route = [WireText::NO_PATH_TO_DATACENTER, WireText::DATACENTER_NOT_AVAILABLE];
         self.is_denial()
             || self.cause.original_text().is_some_and(|text| {
@@ -78,15 +77,22 @@ mod tests {
             ("apply failed: Permission denied", false),
         ] {
             let cause = Cause::Answered(WireText::other(text));
-            let error = CallError { method: "KVS.Apply", peer: "a".into(), attempts: 1, cause };
-            assert_eq!(error.is_rejection(), is_rejection, "{text}");
+            let error =
+                CallError { method: "KVS.Apply", peer: "a".into(), attempts: 1, cause, has_reached_handler: true };
+            assert_eq!(error.may_have_run(), !is_rejection, "{text}");
         }
     }
 
     #[test]
     fn an_error_says_what_failed_where_and_why() {
         let cause = Cause::Answered(WireText::PERMISSION_DENIED);
-        let error = CallError { method: "KVS.Get", peer: "10.0.0.1:8300".into(), attempts: 1, cause };
+        let error = CallError {
+            method: "KVS.Get",
+            peer: "10.0.0.1:8300".into(),
+            attempts: 1,
+            cause,
+            has_reached_handler: true,
+        };
         assert_eq!(error.in_full().to_string(), "KVS.Get to 10.0.0.1:8300 failed: it answered: Permission denied");
     }
 }

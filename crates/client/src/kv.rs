@@ -70,6 +70,13 @@ pub enum KvError {
     },
 }
 
+impl KvError {
+    /// Returns false only if no server can have applied the operation, so that a write is safe to send again.
+    pub fn may_have_run(&self) -> bool {
+        matches!(self, Self::Call(error) if error.may_have_run())
+    }
+}
+
 impl From<CallError> for KvError {
     fn from(error: CallError) -> Self {
         Self::Call(error)

@@ -12,7 +12,7 @@ mod legacy; // superseded items
 mod lifetime; // default time limit of a call
 mod lock; // locks: keys that one session holds
 mod locked_keys; // number of locks on each key of a session
-mod operations; // which methods may be called twice
+mod operations; // the attempts that each method has
 mod options; // settings of a client and of one call
 mod random; // random numbers for the jitter of pauses
 mod servers; // servers that were given by name
@@ -34,7 +34,7 @@ pub use kv::{KV_VALUE_BYTES_MAX, Kv, KvEntry, KvError};
 pub use legacy::{Heard, Next, QUICK_TURN, Retries};
 pub use lifetime::lifetime;
 pub use lock::{LOCK_FLAGS, LOCK_RETRY, LOCK_UNCONFIRMED, Lock, LockError};
-pub use operations::{changes_nothing, is_repeatable, persistence_of, retried_as};
+pub use operations::persistence_of;
 pub use options::{
     CALL_TIMEOUT, CALLS_MAX, CallOptions, DEFAULT_QUERY_TIME, DIAL_TIMEOUT, HOLD, IDLE_STREAMS_MAX, MAX_QUERY_TIME,
     Options, WAITING_MAX,

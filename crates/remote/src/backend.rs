@@ -3,7 +3,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
-use proconsul_client::{changes_nothing, persistence_of, views::Source};
+use proconsul_client::{persistence_of, views::Source};
 use proconsul_msgpack::from_slice;
 use proconsul_structs::{GoDuration, query::QueryOptions};
 use proconsul_trace::Span;
@@ -89,7 +89,7 @@ impl EncodedBackend for RemoteBackend {
 }
 
 pub(crate) fn special_path(call: &EncodedCall) -> Option<(Path, QueryKey, QueryOptions)> {
-    if !changes_nothing(call.method) {
+    if !call.method.changes_nothing() {
         return None;
     }
     let options = from_slice(&call.body).ok()?;
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn every_cacheable_method_only_reads() {
-        assert!(CACHEABLE.iter().all(|name| changes_nothing(row(name))));
+        assert!(CACHEABLE.iter().all(|name| row(name).changes_nothing()));
     }
 
     #[test]

@@ -5,7 +5,6 @@ use bytes::{Buf, BufMut, Bytes};
 use http::uri::PathAndQuery;
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus};
 use proconsul_client::{
-    changes_nothing,
     grpc::{GrpcChannel, GrpcOptions, MESSAGE_BYTES_MAX},
     views::Source,
 };
@@ -52,7 +51,7 @@ where
     let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(reply_bytes_max);
     let mut request = tonic::Request::new(call.message.clone());
     *request.metadata_mut() = MetadataMap::from_headers(call.metadata.clone());
-    if proconsul_methods::find(call.path).is_some_and(|method| changes_nothing(method.row())) {
+    if proconsul_methods::find(call.path).is_some_and(|method| method.row().changes_nothing()) {
         request.extensions_mut().insert(Repeatable::default());
     }
     let (metadata, message, _) =

@@ -13,13 +13,13 @@ use futures_util::future::BoxFuture;
 use metrics::Counter;
 use parking_lot::Mutex;
 use proconsul_backend::CallError;
-use proconsul_client::is_repeatable;
 use proconsul_mux::Route;
 use proconsul_router::{
     Backoff, CALL_BACKOFF, Cause, Connect, Destination, Directory, ErrorChain, Opened, Order, Outgoing, Persistence,
     Policy, PoolOptions, RouteError, Router, RouterOptions, TRIAL_PAUSE_MAX, TimeLimits,
     pool::{CLIENT_IDLE_MAX, CONNECT_TIMEOUT, SILENCE},
 };
+use proconsul_structs::is_repeatable;
 use proconsul_types::{MethodRow, Operation, TokenBucket, WireText, metric};
 use tokio::{
     sync::watch,
@@ -162,7 +162,7 @@ impl Servers {
         let call = Outgoing {
             method: method.name,
             body,
-            repeatable: is_repeatable(method, body),
+            repeatable: is_repeatable(method.name, body),
             waits,
             timeout,
             caller: None,

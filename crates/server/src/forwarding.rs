@@ -28,7 +28,7 @@ use futures_util::{
     future::{BoxFuture, Either},
 };
 use proconsul_audit::Auditor;
-use proconsul_client::{Options, is_repeatable, lifetime};
+use proconsul_client::{Options, lifetime};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
 use proconsul_raft::Raft;
@@ -103,7 +103,7 @@ pub(crate) struct ForwardedCall {
 impl ForwardedCall {
     /// True if the call may run twice, so that it is made again when a connection is lost, and hedged. A session's renewal counts too.
     pub(crate) fn is_read(&self) -> bool {
-        is_repeatable(self.info.method, &self.body)
+        proconsul_structs::is_repeatable(self.info.method.name, &self.body)
     }
 
     /// True if the call goes to the leader on the connection for writes. A session's renewal must not wait behind reads either.

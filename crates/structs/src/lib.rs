@@ -52,7 +52,7 @@ mod text_set; // closed sets of words that stay open to unknown ones
 mod token; // ACL tokens on the wire
 
 pub use duration::{DurationError, GoDuration};
-pub use methods::{METHOD_COUNT, METHODS, Method};
+pub use methods::{METHOD_COUNT, METHODS, Method, is_repeatable};
 pub use nested::Nested;
 pub use pairs::Pairs;
 pub use rpc::{HasCaller, HasQueryMeta, HasQueryOptions, RpcInfo};

@@ -28,6 +28,8 @@ pub mod txn; // operations together
 use proconsul_msgpack::Shape;
 use proconsul_types::{MethodRow, same_text};
 
+use crate::internal::{KeyringOp, KeyringRequest};
+
 pub use table::{METHOD_COUNT, METHODS};
 
 /// A net/rpc method with the types it carries.
@@ -46,6 +48,27 @@ pub trait Method {
 pub fn find(name: impl AsRef<[u8]>) -> Option<u16> {
     let name = name.as_ref();
     METHODS.binary_search_by(|row| row.name.as_bytes().cmp(name)).ok().map(|index| index as u16)
+}
+
+/// Returns true if a request may run twice, even at the same time, so that a client may retry and hedge it. `body` is its encoded
+/// argument. An unknown method is not repeatable.
+///
+/// These are the reads, and the renewal of a session. Consul lists all operations on the gossip keys as one read, but only the
+/// listing is one.
+///
+/// ```
+/// use proconsul_structs::is_repeatable;
+///
+/// assert!(is_repeatable("KVS.Get", &[0x80]) && !is_repeatable("KVS.Apply", &[0x80]));
+/// ```
+pub fn is_repeatable(method: &str, body: &[u8]) -> bool {
+    match find(method) {
+        Some(internal::KeyringOperation::INDEX) => {
+            proconsul_msgpack::from_slice(body).is_ok_and(|it: KeyringRequest| it.operation == KeyringOp::List)
+        }
+        Some(session::Renew::INDEX) => true,
+        index => index.is_some_and(|index| METHODS[usize::from(index)].changes_nothing()),
+    }
 }
 
 /// True if any method belongs to this service (`KVS`).

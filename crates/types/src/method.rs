@@ -215,8 +215,8 @@ impl MethodRow {
         }
     }
 
-    /// Returns true if a call cannot have changed anything, so that any server may handle it and it may run twice. A method that the rate
-    /// limiter counts among the reads, or not at all, is judged by what it writes.
+    /// Returns true if a call cannot change the state store, so that any server may handle it. A method that the rate limiter counts
+    /// among the reads, or not at all, is judged by what it writes. Whether a call may run twice is `proconsul_structs::is_repeatable`.
     pub const fn changes_nothing(&self) -> bool {
         !matches!(self.operation, Operation::Write)
             && self.raft.is_empty()

@@ -8,7 +8,7 @@ use proconsul_trace::Span;
 use tokio::{runtime::Handle, sync::oneshot, time::sleep};
 
 use super::LOCK_RETRY;
-use crate::{CallError, CallOptions, Session, locked_keys::Ticket};
+use crate::{CallError, Session, locked_keys::Ticket};
 
 /// The use of a key by one lock, which exists or is being taken. The last use of a key releases the key when it ends.
 pub(super) struct KeyUse {
@@ -107,18 +107,18 @@ async fn write_in_turn(session: &Session, op: KvOp, entry: &DirEntry, ticket: Ti
     }
     let is_lock = op == KvOp::Lock;
     let request = session.sign(KvsRequest { op, dir_ent: entry.clone(), ..KvsRequest::default() });
-    match Box::pin(session.client().call_with_outcome::<Apply>(&request, CallOptions::default())).await {
+    match Box::pin(session.client().call::<Apply>(&request)).await {
         Ok(is_applied) => {
             session.locked_keys().set_taken(&entry.key, is_lock && is_applied);
             Ok(is_applied)
         }
-        Err(failure) => {
-            if failure.may_have_run {
-                let (key, error) = (&entry.key, failure.error.in_full());
+        Err(error) => {
+            if error.may_have_run() {
+                let (key, error) = (&entry.key, error.in_full());
                 tracing::warn!(%key, %error, "the outcome of a lock's write is unknown, so its session is destroyed");
                 session.give_up();
             }
-            Err(failure.error)
+            Err(error)
         }
     }
 }

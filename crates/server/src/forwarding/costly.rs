@@ -5,7 +5,6 @@
 use bytes::Bytes;
 use proconsul_audit::in_current_call;
 use proconsul_budget::{LARGE_REQUEST_BYTES, Reservation, Work};
-use proconsul_client::changes_nothing;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded, lending};
 use proconsul_types::{CallInfo, WireText, metric};
 use tracing::{Instrument, Span};
@@ -16,7 +15,7 @@ impl Forward {
     #[inline]
     pub(super) fn call_within_budget(&self, call: Call<'_>) -> HandlerFuture {
         let Call { info, body } = call;
-        let is_read = changes_nothing(info.method);
+        let is_read = info.method.changes_nothing();
         let mut work = if is_read { Work::read } else { Work::write }(info.method_index, body.len());
         match work.begin(|| self.here_or_elsewhere(call)) {
             Some(ready @ HandlerFuture::Ready(_)) => ready,

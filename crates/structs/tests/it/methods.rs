@@ -142,3 +142,22 @@ fn every_row_has_a_marker_with_the_types_that_it_names() {
         assert!(marker.meaning.ends_with('.') && marker.meaning.len() < 120, "{}: {}", row.name, marker.meaning);
     }
 }
+
+#[test]
+fn reads_renewals_and_the_listing_of_the_keyring_are_repeatable() {
+    use proconsul_structs::internal::{KeyringOp, KeyringRequest};
+
+    for name in ["KVS.Get", "Status.Leader", "Session.Renew"] {
+        assert!(is_repeatable(name, &[0x80]), "{name}");
+    }
+    // The second and the third have the options of a query.
+    for name in ["KVS.Apply", "ACL.BootstrapTokens", "Internal.EventFire", "Job.Register", ""] {
+        assert!(!is_repeatable(name, &[0x80]), "{name}");
+    }
+    for operation in [KeyringOp::List, KeyringOp::Install, KeyringOp::Use, KeyringOp::Remove] {
+        let is_listing = operation == KeyringOp::List;
+        let body = proconsul_msgpack::to_vec(&KeyringRequest { operation, ..KeyringRequest::default() }).unwrap();
+        assert_eq!(is_repeatable("Internal.KeyringOperation", &body), is_listing);
+    }
+    assert!(!is_repeatable("Internal.KeyringOperation", b"\xc1"), "a body that is no request");
+}
