@@ -2,7 +2,7 @@
 mod code; // the status codes of causes
 mod pushback; // a server's word on the next attempt
 
-use std::{fmt, io, sync::Arc, time::Duration};
+use std::{fmt, io, iter, sync::Arc, time::Duration};
 
 use proconsul_msgpack::{DecodeError, EncodeError, GoStr};
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError};
@@ -126,14 +126,13 @@ pub enum Cause {
 /// Endings of an error text which say that another server's connection closed. Go's pool takes the same ones for a lost connection.
 const LOST_ELSEWHERE: &[&str] = &[": EOF", "stream closed", "session shutdown"];
 
-/// Words that a server puts before the error of a call that it has forwarded.
-const FORWARDED: &str = "rpc error making call: ";
+/// What a server of Consul, and one of Nomad, puts before the error of a call that it has forwarded.
+const FORWARDED: [&str; 2] = ["rpc error making call: ", "rpc error: "];
 
-/// Start of the error of a server that could not connect to the server to which it had to forward a call.
-const NOT_CONNECTED: &str = "rpc error getting client: ";
-
-/// The same error of a Nomad server.
-const NOMAD_NOT_CONNECTED: &str = "rpc error: failed to get conn: ";
+/// Beginnings of the error of a server that got no stream to the server to which it had to forward a call. Consul has a prefix of its
+/// own for that. Nomad uses its prefix of forwarded errors, so the cause has to tell them apart.
+const NOT_CONNECTED: [&str; 3] =
+    ["rpc error getting client: ", "rpc error: failed to get conn: ", "rpc error: failed to start stream: "];
 
 impl Cause {
     /// Returns the cause for the error of a net/rpc response whose header marks it as a refusal.
@@ -266,7 +265,7 @@ impl Cause {
     /// Returns true if the server that was called could not connect to its leader, or to the request's datacenter.
     pub(crate) fn is_not_connected(&self) -> bool {
         let Self::Answered(text) = self else { return false };
-        [NOT_CONNECTED, NOMAD_NOT_CONNECTED].iter().any(|start| text.as_str().starts_with(start))
+        NOT_CONNECTED.iter().any(|start| text.as_str().starts_with(start))
     }
 
     /// Returns true if the peer has refused or closed the connection, which costs a caller no timeout.
@@ -278,7 +277,8 @@ impl Cause {
     #[doc(hidden)]
     pub fn original_text(&self) -> Option<&str> {
         let Self::Answered(text) = self else { return None };
-        Some(text.as_str().trim_start_matches(FORWARDED))
+        iter::successors(Some(text.as_str()), |text| FORWARDED.iter().find_map(|prefix| text.strip_prefix(prefix)))
+            .last()
     }
 
     /// Returns whether the session must not be used for further calls.
