@@ -9,9 +9,12 @@ use std::{
     net::SocketAddr,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use proconsul_netrpc::Fault;
 use proconsul_types::{MethodRow, RpcMethod};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::task::AbortHandle;
@@ -23,8 +26,8 @@ pub use self::{
     message::{Reply, Request},
 };
 use crate::{
-    Destination, Outgoing, Router, SendOptions, ServerMeta, ServerView, TimeLimits, router::named::named_server,
-    waits_for_news,
+    CallExtras, Cause, Destination, Opened, Outgoing, Route, RouteError, Router, SendError, SendOptions, ServerMeta,
+    ServerView, TimeLimits, router::named::named_server, waits_for_news,
 };
 
 /// Most attempts of a read that may have run. A request that crashes its server would do the same to each further server.
@@ -115,18 +118,53 @@ impl Client {
     /// The server has returned an error, or no attempt has succeeded in time.
     pub async fn send(&self, request: Request) -> Result<Reply, CallError> {
         let Request { method, ref body, is_read, timeout, key } = request;
-        // The codec also reads a list as a struct, so a tuple that begins with a number would pass for `MinQueryIndex`.
-        let is_map = matches!(body.first(), Some(0x80..=0x8f | 0xde | 0xdf));
-        let row = MethodRow { blocking: is_read && is_map, ..MethodRow::bare(method) };
-        let timeout = timeout.or_else(|| self.0.limits.of(&row, body)).filter(|limit| !limit.is_zero());
-        let call =
-            Outgoing { method, body, repeatable: is_read, waits: waits_for_news(&row, body), timeout, caller: None };
-        let to = Destination::Datacenter(&self.0.datacenter);
-        let options = SendOptions { key, runs_max: Some(RUNS_MAX), ..SendOptions::default() };
-        match Box::pin(self.0.router.send(to, call, options)).await {
+        let call = Outgoing { method, body, repeatable: is_read, timeout, ..Outgoing::default() };
+        match self.0.send(call, SendOptions { key, ..SendOptions::default() }).await {
             Ok(body) => Ok(Reply { method, body }),
             Err(error) => Err(CallError::of_router(method, error)),
         }
+    }
+
+    /// Forwards a request that a `proconsul-netrpc` server has received, with any method and the body as it is, and returns the encoded
+    /// reply. A repeatable request is sent as by [`read`](Self::read), and any other as by [`write`](Self::write).
+    ///
+    /// ```
+    /// use proconsul_netrpc::Server;
+    /// use proconsul_structs::is_repeatable;
+    ///
+    /// fn gateway(client: proconsul_router::Client) -> Server {
+    ///     let builder = Server::builder().fallback(async move |request| {
+    ///         Ok(client.forward(&request, is_repeatable(request.method(), request.body())).await?)
+    ///     });
+    ///     builder.build()
+    /// }
+    /// ```
+    ///
+    /// The body is not checked against the method's type, and Go's decoder can take the end of a mistyped body for another request. So a
+    /// gateway that restricts its callers must decode each argument, and use `read` or `write`.
+    ///
+    /// # Errors
+    /// The error for the request's caller: the server's error unchanged, or else the text with which a Consul server reports a call that
+    /// it could not forward, so that an agent retries what it may.
+    pub async fn forward(&self, request: &proconsul_netrpc::Request, is_repeatable: bool) -> Result<Bytes, Fault> {
+        let (method, body, extras) = (request.method(), request.body(), CallExtras::forwarded());
+        // Zero would mean no limit.
+        let timeout = request.timeout().map(|left| left.max(Duration::from_nanos(1)));
+        let call = Outgoing { method, body, repeatable: is_repeatable, timeout, ..Outgoing::default() };
+        let sent = self.0.send(call, SendOptions { extras: Some(&extras), ..SendOptions::default() }).await;
+        sent.map_err(|error| match (extras.response_of(&error.cause), &error.cause) {
+            (Some(response), _) => Fault::answer(response.error),
+            (None, Cause::Answered(text) | Cause::Refused(text)) => text.clone().into(),
+            (None, _) => RouteError::from(error).wire_text().into(),
+        })
+    }
+
+    /// Connects to a healthy server on another route of its port, such as gRPC or snapshots. The route's type byte is already sent.
+    ///
+    /// # Errors
+    /// No server can be connected to, or [`ClientBuilder::opened_max`] connections are open.
+    pub async fn open(&self, route: Route) -> Result<Opened, RouteError> {
+        self.0.router.open(Destination::Datacenter(&self.0.datacenter), route).await
     }
 
     /// Replaces the list of servers. Servers that stay keep their health and their connections, and calls in flight finish.
@@ -159,6 +197,17 @@ impl Client {
 }
 
 impl Inner {
+    /// Sends a call with the client's limits, unless it has its own timeout.
+    async fn send(&self, call: Outgoing<'_>, options: SendOptions<'_>) -> Result<Bytes, SendError> {
+        // The codec also reads a list as a struct, so a tuple that begins with a number would pass for `MinQueryIndex`.
+        let is_map = matches!(call.body.first(), Some(0x80..=0x8f | 0xde | 0xdf));
+        let row = MethodRow { blocking: is_map, ..MethodRow::bare("") };
+        let timeout = call.timeout.or_else(|| self.limits.of(&row, call.body)).filter(|limit| !limit.is_zero());
+        let call = Outgoing { waits: waits_for_news(&row, call.body), timeout, ..call };
+        let options = SendOptions { runs_max: Some(RUNS_MAX), ..options };
+        Box::pin(self.router.send(Destination::Datacenter(&self.datacenter), call, options)).await
+    }
+
     fn server(&self, name: String) -> Result<ServerMeta, BuildError> {
         let is_valid = name.rsplit_once(':').is_some_and(|(host, port)| {
             let is_host = name.parse::<SocketAddr>().is_ok() || !host.is_empty() && !host.contains([':', '/', ' ']);

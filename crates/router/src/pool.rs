@@ -32,7 +32,7 @@ pub use gateways::{Gateways, dial_through, dial_through_from};
 pub use opened::Opened;
 pub use options::{
     CLIENT_IDLE_MAX, CLIENT_IDLE_STREAMS_MAX, CONNECT_TIMEOUT, DATACENTER_CALLS_MAX, DATACENTER_CONNECTIONS_MAX,
-    DIAL_PATIENCE, PoolOptions, REAP_INTERVAL, SERVER_IDLE_MAX,
+    DATACENTER_OPENED_MAX, DIAL_PATIENCE, PoolOptions, REAP_INTERVAL, SERVER_IDLE_MAX,
 };
 use parking_lot::Mutex;
 use proconsul_mux::{
@@ -182,7 +182,7 @@ impl Pool {
         progress: &dyn Progress,
     ) -> Result<Bytes, Cause> {
         let (_place, _) = self.0.enter(to, false)?;
-        let io = self.open(to, Route::RpcInsecure).await?;
+        let io = self.open_for_calls(to, Route::RpcInsecure).await?;
         progress.sending(None)?;
         call_alone(io, call).await
     }
@@ -211,9 +211,19 @@ impl Pool {
     /// Connects to a server on a route of its port, for something else than calls.
     ///
     /// # Errors
-    /// [`Cause::Dial`], or [`Cause::TooManyConnections`].
+    /// [`Cause::Dial`], or [`Cause::TooManyConnections`] beyond [`PoolOptions::opened_max`].
     pub async fn open(&self, to: &Arc<Peer>, route: Route) -> Result<Opened, Cause> {
+        let place = self.0.table.lock().opened(&to.datacenter, &self.0.options)?;
+        self.open_in(place, to, route).await
+    }
+
+    /// As [`open`](Self::open), for the router's own calls. The connection counts among the sessions.
+    pub(crate) async fn open_for_calls(&self, to: &Arc<Peer>, route: Route) -> Result<Opened, Cause> {
         let place = self.0.table.lock().connection(&to.datacenter, &self.0.options)?;
+        self.open_in(place, to, route).await
+    }
+
+    async fn open_in(&self, place: OwnedSemaphorePermit, to: &Arc<Peer>, route: Route) -> Result<Opened, Cause> {
         let io = self.0.within(to, self.0.connect.open(to, route)).await?;
         Ok(Opened { server: Arc::clone(to), io, _place: place })
     }

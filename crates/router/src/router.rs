@@ -254,7 +254,7 @@ impl Router {
     }
 
     /// Begins a call that keeps its own stream. Each run of `begin` is an attempt that counts as sent, and gets the time that is left.
-    /// The caller reports the stream's end to the [`OpenCall`].
+    /// `method` is the name in `call`, for the reports that outlive it. The caller reports the stream's end to the [`OpenCall`].
     ///
     /// # Errors
     /// [`SendError`].
@@ -262,11 +262,12 @@ impl Router {
     pub async fn open_stream<T: Send, F: Future<Output = Result<T, Cause>> + Send>(
         &self,
         to: Destination<'_>,
+        method: &'static str,
         call: Outgoing<'_>,
         options: SendOptions<'_>,
         begin: impl Fn(RpcStream, Option<Duration>) -> F + Sync,
     ) -> Result<(T, Option<OpenCall>), SendError> {
-        let exchange = OpenStream { router: &self.0, method: call.method, begin };
+        let exchange = OpenStream { router: &self.0, method, begin };
         RoutedCall::new(&self.0, &self.0.policy, to, &call, &options).run(&exchange).await
     }
 

@@ -34,7 +34,8 @@ impl Default for ClientBuilder {
             connect_timeout: None,
             balance: None,
             policy: Policy::CONSUL_NAMED,
-            limits: TimeLimits::default(),
+            // Only the servers know their `max_query_time`, and they reply by then in any case.
+            limits: TimeLimits { max_query_time: Duration::MAX, ..TimeLimits::default() },
             options: RouterOptions::default(),
         }
     }
@@ -98,7 +99,7 @@ impl ClientBuilder {
         Self { own_dialler: Some(ConnectByName::new(dialler)), ..self }
     }
 
-    /// Limits the time of a call, with all its attempts. The default is 60 s, and zero means no limit. A read with a
+    /// Limits the time of a call, with all its attempts. The default is 60 s, and zero means no limit. A request with a
     /// `MinQueryIndex` is a blocking query, and gets its `MaxQueryTime` and a margin instead.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.limits.call_timeout = timeout;
@@ -130,6 +131,12 @@ impl ClientBuilder {
     /// With [`Policy::SERVICE`], no error text causes a retry.
     pub fn policy(self, policy: Policy) -> Self {
         Self { policy, ..self }
+    }
+
+    /// Limits the connections from [`Client::open`] that are open at once. The default is 128. Calls have connections of their own.
+    pub fn opened_max(mut self, connections: usize) -> Self {
+        self.options.pool.opened_max = connections;
+        self
     }
 
     /// Names the list of servers in logs, in metrics and in [`Client::router`]. The default is `dc1`. The name is never sent.

@@ -153,7 +153,7 @@ impl Connections {
         let this = Arc::clone(self);
         proconsul_budget::standby::spawn(async move {
             let (began, limit) = (now(), this.settings.connect_timeout);
-            let result = match timeout(limit, this.pool.open(&this.peer, Route::InternalGrpc)).await {
+            let result = match timeout(limit, this.pool.open_for_calls(&this.peer, Route::InternalGrpc)).await {
                 Ok(Ok(io)) => {
                     let left = limit.saturating_sub(now() - began);
                     let started =

@@ -76,8 +76,8 @@ pub struct Call<'a> {
 /// Additions to the header of one call's requests, and the body of its error, for which a [`Cause`] has no room.
 #[derive(Debug)]
 pub struct CallExtras<'a> {
-    /// Takes the place of the call's body.
-    payloads: &'a dyn Payloads,
+    /// Takes the place of the call's body. `None`: the call forwards another caller's body.
+    payloads: Option<&'a dyn Payloads>,
     /// Takes the place of the session's token.
     pub(crate) token: Option<&'a Arc<Secret>>,
     pub(crate) metadata: &'a Metadata,
@@ -89,7 +89,16 @@ impl<'a> CallExtras<'a> {
     /// Returns the extras of a call that has had no response yet.
     #[inline]
     pub fn new(payloads: &'a dyn Payloads, token: Option<&'a Arc<Secret>>, metadata: &'a Metadata) -> Self {
-        Self { payloads, token, metadata, failed: Mutex::new(None) }
+        Self { payloads: Some(payloads), token, metadata, failed: Mutex::new(None) }
+    }
+
+    /// Returns the extras of a call whose body is another caller's, and has not been checked against the method's type.
+    pub(crate) fn forwarded() -> Self {
+        Self { payloads: None, token: None, metadata: Metadata::NONE, failed: Mutex::new(None) }
+    }
+
+    pub(super) fn is_forwarded(&self) -> bool {
+        self.payloads.is_none()
     }
 
     /// Returns the request for a server that has, or has not, agreed on the compact form of values.
@@ -97,10 +106,11 @@ impl<'a> CallExtras<'a> {
     /// # Errors
     /// [`Cause::Refused`]: this server cannot be sent the argument.
     #[inline]
-    pub fn request(&self, method: &'a str, is_compact: bool) -> Result<RequestParts<'a>, Cause> {
-        let payload = self.payloads.payload(is_compact).map_err(|why| Cause::Refused(WireText::other(why)))?;
+    pub fn request(&self, method: &'a str, body: &'a [u8], is_compact: bool) -> Result<RequestParts<'a>, Cause> {
+        let Some(payloads) = self.payloads else { return Ok(RequestParts::new(method, RequestBody::Plain(body))) };
+        let payload = payloads.payload(is_compact).map_err(|why| Cause::Refused(WireText::other(why)))?;
         let mut request = RequestParts::new(method, RequestBody::Payload(payload));
-        request.continuation = self.payloads.continuation(is_compact);
+        request.continuation = payloads.continuation(is_compact);
         request.token = self.token;
         request.metadata = self.metadata;
         request.passes_baggage = true;
@@ -129,7 +139,12 @@ impl<'a> CallExtras<'a> {
 
     /// Returns the body of the response that `cause` stands for.
     pub fn body_of(&self, cause: &Cause) -> Option<Bytes> {
-        let Responded { error, body, .. } = self.failed.lock().take()?;
-        matches!(cause, Cause::Answered(text) if error.to_str_lossy() == text.as_str()).then_some(body)
+        self.response_of(cause).map(|response| response.body)
+    }
+
+    /// Returns the response that `cause` stands for. Its error has the server's own bytes, which need not be UTF-8.
+    pub(crate) fn response_of(&self, cause: &Cause) -> Option<Responded> {
+        let response = self.failed.lock().take()?;
+        matches!(cause, Cause::Answered(text) if response.error.to_str_lossy() == text.as_str()).then_some(response)
     }
 }

@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{Io, Peer};
 
-/// A connection on a route of a server's port. It counts among its datacenter's connections until it is dropped.
+/// A connection on a route of a server's port. It counts towards its datacenter's limit until it is dropped.
 pub struct Opened {
     /// The server.
     pub server: Arc<Peer>,

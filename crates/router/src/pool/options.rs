@@ -19,9 +19,13 @@ pub const DIAL_PATIENCE: Duration = Duration::from_millis(900);
 /// Number of calls to one datacenter that are in progress at once. One more is refused.
 pub const DATACENTER_CALLS_MAX: usize = 65_536;
 
-/// Number of connections to one datacenter, those included that only finish their last calls. One more takes the place of an idle
+/// Number of connections for calls to one datacenter, including those that only finish their last calls. One more takes the place of an idle
 /// session, or is refused.
 pub const DATACENTER_CONNECTIONS_MAX: usize = 128;
+
+/// Number of connections to one datacenter that [`Router::open`](crate::Router::open) has handed out. One more is refused. They do
+/// not count towards [`DATACENTER_CONNECTIONS_MAX`], so calls always have room for a session.
+pub const DATACENTER_OPENED_MAX: usize = 128;
 
 /// Time between two looks for idle sessions.
 pub const REAP_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,6 +43,8 @@ pub struct PoolOptions {
     pub calls_max: usize,
     /// See [`DATACENTER_CONNECTIONS_MAX`].
     pub connections_max: usize,
+    /// See [`DATACENTER_OPENED_MAX`].
+    pub opened_max: usize,
 }
 
 impl Default for PoolOptions {
@@ -49,6 +55,7 @@ impl Default for PoolOptions {
             dial_patience: DIAL_PATIENCE,
             calls_max: DATACENTER_CALLS_MAX,
             connections_max: DATACENTER_CONNECTIONS_MAX,
+            opened_max: DATACENTER_OPENED_MAX,
         }
     }
 }

@@ -228,7 +228,7 @@ impl RpcSession {
 
     async fn send(&self, call: Call<'_>, extras: Option<&CallExtras<'_>>) -> Result<Bytes, Cause> {
         let mut request = match extras {
-            Some(extras) => extras.request(call.method, self.is_compact())?,
+            Some(extras) => extras.request(call.method, call.body, self.is_compact())?,
             None => RequestParts::new(call.method, RequestBody::Plain(call.body)),
         };
         (request.timeout, request.caller) = (call.timeout, call.caller);
@@ -242,7 +242,9 @@ impl RpcSession {
         }
         match client.send(&request).await {
             Ok(response) if response.error.is_empty() => {
-                progress.keep(self.idle_streams_max);
+                // Go's decoder can take the end of a mistyped body for the next request, which would be another caller's.
+                let is_forwarded = extras.is_some_and(CallExtras::is_forwarded);
+                progress.keep(if is_forwarded { 0 } else { self.idle_streams_max });
                 Ok(response.body)
             }
             Ok(response) => {

@@ -66,6 +66,7 @@ struct Share {
     /// Each call holds a clone. Clones are made under the table's lock, so their number cannot pass the limit.
     calls: Arc<()>,
     connections: Arc<Semaphore>,
+    opened: Arc<Semaphore>,
 }
 
 /// State of one server: its session, and the dial in progress.
@@ -90,10 +91,8 @@ pub(super) struct Table {
 
 impl Share {
     fn new(options: &PoolOptions) -> Self {
-        Self {
-            calls: Arc::default(),
-            connections: Arc::new(Semaphore::new(options.connections_max.min(Semaphore::MAX_PERMITS))),
-        }
+        let places = |max: usize| Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)));
+        Self { calls: Arc::default(), connections: places(options.connections_max), opened: places(options.opened_max) }
     }
 
     fn enter(&self, calls_max: usize) -> Result<Arc<()>, Cause> {
@@ -104,7 +103,8 @@ impl Share {
     }
 
     fn is_unused(&self) -> bool {
-        Arc::strong_count(&self.calls) == 1 && Arc::strong_count(&self.connections) == 1
+        Arc::strong_count(&self.calls) == 1
+            && [&self.connections, &self.opened].iter().all(|it| Arc::strong_count(it) == 1)
     }
 }
 
@@ -200,6 +200,16 @@ impl Table {
             drop(longest.retire());
         }
         connections.try_acquire_owned().map_err(|_| Cause::TooManyConnections(options.connections_max))
+    }
+
+    /// Takes a place among the connections that are handed out to callers.
+    pub(super) fn opened(
+        &mut self,
+        datacenter: &Arc<str>,
+        options: &PoolOptions,
+    ) -> Result<OwnedSemaphorePermit, Cause> {
+        let opened = Arc::clone(&self.share(datacenter, options)?.opened);
+        opened.try_acquire_owned().map_err(|_| Cause::TooManyConnections(options.opened_max))
     }
 
     /// Notes that a server is dialled. Returns whether it has to prove that it answers.

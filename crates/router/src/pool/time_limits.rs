@@ -58,7 +58,7 @@ impl TimeLimits {
             Some(WaitOptions { min_query_index: 1.., max_query_time }) => {
                 let asked = u64::try_from(max_query_time).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos);
                 let wait = asked.unwrap_or(self.default_query_time).min(self.max_query_time);
-                Some(wait + wait / JITTER_PART + self.hold)
+                Some((wait + wait / JITTER_PART).saturating_add(self.hold))
             }
             _ => Some(self.call_timeout).filter(|limit| !limit.is_zero()),
         }

@@ -28,7 +28,7 @@ pub enum Destination<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Outgoing<'a> {
     /// The method, for example `KVS.Get`.
-    pub method: &'static str,
+    pub method: &'a str,
     /// The request, one msgpack value.
     pub body: &'a [u8],
     /// The call changes nothing: any server may answer it, and it may be made again after a failure.

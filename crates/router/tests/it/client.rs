@@ -12,8 +12,8 @@ use std::{
 use futures_util::future::{BoxFuture, join_all};
 use proconsul_netrpc::Server;
 use proconsul_router::{
-    Area, Balance, BuildError, Cause, Client, ClientBuilder, DialError, Dialler, Io, Policy, Request, Route, RpcMethod,
-    Transport,
+    Area, Balance, BuildError, Cause, Client, ClientBuilder, Destination, DialError, Dialler, Io, Policy, Request,
+    Route, RouteError, RpcMethod, Transport,
 };
 use serde::de::IgnoredAny;
 use tokio::{
@@ -47,6 +47,10 @@ async fn serve(name: String, calls: Arc<AtomicUsize>, io: impl Io + 'static) {
                 sleep(20 * SEC).await;
                 Ok(true)
             }
+        })
+        .method("Test.Wait", async |_, query: BTreeMap<String, u64>| {
+            sleep(Duration::from_nanos(query["MaxQueryTime"])).await;
+            Ok(true)
         })
         .build();
     let _end = server.serve_session(io, std::net::SocketAddr::from(([127, 0, 0, 1], 1))).await;
@@ -357,11 +361,65 @@ async fn a_write_that_consul_or_nomad_could_not_forward_is_retried() {
     for (error, is_retried) in [
         ("rpc error getting client: failed to get conn: dial tcp 127.0.0.1:1: connect: connection refused", true),
         ("rpc error: failed to get conn: dial tcp 127.0.0.1:1: connect: connection refused", true),
+        ("rpc error getting client: failed to start stream: session shutdown", true),
+        ("rpc error: failed to start stream: session shutdown", true),
         ("rpc error: EOF", false),
     ] {
         let client = builder(&["a"]).build().unwrap();
         assert_eq!(client.write::<bool>("Test.Elect", error).await.is_ok(), is_retried, "{error}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_that_consul_or_nomad_has_forwarded_keeps_its_meaning_at_any_number_of_hops() {
+    for (original, is_unapplied) in [
+        ("No cluster leader", true),
+        ("Not ready to serve consistent reads", true),
+        ("apply failed: leadership transfer in progress", true),
+        ("EOF", false),
+        ("job \"x\" not found: No cluster leader", false),
+    ] {
+        for (prefix, hops) in ["rpc error making call: ", "rpc error: "].into_iter().flat_map(|it| [(it, 1), (it, 3)]) {
+            let error = prefix.repeat(hops) + original;
+            let write =
+                async |builder: ClientBuilder| builder.build().unwrap().write::<bool>("Test.Elect", &error).await;
+            assert_eq!(write(builder(&["a"])).await.is_ok(), is_unapplied, "{error}");
+            let failure = write(builder(&["a"]).retry_for(Duration::ZERO)).await.unwrap_err();
+            assert_eq!(failure.may_have_run(), !is_unapplied, "{error}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocking_query_gets_the_time_that_it_asks_for() {
+    let query = |wait: i64| BTreeMap::from([("MinQueryIndex", 7), ("MaxQueryTime", wait)]);
+    let client = builder(&["a"]).build().unwrap();
+    let twenty_minutes = 1_200_000_000_000;
+    assert!(client.read::<bool>("Test.Wait", &query(twenty_minutes)).await.unwrap());
+    assert!(client.write::<bool>("Test.Wait", &query(twenty_minutes)).await.unwrap());
+    assert!(client.read::<bool>("Test.Slow", &query(i64::MAX)).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn opened_connections_leave_room_for_calls() {
+    let client = builder(&["a"]).build().unwrap();
+    name(&client).await;
+    let open = || client.router().open(Destination::Datacenter("dc1"), Route::InternalGrpc);
+    let mut opened = Vec::new();
+    let error = loop {
+        match open().await {
+            Ok(connection) => opened.push(connection),
+            Err(error) => break error,
+        }
+    };
+    assert!(matches!(error, RouteError::Call { cause: Cause::TooManyConnections(128), .. }), "{error:?}");
+    assert_eq!((opened.len(), &*name(&client).await), (128, "a"));
+
+    let client = builder(&["a"]).opened_max(1).build().unwrap();
+    let only = client.open(Route::Snapshot).await.unwrap();
+    client.open(Route::Snapshot).await.unwrap_err();
+    drop(only);
+    client.open(Route::Snapshot).await.unwrap();
 }
 
 /// Servers in memory, whose handshake takes this long.

@@ -7,6 +7,8 @@ mod calls; // calls over TCP, and their metrics
 mod client; // the typed client, and its example
 mod directory; // the choice of a server
 #[cfg(feature = "tokio")]
+mod forward; // requests of other callers
+#[cfg(feature = "tokio")]
 mod leaving; // servers that leave
 #[cfg(feature = "tokio")]
 mod pool; // the pool of sessions

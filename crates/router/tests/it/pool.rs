@@ -196,10 +196,11 @@ async fn each_datacenter_has_its_own_share_of_connections() {
     let known: Vec<_> =
         pool.sessions().into_iter().map(|session| (session.server.name.to_string(), session.calls)).collect();
     assert_eq!(known, [("dc1-2".to_owned(), 1), ("dc1-3".to_owned(), 0)]);
-    let raft = pool.open(&two, Route::Snapshot).await.expect("it takes the place of the idle session");
+    let other = begin(&pool, &three).await;
     assert!(matches!(pool.call(&one, READ).await, Err(Cause::TooManyConnections(2))));
     pool.call(&server("dc2", 1), READ).await.expect("another datacenter has places");
-    drop(raft);
+    pool.open(&two, Route::Snapshot).await.expect("opened connections have their own limit");
+    other.await.expect("no panic").expect("an answer");
     pool.call(&one, READ).await.expect("an answer");
     slow.abort();
 }

@@ -184,7 +184,7 @@ impl Servers {
             let to = Destination::Datacenter(&self.datacenter);
             let result = if head.has_streams {
                 let begin = |stream, _| Opened::begin(stream, method, &extras, limits.own_deadline());
-                let opened = Box::pin(self.router.open_stream(to, call, sending, begin)).await;
+                let opened = Box::pin(self.router.open_stream(to, method, call, sending, begin)).await;
                 opened.map(|(opened, call)| Returned::Stream(opened.reporting_to(call)))
             } else {
                 self.router.send(to, call, sending).await.map(Returned::Reply)

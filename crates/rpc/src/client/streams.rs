@@ -53,7 +53,7 @@ impl Opened {
         extras: &CallExtras<'_>,
         deadline: Option<Instant>,
     ) -> Result<Box<Self>, Cause> {
-        let mut request = extras.request(method, stream.is_compact())?;
+        let mut request = extras.request(method, &[], stream.is_compact())?;
         // On the wire, zero is no limit.
         request.timeout =
             deadline.map(|end| end.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
