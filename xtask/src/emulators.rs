@@ -42,7 +42,7 @@ const QEMU: Emulator = Emulator {
     linker: "aarch64-linux-gnu-gcc",
     runner: "qemu-aarch64 -L /usr/aarch64-linux-gnu",
     // The example `plugin` has no harness that could skip it.
-    tests: "--lib --test=it --example=shared_port --example=relay --example=own_rpc_system --example=whole_server \
+    tests: "--lib --test=it --example=shared_port --example=own_rpc_system --example=whole_server \
         --example=balancer --example=failover --example=hello",
     skipped: &[
         COMPILE_ERRORS,

@@ -20,7 +20,6 @@ const FEATURES: &str = "proconsul-rpc/opentelemetry proconsul-rpc/standard-msgpa
 
 /// The examples without TLS, below `crates`.
 const EXAMPLES: &[&str] = &[
-    "netrpc/examples/relay/main.rs",
     "router/examples/three_servers.rs",
     "rpc/examples/balancer.rs",
     "rpc/examples/hello.rs",

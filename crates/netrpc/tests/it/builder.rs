@@ -268,3 +268,17 @@ async fn handlers_and_layers_read_what_their_connection_has_attached() {
     assert_eq!(role(&server).await.unwrap_err().to_string(), "anonymous");
     authorize(Request::new("T.Role", &()).unwrap()).unwrap_err();
 }
+
+#[tokio::test]
+async fn a_relay_forwards_replies_and_errors_unchanged() {
+    let connect = |server: Server| {
+        let (here, there) = duplex(4096);
+        tokio::spawn(server.serve_session(there, SocketAddr::from(([127, 0, 0, 1], 1))));
+        MultiplexedClient::new(here)
+    };
+    let consul = connect(Server::builder().method("Status.Leader", async |_, (): ()| Ok("10.0.0.1:8300")).build());
+    let client = connect(Server::builder().fallback(async move |request| Ok(consul.forward(&request).await?)).build());
+    let error = client.call::<()>("Status.Nope", &()).await.unwrap_err();
+    assert_eq!(error.to_string(), "rpc: can't find method Status.Nope");
+    assert_eq!(client.call::<String>("Status.Leader", &()).await.unwrap(), "10.0.0.1:8300");
+}

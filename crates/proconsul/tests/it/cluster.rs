@@ -11,6 +11,7 @@ mod doctor; // servers that differ, and newer agents
 mod entries; // config and intention commands
 mod explain; // explain chain
 mod faults; // kills, pauses, restarts and the loss of a quorum
+mod gateway; // the router's example in front of the servers
 mod identity; // ids, and starts that must not happen
 mod metrics; // metrics of clusters
 pub(crate) mod migrate; // Consul's data directory, and the way back
