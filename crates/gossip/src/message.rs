@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use proconsul_msgpack::{DecodeError, Decoder, Wire, encode_into};
+use proconsul_msgpack::{DecodeError, Decoder, Wire, decoding_leniently, encode_into};
 use serde::Serialize;
 
 /// Type byte of a message.
@@ -189,7 +189,7 @@ pub(crate) fn append(bytes: &mut Vec<u8>, message: &impl Serialize) {
 
 /// Decodes the structure behind a type byte. Bytes that follow it do not matter, as in Go.
 pub(crate) fn decode<'a, T: serde::Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
-    Decoder::new(bytes).decode()
+    decoding_leniently(|| Decoder::new(bytes).decode())
 }
 
 /// Bytes of an address, as Go has them: 4 or 16.

@@ -2,6 +2,7 @@
 
 mod ext_or_text; // extensions, and text that is not UTF-8
 mod items; // elements of lists and maps
+pub(crate) mod leniency; // the places where a value may change
 pub(crate) mod memory; // limit on the memory of a decoded request
 mod visitors; // the form in which a visitor gets a key or an untyped string
 
@@ -10,12 +11,11 @@ use serde::de::{self, Deserialize, DeserializeSeed, IntoDeserializer, Visitor};
 pub(crate) use self::ext_or_text::EXT_VARIANT;
 use self::ext_or_text::ExtOrText;
 use self::items::{Items, Parts, WithBytes};
-use self::visitors::visit_text_or_bytes;
 
 use crate::carrier::CARRIER;
 use crate::error::{DecodeError, Kind};
 use crate::marker as m;
-use crate::reader::{Reader, kind};
+use crate::reader::{Reader, kind, narrow};
 use crate::rest::VERBATIM;
 use crate::skip::Open;
 use crate::unknown::is_absent;
@@ -73,8 +73,22 @@ impl<'de> Decoder<'de> {
     #[inline]
     pub fn new(bytes: &'de [u8]) -> Self {
         Self {
-            de: Deserializer { r: Reader::new(bytes), depth: 0, expansion: 0, unknown: 0, serde_key_end: usize::MAX },
+            de: Deserializer {
+                r: Reader::new(bytes),
+                depth: 0,
+                expansion: 0,
+                unknown: 0,
+                serde_key_end: usize::MAX,
+                is_in_wire_struct: false,
+            },
         }
+    }
+
+    /// Creates a decoder for bytes that a field of a `Wire` structure holds.
+    pub(crate) fn in_wire_struct(bytes: &'de [u8]) -> Self {
+        let mut decoder = Self::new(bytes);
+        decoder.de.is_in_wire_struct = true;
+        decoder
     }
 
     /// Decodes the next value.
@@ -116,6 +130,7 @@ impl<'de> Decoder<'de> {
         self.de.r.rewind(at);
         self.de.depth = 0;
         self.de.serde_key_end = usize::MAX;
+        self.de.is_in_wire_struct = false;
     }
 
     /// Returns true if the value that was decoded last had an unknown field that is neither nil nor the empty string. Fields in a
@@ -150,6 +165,8 @@ pub(crate) struct Deserializer<'de> {
     unknown: usize,
     /// Position after the last key of a structure that does not use this crate's derive.
     serde_key_end: usize,
+    /// True if the innermost open structure derives `Wire`.
+    is_in_wire_struct: bool,
 }
 
 impl<'de> Deserializer<'de> {
@@ -169,7 +186,11 @@ impl<'de> Deserializer<'de> {
 
     #[inline(never)]
     fn other_int(&mut self, bits: u32) -> Result<i64> {
-        self.scalar()?.map_or(Ok(0), |byte| self.r.int(byte, bits))
+        let Some(byte) = self.scalar()? else { return Ok(0) };
+        match self.above_i64(byte)? {
+            Some(value) => Err(DecodeError::NotSigned(value)),
+            None => self.r.int(byte, bits),
+        }
     }
 
     #[inline]
@@ -180,6 +201,11 @@ impl<'de> Deserializer<'de> {
     #[inline(never)]
     fn other_uint(&mut self, bits: u32) -> Result<u64> {
         self.scalar()?.map_or(Ok(0), |byte| self.r.uint(byte, bits))
+    }
+
+    fn float(&mut self) -> Result<f64> {
+        let Some(byte) = self.scalar()? else { return Ok(0.0) };
+        self.above_i64(byte)?.map_or_else(|| self.r.float(byte), |value| Ok(value as f64))
     }
 
     #[inline]
@@ -224,9 +250,11 @@ impl<'de> Deserializer<'de> {
     #[inline]
     fn within<T>(&mut self, parts: Parts, visit: impl FnOnce(&mut Items<'_, 'de>) -> Result<T>) -> Result<T> {
         self.enter()?;
+        let was_in_wire_struct = self.is_in_wire_struct;
         let mut items = Items { de: self, parts };
         let value = visit(&mut items)?;
         let unread = items.parts;
+        self.is_in_wire_struct = was_in_wire_struct;
         self.leave(unread)?;
         Ok(value)
     }
@@ -269,6 +297,7 @@ impl<'de> Deserializer<'de> {
             None => self.struct_parts()?,
         };
         self.within(Parts { left, keyed, many: !keyed }, |items| {
+            items.de.is_in_wire_struct = leniency::reads_wire_struct::<V>();
             if keyed { visitor.visit_map(items.fields()) } else { visitor.visit_seq(items) }
         })
     }
@@ -302,7 +331,7 @@ impl<'de> Deserializer<'de> {
             Kind::Float => visitor.visit_f64(self.r.float(byte)?),
             Kind::Raw => match (self.r.raw(byte)?, text) {
                 (raw, Text::Exact) if std::str::from_utf8(raw).is_err() => visitor.visit_enum(ExtOrText::Text(raw)),
-                (raw, _) => visit_text_or_bytes(raw, visitor),
+                (raw, _) => self.visit_text_or_bytes(raw, visitor),
             },
             Kind::Bin => visitor.visit_borrowed_bytes(self.r.bytes(byte)?),
             Kind::List => {
@@ -361,7 +390,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     }
 
     fn deserialize_i128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        // The unsigned 64 bit form would wrap in `int`, as it does in Go.
+        // The unsigned 64 bit form may not fit what `int` returns.
         if self.r.peek()? == m::U64 { visitor.visit_u64(self.uint(64)?) } else { visitor.visit_i64(self.int(64)?) }
     }
 
@@ -375,13 +404,11 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     }
 
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let value = self.scalar()?.map_or(Ok(0.0), |byte| self.r.float32(byte))?;
-        visitor.visit_f32(value)
+        visitor.visit_f32(narrow(self.float()?)?)
     }
 
     fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let value = self.scalar()?.map_or(Ok(0.0), |byte| self.r.float(byte))?;
-        visitor.visit_f64(value)
+        visitor.visit_f64(self.float()?)
     }
 
     fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -390,7 +417,8 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
 
     #[inline]
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        visit_string(self.string()?, visitor)
+        let raw = self.string()?;
+        self.visit_string(raw, visitor)
     }
 
     #[inline]
@@ -498,8 +526,11 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     ) -> Result<V::Value> {
         let byte = self.r.peek()?;
         if kind(byte) != Some(Kind::Map) {
-            let name = String::from_utf8_lossy(self.string()?);
-            return visitor.visit_enum(name.as_ref().into_deserializer());
+            let raw = self.string()?;
+            return match std::str::from_utf8(raw) {
+                Ok(name) => visitor.visit_enum(name.into_deserializer()),
+                Err(_) => visitor.visit_enum(self.replace_invalid_utf8(raw)?.into_deserializer()),
+            };
         }
         self.r.byte()?;
         let len = self.r.map_len(byte)?;
@@ -522,15 +553,6 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
         self.unknown += usize::from(!is_absent(self.r.peek()?));
         self.skip_unknown()?;
         visitor.visit_unit()
-    }
-}
-
-/// Passes a string to a visitor. Go strings may contain any bytes; invalid UTF-8 is replaced, not refused.
-#[inline]
-fn visit_string<'de, V: Visitor<'de>>(raw: &'de [u8], visitor: V) -> Result<V::Value> {
-    match std::str::from_utf8(raw) {
-        Ok(text) => visitor.visit_borrowed_str(text),
-        Err(_) => visitor.visit_string(String::from_utf8_lossy(raw).into_owned()),
     }
 }
 

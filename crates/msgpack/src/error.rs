@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
+use serde::de::{Expected, Unexpected};
+
 use crate::{reader::kind, text};
 
 /// Kind of value that a descriptor byte announces, in the codec's own numbering (peers see the number in two of its texts).
@@ -114,6 +116,12 @@ pub enum DecodeError {
     /// The request would take more than [`crate::REQUEST_MEMORY_BYTES_MAX`] of memory.
     #[error("the request has too many elements (REQUEST_MEMORY_BYTES_MAX): split it into smaller requests")]
     TooLarge,
+    /// The string is not UTF-8, where text is wanted. A Go string may hold any bytes.
+    #[error("a string is not valid UTF-8: decode it as `GoStr` or `Bytes`, which keep any bytes")]
+    NotUtf8,
+    /// The number is above `i64::MAX`, where a signed integer is wanted.
+    #[error("{0} does not fit a signed integer: decode it as `u64`")]
+    NotSigned(u64),
 }
 
 impl DecodeError {
@@ -126,11 +134,37 @@ impl DecodeError {
     pub fn is_incomplete(&self) -> bool {
         matches!(self, Self::Eof | Self::UnexpectedEof)
     }
+
+    /// Returns the error for a value that a visitor has refused: the one that names the type to use, or else serde's text.
+    fn refused(what: &str, found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        let expected = expected.to_string();
+        match (found, expected.as_str()) {
+            (Unexpected::Bytes(bytes), "a string" | "a borrowed string" | "any valid JSON value")
+                if std::str::from_utf8(bytes).is_err() =>
+            {
+                Self::NotUtf8
+            }
+            (Unexpected::Unsigned(value), "i8" | "i16" | "i32" | "i64" | "isize") if i64::try_from(value).is_err() => {
+                Self::NotSigned(value)
+            }
+            _ => Self::Custom(format!("invalid {what}: {found}, expected {expected}").into()),
+        }
+    }
 }
 
 impl serde::de::Error for DecodeError {
     fn custom<T: Display>(msg: T) -> Self {
         Self::Custom(msg.to_string().into())
+    }
+
+    // Serde's visitors report these two for a value that was buffered, as under `flatten`.
+
+    fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        Self::refused("type", found, expected)
+    }
+
+    fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        Self::refused("value", found, expected)
     }
 }
 

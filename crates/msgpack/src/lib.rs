@@ -31,6 +31,7 @@ mod value; // values of any type
 extern crate self as proconsul_msgpack;
 
 pub use carrier::{Carrier, same_unknown_fields};
+pub use de::leniency::decoding_leniently;
 pub use de::memory::{REQUEST_MEMORY_BYTES_MAX, decoding_message, decoding_request, decoding_within, expanding_up_to};
 pub use de::{DEPTH_MAX, Decoder, EXPANSION_BYTES_MAX, EXPANSION_FREE, RAW_VALUE, from_slice};
 pub use error::{DecodeError, EncodeError, Kind};

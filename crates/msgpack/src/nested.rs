@@ -57,7 +57,7 @@ impl<'de, T: DeserializeOwned + Default> Visitor<'de> for Nested<T> {
     }
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<T, E> {
-        crate::Decoder::new(bytes).decode().map_err(|e| E::custom(e.wire_text()))
+        crate::Decoder::in_wire_struct(bytes).decode().map_err(|e| E::custom(e.wire_text()))
     }
 
     fn visit_none<E>(self) -> Result<T, E> {

@@ -160,15 +160,6 @@ impl<'de> Reader<'de> {
         })
     }
 
-    /// Reads a float that must fit 32 bits. Infinities do.
-    pub(crate) fn float32(&mut self, byte: u8) -> Result<f32> {
-        let value = self.float(byte)?;
-        if value.is_finite() && value.abs() > f64::from(f32::MAX) {
-            return Err(DecodeError::FloatOverflow(value.abs()));
-        }
-        Ok(value as f32)
-    }
-
     #[inline]
     pub(crate) fn bool(&mut self, byte: u8) -> Result<bool> {
         match byte {
@@ -278,6 +269,14 @@ impl<'de> Reader<'de> {
         let tag = self.byte()?;
         Ok((tag, if len == 0 { &[] } else { self.take(len)? }))
     }
+}
+
+/// Converts a float that must fit 32 bits. Infinities do.
+pub(crate) fn narrow(value: f64) -> Result<f32> {
+    if value.is_finite() && value.abs() > f64::from(f32::MAX) {
+        return Err(DecodeError::FloatOverflow(value.abs()));
+    }
+    Ok(value as f32)
 }
 
 /// Returns the kind that `byte` announces, or `None` for the one byte that begins no value.

@@ -59,7 +59,9 @@ pub(crate) fn of(error: &DecodeError) -> Cow<'_, str> {
             format!("codec.decoder: cannot expand go array from {len} to stream length: {claimed}")
         }
         // Errors of this crate only: Go has no such bounds and checks.
-        TooDeep | TooSparse | TooLarge | Trailing(_) | Time(TimeError::Text) => format!("codec.decoder: {error}"),
+        TooDeep | TooSparse | TooLarge | NotUtf8 | NotSigned(_) | Trailing(_) | Time(TimeError::Text) => {
+            format!("codec.decoder: {error}")
+        }
     })
 }
 

@@ -59,7 +59,8 @@ fn typed<T: serde::de::DeserializeOwned>(value: &Value) -> Option<T> {
     if matches!(value, Value::Nil) {
         return None;
     }
-    proconsul_msgpack::from_slice(&proconsul_msgpack::to_vec(value).ok()?).ok()
+    let encoded = proconsul_msgpack::to_vec(value).ok()?;
+    proconsul_msgpack::decoding_leniently(|| proconsul_msgpack::from_slice(&encoded)).ok()
 }
 
 /// Length of a W3C `traceparent` in version 0.

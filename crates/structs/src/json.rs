@@ -29,7 +29,7 @@ mod sequence; // config entries in the messages that carry them
 mod write; // the wire to JSON
 mod zero; // zero values, for fields that are left out
 
-use proconsul_msgpack::{DecodeError, Decoder, Shape, Shaped, from_slice, to_vec};
+use proconsul_msgpack::{DecodeError, Decoder, Shape, Shaped, decoding_leniently, from_slice, to_vec};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{self, DeserializeOwned},
@@ -117,7 +117,7 @@ impl Json<'_> {
     /// # Errors
     /// As [`Json::from_wire`].
     pub fn from_next(&self, shape: Shape, decoder: &mut Decoder<'_>) -> Result<Value, DecodeError> {
-        decoder.decode_seed(write::Seed { json: self, shape, word: None })
+        decoding_leniently(|| decoder.decode_seed(write::Seed { json: self, shape, word: None }))
     }
 }
 

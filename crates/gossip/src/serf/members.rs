@@ -2,7 +2,7 @@
 use std::{sync::Arc, time::Instant};
 
 pub use proconsul_members::{Member, Status, Tags};
-use proconsul_msgpack::{encode_into, from_slice};
+use proconsul_msgpack::{decoding_leniently, encode_into, from_slice};
 
 use crate::node::{META_BYTES_MAX, Node};
 
@@ -36,7 +36,7 @@ pub fn encode_tags(tags: &Tags) -> Vec<u8> {
 /// Reads the tags of a member. Metadata of old members is their role.
 pub(super) fn decode_tags(meta: &[u8]) -> Tags {
     match meta.split_first() {
-        Some((&TAGS, tags)) => from_slice(tags).unwrap_or_default(),
+        Some((&TAGS, tags)) => decoding_leniently(|| from_slice(tags)).unwrap_or_default(),
         _ => Tags::from([("role".to_owned(), String::from_utf8_lossy(meta).into_owned())]),
     }
 }
@@ -72,5 +72,11 @@ mod tests {
         assert_eq!(encode_tags(&tags), b"\xff\x82\xa2dc\xa3dc1\xa4role\xa6consul");
         assert_eq!(decode_tags(b"web"), Tags::from([("role".into(), "web".into())]));
         assert_eq!(decode_tags(b"\xff\xc1"), Tags::new());
+    }
+
+    #[test]
+    fn a_tag_that_is_not_utf8_does_not_cost_a_member_its_other_tags() {
+        let tags = decode_tags(b"\xff\x82\xa2dc\xa3dc1\xa4site\xa1\xfc");
+        assert_eq!(tags, Tags::from([("dc".into(), "dc1".into()), ("site".into(), "\u{fffd}".into())]));
     }
 }

@@ -8,12 +8,14 @@ use std::mem::needs_drop;
 
 use serde::de::Visitor;
 
-use super::{Deserializer, Result, Text, visit_string};
+use super::{Deserializer, Result, Text};
 
 impl<'de> Deserializer<'de> {
     /// Reads a key for a visitor without state: one that serde derives, or one that a user wrote. This crate's visitors have state.
     #[inline]
     pub(super) fn serde_key<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
+        // Serde reads a structure with a flattened field as a map, and an enum's content follows its key.
+        self.is_in_wire_struct = false;
         // A structure with a flattened field keeps the key for that field, which may be a map with keys of any type.
         if needs_drop::<V::Value>() {
             return self.any(visitor, Text::OrBytes);
@@ -24,7 +26,7 @@ impl<'de> Deserializer<'de> {
         if type_name::<V>().ends_with("__FieldVisitor") {
             visitor.visit_borrowed_bytes(key)
         } else {
-            visit_text_or_bytes(key, visitor)
+            self.visit_text_or_bytes(key, visitor)
         }
     }
 
@@ -32,15 +34,15 @@ impl<'de> Deserializer<'de> {
     pub(super) fn skip_unknown(&mut self) -> Result<()> {
         if self.serde_key_end == self.r.at() { self.r.skip_with_any_keys() } else { self.r.skip_value() }
     }
-}
 
-/// Passes a raw value as text if it is UTF-8, and otherwise as bytes. Serde buffers the content of flattened fields and of enums
-/// with an inner tag or none before it knows their types, so replacing invalid UTF-8 would corrupt their byte strings.
-pub(super) fn visit_text_or_bytes<'de, V: Visitor<'de>>(raw: &'de [u8], visitor: V) -> Result<V::Value> {
-    match std::str::from_utf8(raw) {
-        Ok(text) => visitor.visit_borrowed_str(text),
-        // JSON has no byte strings.
-        Err(_) if type_name::<V::Value>().starts_with("serde_json::") => visit_string(raw, visitor),
-        Err(_) => visitor.visit_borrowed_bytes(raw),
+    /// Passes a raw value as text if it is UTF-8, and otherwise as bytes. Serde buffers the content of flattened fields and of enums
+    /// with an inner tag or none before it knows their types, so it must get the bytes of their byte strings.
+    pub(super) fn visit_text_or_bytes<V: Visitor<'de>>(&self, raw: &'de [u8], visitor: V) -> Result<V::Value> {
+        match std::str::from_utf8(raw) {
+            Ok(text) => visitor.visit_borrowed_str(text),
+            // JSON has no byte strings.
+            Err(_) if type_name::<V::Value>().starts_with("serde_json::") => self.visit_string(raw, visitor),
+            Err(_) => visitor.visit_borrowed_bytes(raw),
+        }
     }
 }

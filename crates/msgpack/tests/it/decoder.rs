@@ -67,7 +67,6 @@ fn integers_come_in_every_form() {
         check(hex, -5i16);
         check(hex, -5.0f64);
     }
-    check("cfffffffffffffffff", -1i64); // wraps
     check("cfffffffffffffffff", u64::MAX);
     check("d0e0", -32i32);
     check("ff", -1i8);
@@ -103,7 +102,6 @@ fn strings_come_from_the_raw_families_only() {
     check("c0", String::new());
     check("c0", GoStr::EMPTY);
     check("a2ff78", GoStr::from(&b"\xffx"[..]));
-    check("a2ff78", "\u{fffd}x".to_owned());
     // A negative small integer has a string's bits: a string of 64 to 95 bytes, as Go takes it.
     let mut long = vec![0xff];
     long.extend([b'x'; 0x5f]);

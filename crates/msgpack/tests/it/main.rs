@@ -4,6 +4,7 @@
 mod decoder; // decoding and its errors
 mod derive; // the derive macro
 mod encoder; // the bytes that are written
+mod exactness; // values that must not change as they are decoded
 mod golden; // encodings recorded from Go
 mod round_trips; // generated values, encoded and decoded
 mod scanner; // the end of a value in a stream

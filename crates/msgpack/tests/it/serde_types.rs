@@ -351,11 +351,6 @@ fn a_small_negative_key_takes_two_bytes() {
 }
 
 #[test]
-fn a_json_value_replaces_invalid_utf8() {
-    assert_eq!(from_slice(b"\x91\xa2\xffx"), Ok(json!(["\u{fffd}x"])));
-}
-
-#[test]
 fn an_unknown_field_that_is_cut_short_is_incomplete() {
     let bytes = b"\x82\xa2id\x07\xa1x\x81\xff\xa2ab";
     assert_eq!(from_slice(bytes), Ok(OnlyId { id: 7 }));

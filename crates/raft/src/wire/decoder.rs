@@ -1,6 +1,6 @@
 //! Messages out of a byte stream.
 use bytes::{Buf, Bytes, BytesMut};
-use proconsul_msgpack::{DecodeError, Scan, Scanner, from_slice};
+use proconsul_msgpack::{DecodeError, Scan, Scanner, decoding_leniently, from_slice};
 use serde::de::DeserializeOwned;
 
 use super::{APPEND_ENTRIES, INSTALL_SNAPSHOT, REQUEST_PRE_VOTE, REQUEST_VOTE, Request, TIMEOUT_NOW};
@@ -85,7 +85,7 @@ impl Decoder {
             return Ok(None);
         }
         let end = skip + std::mem::take(&mut self.scanned);
-        let value = from_slice(&self.buffer[skip..end])?;
+        let value = decoding_leniently(|| from_slice(&self.buffer[skip..end]))?;
         self.buffer.advance(end);
         Ok(Some(value))
     }

@@ -7,7 +7,9 @@
 
 use std::{fmt, marker::PhantomData};
 
-use proconsul_msgpack::{GoStr, Rest, Shape, Shaped, StructShape, Value, Verbatim, Wire, from_slice, to_vec};
+use proconsul_msgpack::{
+    GoStr, Rest, Shape, Shaped, StructShape, Value, Verbatim, Wire, decoding_leniently, from_slice, to_vec,
+};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -63,7 +65,8 @@ pub struct Key<T>(&'static str, PhantomData<fn() -> T>);
 impl<T: Serialize + DeserializeOwned> Key<T> {
     /// Returns the field's value; `None` if it is missing, nil or of another type.
     pub fn get(&self, rest: &Rest) -> Option<T> {
-        from_slice::<Option<T>>(rest.get(self.0.as_bytes())?.as_bytes()).ok().flatten()
+        let value = rest.get(self.0.as_bytes())?.as_bytes();
+        decoding_leniently(|| from_slice::<Option<T>>(value)).ok().flatten()
     }
 
     /// Sets the field, or removes it.
@@ -76,7 +79,7 @@ impl<T: Serialize + DeserializeOwned> Key<T> {
 }
 
 fn accepts<T: DeserializeOwned>(value: &[u8]) -> bool {
-    from_slice::<Option<T>>(value).is_ok()
+    decoding_leniently(|| from_slice::<Option<T>>(value)).is_ok()
 }
 
 /// `as` precedes the shape of a field that is no pointer in Go, so that its zero value means that it is not set.

@@ -129,7 +129,11 @@ impl Cluster {
 
 /// Calls a method without TLS. The error is the server's text.
 pub(crate) async fn call(server: &Server, method: &str, request: Value) -> Result<Value, String> {
-    promptly(method, single(server, &Via::Plain).await.call(method, &request)).await.map_err(|error| error.to_string())
+    let body = proconsul_msgpack::to_vec(&request).unwrap();
+    let reply = promptly(method, single(server, &Via::Plain).await.call_raw(method, &body, None)).await;
+    let reply = reply.map_err(|error| error.to_string())?;
+    // Hashes are bytes, which JSON cannot hold.
+    Ok(proconsul_msgpack::decoding_leniently(|| proconsul_msgpack::from_slice(&reply)).unwrap())
 }
 
 pub(crate) async fn set(server: &Server, key: &str, value: &str) {

@@ -203,7 +203,8 @@ impl<'de, T: Sequence> Visitor<'de> for RawVisitor<T> {
     }
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<T, E> {
-        T::read(&mut Decoder::new(bytes)).map_err(|error| E::custom(error.wire_text()))
+        proconsul_msgpack::decoding_leniently(|| T::read(&mut Decoder::new(bytes)))
+            .map_err(|error| E::custom(error.wire_text()))
     }
 
     fn visit_none<E>(self) -> Result<T, E> {

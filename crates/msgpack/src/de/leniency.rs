@@ -1,0 +1,64 @@
+//! The places where a value may change as it is decoded.
+//!
+//! Go's decoder accepts any bytes as a string, and wraps a `uint64` that is too large for an `int64`. Consul's structures must accept
+//! what Consul accepts, so their fields replace invalid UTF-8 and wrap such a number. For every other type, both are errors.
+//! The innermost structure decides: a serde structure inside a `Wire` structure is exact, and the reverse is lenient.
+
+use std::any::type_name;
+use std::cell::Cell;
+
+use proconsul_budget::Scoped;
+use serde::de::Visitor;
+
+use super::{Deserializer, Result};
+use crate::error::DecodeError;
+use crate::marker as m;
+use crate::value::stored::is_decoding_stored;
+
+thread_local! {
+    /// Set within [`decoding_leniently`].
+    static IS_LENIENT: Cell<Option<()>> = const { Cell::new(None) };
+}
+
+/// Runs `decode` with the rules of a `Wire` structure for all types. It is for the parts of Consul's messages that stand outside any
+/// structure, such as a member's tags.
+#[doc(hidden)]
+#[inline]
+pub fn decoding_leniently<T>(decode: impl FnOnce() -> T) -> T {
+    let _restore = Scoped::set(&IS_LENIENT, ());
+    decode()
+}
+
+/// Returns true for the visitor of a structure that derives `Wire`.
+#[inline]
+pub(super) fn reads_wire_struct<V>() -> bool {
+    size_of::<V>() > 0 && type_name::<V>().starts_with("proconsul_msgpack::")
+}
+
+impl<'de> Deserializer<'de> {
+    /// Returns true if the next value is read by Go's rules.
+    pub(super) fn is_lenient(&self) -> bool {
+        self.is_in_wire_struct || IS_LENIENT.get().is_some() || is_decoding_stored()
+    }
+
+    /// Passes a string to a visitor that has asked for text.
+    #[inline]
+    pub(super) fn visit_string<V: Visitor<'de>>(&self, raw: &'de [u8], visitor: V) -> Result<V::Value> {
+        match std::str::from_utf8(raw) {
+            Ok(text) => visitor.visit_borrowed_str(text),
+            Err(_) => visitor.visit_string(self.replace_invalid_utf8(raw)?),
+        }
+    }
+
+    #[cold]
+    pub(super) fn replace_invalid_utf8(&self, raw: &[u8]) -> Result<String> {
+        if self.is_lenient() { Ok(String::from_utf8_lossy(raw).into_owned()) } else { Err(DecodeError::NotUtf8) }
+    }
+
+    /// Reads the integer that `byte` begins, if it is above `i64::MAX` and must not wrap.
+    #[inline]
+    pub(super) fn above_i64(&mut self, byte: u8) -> Result<Option<u64>> {
+        let is_above = byte == m::U64 && self.r.peek().is_ok_and(|first| first >= 0x80);
+        if is_above && !self.is_lenient() { self.r.u64().map(Some) } else { Ok(None) }
+    }
+}
