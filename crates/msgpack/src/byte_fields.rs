@@ -9,6 +9,7 @@ use serde::de::{self, Deserialize, Deserializer, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 use crate::base64::{self, Base64};
+use crate::buffered::{reads_text, writes_text};
 use crate::shared::share;
 
 /// Writes a byte string; as base64 in human-readable formats, as Go's JSON does.
@@ -55,7 +56,7 @@ impl<T: AsByteString + ?Sized> Serialize for WriteBytes<'_, T> {
     #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0.byte_string() {
-            Some(bytes) if serializer.is_human_readable() => serializer.collect_str(&Base64(bytes)),
+            Some(bytes) if writes_text(&serializer) => serializer.collect_str(&Base64(bytes)),
             Some(bytes) => serializer.serialize_bytes(bytes),
             None => serializer.serialize_none(),
         }
@@ -135,7 +136,7 @@ impl<'de, T: FromByteString<'de>> FromByteString<'de> for Option<T> {
 impl<'de, T: FromByteString<'de>> Deserialize<'de> for ReadBytes<T> {
     #[inline]
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let in_base64 = deserializer.is_human_readable();
+        let in_base64 = reads_text(&deserializer);
         deserializer.deserialize_option(BytesVisitor { in_base64, out: PhantomData }).map(ReadBytes)
     }
 }
@@ -181,6 +182,10 @@ impl<'de, T: FromByteString<'de>> Visitor<'de> for BytesVisitor<T> {
             return T::from_owned(text.as_bytes().to_vec());
         }
         T::from_owned(base64::parse(text).ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &"base64"))?)
+    }
+
+    fn visit_borrowed_str<E: de::Error>(self, text: &'de str) -> Result<T, E> {
+        if self.in_base64 { self.visit_str(text) } else { T::from_borrowed(text.as_bytes()) }
     }
 
     fn visit_seq<A: de::SeqAccess<'de>>(self, mut items: A) -> Result<T, A::Error> {

@@ -12,6 +12,7 @@ pub(crate) use self::ext_or_text::EXT_VARIANT;
 use self::ext_or_text::ExtOrText;
 use self::items::{Items, Parts, WithBytes};
 
+use crate::buffered::{self, is_buffer};
 use crate::carrier::CARRIER;
 use crate::error::{DecodeError, Kind};
 use crate::marker as m;
@@ -323,7 +324,7 @@ impl<'de> Deserializer<'de> {
             Kind::Bool => visitor.visit_bool(byte == m::TRUE),
             Kind::Int => match (self.r.int(byte, 64)?, text) {
                 // As in other formats, a visitor of unsigned integers need not accept signed ones.
-                (value @ 0.., Text::OrBytes) => visitor.visit_u64(value.unsigned_abs()),
+                (value @ 0.., Text::OrBytes) => visitors::visit_non_negative(value.unsigned_abs(), visitor),
                 (value, _) => visitor.visit_i64(value),
             },
             Kind::Uint => visitor.visit_u64(self.r.uint(byte, 64)?),
@@ -344,6 +345,9 @@ impl<'de> Deserializer<'de> {
             }
             Kind::Ext => {
                 let (tag, data) = self.r.ext(byte)?;
+                if is_buffer::<V::Value>() {
+                    return buffered::visit_ext(tag, data, visitor);
+                }
                 visitor.visit_enum(ExtOrText::Ext(tag, data))
             }
         }

@@ -7,6 +7,8 @@ use std::fmt;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::ser::{Serialize, SerializeStruct};
 
+use crate::buffered::{self, UnlessNil, is_buffered};
+
 /// Largest number of fields of a structure, embedded ones included. Consul's largest has below 100.
 pub(crate) const FIELDS_MAX: usize = 256;
 
@@ -247,6 +249,21 @@ impl<'de, T: Deserialize<'de>> DeserializeSeed<'de> for InPlace<'_, T> {
     }
 }
 
+/// Deserializes a field, which has its default value, in place.
+struct Field<'a, T>(&'a mut T);
+
+impl<'de, T: Deserialize<'de>> DeserializeSeed<'de> for Field<'_, T> {
+    type Value = ();
+
+    #[inline]
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        if is_buffered(&deserializer) {
+            return deserializer.deserialize_option(UnlessNil(InPlace(self.0)));
+        }
+        T::deserialize_in_place(deserializer, self.0)
+    }
+}
+
 pub(crate) struct FromMap<'a, A>(pub(crate) &'a mut A);
 
 impl<'de, A: MapAccess<'de>> ReadNext<'de> for FromMap<'_, A> {
@@ -259,7 +276,7 @@ impl<'de, A: MapAccess<'de>> ReadNext<'de> for FromMap<'_, A> {
 
     #[inline]
     fn next_into<T: Deserialize<'de>>(&mut self, field: &mut T) -> Result<bool, A::Error> {
-        self.0.next_value_seed(InPlace(field)).map(|()| true)
+        self.0.next_value_seed(Field(field)).map(|()| true)
     }
 }
 
@@ -291,7 +308,7 @@ pub fn read_struct<'de, T: ReadFields<'de>, D: Deserializer<'de>>(
     place: &mut T,
 ) -> Result<(), D::Error> {
     crate::de::memory::charge_struct::<T, D::Error>()?;
-    deserializer.deserialize_struct(name, T::NAMES, FieldsVisitor(place))
+    buffered::deserialize_struct(deserializer, name, T::NAMES, FieldsVisitor(place))
 }
 
 /// Reads fields into a structure that has its default value.

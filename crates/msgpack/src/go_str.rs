@@ -15,6 +15,7 @@ use serde::ser::{Serialize, Serializer};
 
 use self::counted::{Counted, Heap};
 use crate::UnknownFields;
+use crate::buffered::{is_buffered, writes_text};
 use crate::shared::counted;
 
 /// Longest string that is stored inline, without an allocation.
@@ -304,7 +305,7 @@ impl fmt::Debug for GoStr {
 impl Serialize for GoStr {
     #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if serializer.is_human_readable() {
+        if writes_text(&serializer) {
             serializer.serialize_str(&self.to_str_lossy())
         } else {
             serializer.serialize_bytes(self)
@@ -315,14 +316,17 @@ impl Serialize for GoStr {
 impl<'de> Deserialize<'de> for GoStr {
     #[inline]
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // An identifier is a string that need not be UTF-8. Other formats give text.
         let mut text = Self::EMPTY;
-        deserializer.deserialize_identifier(Fill(&mut text))?;
+        Self::deserialize_in_place(deserializer, &mut text)?;
         Ok(text)
     }
 
     #[inline]
     fn deserialize_in_place<D: Deserializer<'de>>(deserializer: D, place: &mut Self) -> Result<(), D::Error> {
+        if is_buffered(&deserializer) {
+            return deserializer.deserialize_any(Fill(place));
+        }
+        // An identifier is a string that need not be UTF-8. Other formats give text.
         deserializer.deserialize_identifier(Fill(place))
     }
 }

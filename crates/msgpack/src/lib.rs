@@ -5,6 +5,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod base64; // byte strings in human-readable formats
+mod buffered; // values in serde's buffer, as under `flatten`
 mod byte_fields; // byte string and text fields, for the derive
 mod carrier; // structures that keep unknown fields in one of their strings
 mod de; // decodes bytes to values

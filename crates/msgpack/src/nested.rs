@@ -18,6 +18,7 @@ use std::marker::PhantomData;
 use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
 use serde::ser::{Error, Serialize, Serializer};
 
+use crate::buffered::{is_buffered, writes_text};
 use crate::shape::{Shape, Shaped};
 
 /// Writes `value` as one raw that contains its encoding.
@@ -25,7 +26,7 @@ use crate::shape::{Shape, Shaped};
 /// # Errors
 /// An error of `value` or `serializer`.
 pub fn serialize<T: Serialize + ?Sized, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
-    if serializer.is_human_readable() {
+    if writes_text(&serializer) {
         return value.serialize(serializer);
     }
     serializer.serialize_bytes(&crate::to_vec(value).map_err(S::Error::custom)?)
@@ -36,6 +37,9 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(value: &T, serializer: S)
 /// # Errors
 /// An error of the raw or its content.
 pub fn deserialize<'de, T: DeserializeOwned + Default, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
+    if is_buffered(&deserializer) {
+        return deserializer.deserialize_any(Nested(PhantomData));
+    }
     if deserializer.is_human_readable() {
         return T::deserialize(deserializer);
     }
@@ -58,6 +62,14 @@ impl<'de, T: DeserializeOwned + Default> Visitor<'de> for Nested<T> {
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<T, E> {
         crate::Decoder::in_wire_struct(bytes).decode().map_err(|e| E::custom(e.wire_text()))
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<T, E> {
+        self.visit_bytes(text.as_bytes())
+    }
+
+    fn visit_unit<E>(self) -> Result<T, E> {
+        Ok(T::default())
     }
 
     fn visit_none<E>(self) -> Result<T, E> {

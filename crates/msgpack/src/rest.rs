@@ -246,7 +246,7 @@ pub fn read_with_rest<'de, T: ReadFields<'de> + KeepsRest, D: Deserializer<'de>>
     place: &mut T,
 ) -> Result<(), D::Error> {
     crate::de::memory::charge_struct::<T, D::Error>()?;
-    deserializer.deserialize_struct(name, T::NAMES, RestVisitor(place))
+    crate::buffered::deserialize_struct(deserializer, name, T::NAMES, RestVisitor(place))
 }
 
 /// Reads known and unknown fields into a structure that has its default value.

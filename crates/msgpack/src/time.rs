@@ -4,8 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
-use serde::de::{self, Deserialize, Deserializer, Visitor};
+use serde::de::{self, Deserialize, Deserializer, MapAccess, Unexpected, Visitor};
 use serde::ser::{Serialize, Serializer};
+
+use crate::buffered::is_buffered;
 
 /// Seconds from the first instant of year 1, where Go starts to count, to the Unix epoch.
 const YEAR_1_TO_UNIX_SECS: i64 = 62_135_596_800;
@@ -14,6 +16,8 @@ const UTC_MINUTES: i16 = -1;
 /// Go keeps the nanosecond in 30 bits.
 const NANOS_MASK: u32 = (1 << 30) - 1;
 const NANOS_MAX: u32 = 999_999_999;
+/// Length of the longest binary form. RFC 3339 is longer.
+const BINARY_BYTES_MAX: usize = 16;
 const DAY_SECS: i64 = 86_400;
 
 /// A point in time with the offset it was written in.
@@ -294,7 +298,9 @@ impl Serialize for Time {
 
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        if deserializer.is_human_readable() {
+        if is_buffered(&deserializer) {
+            deserializer.deserialize_any(BufferedTime)
+        } else if deserializer.is_human_readable() {
             deserializer.deserialize_str(TimeVisitor)
         } else {
             deserializer.deserialize_newtype_struct(crate::de::TIME, TimeVisitor)
@@ -328,6 +334,38 @@ impl<'de> Visitor<'de> for TimeVisitor {
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<Time, D::Error> {
         deserializer.deserialize_bytes(self)
+    }
+}
+
+/// Reads a time from serde's buffer, which holds a binary form as text if its bytes happen to be UTF-8.
+struct BufferedTime;
+
+impl<'de> Visitor<'de> for BufferedTime {
+    type Value = Time;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        TimeVisitor.expecting(f)
+    }
+
+    fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Time, E> {
+        TimeVisitor.visit_bytes(bytes)
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Time, E> {
+        if text.len() <= BINARY_BYTES_MAX { self.visit_bytes(text.as_bytes()) } else { TimeVisitor.visit_str(text) }
+    }
+
+    fn visit_unit<E: de::Error>(self) -> Result<Time, E> {
+        Ok(Time::ZERO)
+    }
+
+    /// Reads the extension -1, in the form of [`crate::buffered::visit_ext`].
+    fn visit_map<A: MapAccess<'de>>(self, mut ext: A) -> Result<Time, A::Error> {
+        let time = match ext.next_entry::<char, &[u8]>() {
+            Ok(Some(('\u{ff}', data))) => Time::from_timestamp(data),
+            _ => None,
+        };
+        time.ok_or_else(|| de::Error::invalid_type(Unexpected::Map, &self))
     }
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::de::{self, Deserialize, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
+use crate::buffered::is_buffered;
 use crate::de::{ANY_VALUE, EXT_VARIANT};
 use crate::go_str::GoStr;
 use crate::rest::Verbatim;
@@ -106,14 +107,20 @@ impl Serialize for Value {
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            deserializer.deserialize_any(ValueVisitor)
+            let visitor = ValueVisitor { is_buffered: is_buffered(&deserializer) };
+            deserializer.deserialize_any(visitor)
         } else {
-            stored::read(deserializer, |deserializer| deserializer.deserialize_newtype_struct(ANY_VALUE, ValueVisitor))
+            let visitor = ValueVisitor { is_buffered: false };
+            stored::read(deserializer, |deserializer| deserializer.deserialize_newtype_struct(ANY_VALUE, visitor))
         }
     }
 }
 
-struct ValueVisitor;
+#[derive(Clone, Copy)]
+struct ValueVisitor {
+    /// The value comes from [serde's buffer](crate::buffered).
+    is_buffered: bool,
+}
 
 impl<'de> Visitor<'de> for ValueVisitor {
     type Value = Value;
@@ -132,6 +139,15 @@ impl<'de> Visitor<'de> for ValueVisitor {
 
     fn visit_i64<E: de::Error>(self, v: i64) -> Result<Value, E> {
         Ok(Value::Int(v))
+    }
+
+    fn visit_u8<E: de::Error>(self, v: u8) -> Result<Value, E> {
+        self.visit_u32(v.into())
+    }
+
+    /// The buffer has only the signed forms in a type narrower than 64 bits.
+    fn visit_u32<E: de::Error>(self, v: u32) -> Result<Value, E> {
+        Ok(if self.is_buffered { Value::Int(v.into()) } else { Value::Uint(v.into()) })
     }
 
     fn visit_u64<E: de::Error>(self, v: u64) -> Result<Value, E> {
@@ -159,7 +175,9 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 
     fn visit_borrowed_bytes<E: de::Error>(self, v: &'de [u8]) -> Result<Value, E> {
-        Ok(Value::Bytes(share(v)))
+        // The buffer has a string as bytes if it is not UTF-8.
+        let is_string = self.is_buffered && std::str::from_utf8(v).is_err();
+        Ok(if is_string { Value::Str(share(v).into()) } else { Value::Bytes(share(v)) })
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {

@@ -9,6 +9,7 @@ use std::mem::needs_drop;
 use serde::de::Visitor;
 
 use super::{Deserializer, Result, Text};
+use crate::buffered::is_buffer;
 
 impl<'de> Deserializer<'de> {
     /// Reads a key for a visitor without state: one that serde derives, or one that a user wrote. This crate's visitors have state.
@@ -44,5 +45,16 @@ impl<'de> Deserializer<'de> {
             Err(_) if type_name::<V::Value>().starts_with("serde_json::") => self.visit_string(raw, visitor),
             Err(_) => visitor.visit_borrowed_bytes(raw),
         }
+    }
+}
+
+/// Passes a number that came in a signed form. Serde's buffer gets it in a narrow type, by which [`crate::Value`] tells it from the
+/// unsigned forms.
+#[inline]
+pub(super) fn visit_non_negative<'de, V: Visitor<'de>>(value: u64, visitor: V) -> Result<V::Value> {
+    match (u8::try_from(value), u32::try_from(value)) {
+        (Ok(small), _) if is_buffer::<V::Value>() => visitor.visit_u8(small),
+        (_, Ok(medium)) if is_buffer::<V::Value>() => visitor.visit_u32(medium),
+        _ => visitor.visit_u64(value),
     }
 }

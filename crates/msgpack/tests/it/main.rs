@@ -1,6 +1,7 @@
 //! Integration tests of the codec.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
+mod buffered; // this crate's types under `flatten` and in tagged enums
 mod decoder; // decoding and its errors
 mod derive; // the derive macro
 mod encoder; // the bytes that are written
