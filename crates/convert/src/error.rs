@@ -29,7 +29,7 @@ pub enum Reason {
     /// A number without a word, most likely of a newer version.
     #[error("{0} has no word for the number {1}: the peer may run a newer version")]
     UnknownNumber(&'static str, i32),
-    /// A free-form value that `google.protobuf.Value` cannot hold: a msgpack extension.
+    /// A free-form value that `google.protobuf.Value` cannot hold: a msgpack extension, or a map whose keys are no strings.
     #[error("an extension of msgpack has no form in JSON")]
     Extension,
     /// Nanoseconds outside of one second.

@@ -36,7 +36,7 @@ impl Mirror<JsonValue> for Value {
                 Kind::ListValue(ListValue { values })
             }
             Self::Map(pairs) => Kind::StructValue(fields(pairs.iter().map(|(key, value)| (key, value)))?),
-            Self::Ext { .. } => return Err(Reason::Extension.into()),
+            Self::Ext { .. } | Self::Pairs(_) => return Err(Reason::Extension.into()),
         };
         Ok(JsonValue { kind: Some(kind) })
     }

@@ -1,5 +1,5 @@
 //! MessagePack values and requests.
-use proconsul_msgpack::{Decoder, Scan, Scanner, Value, to_vec};
+use proconsul_msgpack::{Decoder, Scan, Scanner, Value, decoding_leniently, to_vec};
 use proconsul_structs::{Method, methods as m};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -10,10 +10,16 @@ use super::pieces::pieces;
 /// The decoder and the scanner agree on the end of a value. A decoded value survives another encoding and decoding.
 pub fn msgpack_value(data: &[u8]) {
     let Some((seed, bytes)) = data.split_first() else { return };
-    let whole = scan(std::iter::once(bytes));
-    assert_eq!(whole, scan(pieces(*seed, bytes)), "where a read ends matters to the scanner");
+    // Consul's structures are read by Go's rules for keys, and other types by the standard's.
+    check_value(*seed, bytes, &Scanner::new(), |decoder| decoding_leniently(|| decoder.decode().ok()));
+    check_value(*seed, bytes, &Scanner::standard(), |decoder| decoder.decode().ok());
+}
+
+fn check_value(seed: u8, bytes: &[u8], scanner: &Scanner, decode: fn(&mut Decoder<'_>) -> Option<Value>) {
+    let whole = scan(scanner, std::iter::once(bytes));
+    assert_eq!(whole, scan(scanner, pieces(seed, bytes)), "where a read ends matters to the scanner");
     let mut decoder = Decoder::new(bytes);
-    let Ok(value) = decoder.decode::<Value>() else { return };
+    let Some(value) = decode(&mut decoder) else { return };
     assert_eq!(whole, End::After(decoder.position()), "the scanner and the decoder disagree about {value:?}");
     let written = to_vec(&value).expect("what was read fits a length");
     // Types that the old dialect lacks become raws in the first encoding, so the second one is compared.
@@ -29,8 +35,8 @@ enum End {
     Never,
 }
 
-fn scan<'d>(chunks: impl Iterator<Item = &'d [u8]>) -> End {
-    let (mut scanner, mut before) = (Scanner::new(), 0);
+fn scan<'d>(scanner: &Scanner, chunks: impl Iterator<Item = &'d [u8]>) -> End {
+    let (mut scanner, mut before) = (scanner.clone(), 0);
     for chunk in chunks {
         match scanner.feed(chunk) {
             Ok(Scan::Complete { used }) => return End::After(before + used),

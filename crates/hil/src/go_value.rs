@@ -15,6 +15,9 @@ pub fn value(of: &Value) -> String {
         Value::Str(text) => text.to_string(),
         Value::Bytes(data) | Value::Ext { data, .. } => list(data.iter()),
         Value::List(items) => list(items.iter().map(value)),
+        Value::Pairs(pairs) => {
+            format!("map{}", list(pairs.iter().map(|(key, of)| format!("{}:{}", value(key), value(of)))))
+        }
         Value::Map(entries) => {
             let sorted: std::collections::BTreeMap<_, _> = entries.iter().map(|(key, of)| (key, of)).collect();
             format!("map{}", list(sorted.into_iter().map(|(key, of)| format!("{key}:{}", value(of)))))
@@ -39,5 +42,6 @@ pub fn type_name(of: &Value) -> &'static str {
         Value::Bytes(_) | Value::Ext { .. } => "[]uint8",
         Value::List(_) => "[]interface {}",
         Value::Map(_) => "map[string]interface {}",
+        Value::Pairs(_) => "map[interface {}]interface {}",
     }
 }

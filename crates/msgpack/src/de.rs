@@ -155,6 +155,9 @@ impl<'de> Decoder<'de> {
 /// Newtype name with which [`crate::Value`] requests any value, with the exact bytes of its strings.
 pub(crate) const ANY_VALUE: &str = "proconsul_msgpack::Value";
 
+/// As [`ANY_VALUE`], for a key of a map.
+pub(crate) const ANY_KEY: &str = "proconsul_msgpack::Key";
+
 /// The serde deserializer. It is private, so that every value goes through [`Decoder`], which rewinds after an error.
 #[derive(Debug)]
 pub(crate) struct Deserializer<'de> {
@@ -471,7 +474,11 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
                 byte if name == TIME && self.r.is_timestamp(byte) => visitor.visit_borrowed_bytes(self.r.ext(byte)?.1),
                 byte => visitor.visit_borrowed_bytes(self.r.bytes(byte)?),
             },
-            ANY_VALUE => self.any(visitor, Text::Exact),
+            // Consul decodes an untyped map as `map[string]interface{}`, so its structures must hold no other key.
+            ANY_KEY if kind(self.r.peek()?) == Some(Kind::Raw) || self.is_lenient() => {
+                visitor.visit_enum(ExtOrText::Text(self.string()?))
+            }
+            ANY_VALUE | ANY_KEY => self.any(visitor, Text::Exact),
             VERBATIM => visitor.visit_borrowed_bytes(self.r.skipped()?),
             CARRIER => visitor.visit_seq(WithBytes::new(self)),
             _ => visitor.visit_newtype_struct(self),

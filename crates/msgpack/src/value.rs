@@ -5,17 +5,19 @@ pub(crate) mod stored;
 use std::fmt;
 
 use bytes::Bytes;
-use serde::de::{self, Deserialize, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
+use serde::de::{
+    self, Deserialize, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
+};
 use serde::ser::{Serialize, Serializer};
 
 use crate::buffered::is_buffered;
-use crate::de::{ANY_VALUE, EXT_VARIANT};
+use crate::de::{ANY_KEY, ANY_VALUE, EXT_VARIANT};
 use crate::go_str::GoStr;
 use crate::rest::Verbatim;
 use crate::shared::share;
 
 /// Any value, as Go reads it without a target type: the small integer forms and the signed ones are [`Value::Int`], the unsigned
-/// ones [`Value::Uint`], all floats [`Value::F64`], raws strings, and map keys are strings.
+/// ones [`Value::Uint`], all floats [`Value::F64`], and raws strings.
 ///
 /// It is written as Go would write it: a byte string as a raw, an extension as a raw of its bytes (nil if it has none).
 /// [`Value::F32`] is only written, never read.
@@ -38,13 +40,20 @@ pub enum Value {
         tag: u8,
         data: Bytes,
     },
+    /// A map with a key that is no string, such as Go's `map[int]string`. A `Wire` structure refuses one, as Consul does.
+    Pairs(Vec<(Value, Value)>),
 }
 
 impl Value {
     /// Returns a map's value for `key`; the last of several, as in Go.
     pub fn get(&self, key: &str) -> Option<&Value> {
-        let Self::Map(entries) = self else { return None };
-        entries.iter().rev().find(|(name, _)| name == key).map(|(_, value)| value)
+        match self {
+            Self::Map(entries) => entries.iter().rev().find(|(name, _)| name == key).map(|(_, value)| value),
+            Self::Pairs(pairs) => {
+                pairs.iter().rev().find(|(name, _)| name.as_str() == Some(key)).map(|(_, value)| value)
+            }
+            _ => None,
+        }
     }
 
     /// Returns the text of a string, if it is UTF-8.
@@ -98,6 +107,7 @@ impl Serialize for Value {
             Self::Bytes(v) => serializer.serialize_bytes(v),
             Self::List(v) => serializer.collect_seq(v),
             Self::Map(v) => serializer.collect_map(v.iter().map(|(key, value)| (key, value))),
+            Self::Pairs(v) => serializer.collect_map(v.iter().map(|(key, value)| (key, value))),
             Self::Ext { data, .. } if data.is_empty() => serializer.serialize_unit(),
             Self::Ext { data, .. } => serializer.serialize_bytes(data),
         }
@@ -120,6 +130,21 @@ impl<'de> Deserialize<'de> for Value {
 struct ValueVisitor {
     /// The value comes from [serde's buffer](crate::buffered).
     is_buffered: bool,
+}
+
+/// Reads a key of a map.
+struct Key(ValueVisitor);
+
+impl<'de> DeserializeSeed<'de> for Key {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        if deserializer.is_human_readable() {
+            deserializer.deserialize_any(self.0)
+        } else {
+            deserializer.deserialize_newtype_struct(ANY_KEY, self.0)
+        }
+    }
 }
 
 impl<'de> Visitor<'de> for ValueVisitor {
@@ -158,6 +183,15 @@ impl<'de> Visitor<'de> for ValueVisitor {
         Ok(Value::F64(v))
     }
 
+    /// In the buffer, a `char` is [the tag of an extension](crate::buffered::visit_ext). It goes to `visit_map` as a [`Value::F32`],
+    /// which nothing else is read as.
+    fn visit_char<E: de::Error>(self, v: char) -> Result<Value, E> {
+        match u8::try_from(v) {
+            Ok(tag) if self.is_buffered => Ok(Value::F32(tag.into())),
+            _ => self.visit_str(v.encode_utf8(&mut [0; 4])),
+        }
+    }
+
     fn visit_str<E: de::Error>(self, v: &str) -> Result<Value, E> {
         Ok(Value::Str(v.into()))
     }
@@ -190,13 +224,24 @@ impl<'de> Visitor<'de> for ValueVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
         let mut map = Vec::new();
-        while let Some(entry) = entries.next_entry()? {
-            map.push(entry);
+        while let Some(key) = entries.next_key_seed(Key(self))? {
+            match key {
+                Value::Str(key) => map.push((key, entries.next_value()?)),
+                Value::F32(tag) => return Ok(Value::Ext { tag: tag as u8, data: share(entries.next_value()?) }),
+                key => {
+                    let mut pairs: Vec<_> = map.into_iter().map(|(key, value)| (Value::Str(key), value)).collect();
+                    pairs.push((key, entries.next_value()?));
+                    while let Some(key) = entries.next_key_seed(Key(self))? {
+                        pairs.push((key, entries.next_value()?));
+                    }
+                    return Ok(Value::Pairs(pairs));
+                }
+            }
         }
         Ok(Value::Map(map))
     }
 
-    /// Reads an extension or a string that is not UTF-8; only this crate's deserializer calls this.
+    /// Reads an extension or a string that need not be UTF-8; only this crate's deserializer calls this.
     fn visit_enum<A: EnumAccess<'de>>(self, ext_or_text: A) -> Result<Value, A::Error> {
         match ext_or_text.variant()? {
             (EXT_VARIANT, parts) => {

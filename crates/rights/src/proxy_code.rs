@@ -125,6 +125,9 @@ fn setting(value: &Value) -> Setting {
     Setting::Scalar(match value {
         Value::List(items) => return Setting::List(items.iter().map(setting).collect()),
         Value::Map(pairs) => return map(pairs.iter().map(|(key, value)| (key, value))),
+        Value::Pairs(pairs) => {
+            return Setting::List(pairs.iter().flat_map(|(key, value)| [setting(key), setting(value)]).collect());
+        }
         Value::Nil => GoStr::EMPTY,
         Value::Str(text) => text.clone(),
         Value::Bytes(data) | Value::Ext { data, .. } => data.clone().into(),

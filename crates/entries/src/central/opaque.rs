@@ -59,6 +59,7 @@ fn is_empty(value: &Value) -> bool {
         Value::Bytes(value) => value.is_empty(),
         Value::List(value) => value.is_empty(),
         Value::Map(value) => value.is_empty(),
+        Value::Pairs(value) => value.is_empty(),
         Value::Ext { .. } => false,
     }
 }

@@ -9,7 +9,7 @@ use crate::error::DecodeError;
 pub(crate) enum ExtOrText<'de> {
     /// An extension: its tag and bytes.
     Ext(u8, &'de [u8]),
-    /// A string that is not UTF-8.
+    /// A string that need not be UTF-8.
     Text(&'de [u8]),
 }
 

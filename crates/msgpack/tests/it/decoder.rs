@@ -228,6 +228,24 @@ fn untyped_values_follow_their_bytes() {
 }
 
 #[test]
+fn an_untyped_map_has_keys_of_any_type_at_any_depth() {
+    let seven = Value::Pairs(vec![(Value::Int(7), "x".into())]);
+    check("8107a178", seven.clone());
+    check("81a16b918107a178", Value::Map(vec![("k".into(), Value::List(vec![seven.clone()]))]));
+    // A string, then a bool, nil, a large number, a float, an array and a structure.
+    let mixed = unhex("87a16b01c302c003cdffff04cb3ff8000000000000059201020681a1410107");
+    let value = crate::buffered::same_everywhere::<Value>(&mixed);
+    assert_eq!((to_vec(&value).unwrap(), value.get("k")), (mixed, Some(&Value::Int(1))));
+    check("81ffa178", Value::Pairs(vec![(Value::Int(-1), "x".into())]));
+}
+
+/// A Consul server could not apply a log entry with such a map.
+#[test]
+fn an_untyped_map_in_a_wire_structure_has_only_string_keys() {
+    assert_eq!(from_slice::<Kinds>(&unhex("81a1418107a178")), Err(DecodeError::NotLength(7)));
+}
+
+#[test]
 fn integer_keys_of_typed_maps() {
     check("8105a178", BTreeMap::from([(5u64, "x".to_owned())]));
 }

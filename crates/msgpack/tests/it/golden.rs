@@ -1,7 +1,7 @@
 //! Decodes every recorded encoding without a type and encodes it again.
 use std::path::Path;
 
-use proconsul_msgpack::{DecodeError, Decoder, Scan, Scanner, Value, from_slice, to_vec};
+use proconsul_msgpack::{Decoder, Scan, Scanner, Value, from_slice, to_vec};
 
 fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
@@ -37,7 +37,7 @@ fn with_narrow_weights(value: Value) -> Value {
     }
 }
 
-/// Returns true for chunks by number: a map that needs a type, because untyped maps have strings for keys.
+/// Returns true for chunks by number: a map that Go cannot skip, because its keys are no strings.
 fn has_number_keys(name: &str) -> bool {
     name.starts_with("\"raftchunking.State\" ") && !name.contains("zero")
 }
@@ -46,10 +46,6 @@ fn has_number_keys(name: &str) -> bool {
 fn values_are_written_as_they_were_read() {
     for (name, bytes) in encodings() {
         let value = from_slice::<Value>(&bytes);
-        if has_number_keys(&name) {
-            assert!(matches!(value, Err(DecodeError::NotLength(_))), "{name}");
-            continue;
-        }
         let value = value.unwrap_or_else(|e| panic!("{name}: {e}"));
         assert!(to_vec(&with_narrow_weights(value)).unwrap() == bytes, "{name} is written differently");
     }

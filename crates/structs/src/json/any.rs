@@ -28,6 +28,9 @@ pub(super) fn to_json(value: &Any) -> Value {
         Any::Ext { data, .. } if data.is_empty() => Value::Null,
         Any::Ext { data, .. } => marked(BYTES, bytes_to_json(data)),
         Any::List(items) => items.iter().map(to_json).collect(),
+        Any::Pairs(pairs) => {
+            marked(MAP, pairs.iter().map(|(key, value)| Value::Array(vec![to_json(key), to_json(value)])).collect())
+        }
         Any::Map(pairs) if fits_an_object(pairs) => {
             pairs.iter().map(|(key, value)| (key.to_str_lossy().into_owned(), to_json(value))).collect()
         }

@@ -148,7 +148,7 @@ impl<'a> From<Option<Content<'a>>> for Content<'a> {
 impl<'a> From<&'a Value> for Content<'a> {
     fn from(value: &'a Value) -> Self {
         match value {
-            Value::Nil | Value::Ext { .. } => Self::Nil,
+            Value::Nil | Value::Ext { .. } | Value::Pairs(_) => Self::Nil,
             Value::Bool(value) => Self::Bool(*value),
             Value::Int(value) => Self::Int(*value),
             Value::Uint(value) => Self::Uint(*value),

@@ -435,7 +435,7 @@ pub(super) fn duration(ttl: GoDuration) -> Duration {
 
 fn json(value: &Value) -> serde_json::Value {
     match value {
-        Value::Nil | Value::Ext { .. } => serde_json::Value::Null,
+        Value::Nil | Value::Ext { .. } | Value::Pairs(_) => serde_json::Value::Null,
         Value::Bool(yes) => (*yes).into(),
         Value::Int(number) => (*number).into(),
         Value::Uint(number) => (*number).into(),

@@ -175,6 +175,9 @@ impl GoType {
             (_, Value::F64(number)) => fnv(number.to_le_bytes()),
             (_, Value::Str(text)) => fnv(text),
             (_, Value::List(items)) => items.iter().map(|one| item.hash(one)).fold(0, pair),
+            (_, Value::Pairs(pairs)) => {
+                pairs.iter().fold(0, |all, (key, one)| all ^ pair(item.hash(key), item.hash(one)))
+            }
             (_, Value::Map(pairs)) => pairs.iter().fold(0, |all, (key, one)| all ^ field(key, item.hash(one))),
         }
     }
