@@ -4,12 +4,14 @@ use std::time::Duration;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{HasCaller, HasQueryOptions, Token};
 
+use crate::shared_token::for_request;
+
 /// Sets the token and the datacenter of a request.
 pub trait Ask: HasCaller + Sized {
-    /// Makes the request with this token.
+    /// Makes the request with this token instead of the client's. An empty token is anonymous.
     #[must_use]
     fn with_token(mut self, secret: impl Into<GoStr>) -> Self {
-        *self.token_mut() = Token::new(secret);
+        *self.token_mut() = for_request(&Token::new(secret));
         self
     }
 

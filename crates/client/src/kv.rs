@@ -148,7 +148,7 @@ impl Kv {
         self.apply(KvOp::Delete, key.as_ref(), &[], 0).await.map(drop)
     }
 
-    /// Uses this ACL token instead of the client's. An empty token stands for the client's token.
+    /// Uses this ACL token instead of the client's. An empty token is anonymous.
     #[must_use]
     pub fn with_token(self, secret: impl Into<GoStr>) -> Self {
         Self { template: self.template.with_token(secret), ..self }

@@ -1,7 +1,12 @@
 //! A lock: a key that one session holds.
+mod claim; // exclusion among the tasks of one session
 mod key_use; // the writes that lock and release a key
 
-use std::{fmt, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use proconsul_msgpack::GoStr;
@@ -11,10 +16,11 @@ use proconsul_structs::{
 };
 use tokio::{
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
-use self::key_use::KeyUse;
+pub(crate) use self::claim::Claims;
+use self::{claim::Claim, key_use::KeyUse};
 use crate::{
     AskQuery, CallError, Session, Watch,
     lease::{End, Lease},
@@ -51,13 +57,15 @@ pub enum LockError {
 /// A key that a session holds. Its holder alone may use what it protects, until [`lost`](Self::lost) returns.
 ///
 /// One task watches the key, and has the leader confirm the lock again and again. When the lock is dropped, also after a loss, another
-/// task releases the key as soon as a server can be reached; [`release`](Self::release) tells whether that worked. A key that a session
-/// has locked several times is released with the last of these locks.
+/// task releases the key as soon as a server can be reached; [`release`](Self::release) tells whether that worked. Tasks that share a
+/// session exclude each other too, so a task that locks a key which it holds waits for itself.
 ///
 /// If it is unknown whether a server has applied a write that locks or releases a key, the session ends. All its locks
 /// are then lost, and their keys are free after the lock delay.
 pub struct Lock {
     held: KeyUse,
+    /// It is dropped after `held`, so that the release is queued before the next task's write.
+    _claim: Arc<Claim>,
     index: u64,
     /// Time until which the lock counts as held; `None`: it is lost.
     held_until: watch::Receiver<Option<Instant>>,
@@ -86,7 +94,7 @@ impl Session {
         }
     }
 
-    /// Locks a key if that is possible now; `None` if somebody holds it, or its last holder's lock delay is not over.
+    /// Locks a key if that is possible now; `None` if somebody holds it, another task of the session waits for it, or its last holder's lock delay is not over.
     ///
     /// # Errors
     /// [`LockError`].
@@ -94,13 +102,15 @@ impl Session {
         if self.is_ended() {
             return Err(LockError::Ended);
         }
-        let held = KeyUse::begin(self, self.lock_entry(key, value));
+        let entry = self.lock_entry(key, value);
+        let Some(claim) = self.claims().try_claim(&entry.key) else { return Ok(None) };
+        let held = KeyUse::begin(self, entry);
         let read = self.client().call::<Get>(&self.question(held.key())).await?;
         if !self.could_take(&read)? {
             return Ok(None);
         }
         match self.acquire(&held).await? {
-            Some(acquired) => Ok(Some(Lock::new(held, acquired))),
+            Some(acquired) => Ok(Some(Lock::new(held, claim, acquired))),
             None if self.is_ended() => Err(LockError::Ended),
             None => Ok(None),
         }
@@ -118,13 +128,14 @@ impl Session {
     }
 
     async fn take(&self, entry: DirEntry) -> Result<Lock, LockError> {
+        let claim = self.claims().claim(&entry.key).await;
         let held = KeyUse::begin(self, entry);
         let mut watch = self.client().watch::<Get>(self.question(held.key()));
         let mut read = watch.next().await?;
         loop {
             let is_free = self.could_take(&read)?;
             if is_free && let Some(acquired) = self.acquire(&held).await? {
-                return Ok(Lock::new(held, acquired));
+                return Ok(Lock::new(held, claim, acquired));
             }
             // Another session was faster, which the watch reports, or the lock delay is not over.
             tokio::select! {
@@ -161,12 +172,12 @@ impl Session {
     }
 
     /// Follows a lock that was confirmed as of `asked`, until it is lost or its [`Lock`] is dropped.
-    async fn follow(self, key: GoStr, asked: Instant, held_until: watch::Sender<Option<Instant>>) {
+    async fn follow(self, key: GoStr, asked: Instant, claim: Weak<Claim>, held_until: watch::Sender<Option<Instant>>) {
         let span = unconfirmed(self.lock_delay());
         let (session, question, tell) = (&self, &self.question(&key), &held_until);
         // The watch reports a change at once, but nothing while its server is silent.
         let mut watch = self.client().watch::<Get>(question.clone());
-        let taken = async { while session.holds(&next(&mut watch).await) {} };
+        let taken = async move { while session.holds(&next(&mut watch).await) {} };
         let confirmed = Lease::new(span, span / CONFIRMATIONS, asked).keep(|limit| async move {
             let asked = Instant::now();
             let is_held = session.holds(&session.client().call_within::<Get>(question, limit).await?);
@@ -183,6 +194,13 @@ impl Session {
         };
         tracing::info!(%key, ?end, "a lock is lost");
         held_until.send_replace(None);
+        // The former holder has the rest of the lock delay to stop, whether the next holder is of another session or of this one.
+        if end == End::Unconfirmed {
+            let _is_dropped = timeout(span / 2, held_until.closed()).await;
+        }
+        if let Some(claim) = claim.upgrade() {
+            claim.give_up();
+        }
     }
 }
 
@@ -202,11 +220,12 @@ async fn next(watch: &mut Watch<IndexedDirEntries>) -> IndexedDirEntries {
 }
 
 impl Lock {
-    fn new(held: KeyUse, Acquired { asked, index }: Acquired) -> Self {
+    fn new(held: KeyUse, claim: Claim, Acquired { asked, index }: Acquired) -> Self {
         let (session, key) = (held.session.clone(), held.key().clone());
         let (tell, held_until) = watch::channel(Some(asked + unconfirmed(session.lock_delay())));
-        tokio::spawn(session.follow(key, asked, tell));
-        Self { held, index, held_until }
+        let claim = Arc::new(claim);
+        tokio::spawn(session.follow(key, asked, Arc::downgrade(&claim), tell));
+        Self { held, _claim: claim, index, held_until }
     }
 
     /// The key.
@@ -243,7 +262,7 @@ impl Lock {
     }
 
     /// Releases the lock, so that others can take it at once. Returns false if it was lost before.
-    /// While the session has another lock on the key, the key stays locked.
+    /// While the session still has a lost `Lock` of the same key, the key stays locked.
     ///
     /// # Errors
     /// [`CallError`]: the key may still be held. If the release may have been applied, the session ends. Otherwise the

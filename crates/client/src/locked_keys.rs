@@ -79,6 +79,10 @@ impl LockedKeys {
         self.write_ended.notify_waiters();
     }
 
+    pub(crate) fn is_taken(&self, key: &GoStr) -> bool {
+        self.keys.lock().get(key).is_some_and(|state| state.is_taken)
+    }
+
     pub(crate) fn set_taken(&self, key: &GoStr, is_taken: bool) {
         self.change(key, |state| state.is_taken = is_taken);
     }

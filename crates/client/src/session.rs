@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
-    GoDuration, List, Token,
+    GoDuration, HasCaller, List, Token,
     check::SERF_CHECK_ID,
     methods::session::{Apply, Renew},
     session::{ServiceCheck, Session as Record, SessionBehavior, SessionOp, SessionRequest, SessionSpecificRequest},
@@ -17,7 +17,9 @@ use tokio::{
 use crate::{
     Ask, CallError, Client,
     lease::{End, Lease},
+    lock::Claims,
     locked_keys::LockedKeys,
+    shared_token::for_request,
 };
 
 /// Default time that a session lives without being renewed.
@@ -49,7 +51,7 @@ pub struct SessionOptions {
     pub node_checks: List<GoStr>,
     /// Checks of services on its node that it ends with.
     pub service_checks: List<ServiceCheck>,
-    /// Token for the session, and for the locks that are taken with it.
+    /// Token for the session, and for the locks that are taken with it. The default is the client's token, and `Token::new("")` is anonymous.
     pub token: Token,
     /// Datacenter of the session; empty: the server's own.
     pub datacenter: GoStr,
@@ -87,6 +89,7 @@ struct Inner {
     datacenter: GoStr,
     lock_delay: Duration,
     locked_keys: LockedKeys,
+    claims: Claims,
     ended: watch::Sender<bool>,
     /// Asks the task to end the session, with a sender for the result. When it is dropped, the task ends the session without a reply.
     close: Mutex<Option<oneshot::Sender<CloseReply>>>,
@@ -121,13 +124,13 @@ impl Session {
             ..Record::default()
         };
         let request = SessionRequest { op: SessionOp::Create, session, ..SessionRequest::default() };
-        let request = request.with_token(token.reveal().clone()).in_datacenter(datacenter.clone());
+        let request = signed(request, &token, &datacenter);
         let made = Instant::now();
         let id = register(client, request).await?;
         let ended = watch::Sender::new(false);
         let (close, closed) = oneshot::channel();
         let renewal = SessionSpecificRequest { session_id: id.clone(), ..SessionSpecificRequest::default() };
-        let renewal = renewal.with_token(token.reveal().clone()).in_datacenter(datacenter.clone());
+        let renewal = signed(renewal, &token, &datacenter);
         tokio::spawn(Renewer { client: client.clone(), renewal, ttl, ended: ended.clone() }.run(made, closed));
         Ok(Self(Arc::new(Inner {
             client: client.clone(),
@@ -136,6 +139,7 @@ impl Session {
             datacenter,
             lock_delay,
             locked_keys: LockedKeys::default(),
+            claims: Claims::default(),
             ended,
             close: Mutex::new(Some(close)),
         })))
@@ -192,10 +196,19 @@ impl Session {
         &self.0.locked_keys
     }
 
+    pub(crate) fn claims(&self) -> &Claims {
+        &self.0.claims
+    }
+
     /// Adds the session's token and datacenter to a request.
     pub(crate) fn sign<R: Ask>(&self, request: R) -> R {
-        request.with_token(self.0.token.reveal().clone()).in_datacenter(self.0.datacenter.clone())
+        signed(request, &self.0.token, &self.0.datacenter)
     }
+}
+
+fn signed<R: HasCaller>(mut request: R, token: &Token, datacenter: &GoStr) -> R {
+    *request.token_mut() = for_request(token);
+    request.in_datacenter(datacenter.clone())
 }
 
 /// Creates a session, and returns its ID. Servers add no check by themselves, so a session without a TTL names `serfHealth`.
@@ -265,8 +278,8 @@ impl Renewer {
     async fn destroy(&self) -> Result<(), CallError> {
         let session = Record { id: self.renewal.session_id.clone(), ..Record::default() };
         let request = SessionRequest { op: SessionOp::Destroy, session, ..SessionRequest::default() };
-        let request = request.with_token(self.renewal.query_options.token.reveal().clone());
-        self.client.call::<Apply>(&request.in_datacenter(self.renewal.datacenter.clone())).await.map(drop)
+        let request = signed(request, &self.renewal.query_options.token, &self.renewal.datacenter);
+        self.client.call::<Apply>(&request).await.map(drop)
     }
 }
 

@@ -47,6 +47,15 @@ impl SharedToken {
     }
 }
 
+/// Secret id of the anonymous token. Servers use it for a request whose token is empty.
+const ANONYMOUS: &str = "anonymous";
+
+/// Returns what a request carries for a token. An empty field is filled with the client's token, so an empty token that the caller has
+/// given must name the anonymous token.
+pub(crate) fn for_request(token: &Token) -> Token {
+    if token.is_given_empty() { Token::new(ANONYMOUS) } else { token.clone() }
+}
+
 /// Position of the value of `Token` in a request, if that is an empty text, which is one byte. A request without the field takes no
 /// token.
 fn empty_token(body: &[u8]) -> Option<usize> {
@@ -90,6 +99,7 @@ mod tests {
         shared.clone().set("two".repeat(30));
         assert_eq!(sent(&request), request.clone().with_token("two".repeat(30)));
         assert_eq!(sent(&request.clone().with_token("own")), request.clone().with_token("own"));
+        assert_eq!(sent(&request.clone().with_token("")), request.clone().with_token("anonymous"));
         shared.set("");
         assert_eq!(sent(&request), request);
         let write: KvsRequest =

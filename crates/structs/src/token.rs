@@ -10,10 +10,21 @@ use proconsul_msgpack::{GoStr, Wire};
 #[derive(Wire, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Token(GoStr);
 
+/// An empty token that was [given](Token::is_given_empty) points to this text, so that the distinction takes no memory.
+static GIVEN: &str = "given";
+
 impl Token {
     /// Wraps a secret id.
     pub fn new(secret: impl Into<GoStr>) -> Self {
-        Self(secret.into())
+        let secret = secret.into();
+        Self(if secret.is_empty() { GoStr::from_static(&GIVEN[..0]) } else { secret })
+    }
+
+    /// Returns true for `Token::new("")`, and false for the default, which means that no token was given. The two are equal, also on the
+    /// wire. Only a client that has a token of its own must tell them apart.
+    #[doc(hidden)]
+    pub fn is_given_empty(&self) -> bool {
+        self.0.is_empty() && std::ptr::eq(self.0.as_ptr(), GIVEN.as_ptr())
     }
 
     /// The secret itself. Not for logs, spans, metrics or errors.

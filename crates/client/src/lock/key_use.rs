@@ -37,7 +37,7 @@ impl KeyUse {
         let (session, entry) = (self.session.clone(), self.entry.clone());
         let ticket = session.locked_keys().queue_write(&entry.key);
         let writing = tokio::spawn(Span::current().instrument(async move {
-            let result = write_in_turn(&session, KvOp::Lock, &entry, ticket).await;
+            let result = lock_in_turn(&session, &entry, ticket).await;
             // That release is queued before this write ends, so that `Session::close` waits for it too.
             drop(own_use);
             session.locked_keys().end_write(&entry.key, ticket);
@@ -96,6 +96,16 @@ async fn release(session: Session, entry: DirEntry, mut ticket: Ticket, report: 
         let Some(next) = session.locked_keys().queue_retry(&entry.key, ticket) else { return };
         ticket = next;
     }
+}
+
+/// Locks a key. If the session still has it from an earlier lock, it is released first: a server does not write a lock that changes nothing,
+/// so the new holder would get the same fencing token.
+async fn lock_in_turn(session: &Session, entry: &DirEntry, ticket: Ticket) -> WriteResult {
+    session.locked_keys().wait_for_turn(&entry.key, ticket).await;
+    if session.locked_keys().is_taken(&entry.key) {
+        write_in_turn(session, KvOp::Unlock, entry, ticket).await?;
+    }
+    write_in_turn(session, KvOp::Lock, entry, ticket).await
 }
 
 /// Sends a write once all earlier writes to its key have ended. A write whose outcome is unknown may still be applied at

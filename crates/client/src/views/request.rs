@@ -4,6 +4,8 @@ use proconsul_proto::pbsubscribe::{NamedSubject, SubscribeRequest, Topic, subscr
 use proconsul_structs::Token;
 pub(super) use proconsul_structs::folded;
 
+use crate::shared_token::for_request;
+
 /// A subscription to one name, of a peered cluster or ours, or to all subjects of a topic.
 pub(super) fn subscription(
     topic: Topic,
@@ -19,7 +21,7 @@ pub(super) fn subscription(
     };
     SubscribeRequest {
         topic: topic.into(),
-        token: text(token.reveal()),
+        token: text(for_request(token).reveal()),
         datacenter: text(datacenter),
         subject: Some(subject),
         ..SubscribeRequest::default()
@@ -29,4 +31,15 @@ pub(super) fn subscription(
 /// Text for protobuf, which has UTF-8 only. No name in the catalog of a server that streams is other text.
 fn text(text: &GoStr) -> String {
     text.to_str_lossy().into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_subscription_without_a_token_leaves_room_for_the_channels() {
+        let sent = |token| subscription(Topic::ServiceList, None, &GoStr::EMPTY, &token).token;
+        assert_eq!([Token::default(), Token::new(""), Token::new("own")].map(sent), ["", "anonymous", "own"]);
+    }
 }

@@ -171,19 +171,18 @@ async fn a_lock_that_is_taken_again_is_not_given_back_by_the_one_before() {
     let session = session(&client, Duration::ZERO).await;
     let mut lock = locked(&session).await;
     for round in 0..20 {
-        if round % 2 == 0 {
-            // The one before is dropped when the new one is there.
-            lock = locked(&session).await;
-        } else {
-            drop(lock);
-            lock = locked(&session).await;
-        }
+        drop(lock);
+        lock = locked(&session).await;
         assert!(timeout(SEC, lock.lost()).await.is_err(), "round {round}");
     }
     link.set(LinkState::Cut);
     lock.lost().await;
     link.set(LinkState::Open);
+    // The lost lock is dropped when the new one is there.
+    let (lost_at, lost_index) = (Instant::now(), lock.index());
     lock = locked(&session).await;
+    assert!(lost_at.elapsed() >= 5 * SEC, "the former holder has had no time to stop");
+    assert!(lock.index() > lost_index);
     assert!(timeout(60 * SEC, lock.lost()).await.is_err());
 }
 

@@ -1,5 +1,7 @@
 //! The key/value store against our own server.
-use proconsul_client::{Client, KV_VALUE_BYTES_MAX, KvError, Session, SessionOptions, Transport};
+use proconsul_client::{
+    Client, KV_VALUE_BYTES_MAX, KvError, Options, Session, SessionOptions, SharedToken, Transport, structs::Token,
+};
 
 use crate::support::{ROOT, start, start_with_acls};
 
@@ -53,6 +55,25 @@ async fn reads_and_writes_have_the_token_and_the_datacenter() {
     for error in [elsewhere.get("k").await.unwrap_err(), elsewhere.delete("k").await.unwrap_err()] {
         assert!(error.to_string().contains("No path to datacenter"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn an_empty_token_is_anonymous_and_not_the_clients_own() {
+    let server = start_with_acls().await;
+    let options = Options { token: Some(SharedToken::new(ROOT)), ..Options::default() };
+    let gateway = Client::lazy([server.rpc_address().to_string()], Transport::Plain, options);
+    gateway.kv().put("k", "v").await.unwrap();
+    let outsider = gateway.kv().with_token("");
+    for error in [outsider.get("k").await.unwrap_err(), outsider.delete("k").await.unwrap_err()] {
+        assert!(error.to_string().contains("Permission denied"), "{error}");
+    }
+
+    let session = Session::create(&gateway, server.node_name(), SessionOptions::default()).await.unwrap();
+    assert!(session.lock("lock", "").await.unwrap().release().await.unwrap());
+    session.close().await.unwrap();
+    let options = SessionOptions { token: Token::new(""), ..SessionOptions::default() };
+    let error = Session::create(&gateway, server.node_name(), options).await.unwrap_err();
+    assert!(error.answered().is_some_and(|text| text.as_str().contains("Permission denied")), "{error:?}");
 }
 
 #[tokio::test]

@@ -158,18 +158,38 @@ async fn a_session_of_no_node_is_refused() {
 }
 
 #[tokio::test]
-async fn a_key_is_released_with_the_last_of_its_locks() {
+async fn two_tasks_of_one_session_take_turns() {
     let (server, client) = start().await;
-    let (holder, rival) = (session(&server, &client).await, session(&server, &client).await);
-    let (first, second) = (taken(&holder, "k").await, taken(&holder, "k").await);
-    assert!(first.release().await.unwrap());
+    let (shared, rival) = (session(&server, &client).await, session(&server, &client).await);
+    let first = taken(&shared, "k").await;
+    let mut waiting = Box::pin(shared.lock("k", "value"));
+    tokio::select! {
+        biased;
+        second = &mut waiting => panic!("both hold the lock: {second:?}"),
+        tried = shared.try_lock("k", "value") => assert!(tried.unwrap().is_none()),
+    }
+    taken(&shared, "another key").await;
+    // A lock that is taken during a release is not undone by that release.
+    let first_index = first.index();
+    let (released, second) = tokio::join!(Box::pin(first.release()), promptly("the second lock", waiting));
+    let second = second.unwrap();
+    assert!(released.unwrap() && second.index() > first_index);
     assert!(rival.try_lock("k", "").await.unwrap().is_none(), "a rival has the key beside the second lock");
-    // A lock that is requested during a release is not undone by that release.
-    let (released, third) = tokio::join!(Box::pin(second.release()), Box::pin(taken(&holder, "k")));
-    assert!(released.unwrap());
-    assert!(rival.try_lock("k", "").await.unwrap().is_none(), "a rival has the key beside the third lock");
-    assert!(third.release().await.unwrap());
+    drop(second);
+    assert!(shared.try_lock("k", "").await.unwrap().expect("it is free at once").release().await.unwrap());
     assert!(rival.try_lock("k", "").await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn a_lost_lock_does_not_keep_its_session_from_the_key() {
+    let (server, client) = start().await;
+    let shared = session(&server, &client).await;
+    let lost = taken(&shared, "k").await;
+    apply(&client, KvOp::Delete, key("k")).await;
+    let next = taken(&shared, "k").await;
+    assert!(!lost.is_held() && next.index() > lost.index());
+    drop(lost);
+    assert!(shared.try_lock("k", "").await.unwrap().is_none() && next.is_held());
 }
 
 #[tokio::test]
