@@ -11,7 +11,7 @@ use crate::{
     BoxError, CallError,
     error::{DeadlinePassed, text_for_peer},
     method::{Returns, Signature},
-    stream::ServerStops,
+    stream::{SenderDropped, ServerStops},
 };
 
 /// Beginning of every error of the RPC system itself, in Go's net/rpc too.
@@ -64,7 +64,7 @@ pub(crate) fn aborted(why: impl Display) -> Fault {
 /// A handler may pass on the error of a call that it has made itself. Its own caller must not take that text for a refusal, and call again.
 /// An empty text would even mean success. Such texts get the method's name in front.
 pub(crate) fn of_handler(method: &str, error: &BoxError) -> Fault {
-    if error.is::<ServerStops>() {
+    if error.is::<ServerStops>() || error.is::<SenderDropped>() {
         return aborted(error);
     }
     let text = text_for_peer(Some(method), &**error);

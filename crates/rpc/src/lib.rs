@@ -5,7 +5,7 @@
 //!
 //! | to | use |
 //! |---|---|
-//! | declare a service | [`service`], [`Message`], [`Streaming`], [`ItemSender`], [`Watched`], [`Result`], [`shared_bytes`] |
+//! | declare a service | [`service`], [`Message`], [`Streaming`], [`ItemSender`], [`SenderDropped`], [`Watched`], [`Result`], [`shared_bytes`] |
 //! | serve it | [`Server`], [`ServerBuilder`], [`Context`], [`Listener`], [`Limits`], [`YamuxConfig`], [`Registry`] |
 //! | call it | [`Client`], [`ClientBuilder`], [`CallOptions`], [`Changes`], [`DeadlineInheritance`], [`within_call`] |
 //! | balance calls | [`Balance`], [`Balancer`], [`Candidate`], [`Split`], [`Priority`], [`is_server_fault`], [`FinalStatus`], [`ServerView`] |
@@ -105,7 +105,7 @@ pub use proconsul_router::{
 ///
 /// | option | on | effect |
 /// |---|---|---|
-/// | `repeatable` | a method | Declares the method idempotent, so the client may balance, hedge and resend its calls. |
+/// | `repeatable` | a method | For a read, or a write with an idempotency key: the client may balance, hedge and resend its calls. |
 /// | `watch` | a method | The method returns a [`Watched`] value, and the client gets a stream of its [`Changes`]. |
 /// | `typed_error` | either | The client gets the error's value in a [`TypedError`]. The error must be a serde type with `Display`. On a service, it applies to each method that returns a `Result`, unless the method has `typed_error = false`. |
 /// | `inline` | either | Runs calls in their connection's task instead of spawning a task. Use it only for short handlers that never block. |
@@ -122,7 +122,7 @@ pub use proconsul_yamux::Config as YamuxConfig;
 pub use schema::{Schema, SchemaError, ServiceClient};
 pub use server::guard;
 pub use server::{Incoming, Listener, OwnConnection, Server, ServerBuilder};
-pub use stream::{ItemSender, Streaming};
+pub use stream::{ItemSender, SenderDropped, Streaming};
 #[cfg(feature = "opentelemetry")]
 pub use telemetry::join_opentelemetry;
 /// The version of rustls whose configurations [`Certificates`] takes.

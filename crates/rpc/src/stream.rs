@@ -1,17 +1,13 @@
 //! Streams of requests and of replies, as users see them.
 pub(crate) mod frames; // the items of a stream on the wire
+mod sender; // the sending half of a stream
 pub(crate) mod turns; // lets a connection write before the producer computes
 
 use std::{
     any::Any,
     fmt,
     future::{Future, poll_fn},
-    panic::resume_unwind,
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
     task::{Context, Poll, ready},
 };
 
@@ -21,8 +17,9 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 
+pub use self::sender::{ItemSender, SenderDropped};
+use self::sender::{Pace, Producer};
 use crate::BoxError;
 
 /// A stream of requests or replies of a service trait. An error is always its last item, so a stream that ends without an error is
@@ -60,12 +57,10 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
         Self::new(stream::iter(items).map(Ok))
     }
 
-    /// Creates a stream from a future that sends the items, like a generator. The future runs only while the stream is polled. If it
-    /// returns an error, that error is the stream's last item.
+    /// Creates a stream from an async closure that sends the items, like a generator. It runs only while the stream is polled.
     ///
-    /// The future may move the sender into a task or a thread. The stream is complete once the future has returned `Ok` and the sender is
-    /// dropped. If the task that holds the sender panics, the stream panics too, so that the receiver does not mistake it for a complete
-    /// stream.
+    /// The stream is complete when the closure has returned `Ok`. If it returns an error, that error is the stream's last item. The closure
+    /// only borrows its sender. To send from a task or a thread, use [`channel`](Self::channel).
     ///
     /// ```
     /// # use proconsul_rpc::Streaming;
@@ -74,29 +69,51 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
     ///     Err("the disk is full".into())
     /// });
     /// ```
-    pub fn produce<F>(producer: impl FnOnce(ItemSender<T>) -> F) -> Self
+    pub fn produce<P>(producer: P) -> Self
     where
-        F: Future<Output = Result<(), E>> + Send + 'static,
+        P: AsyncFnOnce(&ItemSender<T, E>) -> Result<(), E> + for<'s> Producer<'s, T, E> + Send + 'static,
     {
-        let (sender, mut items) = mpsc::channel(1);
-        let has_panicked = Arc::new(AtomicBool::new(false));
-        let sender = ItemSender { _on_panic: NotePanic(Arc::clone(&has_panicked)), items: sender };
-        let mut producing = Box::pin(maybe_done(producer(sender)));
+        let (sender, mut items, _) = ItemSender::new(Pace::AfterYield);
+        let mut producing = Box::pin(maybe_done(async move { producer.start(&sender).await }));
         Self::new(stream::poll_fn(move |cx| {
-            let has_ended = producing.as_mut().poll(cx).is_ready();
-            let has_failed = producing.as_mut().output_mut().is_some_and(|result| result.is_err());
-            if has_failed {
-                items.close();
-            }
-            match ready!(items.poll_recv(cx)) {
-                Some(item) => Poll::Ready(Some(Ok(item))),
-                None if !has_failed && has_panicked.load(SeqCst) => {
-                    resume_unwind(Box::new("the task that held the stream's sender has panicked"))
-                }
-                None if has_ended => Poll::Ready(producing.as_mut().take_output().and_then(Result::err).map(Err)),
-                None => Poll::Pending,
-            }
+            let _ends_the_items = producing.as_mut().poll(cx);
+            Poll::Ready(match ready!(items.poll_recv(cx)) {
+                Some(item) => Some(Ok(item)),
+                None => producing.as_mut().take_output().and_then(Result::err).map(Err),
+            })
         }))
+    }
+
+    /// Creates a stream and its sender, which may move into a task or a thread. The channel buffers one item.
+    ///
+    /// The sender ends the stream with [`finish`](ItemSender::finish) or [`fail`](ItemSender::fail). If it is dropped without either, as
+    /// when its task returns early, is aborted or panics, the stream ends with the error [`SenderDropped`].
+    ///
+    /// ```
+    /// # use proconsul_rpc::Streaming;
+    /// fn rows() -> Streaming<u8> {
+    ///     let (sender, rows) = Streaming::channel();
+    ///     tokio::spawn(async move {
+    ///         for row in 0..10 {
+    ///             sender.send(row).await;
+    ///         }
+    ///         sender.finish();
+    ///     });
+    ///     rows
+    /// }
+    /// ```
+    pub fn channel() -> (ItemSender<T, E>, Self)
+    where
+        E: From<SenderDropped>,
+    {
+        let (sender, mut items, mut end) = ItemSender::new(Pace::AfterBuffering);
+        let stream = Self::new(stream::poll_fn(move |cx| {
+            Poll::Ready(match ready!(items.poll_recv(cx)) {
+                Some(item) => Some(Ok(item)),
+                None => end.try_recv().unwrap_or_else(|_| Err(SenderDropped.into())).err().map(Err),
+            })
+        }));
+        (sender, stream)
     }
 
     /// Converts the error type, for example so that a handler can return the replies of another call.
@@ -172,56 +189,5 @@ impl<T, E> Stream for Streaming<T, E> {
 impl<T, E> fmt::Debug for Streaming<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Streaming").finish_non_exhaustive()
-    }
-}
-
-/// The sending half of a stream that [`Streaming::produce`] has created.
-#[derive(Debug)]
-pub struct ItemSender<T> {
-    /// It is dropped first, so that the stream has the note when it sees the end of the items.
-    _on_panic: NotePanic,
-    items: mpsc::Sender<T>,
-}
-
-impl<T> ItemSender<T> {
-    /// Sends an item, and waits until the stream has yielded it. That does not mean that the peer has received it. If the stream
-    /// [is closed](Self::is_closed), the item is discarded.
-    pub async fn send(&self, item: T) {
-        let _closed = self.items.send(item).await;
-        // Otherwise a producer that goes on to compute, or panics, would hold back or lose this item.
-        let _taken = self.items.reserve().await;
-    }
-
-    /// Returns true if the stream was dropped, or if its producing future has failed. A task or a thread that holds the sender is not
-    /// cancelled with the call, so it should check this.
-    ///
-    /// ```
-    /// # use proconsul_rpc::Streaming;
-    /// let ones: Streaming<u8> = Streaming::produce(async |ones| {
-    ///     tokio::spawn(async move {
-    ///         while !ones.is_closed() {
-    ///             ones.send(1).await;
-    ///         }
-    ///     });
-    ///     Ok(())
-    /// });
-    /// ```
-    pub fn is_closed(&self) -> bool {
-        self.items.is_closed()
-    }
-
-    /// Waits until the stream [is closed](Self::is_closed).
-    pub async fn closed(&self) {
-        self.items.closed().await;
-    }
-}
-
-/// Sets its flag if a panic drops it.
-#[derive(Debug)]
-struct NotePanic(Arc<AtomicBool>);
-
-impl Drop for NotePanic {
-    fn drop(&mut self) {
-        self.0.store(std::thread::panicking(), SeqCst);
     }
 }

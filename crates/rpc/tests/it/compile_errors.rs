@@ -129,6 +129,13 @@ fn every_error_points_at_the_mistake_and_the_first_explains_it() {
 }
 
 #[test]
+fn the_sender_of_produce_cannot_move_into_a_thread() {
+    let program = "pub fn a() -> Streaming<u8> {\nStreaming::produce(async |rows| {\nstd::thread::spawn(move || rows.is_closed());\nOk(())\n})\n}";
+    let errors = errors(program);
+    assert!(matches!(&errors[..], [only] if only.contains("borrowed data escapes")), "{errors:#?}");
+}
+
+#[test]
 fn the_names_of_arguments_do_not_clash_with_generated_code() {
     let program = "#[service]\npub trait A {\nasync fn r#type(&self, service: u8, context: u8, reply: u8, requests: u8, error: u8, c: &Context) -> Result<()>;\n\
         async fn mock(&self) -> Result<()>;\nasync fn with_options(&self) -> Result<()>;\n\

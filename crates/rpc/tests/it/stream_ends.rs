@@ -2,7 +2,9 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
-use proconsul_rpc::{CallOptions, Client, Context, ItemSender, Method, Result, Server, Streaming, Watched};
+use proconsul_rpc::{
+    CallError, CallOptions, Client, Context, ItemSender, Method, Result, SenderDropped, Server, Streaming, Watched,
+};
 use tokio::{
     sync::{Mutex, mpsc},
     time::{Instant, sleep, timeout},
@@ -40,8 +42,9 @@ struct Handover {
 
 impl Feed for Handover {
     async fn rows(&self) -> Result<Streaming<u32>> {
-        let senders = self.senders.clone();
-        Ok(Streaming::produce(async move |rows| Ok(senders.send(rows).await?)))
+        let (sender, rows) = Streaming::channel();
+        self.senders.send(sender).await.map_err(|_| "the test has ended")?;
+        Ok(rows)
     }
 
     async fn accept(&self, rows: Streaming<u32>) -> Result<()> {
@@ -64,25 +67,56 @@ async fn rig() -> Rig {
     Rig { feed: FeedClient::new(&server.client().await.unwrap()), server, senders, requests }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_stream_is_complete_only_when_its_sender_is_dropped_without_a_panic() {
-    for panics in [false, true] {
-        let mut rig = rig().await;
-        let rows = rig.feed.rows().await.unwrap();
-        let sender = rig.senders.recv().await.unwrap();
-        tokio::spawn(async move {
-            for row in 0..3 {
-                sleep(SECOND).await;
-                sender.send(row).await;
-            }
-            assert!(!panics, "on purpose");
-        });
-        let mut rows: Vec<_> = rows.collect().await;
-        if panics {
-            assert_unknown(rows.pop().unwrap(), "panic");
+/// Sends three rows from a task, which then passes its sender to `end`. Returns what the client reads after those rows.
+async fn end_of_three_rows(end: fn(ItemSender<u32>)) -> Result<Option<u32>, CallError> {
+    let mut rig = rig().await;
+    let mut rows = rig.feed.rows().await.unwrap();
+    let sender = rig.senders.recv().await.unwrap();
+    tokio::spawn(async move {
+        for row in 0..3 {
+            sender.send(row).await;
         }
-        assert_eq!(rows.into_iter().collect::<Result<Vec<_>, _>>().unwrap(), [0, 1, 2]);
+        end(sender);
+    });
+    for row in 0..3 {
+        assert_eq!(rows.message().await.unwrap(), Some(row));
     }
+    rows.message().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_is_complete_only_if_its_sender_finishes() {
+    assert_eq!(end_of_three_rows(ItemSender::finish).await.unwrap(), None);
+    let failed = end_of_three_rows(|sender| sender.fail("the database has gone")).await;
+    assert!(matches!(&failed, Err(CallError::Failed(text)) if text == "the database has gone"), "{failed:?}");
+    assert_unknown(end_of_three_rows(drop).await, "dropped without `finish` or `fail`");
+    assert_unknown(end_of_three_rows(|_held| panic!("on purpose")).await, "dropped without `finish` or `fail`");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_whose_task_is_aborted_is_not_complete() {
+    let mut rig = rig().await;
+    let (sender, rows) = Streaming::channel();
+    sender.send(7).await;
+    let task = tokio::spawn(async move { sender.closed().await });
+    rig.feed.accept(rows).await.unwrap();
+    let mut received = rig.requests.recv().await.unwrap();
+    assert_eq!(received.message().await.unwrap(), Some(7));
+    task.abort();
+    assert!(received.message().await.unwrap_err().to_string().contains("dropped without `finish` or `fail`"));
+}
+
+#[tokio::test]
+async fn a_dropped_sender_gives_the_streams_typed_error() {
+    #[derive(Debug, PartialEq)]
+    struct Incomplete;
+    impl From<SenderDropped> for Incomplete {
+        fn from(_: SenderDropped) -> Self {
+            Self
+        }
+    }
+    let (_, rows) = Streaming::<u32, Incomplete>::channel();
+    assert_eq!(rows.collect::<Vec<_>>().await, [Err(Incomplete)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,7 +192,9 @@ async fn a_stream_that_outlives_the_handler_which_opened_it_does_not_end_at_that
     let front = Client::mock(subscribe).await.unwrap().with_options(CallOptions::new().timeout(SECOND));
     front.call::<()>("Front.Subscribe", &()).await.unwrap();
     sleep(MINUTE).await;
-    senders.recv().await.unwrap().send(7).await;
+    let sender = senders.recv().await.unwrap();
+    sender.send(7).await;
+    sender.finish();
     assert_eq!(kept.lock().await.take().unwrap().try_collect::<Vec<_>>().await.unwrap(), [7]);
 }
 

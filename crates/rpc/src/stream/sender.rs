@@ -1,0 +1,116 @@
+//! The sending half of a stream.
+use std::fmt;
+
+use tokio::sync::{mpsc, oneshot};
+
+use crate::BoxError;
+
+/// Items that a sender may be ahead of its stream.
+const BUFFERED_ITEMS_MAX: usize = 1;
+
+/// The sending half of a stream, from [`Streaming::produce`](super::Streaming::produce) or [`Streaming::channel`](super::Streaming::channel).
+#[must_use = "a sender that is dropped without `finish` or `fail` ends its stream with an error"]
+pub struct ItemSender<T, E = BoxError> {
+    /// The stream reads it after the last item, when `items` has been dropped.
+    end: oneshot::Sender<Result<(), E>>,
+    items: mpsc::Sender<T>,
+    pace: Pace,
+}
+
+/// When [`ItemSender::send`] returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    AfterBuffering,
+    /// For a producer that the stream itself polls. If it went on to compute, or panicked, it would hold back or lose the buffered item.
+    AfterYield,
+}
+
+impl<T, E> ItemSender<T, E> {
+    /// Returns a sender, with the receivers of its items and of its end.
+    pub(super) fn new(pace: Pace) -> (Self, mpsc::Receiver<T>, oneshot::Receiver<Result<(), E>>) {
+        let ((items, received), (end, ended)) = (mpsc::channel(BUFFERED_ITEMS_MAX), oneshot::channel());
+        (Self { end, items, pace }, received, ended)
+    }
+
+    /// Sends an item, and waits while the stream's reader is behind. The peer has not necessarily received the item when this returns. If
+    /// the stream [is closed](Self::is_closed), the item is discarded.
+    pub async fn send(&self, item: T) {
+        let _closed = self.items.send(item).await;
+        if self.pace == Pace::AfterYield {
+            let _taken = self.items.reserve().await;
+        }
+    }
+
+    /// Ends the stream as complete, after the items that were sent.
+    pub fn finish(self) {
+        let _closed = self.end.send(Ok(()));
+    }
+
+    /// Ends the stream with an error, after the items that were sent.
+    ///
+    /// ```
+    /// let (sender, rows) = proconsul_rpc::Streaming::<u8>::channel();
+    /// sender.fail("the database has gone");
+    /// ```
+    pub fn fail(self, error: impl Into<E>) {
+        let _closed = self.end.send(Err(error.into()));
+    }
+
+    /// Returns true if the stream was dropped. A task or a thread that holds the sender is not cancelled with the call, so it should check
+    /// this.
+    ///
+    /// ```
+    /// # fn example(ones: proconsul_rpc::ItemSender<u8>) {
+    /// tokio::spawn(async move {
+    ///     while !ones.is_closed() {
+    ///         ones.send(1).await;
+    ///     }
+    /// });
+    /// # }
+    /// ```
+    pub fn is_closed(&self) -> bool {
+        self.items.is_closed()
+    }
+
+    /// Waits until the stream [is closed](Self::is_closed).
+    pub async fn closed(&self) {
+        self.items.closed().await;
+    }
+}
+
+impl<T, E> fmt::Debug for ItemSender<T, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ItemSender").field("is_closed", &self.is_closed()).finish_non_exhaustive()
+    }
+}
+
+/// The last item of a [channel](super::Streaming::channel) whose sender was dropped without `finish` or `fail`.
+///
+/// A stream with a typed error needs a conversion `From<SenderDropped>` for that type.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the stream is incomplete: its sender was dropped without `finish` or `fail`, as by an early return or a panic"
+)]
+#[non_exhaustive]
+pub struct SenderDropped;
+
+/// An async closure whose future is `Send`. `AsyncFnOnce` cannot express that bound.
+pub trait Producer<'s, T: 's, E: 's> {
+    /// The closure's future.
+    type Future: Future<Output = Result<(), E>> + Send;
+
+    /// Calls the closure.
+    fn start(self, sender: &'s ItemSender<T, E>) -> Self::Future;
+}
+
+impl<'s, T: 's, E: 's, P, F> Producer<'s, T, E> for P
+where
+    P: FnOnce(&'s ItemSender<T, E>) -> F,
+    F: Future<Output = Result<(), E>> + Send,
+{
+    type Future = F;
+
+    fn start(self, sender: &'s ItemSender<T, E>) -> F {
+        self(sender)
+    }
+}
