@@ -141,6 +141,17 @@ impl<'s> Comparison<'s> {
             } else if before.name != now.name && old.member(&now.name).is_some() {
                 self.report(place, &format!("the argument `{}` has moved", now.name));
             } else {
+                // Removing an `Option` is safe, and so is adding one. Together they would deliver the old value as the new argument.
+                let may_be_replaced = before.name != now.name && (before.is_optional() || before.ty.name == "option");
+                if may_be_replaced && !self.is_allowed(&format!("{} to {}", before.place_in(place), now.name)) {
+                    self.report(
+                        place,
+                        &format!(
+                            "the argument `{}` seems replaced by `{}`, which would get its value",
+                            before.name, now.name
+                        ),
+                    );
+                }
                 self.members(place, &format!("argument `{}`", now.name), before, now, false);
             }
         }

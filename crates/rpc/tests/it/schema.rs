@@ -182,6 +182,24 @@ trait Hidden {
 }
 
 #[test]
+fn an_optional_argument_that_another_has_replaced_is_reported_unless_it_is_allowed() {
+    #[proconsul_rpc::service(name = "Shop")]
+    trait Old {
+        async fn buy(&self, item: String, note: Option<String>);
+        async fn find(&self, note: Option<String>);
+    }
+    #[proconsul_rpc::service(name = "Shop")]
+    trait New {
+        async fn buy(&self, article: String, coupon: Option<String>);
+        async fn find(&self, coupon: Option<String>);
+    }
+    let (old, new) = (Schema::of::<OldClient>(), Schema::of::<NewClient>());
+    let change = "the argument `note` seems replaced by `coupon`, which would get its value";
+    assert_eq!(new.breaking_changes(&old), [format!("Shop.Buy: {change}"), format!("Shop.Find: {change}")]);
+    assert_eq!(new.allow_unchecked("Shop.Buy.note to coupon").breaking_changes(&old), [format!("Shop.Find: {change}")]);
+}
+
+#[test]
 fn a_type_that_hides_its_content_passes_only_where_it_is_allowed() {
     let mut schema = Schema::of::<HiddenClient>();
     for place in ["Hidden.Note.internal", "Hidden.Note.untagged", "Hidden.Note.reply", "Adjacent.content"] {
