@@ -74,6 +74,8 @@ impl Future for Dispatched {
         });
         let Self { row, rules, deadline, .. } = *self;
         long_status::shorten(response.headers_mut());
+        // A handler may have forwarded another server's response.
+        fields::remove_malformed_details(response.headers_mut());
         let head = response.headers();
         Poll::Ready(match fields::find(head, "grpc-status").and_then(|_| Status::from_header_map(head)) {
             Some(status) if status.code() != tonic::Code::Ok => {

@@ -1,7 +1,44 @@
 //! Validation and lookup of the regular header fields of requests and responses.
 //!
 //! Source: RFC 9113, 8.2. Values may begin or end with white space, as in grpc-go.
+use base64::{
+    Engine, alphabet,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
+};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
+
+/// Most distinct names in a head or in trailers. A `HeaderMap` panics when it outgrows 32,768 slots, and tonic merges a message's trailers
+/// into its head. Two maps of this size stay below that, even if their names collide.
+pub const NAMES_MAX: usize = 2048;
+
+const STATUS_DETAILS: &str = "grpc-status-details-bin";
+
+/// The encoding of binary metadata, whose padding is optional.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+
+/// Appends a peer's field. `None`: the message has more than [`NAMES_MAX`] names.
+#[inline]
+pub fn append(fields: &mut HeaderMap, name: HeaderName, value: HeaderValue) -> Option<()> {
+    fields.try_append(name, value).ok()?;
+    (fields.keys_len() <= NAMES_MAX).then_some(())
+}
+
+/// Returns true if the details of a gRPC status are not base64. tonic panics when it parses such a status.
+#[inline]
+pub fn has_malformed_details(fields: &HeaderMap) -> bool {
+    find(fields, STATUS_DETAILS).is_some_and(|details| BASE64.decode(details).is_err())
+}
+
+/// Removes [malformed details](has_malformed_details). The status keeps its code and its message.
+#[inline]
+pub fn remove_malformed_details(fields: &mut HeaderMap) {
+    if has_malformed_details(fields) {
+        fields.remove(STATUS_DETAILS);
+    }
+}
 
 /// Returns true for the fields of HTTP/1 connections, which HTTP/2 forbids.
 #[inline]

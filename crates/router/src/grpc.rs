@@ -13,7 +13,7 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use crate::http2::{
-    answer::{may_have_run, with_outcome},
+    answer::{may_have_run, status_in, with_outcome},
     health::{HealthCall, HealthCaller, HealthReports},
     overload::Overload,
 };

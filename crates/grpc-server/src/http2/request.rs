@@ -125,7 +125,7 @@ impl HeaderList {
             }
         }
         let (name, value) = cache.regular(self.headers.len(), name, value).ok_or(Rejection::Malformed)?;
-        self.headers.try_append(name, value).map(drop).map_err(|_| Rejection::TooLarge)
+        proconsul_http2::fields::append(&mut self.headers, name, value).ok_or(Rejection::TooLarge)
     }
 }
 

@@ -177,12 +177,13 @@ impl Session {
     }
 
     /// Passes a head or trailers to their stream. The error is the reason of a stream error.
-    fn header_list(&mut self, start: BlockStart, list: HeaderList) -> Result<(), &'static str> {
+    fn header_list(&mut self, start: BlockStart, mut list: HeaderList) -> Result<(), &'static str> {
+        fields::remove_malformed_details(&mut list.fields);
         let Some(stream) = self.streams.get_mut(&start.stream).filter(|stream| stream.state == State::Open) else {
             return Ok(());
         };
         match (&stream.response, list.status) {
-            _ if list.is_malformed => return Err("a header field is malformed"),
+            _ if list.is_malformed => return Err("a header field is malformed, or there are too many"),
             (Receiving::Head, Some(status)) if !status.is_informational() => {
                 stream.head = Some((status, list.fields));
                 stream.response = Receiving::Body;
@@ -242,6 +243,6 @@ impl HeaderList {
             return Some(());
         }
         let (name, value) = fields::parse(name, value)?;
-        self.fields.try_append(name, value).ok().map(drop)
+        fields::append(&mut self.fields, name, value)
     }
 }

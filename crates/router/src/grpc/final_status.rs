@@ -20,7 +20,7 @@ struct Follower {
     latency: Option<Duration>,
     messages: MessageCount,
     is_grpc: bool,
-    /// The code of a response that ends without a status. A channel may also carry plain HTTP.
+    /// The code of a response that ends without a status, to a request that is not gRPC's. A channel may also carry plain HTTP.
     code_without_status: Code,
 }
 

@@ -101,6 +101,8 @@ struct OpenStream {
     has_begun: bool,
     /// The peer [may be a proxy](unavailable_of_possible_proxy).
     may_be_proxy: bool,
+    /// The response is gRPC's, and its head had no status.
+    awaits_status: bool,
     deadline: Option<Instant>,
     /// The timer of the deadline. A response that came whole with its head needs none.
     timer: Option<Pin<Box<Sleep>>>,
@@ -125,6 +127,7 @@ impl AnswerBody {
             read_ahead: VecDeque::new(),
             has_begun: false,
             may_be_proxy: false,
+            awaits_status: false,
             deadline,
             timer,
             response_timer: None,
@@ -135,9 +138,14 @@ impl AnswerBody {
         Self { open: Some(Box::new(open)), overload: None, permit: None }
     }
 
-    pub(crate) fn followed_with(mut self, timer: Option<Box<ResponseTimer>>, may_be_proxy: bool) -> Self {
+    pub(crate) fn followed_with(
+        mut self,
+        timer: Option<Box<ResponseTimer>>,
+        may_be_proxy: bool,
+        awaits_status: bool,
+    ) -> Self {
         if let Some(open) = &mut self.open {
-            (open.response_timer, open.may_be_proxy) = (timer, may_be_proxy);
+            (open.response_timer, open.may_be_proxy, open.awaits_status) = (timer, may_be_proxy, awaits_status);
         }
         self
     }
@@ -155,6 +163,9 @@ impl AnswerBody {
                 let data = match polled.map_err(|status| Cause::Grpc(Fact::Lost, status))? {
                     Poll::Pending if missing.is_some() => return Poll::Pending,
                     Poll::Ready(Ok(Piece::Data(data))) => data,
+                    Poll::Ready(Ok(Piece::End(trailers))) if open.lacks_status(trailers.as_ref()) => {
+                        return Poll::Ready(Err(Cause::Grpc(Fact::Lost, missing_status(open.deadline))));
+                    }
                     Poll::Ready(Ok(Piece::End(Some(trailers)))) => {
                         if let Some(status) = open.unavailable_before_message(&trailers).filter(|_| missing.is_none()) {
                             return Poll::Ready(Err(Cause::Grpc(Fact::Answered, status)));
@@ -199,6 +210,10 @@ impl AnswerBody {
 }
 
 impl OpenStream {
+    fn lacks_status(&self, trailers: Option<&HeaderMap>) -> bool {
+        self.awaits_status && !trailers.is_some_and(has_status)
+    }
+
     fn unavailable_before_message(&self, trailers: &HeaderMap) -> Option<Status> {
         if self.may_be_proxy && !self.has_begun { unavailable_of_possible_proxy(trailers) } else { None }
     }
@@ -223,7 +238,10 @@ impl OpenStream {
                 }
                 Some(Ok(Frame::data(data)))
             }
-            // A proxy may end the stream at the deadline without a status, also in the middle of a message.
+            Poll::Ready(Ok(Piece::End(trailers))) if self.lacks_status(trailers.as_ref()) => {
+                Some(Err(missing_status(self.deadline)))
+            }
+            // A proxy may end the stream at the deadline, also in the middle of a message.
             Poll::Ready(Ok(Piece::End(None))) if is_due(self.deadline) => Some(Err(deadline_exceeded(false))),
             Poll::Ready(Ok(Piece::End(trailers))) => trailers.map(|mut trailers| {
                 take_not_run_mark(&mut trailers);
@@ -274,7 +292,7 @@ impl HttpBody for AnswerBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.open.as_ref().is_none_or(|open| open.read_ahead.is_empty() && open.stream.is_read())
+        self.open.as_ref().is_none_or(|open| !open.awaits_status && open.read_ahead.is_empty() && open.stream.is_read())
     }
 }
 
@@ -287,6 +305,16 @@ impl fmt::Debug for AnswerBody {
 /// Removes a server's mark of a refusal from a head or trailers, and returns true if it was there.
 pub(crate) fn take_not_run_mark(metadata: &mut HeaderMap) -> bool {
     fields::find(metadata, NOT_RUN_KEY).is_some() && metadata.remove(NOT_RUN_KEY).is_some()
+}
+
+/// Returns the status of a head or of trailers that may come from another library's connection, and so may have malformed details.
+pub fn status_in(metadata: &HeaderMap) -> Option<Status> {
+    if !fields::has_malformed_details(metadata) {
+        return Status::from_header_map(metadata);
+    }
+    let mut metadata = metadata.clone();
+    fields::remove_malformed_details(&mut metadata);
+    Status::from_header_map(&metadata)
 }
 
 /// Source of a status that is not a handler's. A source never crosses the wire, so no server and no handler can forge it.
@@ -356,6 +384,19 @@ pub(crate) fn no_answer(code: Code, why: impl Into<String>) -> Status {
 /// Status of a call whose deadline has passed.
 pub(crate) fn deadline_exceeded(is_unsent: bool) -> Status {
     with_outcome(Status::deadline_exceeded("context deadline exceeded"), !is_unsent)
+}
+
+pub(crate) fn has_status(metadata: &HeaderMap) -> bool {
+    fields::find(metadata, "grpc-status").is_some()
+}
+
+/// Status of a call whose response has ended without one, as etcd's do when it stops. No handler has reported a result, so the attempt is
+/// lost, as with its connection.
+pub(crate) fn missing_status(deadline: Option<Instant>) -> Status {
+    if is_due(deadline) {
+        return deadline_exceeded(false);
+    }
+    no_answer(Code::Unavailable, "the response has ended without a gRPC status: its server or a proxy may have stopped")
 }
 
 /// Returns the status of a call whose last attempt has failed with this cause.

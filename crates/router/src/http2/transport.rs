@@ -9,7 +9,7 @@ use std::{
 
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Version, header, request::Parts};
 use http_body::Body as _;
-use proconsul_http2::hpack;
+use proconsul_http2::{fields, hpack};
 use proconsul_types::WireText;
 use tokio::time::Instant;
 use tonic::{Status, body::Body};
@@ -150,6 +150,10 @@ impl GrpcRequest {
             return Err(Cause::Grpc(Fact::Refused, status));
         }
         self.reject_page(&head)?;
+        let awaits_status = self.has_status_in_trailers() && !answer::has_status(head.headers());
+        if awaits_status && reader.is_read() {
+            return Err(Cause::Grpc(Fact::Lost, answer::missing_status(self.deadline)));
+        }
         change_response(progress, head.headers_mut());
         let may_be_proxy = connection.may_be_proxy && !self.is_plain_http;
         if may_be_proxy && let Some(status) = answer::unavailable_of_possible_proxy(head.headers()) {
@@ -157,7 +161,7 @@ impl GrpcRequest {
         }
         reader.cancels_request = settings.cancels_upload_with_response;
         let body = AnswerBody::new(reader, Some((connection, in_flight)), self.deadline);
-        Ok(head.map(|()| body.followed_with(timer, may_be_proxy)))
+        Ok(head.map(|()| body.followed_with(timer, may_be_proxy, awaits_status)))
     }
 
     /// Opens a stream, starts the upload, and waits for the head of the response. Dropping the future cancels the stream at once.
@@ -184,6 +188,13 @@ impl GrpcRequest {
         *head.version_mut() = Version::HTTP_2;
         *head.headers_mut() = headers;
         Ok((head, reader))
+    }
+
+    /// Returns true for a gRPC call. gRPC-Web, whose content type begins alike, has its status in the body.
+    fn has_status_in_trailers(&self) -> bool {
+        let content_type = fields::find(&self.parts.headers, "content-type");
+        let suffix = content_type.and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
+        !self.is_plain_http && matches!(suffix, Some([] | [b'+' | b';', ..]))
     }
 
     /// Fails for a response that is not gRPC's, so that its body does not reach the decoder. A request of plain HTTP takes any response.
@@ -278,6 +289,7 @@ fn is_of_rest_request(headers: &HeaderMap, name: &HeaderName) -> bool {
 pub(crate) fn change_response(progress: &dyn Progress, headers: &mut HeaderMap) {
     for changes in progress.split_headers().into_iter().chain(progress.route().map(|route| &route.headers)) {
         changes.response.apply(headers);
+        fields::remove_malformed_details(headers);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The status and the metadata of a gRPC response, as layers see them.
 use http::HeaderMap;
 use http_body_util::BodyExt;
+use proconsul_router::grpc::status_in;
 use tonic::{Status, body::Body};
 
 use super::{Reply, Response};
@@ -11,7 +12,7 @@ impl Response {
     /// Returns `None` if the status is still to come in the trailers; use [`on_status`](Self::on_status) for that. It is also `None` for
     /// net/rpc, whose errors reach a layer as `Err`.
     pub fn status(&self) -> Option<Status> {
-        Status::from_header_map(self.metadata()?)
+        status_in(self.metadata()?)
     }
 
     /// Returns the headers (the initial metadata) of a gRPC response, or `None` for net/rpc.
@@ -42,14 +43,14 @@ impl Response {
     #[must_use]
     pub fn on_status(mut self, inspect: impl FnOnce(&Status, &mut HeaderMap) + Send + 'static) -> Self {
         let Reply::Grpc(response) = &mut self.0 else { return self };
-        if let Some(status) = Status::from_header_map(response.headers()) {
+        if let Some(status) = status_in(response.headers()) {
             inspect(&status, response.headers_mut());
             return self;
         }
         let mut inspect = Some(inspect);
         *response.body_mut() = Body::new(std::mem::take(response.body_mut()).map_frame(move |mut frame| {
             if let Some(trailers) = frame.trailers_mut()
-                && let Some((status, inspect)) = Status::from_header_map(trailers).zip(inspect.take())
+                && let Some((status, inspect)) = status_in(trailers).zip(inspect.take())
             {
                 inspect(&status, trailers);
             }

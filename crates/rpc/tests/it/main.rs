@@ -24,6 +24,7 @@ mod layers; // tower on both sides
 #[cfg(target_os = "linux")]
 mod names; // a name whose first address is silent
 mod netrpc_memory; // the bound on request bytes, on net/rpc
+mod odd_responses; // gRPC responses without a status, or with headers that tonic cannot parse
 mod older_peers; // peers without the compact form
 mod options; // options of one call, and inherited deadlines
 mod plain_replies; // methods that return no `Result`
