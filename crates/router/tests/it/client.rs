@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all};
+use proconsul_msgpack::{GoStr, Value};
 use proconsul_netrpc::Server;
 use proconsul_router::{
     Area, Balance, BuildError, Cause, Client, ClientBuilder, Destination, DialError, Dialler, Io, Policy, Request,
@@ -38,6 +39,8 @@ async fn serve(name: String, calls: Arc<AtomicUsize>, io: impl Io + 'static) {
         .method("Status.Peers", move |_, _: IgnoredAny| ready(Ok(vec![name.clone()])))
         .method("Status.Leader", async |_, _: IgnoredAny| Ok("leader"))
         .method("Status.Ping", async |_, _: IgnoredAny| Ok(()))
+        .method("Test.Codes", async |_, _: IgnoredAny| Ok(BTreeMap::from([(7, "seven")])))
+        .method("Test.City", async |_, _: IgnoredAny| Ok(GoStr::from(&b"Z\xfcrich"[..])))
         .method("Test.Elect", move |_, error: String| {
             ready(if elections.fetch_add(1, SeqCst) < 3 { Err(error.into()) } else { Ok(true) })
         })
@@ -448,4 +451,15 @@ async fn a_handshake_has_consuls_time_or_grpcs_or_that_of_the_setting() {
         let client = builder.dialler(SlowDialler(seconds * SEC)).build().unwrap();
         assert_eq!(client.read::<()>("Status.Ping", &()).await.is_ok(), succeeds, "{seconds} s");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_arrives_unchanged_or_its_error_names_the_type_to_use() {
+    let client = builder(&["a:1"]).build().unwrap();
+    let codes: Value = client.write("Test.Codes", &()).await.unwrap();
+    assert_eq!(codes, Value::Pairs(vec![(Value::Int(7), "seven".into())]));
+    let error = client.read::<String>("Test.City", &()).await.unwrap_err();
+    let text = proconsul_router::ErrorChain(&error).to_string();
+    assert!(text.contains("`GoStr` or `Bytes`"), "{text}");
+    assert_eq!(client.read::<GoStr>("Test.City", &()).await.unwrap().as_bytes(), b"Z\xfcrich");
 }
