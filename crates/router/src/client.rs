@@ -64,8 +64,8 @@ impl Client {
         ClientBuilder::default()
     }
 
-    /// Calls an idempotent method. If its server fails or is silent, the call also goes to another server. At most
-    /// three of its attempts may run.
+    /// Calls a read, or a write with an idempotency key. If its server fails or is silent, the call also goes to another server.
+    /// At most three of its attempts may run.
     ///
     /// # Errors
     /// The server has returned an error, no attempt has succeeded in time, or the reply is no `R`.

@@ -56,7 +56,7 @@ use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, erro
 /// The client connects lazily, and multiplexes calls over its connections. Cloning it is cheap. Clones share the connections, which close
 /// when the last clone is dropped.
 ///
-/// By default, only calls that you declare idempotent (*repeatable*) are balanced over the servers. All other calls go to one server for as
+/// By default, only calls that you declare *repeatable* are balanced over the servers. All other calls go to one server for as
 /// long as that server is available. [`Balance`](crate::Balance) has the other policies, and [the guide to calls](crate::guide::calls) has
 /// the rules.
 #[derive(Clone)]
@@ -136,8 +136,8 @@ impl Client {
         self.call_by_name(Head::plain(method, false), argument)
     }
 
-    /// Like [`call`](Self::call), but for an idempotent method. The call is resent if its connection is lost, and hedged if its server
-    /// [stops responding to pings](crate::guide::calls#slow-is-not-dead). So it may run more than once.
+    /// Like [`call`](Self::call), but for a read, or a write with an idempotency key. The call is resent if its connection is lost, and hedged if
+    /// its server [stops responding to pings](crate::guide::calls#slow-is-not-dead). So it may run more than once.
     ///
     /// # Errors
     /// Returns a [`CallError`], whose variant says whether the handler has run.

@@ -82,7 +82,7 @@ type Settle = fn(&[u8], usize) -> Result<Option<Vec<u8>>, EncodeError>;
 type Fits = fn(Codec, &[u8], usize) -> bool;
 
 impl Method {
-    /// Creates a unary method that is not idempotent. `name` has the form `Service.Method`.
+    /// Creates a unary method that is not repeatable. `name` has the form `Service.Method`.
     pub fn once<A: Message, R: Message, F>(
         name: &'static str,
         handler: impl Fn(Context, A) -> F + Send + Sync + 'static,
@@ -94,7 +94,7 @@ impl Method {
         Self { fits: None, ..replying(signature, move |context, argument, _| handler(context, argument)) }
     }
 
-    /// Creates a unary method that is idempotent. `name` has the form `Service.Method`.
+    /// Creates a unary method that is repeatable: a read, or a write with an idempotency key. `name` has the form `Service.Method`.
     ///
     /// This sets only what the server's layers see in [`Context::is_repeatable`]. For hedging and resending, call the method with
     /// [`Client::call_repeatable`](crate::Client::call_repeatable).

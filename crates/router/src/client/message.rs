@@ -28,7 +28,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Encodes a call of an idempotent method, which is retried and hedged.
+    /// Encodes a read, or a write with an idempotency key, which is retried and hedged.
     ///
     /// # Errors
     /// The argument cannot be encoded.

@@ -58,7 +58,7 @@ impl Client {
 }
 
 impl Channel {
-    /// Declares that every call on this channel is idempotent. For single methods, use
+    /// Declares that every call on this channel is a read, or a write with an idempotency key. For single methods, use
     /// [`MethodConfig::repeatable`](crate::MethodConfig::repeatable).
     ///
     /// Such a call is resent if its connection is lost before the response begins, and hedged if its server

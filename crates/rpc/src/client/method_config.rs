@@ -26,8 +26,8 @@ impl MethodConfig {
         Self::default()
     }
 
-    /// Declares that the method is idempotent. Its calls are then balanced under the default policy, resent after a lost connection, and
-    /// hedged if their server stops responding to pings. A call is not resent once its response has begun.
+    /// Declares that the method is a read, or a write with an idempotency key. Its calls are then balanced under the default policy, resent
+    /// after a lost connection, and hedged if their server stops responding to pings. A call is not resent once its response has begun.
     ///
     /// ```
     /// let config = proconsul_rpc::MethodConfig::new().repeatable();

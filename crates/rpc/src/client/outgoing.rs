@@ -82,7 +82,7 @@ impl Outgoing {
         }
     }
 
-    /// Returns true if the call is declared idempotent.
+    /// Returns true if the call is declared repeatable.
     pub fn is_repeatable(&self) -> bool {
         self.is_repeatable
     }
