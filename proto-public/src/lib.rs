@@ -3,14 +3,14 @@
 mod generated; // output of codegen, by package
 mod hidden; // `Debug` form of a secret
 pub mod methods; // rows and types of the gRPC methods
-mod resource; // resources made from their data
 #[cfg(feature = "client")]
-mod token; // the ACL token of calls
+mod token_interceptor; // the ACL token of calls
+mod typed_resource; // resources made from their data
 
-pub use generated::packages::*;
+pub use generated::_packages::*;
 use hidden::Hidden;
 #[cfg(feature = "client")]
-pub use token::Token;
+pub use token_interceptor::Token;
 #[cfg(any(feature = "client", feature = "server"))]
 pub use tonic;
 pub use {bytes, prost, prost_types};

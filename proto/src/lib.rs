@@ -4,7 +4,7 @@ mod generated; // output of codegen, by package
 mod hidden; // `Debug` form of a secret
 pub mod methods; // rows and types of the gRPC methods
 
-pub use generated::packages::*;
+pub use generated::_packages::*;
 use hidden::Hidden;
 #[cfg(any(feature = "client", feature = "server"))]
 pub use tonic;

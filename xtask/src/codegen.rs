@@ -3,12 +3,17 @@
 //! The generated files are committed, so building the crates needs no code generation. The tests run `--check`.
 mod breaking; // breaking changes of the public messages
 mod compile; // .proto files to descriptors and Rust
+mod docs; // comments as Rust documentation
 mod envoy; // the types and descriptors of Envoy's API
 mod methods; // rows and types of the gRPC methods
 mod missing; // facts that a method still lacks
+mod names; // the Rust names of declarations
 mod packages; // the module of each package
+mod refusals; // protobuf that prost and tonic cannot compile
 mod secrets; // `Debug` for messages with secrets
+mod source; // reads .proto files
 mod tonic_tests; // the services of `tests/tonic`
+pub(crate) mod trial; // awkward files, compiled beside stock tonic's output
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +21,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use crate::{interop::servers::workspace_root, metadata};
 
@@ -62,7 +67,8 @@ struct Generated {
 /// Runs the command with the arguments that follow `cargo xtask codegen`.
 ///
 /// # Errors
-/// An invalid `.proto` file; with `--check`, a file that is out of date, a missing fact, or a breaking change of `proto-public`.
+/// A `.proto` file that is invalid or would not compile, before anything is written; with `--check`, a file that is out of date,
+/// a missing fact, or a breaking change of `proto-public`.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     match args.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         [] => write(&make()?),
@@ -88,11 +94,15 @@ fn make() -> Result<Generated> {
     Ok(generated)
 }
 
-/// Generates the files of [`CRATES`] in the workspace at `root`.
+/// Generates the files of [`CRATES`] in the workspace at `root`. It writes nothing there.
 fn make_crates(root: &Path) -> Result<Generated> {
     let Generated { mut files, mut missing } = Generated::default();
+    let mut external = compile::Modules::new();
     for (at, crate_) in CRATES.iter().enumerate() {
-        let compiled = compile::compile(root, crate_, &CRATES[..at])?;
+        let compiled =
+            compile::compile(root, crate_, &CRATES[..at], &external).map_err(|it| with_folders(root, &it))?;
+        external
+            .extend(compiled.modules.iter().map(|(file, path)| (file.clone(), format!("::{}::{path}", crate_.name))));
         let out = PathBuf::from(crate_.dir).join(OUT);
         let duties = missing::Duties::read(root, crate_)?;
         let mut complete = Vec::new();
@@ -102,13 +112,23 @@ fn make_crates(root: &Path) -> Result<Generated> {
                 None => complete.push(method),
             }
         }
-        files.insert(out.join("packages.rs"), packages::rust(&root.join(crate_.dir), &compiled)?.into_bytes());
-        files.insert(out.join("methods.rs"), methods::rust(&compiled, &complete)?.into_bytes());
+        let taken = names::taken_in(&root.join(crate_.dir).join("src/methods.rs"))?;
+        files.insert(out.join("methods.rs"), methods::rust(&compiled, &complete, taken)?.into_bytes());
         files.insert(out.join("secrets.rs"), secrets::rust(&compiled)?.into_bytes());
         files.extend(compiled.rust.into_iter().map(|(name, text)| (out.join(name), text.into_bytes())));
         files.insert(out.join("descriptor.bin"), compiled.descriptors);
     }
     Ok(Generated { files, missing })
+}
+
+/// Puts the crate's folder before each line of an error that begins with the import path of a file, so that an editor finds it.
+fn with_folders(root: &Path, error: &anyhow::Error) -> anyhow::Error {
+    let with_folder = |line: &str| {
+        let file = line.split(':').next().unwrap_or_default();
+        let owner = CRATES.iter().rev().find(|crate_| root.join(crate_.dir).join(file).is_file());
+        owner.map_or_else(|| line.to_owned(), |crate_| format!("{}/{line}", crate_.dir))
+    };
+    anyhow!("{}", format!("{error:#}").lines().map(with_folder).collect::<Vec<_>>().join("\n"))
 }
 
 fn write(Generated { files, missing }: &Generated) -> Result<()> {

@@ -45,14 +45,15 @@ fn what_sounds_like_a_secret_is_marked_as_one_or_known_to_be_none() {
     for field in all_fields().iter().filter(|field| field.kind() == Kind::String || field.kind() == Kind::Bytes) {
         let name = field.name().to_lowercase();
         let is_suspect = SUSPECT.iter().any(|word| name.contains(word));
-        if is_suspect && !comment(field).starts_with("Secret:") {
+        let is_marked = field.options().get_field_by_name("debug_redact").unwrap().as_bool().unwrap();
+        if is_suspect && !is_marked {
             harmless.push(field.full_name().to_owned());
         }
     }
     harmless.sort();
     let mut known: Vec<_> = HARMLESS.to_vec();
     known.sort_unstable();
-    assert_eq!(harmless, known, "begin its comment with `Secret:`, or add it to those that are none");
+    assert_eq!(harmless, known, "give it the option `debug_redact`, or add it to those that are none");
 }
 
 #[test]

@@ -122,6 +122,9 @@ pub(super) const STEPS: &[Step] = &[
     run("fuzz", "cargo test --workspace --locked --quiet --test it -- --nocapture every_target_holds_over_mutations")
         .with(&[("PROCONSUL_FUZZ_RUNS", "5000"), ("PROCONSUL_SEED", "1")])
         .full(),
+    ours("protos", "the code for 200 random sets of .proto files, beside stock tonic's", codegen::trial::run)
+        .needs("protoc")
+        .full(),
     run("libraries", "cargo test --locked --manifest-path tests/libraries/Cargo.toml").needs("protoc etcd").full(),
     // These wait for minutes. No registry has Consul 1.21.4, so `stalls` and the comparisons with Consul run by hand.
     ours("planted", "cargo xtask faults planted-faults", || faults::run_on_debug_binary(&["planted-faults"]))

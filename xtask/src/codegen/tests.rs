@@ -1,6 +1,11 @@
-use super::*;
+mod awkward_files;
+mod secret_fields;
 
-const LIMITS: &str = "proto-public/annotations/ratelimit/ratelimit.proto";
+use super::{
+    trial::workspace::{self, Set},
+    *,
+};
+
 const GREET: &str = "proto/own/pbgreet/v1/greet.proto";
 const BARE: &str = "rpc Hello(Greeting.Name) returns (google.protobuf.Timestamp);";
 const DESCRIBED: &str = "// Greets.\nrpc Hello(Greeting.Name) returns (google.protobuf.Timestamp) {
@@ -21,18 +26,18 @@ fn with_service(method: &str, duty: &str) -> Generated {
         {method}
         }}"#
     );
-    let duties = |rows: &str| format!("const DUTIES: &[GrpcDuty] = &[\n{rows}\n];");
-    for (file, text) in [
-        (LIMITS, fs::read_to_string(workspace_root().join(LIMITS)).unwrap()),
-        ("proto-public/src/methods.rs", duties("")),
-        (GREET, service),
-        ("proto/src/methods.rs", duties(duty)),
-    ] {
-        let path = root.path().join(file);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, text).unwrap();
-    }
+    workspace::create(root.path(), &Set::from([(GREET.to_owned(), service)])).unwrap();
+    fs::write(root.path().join("proto/src/methods.rs"), format!("const DUTIES: &[GrpcDuty] = &[\n{duty}\n];")).unwrap();
     make_crates(root.path()).unwrap()
+}
+
+/// Returns all the Rust that is generated for a set, or the error.
+fn generate(set: &Set) -> Result<String, String> {
+    let root = tempfile::tempdir().unwrap();
+    workspace::create(root.path(), set).unwrap();
+    let files = make_crates(root.path()).map_err(|error| format!("{error:#}"))?.files;
+    let rust = files.into_iter().filter(|(path, _)| path.extension().is_some_and(|it| it == "rs"));
+    Ok(rust.map(|(_, bytes)| String::from_utf8(bytes).unwrap()).collect())
 }
 
 fn has(generated: &Generated, file: &str, text: &str) -> bool {
