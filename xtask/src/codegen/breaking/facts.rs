@@ -1,105 +1,121 @@
 //! Properties of a descriptor set that its users rely on, as one fact each.
-use std::collections::BTreeMap;
-
-use prost_reflect::prost_types::{
-    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto,
-    field_descriptor_proto::{Label, Type},
+use std::{
+    collections::BTreeMap,
+    ops::{Range, RangeInclusive},
 };
-use tonic_prost_build::FileDescriptorSet;
 
-/// Facts by subject. The subject of a part begins with that of the whole: `message a.B`, `message a.B field 1`.
-pub(super) type Facts = BTreeMap<String, String>;
+use prost_reflect::{
+    DescriptorPool, EnumDescriptor, MessageDescriptor, ServiceDescriptor, Value,
+    prost_types::{
+        FieldDescriptorProto,
+        field_descriptor_proto::{Label, Type},
+    },
+};
 
-/// Package of protobuf's own types, which is not checked.
-const NOT_OURS: &str = "google.protobuf";
+use crate::codegen::names::WELL_KNOWN;
 
-/// Most numbers of a reserved range that become facts. A range may extend to the highest field number.
-const RESERVED_MAX: i32 = 64;
-
-/// All facts of a descriptor set.
-pub(super) fn facts(set: &FileDescriptorSet) -> Facts {
-    let mut facts = Facts::new();
-    for file in set.file.iter().filter(|file| file.package() != NOT_OURS) {
-        of_file(&mut facts, file);
-    }
-    facts
+/// The facts of a descriptor set.
+#[derive(Default)]
+pub(super) struct Facts {
+    /// What must stay the same, by subject. The subject of a part begins with that of the whole: `message a.B`, `message a.B field 1`.
+    pub(super) fixed: BTreeMap<String, String>,
+    /// Sets of numbers that may only grow, by subject and purpose.
+    pub(super) ranges: BTreeMap<(String, &'static str), Vec<RangeInclusive<i64>>>,
 }
 
-fn of_file(facts: &mut Facts, file: &FileDescriptorProto) {
-    let package = file.package();
-    facts.insert(format!("file {}", file.name()), format!("package {package}, {}", file.syntax()));
-    for message in &file.message_type {
-        of_message(facts, file.name(), package, message);
+impl Facts {
+    /// Collects the facts of all packages but protobuf's own.
+    pub(super) fn of(pool: &DescriptorPool) -> Self {
+        let mut facts = Self::default();
+        for file in pool.files().filter(|file| file.package_name() != WELL_KNOWN) {
+            let fact = format!("package {}, {:?}", file.package_name(), file.syntax());
+            facts.fixed.insert(format!("file {}", file.name()), fact);
+            file.services().for_each(|service| facts.service(&service));
+        }
+        pool.all_messages().filter(|it| it.package_name() != WELL_KNOWN).for_each(|it| facts.message(&it));
+        pool.all_enums().filter(|it| it.package_name() != WELL_KNOWN).for_each(|it| facts.enumeration(&it));
+        for extension in pool.all_extensions() {
+            let typed = typed(extension.field_descriptor_proto(), extension.is_packed(), &extension.default_value());
+            let fact = format!("{} of {}, {typed}", extension.number(), extension.containing_message().full_name());
+            facts.fixed.insert(format!("extension {}", extension.full_name()), fact);
+        }
+        facts
     }
-    for of_enum in &file.enum_type {
-        self::of_enum(facts, file.name(), package, of_enum);
-    }
-    for service in &file.service {
-        of_service(facts, package, service);
-    }
-    for extension in &file.extension {
-        let fact = format!("{} of {}, {}", extension.number(), extension.extendee(), typed(extension));
-        facts.insert(format!("extension {package}.{}", extension.name()), fact);
-    }
-}
 
-fn of_message(facts: &mut Facts, file: &str, scope: &str, message: &DescriptorProto) {
-    let name = format!("{scope}.{}", message.name());
-    let about = format!("message {name}");
-    facts.insert(about.clone(), format!("in {file}"));
-    for field in &message.field {
-        let oneof = field.oneof_index.and_then(|at| message.oneof_decl.get(usize::try_from(at).ok()?));
-        let oneof = oneof.map_or_else(String::new, |oneof| format!(", one of {}", oneof.name()));
-        let fact = format!("{}, as JSON {}, {}{oneof}", field.name(), field.json_name(), typed(field));
-        facts.insert(format!("{about} field {}", field.number()), fact);
+    fn message(&mut self, message: &MessageDescriptor) {
+        let about = format!("message {}", message.full_name());
+        let form = match &message.descriptor_proto().options {
+            Some(options) if options.map_entry() => "the entry of a map ",
+            Some(options) if options.message_set_wire_format() => "a message set ",
+            _ => "",
+        };
+        self.fixed.insert(about.clone(), format!("{form}in {}", message.parent_file().name()));
+        // Go, Java and C++ reject a message that lacks a required field, so a new one rejects the messages of older programs.
+        let required: Vec<_> = message.fields().filter(|field| field.is_required()).map(|it| it.number()).collect();
+        self.fixed.insert(format!("{about} list of required fields"), format!("{required:?}"));
+        for field in message.fields() {
+            let oneof = field.containing_oneof().map(|it| format!(", one of {}", it.name())).unwrap_or_default();
+            let typed = typed(field.field_descriptor_proto(), field.is_packed(), &field.default_value());
+            let fact = format!("{}, as JSON {}, {typed}{oneof}", field.name(), field.json_name());
+            self.fixed.insert(format!("{about} field {}", field.number()), fact);
+        }
+        self.reserved_names(&about, message.reserved_names());
+        let inclusive = |range: Range<u32>| i64::from(range.start)..=i64::from(range.end) - 1;
+        self.ranges.insert((about.clone(), "reserved"), message.reserved_ranges().map(inclusive).collect());
+        self.ranges.insert((about, "open to extensions"), message.extension_ranges().map(inclusive).collect());
     }
-    for range in &message.reserved_range {
-        for number in range.start()..range.end().min(range.start() + RESERVED_MAX) {
-            facts.insert(format!("{about} number {number}"), "reserved".to_owned());
+
+    fn enumeration(&mut self, enumeration: &EnumDescriptor) {
+        let about = format!("enum {}", enumeration.full_name());
+        self.fixed.insert(about.clone(), format!("in {}", enumeration.parent_file().name()));
+        // In proto2, the first value is the default whatever its number.
+        self.fixed.insert(format!("{about} default"), enumeration.default_value().number().to_string());
+        for value in enumeration.values() {
+            self.fixed.insert(format!("{about} value {}", value.name()), value.number().to_string());
+        }
+        self.reserved_names(&about, enumeration.reserved_names());
+        let reserved = enumeration.reserved_ranges().map(|range| i64::from(*range.start())..=i64::from(*range.end()));
+        self.ranges.insert((about, "reserved"), reserved.collect());
+    }
+
+    fn reserved_names<'n>(&mut self, about: &str, names: impl Iterator<Item = &'n str>) {
+        self.fixed.extend(names.map(|name| (format!("{about} name {name}"), "reserved".to_owned())));
+    }
+
+    fn service(&mut self, service: &ServiceDescriptor) {
+        let about = format!("service {}", service.full_name());
+        self.fixed.insert(about.clone(), "there".to_owned());
+        for method in service.methods() {
+            let stream = |streams: bool| if streams { "stream of " } else { "" };
+            let options = method.method_descriptor_proto().options.clone().unwrap_or_default();
+            let fact = format!(
+                "{}{} to {}{}, {}",
+                stream(method.is_client_streaming()),
+                method.input().full_name(),
+                stream(method.is_server_streaming()),
+                method.output().full_name(),
+                options.idempotency_level().as_str_name()
+            );
+            self.fixed.insert(format!("{about} method {}", method.name()), fact);
         }
     }
-    for nested in &message.nested_type {
-        of_message(facts, file, &name, nested);
-    }
-    for nested in &message.enum_type {
-        of_enum(facts, file, &name, nested);
-    }
 }
 
-/// Label and type of a field.
-fn typed(field: &FieldDescriptorProto) -> String {
+/// The label, the type and the encoding of a field, and the value that it has when it is absent.
+fn typed(field: &FieldDescriptorProto, is_packed: bool, default: &Value) -> String {
     let label = match field.label() {
         _ if field.proto3_optional() => "optional ",
+        _ if is_packed => "packed repeated ",
         Label::Repeated => "repeated ",
         Label::Required => "required ",
         Label::Optional => "",
     };
-    match field.r#type() {
-        Type::Message | Type::Enum | Type::Group => format!("{label}{}", field.type_name().trim_start_matches('.')),
-        plain => format!("{label}{}", plain.as_str_name().trim_start_matches("TYPE_").to_lowercase()),
-    }
-}
-
-fn of_enum(facts: &mut Facts, file: &str, scope: &str, of_enum: &EnumDescriptorProto) {
-    let about = format!("enum {scope}.{}", of_enum.name());
-    facts.insert(about.clone(), format!("in {file}"));
-    for value in &of_enum.value {
-        facts.insert(format!("{about} value {}", value.name()), value.number().to_string());
-    }
-}
-
-fn of_service(facts: &mut Facts, package: &str, service: &ServiceDescriptorProto) {
-    let about = format!("service {package}.{}", service.name());
-    facts.insert(about.clone(), "there".to_owned());
-    for method in &service.method {
-        let stream = |streams: bool| if streams { "stream of " } else { "" };
-        let fact = format!(
-            "{}{} to {}{}",
-            stream(method.client_streaming()),
-            method.input_type().trim_start_matches('.'),
-            stream(method.server_streaming()),
-            method.output_type().trim_start_matches('.')
-        );
-        facts.insert(format!("{about} method {}", method.name()), fact);
+    let kind = field.r#type().as_str_name().trim_start_matches("TYPE_").to_lowercase();
+    let name = field.type_name().replacen('.', " ", 1);
+    let has_default = field.label() != Label::Repeated && !matches!(field.r#type(), Type::Message | Type::Group);
+    if has_default {
+        format!("{label}{kind}{name} with the default {default:?}")
+    } else {
+        format!("{label}{kind}{name}")
     }
 }

@@ -26,6 +26,25 @@ service Shop {
 }
 "#;
 
+const PROTO2: &str = r#"
+syntax = "proto2";
+package shop;
+
+message Ticket {
+  reserved 200 to 999;
+  reserved "owner";
+  extensions 10 to 99;
+  required int64 id = 1;
+  optional int32 tries = 2 [default = 3];
+  repeated int32 seats = 3;
+  optional group Note = 4 { optional string text = 1; }
+  map<string, Zone> zones = 5;
+  extend Ticket { optional bool late = 10; }
+}
+enum Zone { NEAR = 1; FAR = 2; reserved 5 to max; }
+service Desk { rpc Check(Ticket) returns (Ticket) { option idempotency_level = IDEMPOTENT; } }
+"#;
+
 fn compiled(text: &str) -> Vec<u8> {
     let dir = tempfile::tempdir().expect("a folder for a moment");
     fs::write(dir.path().join("shop.proto"), text).expect("it is ours");
@@ -36,8 +55,57 @@ fn compiled(text: &str) -> Vec<u8> {
 
 /// Complaints of `compare` after `from` is replaced by `to` in [`BEFORE`].
 fn changed(from: &str, to: &str) -> Vec<String> {
-    assert_eq!(BEFORE.matches(from).count(), 1, "{from}");
-    compare(&compiled(BEFORE), &compiled(&BEFORE.replace(from, to))).expect("both are descriptor sets")
+    changed_in(BEFORE, from, to)
+}
+
+fn changed_in(before: &str, from: &str, to: &str) -> Vec<String> {
+    assert_eq!(before.matches(from).count(), 1, "{from}");
+    compare(&compiled(before), &compiled(&before.replace(from, to))).expect("both are descriptor sets")
+}
+
+#[test]
+fn each_change_of_meaning_in_proto2_is_refused() {
+    let mut accepted = Vec::new();
+    for (from, to, about) in [
+        ("id = 1;", "id = 1; required string name = 6;", "message shop.Ticket list of required fields"),
+        ("required int64", "optional int64", "message shop.Ticket field 1"),
+        ("default = 3", "default = 4", "message shop.Ticket field 2"),
+        (" [default = 3]", "", "message shop.Ticket field 2"),
+        ("id = 1;", "id = 1 [default = 7];", "message shop.Ticket field 1"),
+        ("seats = 3", "seats = 3 [packed = true]", "message shop.Ticket field 3"),
+        ("optional group Note = 4", "optional Note note = 4; message Note", "message shop.Ticket field 4"),
+        (
+            "map<string, Zone> zones = 5;",
+            "repeated ZonesEntry zones = 5; message ZonesEntry { optional string key = 1; optional Zone value = 2; }",
+            "message shop.Ticket.ZonesEntry",
+        ),
+        ("200 to 999", "200 to 499, 501 to 999", "message shop.Ticket number 500"),
+        ("reserved \"owner\";", "", "message shop.Ticket name owner"),
+        ("10 to 99", "10 to 98", "message shop.Ticket number 99"),
+        ("bool late", "int32 late", "extension shop.Ticket.late"),
+        ("late = 10", "late = 10 [default = true]", "extension shop.Ticket.late"),
+        ("NEAR = 1; FAR = 2;", "FAR = 2; NEAR = 1;", "enum shop.Zone default"),
+        ("NEAR = 1;", "HERE = 0; NEAR = 1;", "enum shop.Zone default"),
+        ("reserved 5 to max;", "AWAY = 5; reserved 6 to max;", "enum shop.Zone number 5"),
+        ("= IDEMPOTENT", "= IDEMPOTENCY_UNKNOWN", "service shop.Desk method Check"),
+    ] {
+        if !changed_in(PROTO2, from, to).iter().any(|line| line.starts_with(&format!("{about} was "))) {
+            accepted.push((from, to));
+        }
+    }
+    assert_eq!(accepted, []);
+}
+
+#[test]
+fn what_keeps_the_meaning_in_proto2_breaks_nobody() {
+    for (from, to) in [
+        ("id = 1;", "id = 1 [default = 0, debug_redact = true]; optional string name = 6 [default = \"x\"];"),
+        ("enum Zone", "message New { required int32 id = 1; } enum Zone"),
+        ("200 to 999", "100 to 499, 500 to 1000"),
+        ("FAR = 2;", "FAR = 2; HERE = 0;"),
+    ] {
+        assert_eq!(changed_in(PROTO2, from, to), [""; 0], "{from} -> {to}");
+    }
 }
 
 #[test]
