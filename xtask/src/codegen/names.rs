@@ -109,7 +109,7 @@ pub(super) fn is_well_known(package: &str) -> bool {
 /// True if prost writes code for a file. It writes none for options and extensions.
 pub(super) fn has_code(file: &FileDescriptor) -> bool {
     let has_types = file.messages().len() + file.enums().len() > 0;
-    file.services().len() > 0 || has_types && !is_well_known(file.package_name())
+    file.services().next().is_some() || has_types && !is_well_known(file.package_name())
 }
 
 /// Returns the names in the `mod` and `use` items of a Rust file, which a generated module in that file must avoid.
