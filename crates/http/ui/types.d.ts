@@ -1,8 +1,11 @@
-// The parts of the HTTP API's JSON that the UI reads. Go sends an empty list or map as null, or omits it.
+// The types that several modules share. This file is not served.
 
 type Maybe<T> = T | null | undefined;
 type Texts = Record<string, string>;
 type Health = "passing" | "warning" | "critical";
+
+type Page = import("./assets/live.js").Page;
+type Feed<T> = import("./assets/live.js").Feed<T>;
 
 /** Content of an element. False and missing values are skipped, so that `condition && node` works. */
 type Child = Node | string | number | false | null | undefined | Child[];
@@ -12,6 +15,46 @@ type ElementOf<Selector> = Selector extends `${infer Tag}.${string}`
   ? ElementOf<Tag>
   : Selector extends keyof HTMLElementTagNameMap ? HTMLElementTagNameMap[Selector] : SVGElement;
 
+type QueryParams = Record<string, string | number | boolean | undefined>;
+interface RequestOptions {
+  /** `dc` defaults to the open datacenter. */
+  params?: QueryParams;
+  /** Bytes, or a value that is sent as JSON. */
+  body?: unknown;
+  /** Further statuses that are no error. With 404, the data is null. */
+  accept?: number[];
+  /** Replaces the user's token. */
+  token?: string;
+  signal?: AbortSignal;
+}
+
+/** A path below `/v1/`, or a function that makes several requests with `read` and returns JSON. A function is polled. */
+type FeedSource<T> = string | ((read: <R>(path: string, options?: RequestOptions) => Promise<R>) => Promise<T>);
+interface FeedOptions extends Pick<RequestOptions, "params" | "accept"> {
+  /** Polls at this interval in milliseconds, in place of a blocking query. */
+  every?: number;
+  /** Also polls whenever the data or the index of this feed has changed. */
+  after?: Feed<unknown>;
+  /** The page does without this data: if the agent cannot provide it, that is no outage. */
+  optional?: boolean;
+}
+
+interface ListSpec<T> {
+  noun: string;
+  plural?: string;
+  columns: [head: string, classes: string, cell: (row: T) => Child][];
+  key: (row: T) => string;
+  /** What the search looks through. */
+  text: (row: T) => string;
+  /** The first one is the default. */
+  filters?: [name: string, label: string, test: (row: NoInfer<T>) => boolean][];
+  /** Further controls. */
+  tools?: Child;
+}
+
+type AssessedInstance = ReturnType<typeof import("./assets/health.js").withSidecars>[number];
+
+/** The parts of the HTTP API's JSON that the UI reads. Go sends an empty list or map as null, or omits it. */
 declare namespace Api {
   interface Check {
     Node: string; CheckID: string; Name: string; Status: string; Notes: string; Output: string; Type: string;
@@ -19,6 +62,7 @@ declare namespace Api {
   }
   interface Node { Node: string; Address: string; ID: string; Meta: Maybe<Texts>; TaggedAddresses: Maybe<Texts> }
   interface NodeInfo extends Node { Services: Service[]; Checks: Check[] }
+  interface NodeServices { Node: Node; Services: Maybe<Service[]> }
   interface Upstream {
     DestinationName: string; DestinationType?: string; DestinationPeer?: string; Datacenter?: string;
     LocalBindAddress?: string; LocalBindPort?: number; LocalBindSocketPath?: string;
@@ -90,7 +134,10 @@ declare namespace Api {
     SourceName: string; SourcePeer?: string; DestinationName: string; Action?: string; Permissions?: Permission[];
     Description?: string; Precedence: number; JWT?: unknown;
   }
-  interface Source { Name: string; Peer?: string; Action?: string; Permissions?: Permission[]; Description?: string }
+  interface Source {
+    Name: string; Peer?: string; Action?: string; Permissions?: Permission[]; Description?: string;
+    LegacyID?: string; LegacyMeta?: Texts;
+  }
   interface IntentionsEntry { Kind: string; Name: string; Sources: Source[]; ModifyIndex: number; JWT?: unknown }
 
   interface Link { ID: string; Name: string }

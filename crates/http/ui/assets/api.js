@@ -12,15 +12,32 @@ function storages() {
   }
 }
 
-let token = storages().map((storage) => storage.getItem(TOKEN_KEY)).find(Boolean) ?? "";
+const storedToken = () => storages().map((storage) => storage.getItem(TOKEN_KEY)).find(Boolean) ?? "";
+
+let token = storedToken();
 
 export const hasToken = () => token !== "";
 
 /** Sets the token for this tab, or with `isRemembered` for this device. @param {string} secret Empty logs out. */
 export function setToken(secret, isRemembered = false) {
   token = secret;
-  for (const storage of storages()) storage.removeItem(TOKEN_KEY);
-  if (secret) storages()[Number(isRemembered)]?.setItem(TOKEN_KEY, secret);
+  for (const [at, storage] of storages().entries()) {
+    if (secret && at === Number(isRemembered)) storage.setItem(TOKEN_KEY, secret);
+    else storage.removeItem(TOKEN_KEY);
+  }
+}
+
+/** Takes over a change that another tab has made to the device's token. Returns true if there was one. */
+export function reloadToken() {
+  const former = token;
+  if (storages().length) token = storedToken();
+  return token !== former;
+}
+
+/** Forgets the token of this tab, but not the device's token, which may be newer. */
+export function forgetTabToken() {
+  storages()[0]?.removeItem(TOKEN_KEY);
+  token = storedToken();
 }
 
 /** A request that failed. Status 0 means that no response arrived. */
@@ -43,23 +60,14 @@ export function segment(name) {
 }
 
 /**
- * @typedef {object} Options
- * @property {Record<string, string | number | boolean | undefined>} [params] `dc` defaults to the open datacenter.
- * @property {unknown} [body] Bytes, or a value that is sent as JSON.
- * @property {number[]} [accept] Further statuses that are no error. With 404, the data is null.
- * @property {string} [token] Replaces the user's token.
- * @property {AbortSignal} [signal]
- */
-
-/**
  * Sends a request.
- * @template T @param {string} method @param {string} path Below `/v1/`. @param {Options} [options]
+ * @template T @param {string} method @param {string} path Below `/v1/`. @param {RequestOptions} [options]
  * @returns {Promise<{data: T, text: string, headers: Headers}>}
  * @throws {ApiError}
  */
 export async function request(method, path, { params, body, accept, signal, token: secret = token } = {}) {
   const query = new URLSearchParams();
-  /** @type {Options["params"]} */
+  /** @type {QueryParams} */
   const all = { dc: here.dc, ...params };
   for (const [name, value] of Object.entries(all)) {
     if (value) query.set(name, value === true ? "" : String(value));
@@ -77,7 +85,7 @@ export async function request(method, path, { params, body, accept, signal, toke
     });
     text = await response.text();
   } catch {
-    throw new ApiError(0, "The agent cannot be reached.");
+    throw new ApiError(0, `The agent cannot be reached.${method === "GET" ? "" : " The change may have been made; it is safe to repeat."}`);
   }
   const { status, headers } = response;
   if (!response.ok && !accept?.includes(status)) throw new ApiError(status, text);
@@ -88,5 +96,5 @@ export async function request(method, path, { params, body, accept, signal, toke
   }
 }
 
-/** Reads once. @template T @param {string} path @param {Options} [options] @returns {Promise<T>} */
+/** Reads once. @template T @param {string} path @param {RequestOptions} [options] @returns {Promise<T>} */
 export const get = async (path, options) => /** @type {T} */ ((await request("GET", path, options)).data);

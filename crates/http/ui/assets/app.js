@@ -1,10 +1,26 @@
 // The frame around the pages: navigation, search, datacenter, login, and the state of the connection.
 import { agent, go, here, href, readAddress } from "./address.js";
-import { get, hasToken, setToken } from "./api.js";
+import { forgetTabToken, get, hasToken, reloadToken, setToken } from "./api.js";
 import { h, patch } from "./dom.js";
 import { announce, button } from "./forms.js";
 import { Page, sleep } from "./live.js";
 import { askForToken } from "./login.js";
+import access from "./pages/access.js";
+import accessRecord from "./pages/access-record.js";
+import instance from "./pages/instance.js";
+import intention from "./pages/intention.js";
+import intentions from "./pages/intentions.js";
+import key from "./pages/key.js";
+import keys from "./pages/keys.js";
+import node from "./pages/node.js";
+import nodes from "./pages/nodes.js";
+import overview from "./pages/overview.js";
+import peers from "./pages/peers.js";
+import rpc from "./pages/rpc.js";
+import searchResults from "./pages/search.js";
+import service from "./pages/service.js";
+import services from "./pages/services.js";
+import tokenUsage from "./pages/token-usage.js";
 import { blank, explain, icon, loginButton, named, notice } from "./widgets.js";
 
 /** @import { ApiError } from "./api.js" */
@@ -19,18 +35,24 @@ const SECTIONS = [
 const PROBE_MS = 3000;
 const PROBE_TIMEOUT_MS = 12_000;
 
-/** Returns the name of the module in `pages` that draws the open address. */
-function moduleName() {
+/**
+ * Returns the function that opens the page of the address. All pages are loaded with the frame, because a browser never
+ * repeats the import of a module that has failed during an outage.
+ * @returns {((page: Page) => void) | undefined}
+ */
+function route() {
   const { section, parts } = here;
   switch (section) {
-    case "services": return !parts[0] ? "services" : parts[1] === "instances" && parts[3] ? "instance" : "service";
-    case "nodes": return parts[0] ? "node" : "nodes";
-    case "kv": return parts.at(-1) === "create" || (parts.length > 1 && parts.at(-1) === "edit") ? "key" : "keys";
-    case "intentions": return parts[0] === "create" || parts[0] === "edit" ? "intention" : "intentions";
-    case "acls":
-      if (parts[0] === "usage") return "token-usage";
-      return parts[1] ? "access-record" : "access";
-    default: return ["overview", "peers", "rpc", "search"].find((name) => name === section);
+    case "overview": return overview;
+    case "services": return !parts[0] ? services : parts[1] === "instances" && parts[3] ? instance : service;
+    case "nodes": return parts[0] ? node : nodes;
+    case "kv": return parts.at(-1) === "create" || (parts.length > 1 && parts.at(-1) === "edit") ? key : keys;
+    case "intentions": return parts[0] === "create" || parts[0] === "edit" ? intention : intentions;
+    case "acls": return parts[0] === "usage" ? tokenUsage : parts[1] ? accessRecord : access;
+    case "peers": return peers;
+    case "rpc": return rpc;
+    case "search": return searchResults;
+    default: return undefined;
   }
 }
 
@@ -49,12 +71,18 @@ const probed = {
   /** @type {Api.AclRecord | undefined} */ token: undefined,
   hasLeader: true,
   isRevoked: false,
+  /** The token is local to the agent's datacenter, and another datacenter is open. */
+  isForeign: false,
   datacenters: [agent.datacenter],
 };
 let page = new Page(main, drawFrame);
 let probing = new AbortController();
 /** The address of the open page, to which a cancelled step in the history returns. */
 let openAddress = location.href;
+/** Carries the accessor ID of a token that is logged out to the other tabs. A duplicated tab has its own copy of the token. */
+const logouts = new BroadcastChannel(`proconsul logout ${agent.contentPath}`);
+/** The accessor ID of this tab's last token. The storage event of a logout may remove the token before the message arrives. */
+let lastAccessor = "";
 
 function drawFrame() {
   brand.href = href(["overview"]);
@@ -70,10 +98,26 @@ function drawFrame() {
   patch(linkState, h("span.dot"), outage ? "Cut off" : probed.hasLeader ? "Live" : "No leader");
   patch(banners,
     probed.isRevoked && notice("critical", h("b", "Your token was revoked or has expired. "), loginButton()),
+    probed.isForeign && notice("warning", h("b", "Your token is local to ", named(agent.datacenter), ". "),
+      "It has no permissions in this datacenter. ", loginButton()),
     !probed.hasLeader && notice("warning", h("b", "This datacenter has no leader. "),
       "Writes fail until the servers elect one, and the data on this page may be out of date."),
     outage && (probed.hasLeader || probed.error) && notice("critical", h("b", "This page is cut off from updates. "),
       "It shows the last data that it received, and keeps trying. ", h("span.cause", explain(outage))));
+}
+
+/** Reads the user's token. A local token is known in only one datacenter. @param {AbortSignal} signal */
+async function readOwnToken(signal) {
+  /** @param {string} dc @returns {Promise<Api.AclRecord>} */
+  const readIn = (dc) => get("acl/token/self", { params: { dc, stale: true }, signal });
+  const isElsewhere = here.dc !== agent.datacenter;
+  try {
+    const token = await readIn(agent.datacenter);
+    return { token, isForeign: isElsewhere && Boolean(token.Local) };
+  } catch (error) {
+    if (!isElsewhere) throw error;
+    return { token: await readIn(here.dc), isForeign: false };
+  }
 }
 
 /**
@@ -83,19 +127,23 @@ function drawFrame() {
 async function probe(stop) {
   const options = { params: { stale: true }, signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) };
   const found = { ...probed, error: /** @type {ApiError | undefined} */ (undefined) };
+  /** @type {Promise<string[]>} */
+  const listed = get("catalog/datacenters", { ...options, params: { dc: undefined } }).catch(() => probed.datacenters);
   try {
     found.hasLeader = Boolean(await get("status/leader", options));
-    if (agent.hasAcls && hasToken()) found.token = await get("acl/token/self", options);
+    if (agent.hasAcls && hasToken()) Object.assign(found, await readOwnToken(options.signal));
     found.isRevoked = false;
   } catch (thrown) {
     const error = /** @type {ApiError} */ (thrown);
     if (error.isUnknownToken) found.isRevoked = true;
     else if (error.isTemporary && (found.hasLeader || error.status === 0)) found.error = error;
   }
+  found.datacenters = (await listed).sort();
   if (stop.aborted) return;
   // A timeout may mean that the blocking queries of other windows hold all connections; a restart frees this page's.
   const mustRestart = found.isRevoked !== probed.isRevoked || (probed.error && !found.error) || options.signal.aborted;
-  Object.assign(probed, found, { datacenters: probed.datacenters });
+  Object.assign(probed, found);
+  lastAccessor = found.token?.AccessorID ?? lastAccessor;
   if (mustRestart) page.restart();
   drawFrame();
 }
@@ -103,59 +151,57 @@ async function probe(stop) {
 async function startProbing() {
   probing.abort();
   const { signal } = (probing = new AbortController());
-  get("catalog/datacenters", { params: { dc: undefined } }).then((names) => {
-    probed.datacenters = [.../** @type {string[]} */ (names)].sort();
-    drawFrame();
-  }, () => { /* The probe reports an agent that fails. */ });
   do {
     await probe(signal);
     await sleep(PROBE_MS, signal);
   } while (!signal.aborted && !document.hidden);
 }
 
-async function openPage() {
+function openPage() {
   const formerDc = here.dc;
   page.close();
   for (const modal of document.querySelectorAll("dialog")) modal.close();
   readAddress();
   openAddress = location.href;
-  const opened = (page = new Page(h("div.page"), drawFrame));
+  page = new Page(h("div.page"), drawFrame);
   if (here.dc !== formerDc) {
-    Object.assign(probed, { error: undefined, hasLeader: true });
+    Object.assign(probed, { error: undefined, hasLeader: true, isForeign: false });
     void startProbing();
   }
   drawFrame();
-  const name = moduleName();
+  main.replaceChildren(page.element);
   try {
-    /** @type {{default: (page: Page) => void | Promise<void>} | undefined} */
-    const module = name ? await import(`./pages/${name}.js`) : undefined;
-    if (opened !== page) return;
-    main.replaceChildren(opened.element);
-    if (!module) patch(opened.element, blank("No such page", "The UI has no page at this address."));
-    await module?.default(opened);
-    opened.draw();
+    const open = route();
+    if (open) open(page);
+    else patch(page.element, blank("No such page", "The UI has no page at this address."));
+    page.draw();
   } catch (error) {
-    if (opened !== page) return;
-    const again = button("Reload", () => location.reload());
-    main.replaceChildren(blank("This page cannot be opened", explain(error), again));
+    page.close();
+    main.replaceChildren(blank("This page cannot be opened", explain(error)));
   }
 }
 
 const mayLeave = () => !page.isDirty || confirm("Discard your unsaved changes?");
 
 function onTokenChange() {
-  Object.assign(probed, { token: undefined, isRevoked: false });
+  Object.assign(probed, { token: undefined, isRevoked: false, isForeign: false });
   void startProbing();
   // A form keeps its changes, so that they can be saved with the new token.
   if (page.isDirty) page.restart();
-  else void openPage();
+  else openPage();
   drawFrame();
 }
 
 function logOut() {
   if (!mayLeave()) return;
-  page.isDirty = false;
   setToken("");
+  logouts.postMessage(probed.token?.AccessorID ?? "");
+  onLogout();
+}
+
+/** Also closes a form with changes, because it shows what only the token could read. */
+function onLogout() {
+  [page.isDirty, lastAccessor] = [false, ""];
   announce("You are logged out.");
   onTokenChange();
 }
@@ -182,10 +228,17 @@ datacenters.onchange = () => {
 };
 addEventListener("click", onClick);
 addEventListener("login", () => askForToken(onTokenChange));
+addEventListener("storage", () => reloadToken() && onTokenChange());
+logouts.onmessage = (/** @type {MessageEvent<string>} */ { data: accessor }) => {
+  const mayBeSame = accessor && lastAccessor ? accessor === lastAccessor : hasToken() || lastAccessor;
+  if (!mayBeSame) return;
+  forgetTabToken();
+  onLogout();
+};
 addEventListener("navigated", () => {
   scrollTo(0, 0);
   main.focus({ preventScroll: true });
-  void openPage();
+  openPage();
 });
 addEventListener("popstate", () => (mayLeave() ? openPage() : history.pushState(null, "", openAddress)));
 addEventListener("beforeunload", (event) => page.isDirty && event.preventDefault());
@@ -198,6 +251,9 @@ document.addEventListener("visibilitychange", () => {
   if (document.hidden) {
     probing.abort();
     page.pause();
+  } else if (reloadToken()) {
+    // A page in the back/forward cache receives no storage events.
+    onTokenChange();
   } else {
     void startProbing();
     page.restart();
@@ -211,4 +267,4 @@ document.body.replaceChildren(
   h("div.content", banners, main),
   h("div", { id: "toasts", role: "status" }),
 );
-void openPage();
+openPage();

@@ -7,6 +7,13 @@ import { explain, notice } from "./widgets.js";
 export const input = (name, value, more) =>
   h("input", { name, value: value ?? "", autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...more });
 
+/** A field for a description, which may have several lines. @param {Maybe<string>} text */
+export function descriptionArea(text) {
+  const area = h("textarea.prose", { name: "description", rows: Math.min(text?.split("\n").length ?? 1, 8) });
+  area.value = text ?? "";
+  return area;
+}
+
 /** @param {string} name @param {[value: string, label: string][]} options @param {string} [chosen] */
 export const select = (name, options, chosen) =>
   h("select", { name }, options.map(([value, label]) => h("option", { value, selected: value === chosen }, label)));
@@ -28,10 +35,10 @@ export const splitList = (text) => text.split(",").map((item) => item.trim()).fi
  * @param {object} spec
  * @param {Child} spec.fields @param {string} spec.submit @param {() => Promise<unknown>} spec.save
  * @param {Child} [spec.buttons] @param {string} [spec.needs] The permission that saving needs.
- * @param {import("./live.js").Page} [spec.page] Is marked as dirty by every input.
+ * @param {Page} [spec.page] Is marked as dirty by every input.
+ * @param {HTMLElement} [spec.outcome] Shows the failure.
  */
-export function form({ fields, submit, save, buttons, needs, page }) {
-  const outcome = h("div.outcome");
+export function form({ fields, submit, save, buttons, needs, page, outcome = h("div.outcome") }) {
   const submitter = h("button.solid", { type: "submit" }, submit);
   let isBusy = false;
   /** @param {Event} event */
@@ -66,11 +73,14 @@ export function dialog(title, spec) {
 }
 
 /**
- * Makes a button that deletes something after a confirmation.
- * @param {string} noun @param {Child} warning @param {string} needs @param {() => Promise<unknown>} save
+ * Makes a button that deletes something after a confirmation. The page goes on following changes behind the dialog, so
+ * `remove` gets the version that `shown` has returned at the click.
+ * @template V @param {string} noun @param {Child} warning @param {string} needs
+ * @param {(version: V | undefined) => Promise<unknown>} remove @param {() => V} [shown]
  */
-export const deleteButton = (noun, warning, needs, save) => button(`Delete ${noun}`, () => {
-  const modal = dialog(`Delete this ${noun}?`, { fields: h("p.theirs", warning), submit: "Delete", needs, save });
+export const deleteButton = (noun, warning, needs, remove, shown) => button(`Delete ${noun}`, () => {
+  const version = shown?.();
+  const modal = dialog(`Delete this ${noun}?`, { fields: h("p.theirs", warning), submit: "Delete", needs, save: () => remove(version) });
   modal.querySelector(".solid")?.classList.add("danger");
 }, "danger");
 
@@ -81,7 +91,7 @@ export function announce(text) {
   setTimeout(() => toast.remove(), 4000);
 }
 
-/** Confirms a change, and leaves its form. @param {import("./live.js").Page} page @param {string} text @param {string} next */
+/** Confirms a change, and leaves its form. @param {Page} page @param {string} text @param {string} next */
 export function finish(page, text, next) {
   page.isDirty = false;
   announce(text);

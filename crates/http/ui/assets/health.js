@@ -20,7 +20,7 @@ export function assess(checks) {
   return { health: failing ? healthOf(failing) : /** @type {Health} */ ("passing"), failing };
 }
 
-/** Filters of a list whose rows have a health. @type {[string, string, (row: {health: Health}) => boolean][]} */
+/** Filters of a list whose rows have a health. @type {[string, string, (row: {health?: Health}) => boolean][]} */
 export const HEALTH_FILTERS = [
   ["", "All", () => true],
   ["critical", "Critical", (row) => row.health === "critical"],
@@ -31,10 +31,10 @@ export const HEALTH_FILTERS = [
 /**
  * Follows the failing checks of the datacenter. Servers index checks by status, so these two queries cost little in a
  * large catalog. Lists take their health from here, and never from a dump of all instances.
- * @param {import("./live.js").Page} page
+ * @param {Page} page
  */
 export function followFailing(page) {
-  /** @type {import("./live.js").Feed<Api.Check[]>[]} */
+  /** @type {Feed<Api.Check[]>[]} */
   const [critical, warning] = [page.follow("health/state/critical"), page.follow("health/state/warning")];
   return {
     /** The feed that explains why checks are missing. */
@@ -46,6 +46,46 @@ export function followFailing(page) {
     /** Critical checks come first. Undefined until both lists are known. */
     checks: () => (warning.data && critical.data?.concat(warning.data)),
   };
+}
+
+/**
+ * An instance and its checks are visible only with both `service:read` and `node:read`. Returns a function that names the
+ * missing permissions, or both if the rules differ by name.
+ * @param {Page} page
+ */
+export function followMissingPermissions(page) {
+  const body = ["service", "node"].map((Resource) => ({ Resource, Access: "read" }));
+  /** @type {Feed<{Allow: boolean}[]> | undefined} */
+  let decisions;
+  return () => {
+    decisions ??= page.follow((read) => read("internal/acl/authorize", { body }), { every: 5000, optional: true });
+    const denied = body.filter((_, at) => !decisions?.data?.[at].Allow);
+    return decisions.isSettled ? (denied.length ? denied : body).map((it) => `${it.Resource}:read`) : undefined;
+  };
+}
+
+/**
+ * Returns the instances with their sidecars and their health, the worst first. An instance is only as healthy as its sidecars:
+ * the proxies on its node that name its ID, or that name its service and no ID.
+ * @param {Api.Instance[]} instances @param {Api.Instance[]} proxies
+ */
+export function withSidecars(instances, proxies) {
+  const byDestination = groupBy(proxies, ({ Node, Service: { Proxy } }) =>
+    `${Node.Node}\n${Proxy?.DestinationServiceID || `\n${Proxy?.DestinationServiceName ?? ""}`}`);
+  const rows = instances.map((instance) => {
+    const { Node, Service } = instance;
+    const sidecars = [Service.ID, `\n${Service.Service}`].flatMap((name) => byDestination.get(`${Node.Node}\n${name}`) ?? []);
+    const checks = [...new Set([instance, ...sidecars].flatMap((it) => it.Checks ?? []))];
+    return { ...instance, sidecars, checks, ...assess(checks) };
+  });
+  return rows.sort((a, b) => byHealth(a.health, b.health) || compare(a.Service.ID, b.Service.ID));
+}
+
+/** Returns the instances of a node, as `withSidecars` does. @param {Api.NodeInfo} node */
+export function instancesOn(node) {
+  const checks = groupBy(node.Checks, (check) => check.ServiceID);
+  const all = node.Services.map((Service) => ({ Node: node, Service, Checks: ["", Service.ID].flatMap((id) => checks.get(id) ?? []) }));
+  return withSidecars(all, all);
 }
 
 /** Groups items by a key. @template T @param {T[]} items @param {(item: T) => string} keyOf */

@@ -9,18 +9,6 @@ const ROW_PX = 52;
 /** Rows that are drawn beyond each edge of the viewport, so that scrolling and the tab key never reach a gap. */
 const MARGIN_ROWS = 30;
 
-/**
- * @template T
- * @typedef {object} ListSpec
- * @property {string} noun
- * @property {string} [plural]
- * @property {[head: string, classes: string, cell: (row: T) => Child][]} columns
- * @property {(row: T) => string} key
- * @property {(row: T) => string} text What the search looks through.
- * @property {[name: string, label: string, test: (row: NoInfer<T>) => boolean][]} [filters] The first one is the default.
- * @property {Child} [tools] Further controls.
- */
-
 /** The search and the filter are the parameters `filter` and `status` of the address. @template T */
 export class List {
   /** @type {T[]} */
@@ -34,7 +22,7 @@ export class List {
   #chips = h("div.chips", { role: "group", "aria-label": "Filter" });
   #isFiltered = false;
 
-  /** @param {import("./live.js").Page} page @param {ListSpec<T>} spec */
+  /** @param {Page} page @param {ListSpec<T>} spec */
   constructor(page, spec) {
     this.spec = spec;
     this.plural = spec.plural ?? `${spec.noun}s`;

@@ -8,8 +8,12 @@ import { request } from "./api.js";
 
 /** Interval of retries, and of queries whose response has no index to block on. */
 const RETRY_MS = 2000;
-/** Interval of retries after a refusal. */
-const REFUSED_RETRY_MS = 15_000;
+
+/**
+ * Wait time of a cheap blocking query, and interval of retries after a refusal. A result can change without a higher index,
+ * when a snapshot is restored between two requests or when permissions change. Only the end of the wait reveals that.
+ */
+const WAIT_MS = 5000;
 
 /**
  * Returns the least time between the starts of two requests of a feed, so that a catalog that changes all the time
@@ -17,15 +21,6 @@ const REFUSED_RETRY_MS = 15_000;
  * @param {number} costMs The time that the query takes when it does not block. @param {number} chars Size of its response.
  */
 const spacing = (costMs, chars) => Math.max(250, Math.min(10 * costMs, 5000), Math.min(chars / 400, 15_000));
-
-/**
- * @typedef {object} FeedOptions
- * @property {import("./api.js").Options["params"]} [params]
- * @property {number[]} [accept]
- * @property {number} [every] Polls at this interval in milliseconds, in place of a blocking query.
- * @property {boolean} [once] Stops after the first success.
- * @property {boolean} [optional] The page does without this data, so that a failure is no outage.
- */
 
 /** Waits until the time has passed or the signal is aborted. @param {number} ms @param {AbortSignal} signal */
 export function sleep(ms, signal) {
@@ -48,17 +43,24 @@ export class Feed {
   error;
   /** The response as it was sent. */
   text = "";
+  /** The response's `X-Consul-Index`. */
+  index = 0;
   /** ACLs have removed results. */
   isFiltered = false;
   deniesByDefault = false;
+  /** The feeds that poll after this one. @type {Feed<unknown>[]} */
+  dependents = [];
+  #spacing = 0;
+  #cost = 0;
   #running = new AbortController();
   #waiting = new AbortController();
 
-  /** @param {string} path @param {FeedOptions} options @param {() => void} onChange */
-  constructor(path, options, onChange) {
-    this.path = path;
+  /** @param {FeedSource<T>} source @param {FeedOptions} options @param {Page} page */
+  constructor(source, options, page) {
+    this.source = source;
     this.options = options;
-    this.onChange = onChange;
+    this.page = page;
+    options.after?.dependents.push(this);
   }
 
   /** The first request has ended, with or without success. */
@@ -66,11 +68,12 @@ export class Feed {
     return this.data !== undefined || this.error !== undefined;
   }
 
-  start() {
+  /** Starts anew. With an index, the first request blocks. */
+  start(index = 0) {
     this.stop();
-    if (this.options.once && this.data !== undefined) return;
+    if (this.page.signal.aborted) return;
     this.#running = new AbortController();
-    void this.#run(this.#running.signal);
+    void this.#run(index, this.#running.signal);
   }
 
   stop() {
@@ -83,39 +86,74 @@ export class Feed {
     this.#waiting.abort();
   }
 
-  /** @param {AbortSignal} signal */
-  async #run(signal) {
-    const { every, once, accept } = this.options;
-    let [index, cost] = [0, 0];
+  /** Reads from the leader at once, so that the data includes the page's own writes. */
+  async readFromLeader() {
+    this.stop();
+    try {
+      await this.#read({ stale: false }, this.page.signal);
+    } finally {
+      this.start(this.error ? 0 : this.index);
+    }
+  }
+
+  /** @param {number} firstIndex @param {AbortSignal} signal */
+  async #run(firstIndex, signal) {
+    const { every, optional } = this.options;
+    let index = firstIndex;
     while (!signal.aborted) {
-      const [began, before, waiting] = [performance.now(), this.data, (this.#waiting = new AbortController())];
-      const wasFiltered = this.isFiltered;
-      let [pause, error] = [RETRY_MS, /** @type {ApiError | undefined} */ (undefined)];
+      const [began, waiting] = [performance.now(), (this.#waiting = new AbortController())];
+      let pause;
       try {
-        const params = { stale: true, ...this.options.params, index };
-        const { data, text, headers } = await request("GET", this.path, { params, accept, signal });
-        if (signal.aborted) return;
-        if (index === 0) cost = performance.now() - began;
-        if (text !== this.text || before === undefined) [this.data, this.text] = [data, text];
-        this.isFiltered = headers.has("X-Consul-Results-Filtered-By-ACLs");
-        this.deniesByDefault = headers.get("X-Consul-Default-ACL-Policy") === "deny";
-        index = every ? 0 : Number(headers.get("X-Consul-Index"));
-        pause = Math.max(every || index ? 0 : RETRY_MS, spacing(cost, text.length)) - (performance.now() - began);
+        await this.#read({ index, wait: index && `${Math.round(Math.max(WAIT_MS, 5 * this.#spacing))}ms` }, signal);
+        index = every ? 0 : this.index;
+        pause = Math.max(every || index ? 0 : RETRY_MS, this.#spacing) - (performance.now() - began);
       } catch (thrown) {
         if (signal.aborted) return;
-        error = /** @type {ApiError} */ (thrown);
-        index = 0;
-        if (!error.isTemporary) [this.data, pause] = [undefined, REFUSED_RETRY_MS];
+        const error = /** @type {ApiError} */ (thrown);
+        [index, pause] = [0, error.isTemporary ? RETRY_MS : WAIT_MS];
+        // Old data may stay only while the frame reports an outage.
+        const keepsData = error.status === 0 || (error.isTemporary && !optional);
+        this.#publish(keepsData ? this.data : undefined, error);
       }
-      const hasChanged = this.data !== before || this.isFiltered !== wasFiltered || error?.message !== this.error?.message;
-      this.error = error;
-      // A page that fails to draw must not end its feed.
-      if (hasChanged) queueMicrotask(this.onChange);
       // A tab that was opened in the background loads its data once. The frame restarts its feeds when it is shown.
-      if ((once && !error) || document.hidden) return;
+      if (document.hidden) return;
       await sleep(pause, signal);
-      if (every && !error) await sleep(began + every - performance.now(), waiting.signal);
+      if (every && !this.error) await sleep(began + every - performance.now(), waiting.signal);
     }
+  }
+
+  /** Reads the source once. @param {QueryParams} more Further parameters. @param {AbortSignal} signal */
+  async #read(more, signal) {
+    const [{ source }, { params, accept }, began] = [this, this.options, performance.now()];
+    /** @type {{text: string, headers: Headers}[]} */
+    const responses = [];
+    /** @template R @param {string} path @param {RequestOptions} [options] @returns {Promise<R>} */
+    const read = async (path, options = {}) => {
+      const all = { ...options, params: { stale: true, ...options.params, ...more }, signal };
+      const response = await request(options.body ? "POST" : "GET", path, all);
+      responses.push(response);
+      return response.data;
+    };
+    /** @type {T} */
+    const data = await (typeof source === "string" ? read(source, { params, accept }) : source(read));
+    signal.throwIfAborted();
+    if (!more.index) this.#cost = performance.now() - began;
+    this.#spacing = spacing(this.#cost, responses.reduce((chars, it) => chars + it.text.length, 0));
+
+    const headers = responses.at(-1)?.headers ?? new Headers();
+    const text = typeof source === "string" ? responses[0].text : JSON.stringify(data);
+    const [index, isFiltered] = [Number(headers.get("X-Consul-Index")), headers.has("X-Consul-Results-Filtered-By-ACLs")];
+    const isSame = this.data !== undefined && text === this.text && isFiltered === this.isFiltered;
+    if (!isSame || index !== this.index) for (const feed of this.dependents) feed.refresh();
+    Object.assign(this, { text, index, isFiltered, deniesByDefault: headers.get("X-Consul-Default-ACL-Policy") === "deny" });
+    this.#publish(isSame ? this.data : data, undefined);
+  }
+
+  /** @param {T | undefined} data @param {ApiError | undefined} error */
+  #publish(data, error) {
+    // A page that fails to draw must not end its feed.
+    if (data !== this.data || error?.message !== this.error?.message) queueMicrotask(() => this.page.update());
+    [this.data, this.error] = [data, error];
   }
 }
 
@@ -137,17 +175,19 @@ export class Page {
     this.onChange = onChange;
   }
 
-  /** @template T @param {string} path Below `/v1/`. @param {FeedOptions} [options] @returns {Feed<T>} */
-  follow(path, options = {}) {
-    /** @type {Feed<T>} */
-    const feed = new Feed(path, options, () => {
-      if (this.signal.aborted) return;
-      this.onChange();
-      this.draw();
-    });
+  /** @template T @param {FeedSource<T>} source @param {FeedOptions} [options] @returns {Feed<T>} */
+  follow(source, options = {}) {
+    const feed = new Feed(source, options, this);
     this.#feeds.push(feed);
-    if (!this.signal.aborted) feed.start();
+    feed.start();
     return feed;
+  }
+
+  /** Draws the frame and the page. */
+  update() {
+    if (this.signal.aborted) return;
+    this.onChange();
+    this.draw();
   }
 
   /** The error of a feed that the page needs and that is being retried. */

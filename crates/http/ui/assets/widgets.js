@@ -133,14 +133,18 @@ export function pending({ error }, needs) {
   return blank(error.isTemporary ? "Not available right now" : "This cannot be shown", explain(error));
 }
 
-/** The agent does not tell an anonymous caller that it has filtered a result. @param {import("./live.js").Feed<unknown>} feed */
+/** The agent does not tell an anonymous caller that it has filtered a result. @param {Feed<unknown>} feed */
 export const mayBeFiltered = (feed) => agent.hasAcls && (feed.isFiltered || (feed.deniesByDefault && !hasToken()));
 
 /**
  * Returns a message for an empty result that ACLs may have caused, and otherwise nothing.
- * @param {import("./live.js").Feed<unknown>} feed @param {string} title @param {string} needs
+ * @param {Feed<unknown>} feed @param {string} title
+ * @param {string | (() => string[] | undefined)} needs The permission, or a function that returns the missing ones once they are known.
  */
 export function hiddenByAcls(feed, title, needs) {
   if (!mayBeFiltered(feed)) return undefined;
-  return blank(title, ["ACLs show only the results for which you have ", h("code", needs), "."], loginButton());
+  const missing = typeof needs === "string" ? [needs] : needs();
+  if (!missing) return pending({});
+  const names = missing.map((name, at) => [at > 0 && " and ", h("code", name)]);
+  return blank(title, ["ACLs show only the results for which you have ", names, "."], loginButton());
 }

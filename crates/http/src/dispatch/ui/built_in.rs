@@ -26,6 +26,7 @@ static ASSETS: &[(&str, &str)] = assets![
     "pages/access-record.js",
     "pages/access.js",
     "pages/instance.js",
+    "pages/intention-entry.js",
     "pages/intention.js",
     "pages/intentions.js",
     "pages/key.js",
@@ -44,6 +45,7 @@ static ASSETS: &[(&str, &str)] = assets![
     "tables.js",
     "widgets.js",
     "words.js",
+    "writes.js",
 ];
 
 /// Returns the name and the content of the file with this name, or else of the index page.

@@ -30,7 +30,7 @@ const grants = ({ Policies, Roles, ServiceIdentities, NodeIdentities, TemplatedP
 export const accessTabs = (shown) => tabs([...KINDS, /** @type {const} */ (["usage", { title: "Usage" }])]
   .map(([name, { title }]) => [name, title, href(["acls", name])]), shown);
 
-/** @param {import("../live.js").Page} page */
+/** @param {Page} page */
 export default function open(page) {
   if (!agent.hasAcls) {
     page.element.append(heading("Access"), blank("ACLs are off",
@@ -40,9 +40,9 @@ export default function open(page) {
     return;
   }
   const [plural, { noun, purpose }] = [...KINDS].find(([name]) => name === here.parts[0]) ?? [...KINDS][0];
-  /** @type {import("../live.js").Feed<Api.AclRecord[] | null>} */
+  /** @type {Feed<Api.AclRecord[] | null>} */
   const feed = page.follow(`acl/${plural}`);
-  /** @type {import("../list.js").ListSpec<Api.AclRecord>["columns"]} */
+  /** @type {ListSpec<Api.AclRecord>["columns"]} */
   const columns = [
     [noun === "token" ? "Description and accessor ID" : "Name", "", (it) =>
       lines(link(href(["acls", plural, idOf(it)]), nameOf(it)),

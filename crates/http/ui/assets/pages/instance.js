@@ -2,35 +2,34 @@
 import { here, href } from "../address.js";
 import { segment } from "../api.js";
 import { h, patch } from "../dom.js";
-import { addressOf, assess, checkList } from "../health.js";
+import { addressOf, checkList, instancesOn } from "../health.js";
 import { badge, blank, card, facts, heading, instanceLink, named, nodeLink, pending, table, tags } from "../widgets.js";
 import { upstreamText } from "../words.js";
 
-/** @param {import("../live.js").Page} page */
+/** @param {Page} page */
 export default function open(page) {
   const [name, , nodeName, id] = here.parts;
   const params = { peer: here.peer };
-  /** @type {import("../live.js").Feed<Api.NodeInfo | null>} */
+  /** @type {Feed<Api.NodeInfo | null>} */
   const feed = page.follow(`internal/ui/node/${segment(nodeName)}`, { params, accept: [404] });
   /** @type {[string, string][]} */
   const trail = [["Services", href(["services"])], [name, href(["services", name], params)]];
 
   page.draw = () => {
     const node = feed.data;
-    const service = node?.Services.find((it) => it.ID === id);
-    if (!node || !service) {
+    const instance = node && instancesOn(node).find((it) => it.Service.ID === id);
+    if (!node || !instance) {
       patch(page.element, heading(id, { trail }), node === undefined ? pending(feed)
         : blank("No such instance", "It was deregistered, or the permission service:read or node:read is missing."));
       return;
     }
-    const sidecars = node.Services.filter((it) => it.Proxy?.DestinationServiceID === id);
-    const ids = ["", id, ...sidecars.map((it) => it.ID)];
-    const checks = node.Checks.filter((check) => ids.includes(check.ServiceID));
+    const { Service: service, checks, health } = instance;
+    const sidecars = instance.sidecars.map((it) => it.Service);
     const upstreams = [service, ...sidecars].flatMap((it) => it.Proxy?.Upstreams ?? []);
     const { DestinationServiceName: behind, DestinationServiceID: behindId } = service.Proxy ?? {};
     const meta = Object.entries(service.Meta ?? {});
     patch(page.element,
-      heading(id, { trail, beside: badge(assess(checks).health) }),
+      heading(id, { trail, beside: badge(health) }),
       h("section", facts([
         ["Node", nodeLink(node.Node)],
         ["Address", addressOf(node, service)],

@@ -1,17 +1,15 @@
 // The editor of one intention.
-//
-// It writes the destination's `service-intentions` config entry with check-and-set. The routes under
-// `/v1/connect/intentions` know neither peers nor conflicts.
 import { here, href, param } from "../address.js";
-import { get, request, segment } from "../api.js";
+import { get } from "../api.js";
 import { h, patch } from "../dom.js";
-import { button, deleteButton, field, finish, form, input, select, splitList } from "../forms.js";
+import { button, deleteButton, descriptionArea, field, finish, form, input, select, splitList } from "../forms.js";
 import { blank, heading, named, pending } from "../widgets.js";
 import { conditions } from "../words.js";
+import { Writer, trackEdits } from "../writes.js";
+import { contentOf, findSource, pathOf, replaceSource } from "./intention-entry.js";
 
-/** @typedef {import("../live.js").Page} Page */
-
-const KIND = "service-intentions";
+/** The methods that servers accept in a rule. */
+const METHODS = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"];
 
 /** Most names that the fields suggest. */
 const SUGGESTIONS_MAX = 1000;
@@ -27,46 +25,30 @@ export default function open(page) {
     body.append(editor(page, destination, wanted, undefined));
     return;
   }
-  /** @type {import("../live.js").Feed<Api.IntentionsEntry | null>} */
-  const feed = page.follow(pathOf(destination), { accept: [404], once: true, params: { stale: false } });
+  /** @type {Feed<Api.IntentionsEntry | null>} */
+  const feed = page.follow(pathOf(destination), { accept: [404], params: { stale: false } });
+  /** @type {string | undefined} */
+  let shown;
+  // The form follows the intention until the user edits it.
   page.draw = () => {
-    const source = feed.data?.Sources?.find((it) => isSame(it, wanted));
-    if (source) body.replaceChildren(editor(page, destination, source, source));
-    else if (feed.data === undefined) patch(body, pending(feed, "intention:read"));
-    else patch(body, blank("No such intention", "It was deleted, or it never existed."));
+    const source = findSource(feed.data, wanted);
+    if (page.isDirty || (source && contentOf(source) === shown)) return;
+    shown = contentOf(source);
+    body.replaceChildren(source ? editor(page, destination, source, source)
+      : feed.data === undefined ? pending(feed, "intention:read") : blank("No such intention", "It was deleted, or it never existed."));
   };
 }
 
-/** @param {string} destination */
-const pathOf = (destination) => `config/${KIND}/${segment(destination)}`;
-
-/** @param {Api.Source} a @param {Api.Source} b */
-const isSame = (a, b) => a.Name === b.Name && (a.Peer ?? "") === (b.Peer ?? "");
-
-/** Leaves out the fields that servers compute, or keep for the legacy API. @param {Api.Source} source */
-const written = ({ Name, Peer, Action, Permissions, Description }) => ({ Name, Peer, Action, Permissions, Description });
-
-/**
- * Replaces one source of a destination, and leaves its other sources as they are now.
- * @param {string} destination @param {Api.Source | undefined} before @param {Api.Source | undefined} after
- */
-async function replaceSource(destination, before, after) {
-  /** @type {Api.IntentionsEntry} */
-  const entry = await get(pathOf(destination), { accept: [404] })
-    ?? { Kind: KIND, Name: destination, Sources: [], ModifyIndex: 0 };
-  const sources = (entry.Sources ?? []).map(written);
-  const own = /** @type {Api.Source} */ (before ?? after);
-  const stored = sources.find((it) => isSame(it, own));
-  if (!before && stored) throw new Error("An intention with this source and destination exists already.");
-  if (before && JSON.stringify(stored) !== JSON.stringify(written(before))) {
-    throw new Error("Conflict: someone else has changed or deleted this intention. Reload the page to see it.");
+/** Returns why servers would reject the HTTP rules for a destination. @param {Api.Permission[]} rules @param {string} destination */
+function faultOf(rules, destination) {
+  if (destination === "*") return "HTTP rules need one service as their destination. Choose Allow or Deny for *.";
+  if (rules.length === 0) return "Add a rule, or choose Allow or Deny as the action.";
+  for (const [at, { HTTP }] of rules.entries()) {
+    const [path, method] = [HTTP?.PathExact || HTTP?.PathPrefix, HTTP?.Methods?.find((it) => !METHODS.includes(it))];
+    if (path && !path.startsWith("/")) return `The path of rule ${at + 1} must begin with a slash.`;
+    if (method) return `Rule ${at + 1} has the unknown method ${method}. Choose among ${METHODS.join(", ")}.`;
   }
-  const Sources = [...sources.filter((it) => it !== stored), ...(after ? [after] : [])];
-  const params = { cas: String(entry.ModifyIndex) };
-  const { data } = Sources.length
-    ? await request("PUT", "config", { params, body: { ...entry, Sources, Hash: undefined } })
-    : await request("DELETE", pathOf(destination), { params });
-  if (data !== true) throw new Error("Conflict: the intentions of this destination have just changed. Try again.");
+  return undefined;
 }
 
 /** @param {Page} page @param {string} target @param {Api.Source} source @param {Api.Source | undefined} stored */
@@ -75,7 +57,7 @@ function editor(page, target, source, stored) {
   const [name, destination] = [["source", source.Name], ["destination", target]]
     .map(([key, value]) => input(key, value, { ...fixed, required: true }));
   const peer = input("peer", source.Peer, { readonly: Boolean(stored) });
-  const description = input("description", source.Description);
+  const description = descriptionArea(source.Description);
   const action = select("action", [["allow", "Allow"], ["deny", "Deny"], ["http", "Decide per HTTP request"]],
     source.Permissions?.length ? "http" : source.Action);
   const rules = rulesField(page, source.Permissions ?? []);
@@ -89,17 +71,24 @@ function editor(page, target, source, stored) {
     () => { /* Names can be typed without suggestions. */ });
 
   const [list, needs] = [href(["intentions"]), "intention:write"];
+  const read = () => ({
+    Description: description.value,
+    Action: action.value === "http" ? undefined : action.value,
+    Permissions: action.value === "http" ? rules.read() : undefined,
+  });
+  /** @type {Writer<Api.IntentionsEntry>} */
+  const writer = new Writer(page);
+  const readEdits = trackEdits(read);
   const save = async () => {
-    await replaceSource(stored ? target : destination.value.trim(), stored, {
-      Name: stored?.Name ?? name.value.trim(),
-      Peer: stored ? stored.Peer : peer.value.trim(),
-      Description: description.value,
-      ...(action.value === "http" ? { Permissions: rules.read() } : { Action: action.value }),
-    });
+    const callee = stored ? target : destination.value.trim();
+    const after = stored ? { ...stored, ...readEdits() } : { Name: name.value.trim(), Peer: peer.value.trim(), ...read() };
+    const fault = after.Permissions && faultOf(after.Permissions, callee);
+    if (fault) throw new Error(fault);
+    await replaceSource(writer, callee, stored, after);
     finish(page, "The intention is saved.", list);
   };
   const remove = async () => {
-    await replaceSource(target, stored, undefined);
+    await replaceSource(writer, target, stored, undefined);
     finish(page, "The intention is deleted.", list);
   };
   const warning = ["Calls from ", h("b", named(source.Name)), " to ", h("b", named(target)),
@@ -125,6 +114,11 @@ function rulesField(page, stored) {
   /** @type {Map<Element, () => Api.Permission>} */
   const readers = new Map();
   const rows = h("div.stack");
+  /** @param {() => void} change */
+  const changing = (change) => () => {
+    change();
+    page.isDirty = true;
+  };
   /** @param {Api.Permission} rule */
   const add = (rule) => {
     const { PathPrefix, PathExact, PathRegex, Methods, ...other } = rule.HTTP ?? {};
@@ -134,25 +128,20 @@ function rulesField(page, stored) {
     const path = input("rule-path", PathExact ?? PathRegex ?? PathPrefix, { placeholder: "Any" });
     const methods = input("rule-methods", Methods?.join(", "), { placeholder: "Any" });
     const kept = [...conditions(other), ...(rule.JWT ? ["the JWT is valid"] : [])];
-    /** @param {() => void} change */
-    const changing = (change) => () => {
-      change();
-      page.isDirty = true;
-    };
     const row = h("div.fields.rule", field("Action", action), field("If the path", test), field("Path", path), field("Methods", methods),
       button("Up", changing(() => row.previousElementSibling?.before(row))), button("Remove", changing(() => row.remove())),
       kept.length > 0 && h("span.note.theirs", `and ${kept.join(" and ")}`));
-    readers.set(row, () => ({
-      ...rule,
-      Action: action.value,
-      HTTP: { ...other, [test.value]: path.value, Methods: splitList(methods.value.toUpperCase()) },
-    }));
+    readers.set(row, () => {
+      const HTTP = { ...other, [test.value]: path.value, Methods: [...new Set(splitList(methods.value.toUpperCase()))] };
+      // Servers reject a rule without a condition. This prefix matches every request.
+      return { ...rule, Action: action.value, HTTP: conditions(HTTP).length ? HTTP : { PathPrefix: "/" } };
+    });
     rows.append(row);
   };
   const blankRule = { Action: "allow", HTTP: { PathPrefix: "/" } };
   (stored.length ? stored : [blankRule]).forEach(add);
   return {
-    element: h("fieldset.stack", h("legend", "Rules"), rows, h("div.row", button("Add rule", () => add(blankRule)),
+    element: h("fieldset.stack", h("legend", "Rules"), rows, h("div.row", button("Add rule", changing(() => add(blankRule))),
       h("span.note", "The first rule that matches decides. The destination's protocol must be HTTP, HTTP/2 or gRPC."))),
     read: () => [...rows.children].flatMap((row) => readers.get(row)?.() ?? []),
   };

@@ -1,13 +1,13 @@
 // The list of intentions, and the check whether one service may call another.
 import { href, param, setParams } from "../address.js";
-import { get } from "../api.js";
 import { h, patch } from "../dom.js";
 import { field, form, input } from "../forms.js";
 import { List, lines } from "../list.js";
-import { blank, card, command, heading, hiddenByAcls, link, named, notice, pending } from "../widgets.js";
+import { blank, card, command, explain, heading, hiddenByAcls, link, named, notice, pending } from "../widgets.js";
 import { effect, permissionText } from "../words.js";
 
-/** @typedef {import("../live.js").Page} Page */
+/** Interval at which a decision is repeated while the visible intentions stay the same. */
+const DECISION_MS = 5000;
 
 /** @param {string} name */
 const serviceName = (name) => (name === "*" ? "All services (*)" : name);
@@ -18,22 +18,19 @@ const editHref = (it) =>
 
 /** @param {Page} page */
 export default function open(page) {
-  const [list, check] = [intentionList(page), checkForm()];
+  const list = intentionList(page);
+  const check = checkForm(page, list.feed);
   const actions = h("a.button.solid", { href: href(["intentions", "create"]) }, "New intention");
   page.element.append(heading("Intentions", { actions }), card("May one service call another?", check.element), list.element);
-  /** @type {Api.Intention[] | undefined} */
-  let checked;
   page.draw = () => {
     list.draw();
-    // The decision follows the intentions.
-    if (list.feed.data !== checked && param("source") && param("destination")) check.repeat();
-    checked = list.feed.data;
+    check.draw();
   };
 }
 
 /** Lists all intentions, or the intentions that apply to one service. @param {Page} page @param {string} [service] */
 export function intentionList(page, service) {
-  /** @type {import("../live.js").Feed<Api.Intention[]>} */
+  /** @type {Feed<Api.Intention[]>} */
   const feed = page.follow("connect/intentions");
   const create = () => h("a.button", { href: href(["intentions", "create"], { destination: service }) }, "New intention");
   /** @type {List<Api.Intention>} */
@@ -69,41 +66,42 @@ export function intentionList(page, service) {
   return { element: list.element, draw, feed };
 }
 
-function checkForm() {
-  const [source, destination] = ["source", "destination"].map((name) => input(name, param(name), { required: true }));
-  const result = h("div.outcome.decision");
-  const save = async () => {
-    const pair = { source: source.value.trim(), destination: destination.value.trim() };
-    setParams(pair);
-    try {
-      patch(result, await decide(pair));
-    } catch (error) {
-      patch(result);
-      throw error;
-    }
-  };
-  const fields = [field("Source", source), field("Destination", destination)];
-  const element = form({ fields, submit: "Check", needs: "service:read", save });
-  element.className = "inline";
-  element.querySelector(".solid")?.classList.remove("solid");
-  element.append(result);
-  const repeat = () => {
-    if (source.value === param("source") && destination.value === param("destination")) element.requestSubmit();
-  };
-  return { element, repeat };
-}
-
-/** Asks the servers for their decision, and finds the rule behind it. @param {{source: string, destination: string}} pair */
-async function decide(pair) {
-  const { source, destination } = pair;
-  /** @type {{Allowed: boolean}} */
-  const { Allowed } = await get("connect/intentions/check", { params: pair });
-  /** The intentions for the destination, by precedence. @type {Record<string, Api.Intention[]> | undefined} */
-  const matches = await get("connect/intentions/match", { params: { by: "destination", name: destination } })
-    .then((found) => /** @type {Record<string, Api.Intention[]>} */ (found), (error) => {
+/** The decision follows the intentions. @param {Page} page @param {Feed<unknown>} intentions */
+function checkForm(page, intentions) {
+  const feed = page.follow(async (read) => {
+    const pair = { source: param("source"), destination: param("destination") };
+    if (!pair.source || !pair.destination) return null;
+    /** @type {{Allowed: boolean}} */
+    const { Allowed } = await read("connect/intentions/check", { params: pair });
+    /** @type {Record<string, Api.Intention[]> | undefined} */
+    const matches = await read("connect/intentions/match", { params: { by: "destination", name: pair.destination } }).catch((error) => {
       if (error.status !== 403) throw error;
       return undefined;
     });
+    return { pair, Allowed, matches };
+  }, { every: DECISION_MS, after: intentions, optional: true });
+
+  const [source, destination] = ["source", "destination"].map((name) => input(name, param(name), { required: true }));
+  const result = h("div.outcome.decision");
+  const save = async () => {
+    setParams({ source: source.value.trim(), destination: destination.value.trim() });
+    feed.start();
+  };
+  const element = form({ fields: [field("Source", source), field("Destination", destination)], submit: "Check", save });
+  element.className = "inline";
+  element.querySelector(".solid")?.classList.remove("solid");
+  element.append(result);
+  const draw = () => patch(result, feed.error ? notice("critical", explain(feed.error, "service:read")) : feed.data && decision(feed.data));
+  return { element, draw };
+}
+
+/**
+ * Shows the decision of the servers, and the rule behind it.
+ * @param {object} found @param {{source: string, destination: string}} found.pair @param {boolean} found.Allowed
+ * @param {Record<string, Api.Intention[]>} [found.matches] The intentions for the destination, by precedence.
+ */
+function decision({ pair, Allowed, matches }) {
+  const { source, destination } = pair;
   const rule = matches?.[destination]?.find((it) => !it.SourcePeer && (it.SourceName === source || it.SourceName === "*"));
   const by = rule && [" The intention ", link(editHref(rule), `${rule.SourceName} → ${rule.DestinationName}`)];
   if (rule?.Permissions?.length) {

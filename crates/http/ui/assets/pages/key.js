@@ -5,13 +5,13 @@ import { h, patch } from "../dom.js";
 import { announce, button, deleteButton, field, finish, form, input, select } from "../forms.js";
 import { bytes as size } from "../tables.js";
 import { blank, heading, named, notice, pending } from "../widgets.js";
+import { Writer, isRejection } from "../writes.js";
 import { folderOf, parentOf, trailTo } from "./keys.js";
 
-/** @typedef {import("../live.js").Page} Page */
-/** @typedef {{value: Uint8Array, flags: string, index: number, session?: string}} Version Index 0: there is no key. */
+/** @typedef {{value: Uint8Array, flags: string, index: number, session?: string, json: string}} Version Index 0: there is no key. */
 
 /** @type {Version} */
-const MISSING = { value: new Uint8Array(), flags: "0", index: 0 };
+const MISSING = { value: new Uint8Array(), flags: "0", index: 0, json: "" };
 
 /** @param {string} text */
 const fromBase64 = (text) => Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
@@ -40,7 +40,16 @@ function versionOf(keys, json) {
   if (!keys?.length) return MISSING;
   // Flags have 64 bits, which a JavaScript number would round.
   const flags = /[{,]\s*"Flags":\s*(\d+)/.exec(json)?.[1] ?? "0";
-  return { value: fromBase64(keys[0].Value ?? ""), flags, index: keys[0].ModifyIndex, session: keys[0].Session };
+  return { value: fromBase64(keys[0].Value ?? ""), flags, index: keys[0].ModifyIndex, session: keys[0].Session, json };
+}
+
+/** @param {Version} version @param {Uint8Array | undefined} bytes */
+const hasValue = ({ index, value }, bytes) => index > 0 && value.length === bytes?.length && value.every((byte, at) => byte === bytes[at]);
+
+/** Reads a key from the leader. @param {string} key */
+async function readVersion(key) {
+  const { data, text } = await request("GET", `kv/${segment(key)}`, { accept: [404] });
+  return { key, ...versionOf(data, text) };
 }
 
 /** The field of a value, as text or in base64. */
@@ -102,6 +111,15 @@ class ValueField {
       throw new Error("The value is not valid base64.");
     }
   }
+
+  /** @param {Version} version */
+  shows(version) {
+    try {
+      return hasValue(version, this.get());
+    } catch {
+      return false;
+    }
+  }
 }
 
 /** Largest file that is loaded into the field. Agents accept 512 KiB by default. */
@@ -128,10 +146,20 @@ export default function open(page) {
 /** @param {Page} page @param {string} folder */
 function create(page, folder) {
   const [name, value] = [input("key", folder, { required: true }), new ValueField(page)];
+  /** @type {Writer<Version & {key: string}>} */
+  const writer = new Writer(page);
   const save = async () => {
-    const key = name.value;
+    const [key, body, exists] = [name.value, value.get(), "This key exists already. Nothing was written."];
     if (key.startsWith("/")) throw new Error("A key cannot begin with a slash.");
-    if (!await checkAndSet(key, MISSING, value.get())) throw new Error("This key exists already. Nothing was written.");
+    await writer.apply({
+      // A refusal of the write names the permission that this form needs.
+      read: () => readVersion(key).catch((error) => (error.status === 403 ? { key, ...MISSING } : Promise.reject(error))),
+      conflict: (stored) => stored.index > 0 && exists,
+      isDone: (stored) => stored.key === key && hasValue(stored, body),
+      write: async (stored) => {
+        if (!await checkAndSet(key, stored, body)) throw new Error(exists);
+      },
+    });
     finish(page, "The key is created.", key.endsWith("/") ? keyHref(key) : keyHref(key, "edit"));
   };
   const fields = [field("Key", name, "Slashes separate folders."), value.element];
@@ -144,75 +172,80 @@ function create(page, folder) {
 /** @param {Page} page @param {string} key */
 function edit(page, key) {
   const [path, folder] = [`kv/${segment(key)}`, parentOf(key)];
-  /** @type {import("../live.js").Feed<Api.Key[] | null>} */
+  /** @type {Feed<Api.Key[] | null>} */
   const feed = page.follow(path, { accept: [404] });
   const value = new ValueField(page);
-  /** The version that the editor started from, and the newest version that is known. @type {Version | undefined} */
-  let base, /** @type {Version | undefined} */ newest;
-  /** @type {Api.Key[] | null | undefined} */
-  let followed;
-  let isSaving = false;
+  /** The version that the editor started from. */
+  let base = MISSING;
+  /** The value of the last write, until the feed shows it. Its reply may have been lost. @type {Uint8Array | undefined} */
+  let sent;
+  const [top, conflict, outcome] = [h("div.stack"), h("div.outcome"), h("div.outcome")];
+  const newest = () => (feed.data === undefined ? undefined : versionOf(feed.data, feed.text));
 
   /** @param {Version} version */
   const adopt = (version) => {
-    [base, page.isDirty] = [version, false];
+    [base, sent, page.isDirty] = [version, undefined, false];
     value.set(version.value);
   };
-  const readNewest = async () => {
-    const { data, text } = await request("GET", path, { accept: [404] });
-    return (newest = versionOf(data, text));
+  /** Continues from a version that this editor has written. What the user has typed since then stays. @param {Version} version */
+  const acknowledge = (version) => {
+    [base, sent, page.isDirty] = [version, undefined, !value.shows(version)];
+    patch(outcome);
+    announce("The key is saved.");
   };
-  /** @param {Version | undefined} over */
-  const write = async (over = MISSING) => {
-    const body = value.get();
-    isSaving = true;
-    try {
-      const isWritten = await checkAndSet(key, over, body);
-      // If the user has typed on meanwhile, or another writer was quicker than this read, the editor keeps its text.
-      const stored = await readNewest();
-      if (!isWritten) page.isDirty = true;
-      else if (toBase64(stored.value) === toBase64(body)) [base, page.isDirty] = [stored, toBase64(value.get()) !== toBase64(body)];
-      if (isWritten) announce("The key is saved.");
-      else if (stored.index === over.index) throw new Error("The key was not written. Try again.");
-    } finally {
-      isSaving = false;
-      page.draw();
-    }
+  const save = async () => {
+    if (sent) await feed.readFromLeader().then(page.draw);
+    page.signal.throwIfAborted();
+    const [over, body] = [base, (sent = value.get())];
+    let failure;
+    const isWritten = await checkAndSet(key, over, body).catch((error) => {
+      failure = error;
+      if (!isRejection(error)) return false;
+      sent = undefined;
+      throw error;
+    });
+    await feed.readFromLeader().catch(() => { /* The feed shows the outcome when the agent is back. */ });
+    const stored = newest() ?? over;
+    if (hasValue(stored, body)) acknowledge(stored);
+    else if (isWritten) announce("The key is saved.");
+    else if (stored.json === over.json) throw failure ?? new Error("The key was not written. Try again.");
+    page.draw();
   };
-  const remove = async () => {
-    const { data } = await request("DELETE", path, { params: { cas: String(base?.index ?? 0) } });
-    if (data !== true) throw new Error("The key has changed since you opened it, so it was not deleted.");
+  /** @param {Version | undefined} shown */
+  const remove = async (shown) => {
+    const changed = "Conflict: someone else has changed this key, so it was not deleted. Cancel to see it.";
+    await new Writer(page).apply({
+      read: () => readVersion(key),
+      conflict: (stored) => stored.index > 0 && stored.json !== shown?.json && changed,
+      isDone: (stored) => stored.index === 0,
+      write: async ({ index }) => {
+        if ((await request("DELETE", path, { params: { cas: String(index) } })).data !== true) throw new Error(changed);
+      },
+    });
     finish(page, "The key is deleted.", keyHref(folder));
   };
-  const [top, conflict] = [h("div.stack"), h("div.outcome")];
-  const editor = h("section.narrow", form({
-    page,
-    fields: [conflict, value.element],
-    submit: "Save",
-    save: () => write(base),
-    buttons: deleteButton("key", [h("b", named(key)), " will be deleted. This cannot be undone."], "key:write", remove),
-  }));
+  const warning = [h("b", named(key)), " will be deleted. This cannot be undone."];
+  const buttons = deleteButton("key", warning, "key:write", remove, () => base);
+  const editor = h("section.narrow", form({ page, fields: [conflict, value.element], submit: "Save", save, outcome, buttons }));
   page.element.append(top, editor);
 
   page.draw = () => {
-    if (feed.data !== undefined && feed.data !== followed) {
-      const seen = versionOf((followed = feed.data), feed.text);
-      // A stale response must not replace a newer version that a write has read.
-      if (seen.index === 0 || seen.index >= (newest?.index ?? 0)) newest = seen;
+    // Versions are not ordered by their indexes: a restored snapshot brings back a lower one.
+    const theirs = newest() ?? (page.isDirty ? base : MISSING);
+    if (theirs.json !== base.json) {
+      if (hasValue(theirs, sent)) acknowledge(theirs);
+      else if (!page.isDirty) adopt(theirs);
     }
-    if (isSaving) return;
-    if (newest && newest.index !== base?.index && !page.isDirty) adopt(newest);
-    editor.hidden = !page.isDirty && (feed.data === undefined || !base?.index);
-    const about = base && !editor.hidden
+    editor.hidden = !page.isDirty && !base.index;
+    const about = !editor.hidden
       && [size(base.value.length), `index ${base.index}`, ...(base.flags === "0" ? [] : [`flags ${base.flags}`])].join(" · ");
     patch(top,
       heading(key.slice(folder.length), { trail: trailTo(folder), beside: h("span.note", about) }),
       editor.hidden && (feed.data === undefined ? pending(feed, "key:read")
         : blank("No such key", "It was deleted, or it never existed.", h("a.button", { href: keyHref(folder, "create") }, "New key"))),
-      !editor.hidden && newest?.session && h("div.narrow",
-        notice("warning", "Session ", h("code", newest.session), " holds a lock on this key. A write ignores the lock.")));
-    const theirs = newest;
-    if (!theirs || theirs.index === base?.index) return patch(conflict);
+      !editor.hidden && theirs.session && h("div.narrow",
+        notice("warning", "Session ", h("code", theirs.session), " holds a lock on this key. A write ignores the lock.")));
+    if (theirs.json === base.json) return patch(conflict);
     const resolve = (/** @type {() => void} */ action) => () => {
       action();
       page.draw();

@@ -5,6 +5,7 @@ import { h, patch } from "../dom.js";
 import { checkbox, deleteButton, finish } from "../forms.js";
 import { List } from "../list.js";
 import { blank, command, compare, heading, hiddenByAcls, icon, link, named, pending } from "../widgets.js";
+import { Writer } from "../writes.js";
 
 /** Returns the folder of a key or of a folder. @param {string} name */
 export const parentOf = (name) => name.slice(0, name.slice(0, -1).lastIndexOf("/") + 1);
@@ -23,12 +24,13 @@ export function folderOf(parts) {
   return path === "" || path.endsWith("/") ? path : `${path}/`;
 }
 
-/** @param {import("../live.js").Page} page */
+/** @param {Page} page */
 export default function open(page) {
   const folder = folderOf(here.parts.at(-1) === "" ? here.parts.slice(0, -1) : here.parts);
   const params = { keys: true, separator: param("subfolders") ? "" : "/" };
-  /** @type {import("../live.js").Feed<string[] | null>} */
-  const feed = page.follow(`kv/${segment(folder)}`, { params, accept: [404] });
+  const path = `kv/${segment(folder)}`;
+  /** @type {Feed<string[] | null>} */
+  const feed = page.follow(path, { params, accept: [404] });
   /** @param {Event} event */
   const onchange = (event) => {
     const { checked } = /** @type {HTMLInputElement} */ (event.target);
@@ -49,8 +51,16 @@ export default function open(page) {
       ? [icon("folder"), link(keyHref(name), name.slice(folder.length))]
       : [icon("kv"), link(keyHref(name, "edit"), name.slice(folder.length) || "(the folder's own key)")])]],
   });
-  const remove = async () => {
-    await request("DELETE", `kv/${segment(folder)}`, { params: { recurse: true } });
+  // A folder has no check-and-set. Its index covers all keys below it, and reading it again leaves only a moment for a change.
+  /** @param {number | undefined} shown */
+  const remove = async (shown) => {
+    await new Writer(page).apply({
+      read: () => request("GET", path, { params, accept: [404] }),
+      conflict: ({ data, headers }) => data !== null && Number(headers.get("X-Consul-Index")) !== shown
+        && "Conflict: someone else has changed a key in this folder, so nothing was deleted. Cancel to see the folder as it is now.",
+      isDone: ({ data }) => data === null,
+      write: () => request("DELETE", path, { params: { recurse: true } }),
+    });
     finish(page, "The folder is deleted.", keyHref(parentOf(folder)));
   };
   const top = h("div");
@@ -61,7 +71,7 @@ export default function open(page) {
     patch(top, heading(folder ? folder.slice(parentOf(folder).length) : "Keys", {
       trail: folder ? trailTo(parentOf(folder)) : [],
       actions: [
-        folder && feed.data && deleteButton("folder", warning, "key:write", remove),
+        folder && feed.data && deleteButton("folder", warning, "key:write", remove, () => feed.index),
         h("a.button.solid", { href: keyHref(folder, "create") }, "New key"),
       ],
     }));

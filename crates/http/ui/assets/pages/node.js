@@ -1,25 +1,25 @@
 // One node: why it is unhealthy, its checks, services, sessions and locks.
 import { agent, here, href, keyHref } from "../address.js";
-import { get, request, segment } from "../api.js";
+import { request, segment } from "../api.js";
 import { h, patch } from "../dom.js";
 import { announce, deleteButton, field, form, input } from "../forms.js";
-import { addressOf, assess, byHealth, checkList, groupBy, summary } from "../health.js";
+import { addressOf, assess, checkList, groupBy, instancesOn, summary } from "../health.js";
 import { List, lines } from "../list.js";
 import { span } from "../tables.js";
 import {
-  badge, blank, card, command, compare, facts, heading, instanceLink, link, named, notice, pending, serviceLink, table, tags,
+  badge, blank, card, command, explain, facts, heading, hiddenByAcls, instanceLink, link, mayBeFiltered, named, notice, pending,
+  serviceLink, table, tags,
 } from "../widgets.js";
 import { programOf } from "../words.js";
-
-/** @template T @typedef {import("../live.js").Feed<T>} Feed */
-/** @typedef {import("../live.js").Page} Page */
-/** @typedef {{node: Api.Node, service: Api.Service} & ReturnType<typeof assess>} Row */
 
 /** States of a gossip member, by Serf's numbers. */
 const MEMBER_STATES = ["unknown", "alive", "leaving", "left", "failed"];
 
 /** Finding locks reads keys with their values, so it is automatic only up to this many keys. */
 const LOCK_SEARCH_KEYS_MAX = 500;
+
+/** Most locked keys that are listed for a session. */
+const LOCKS_SHOWN_MAX = 20;
 
 /** @param {Page} page */
 export default function open(page) {
@@ -30,17 +30,17 @@ export default function open(page) {
   const member = here.peer || here.dc !== agent.datacenter ? undefined
     : page.follow(`proconsul/member/${segment(name)}`, { every: 3000, accept: [404], optional: true });
   const sessions = here.peer ? undefined : sessionsView(page, name);
-  /** @type {List<Row>} */
+  /** @type {List<AssessedInstance>} */
   const list = new List(page, {
     noun: "instance",
-    key: (row) => row.service.ID,
-    text: ({ service }) => `${service.ID} ${service.Service} ${service.Tags?.join(" ") ?? ""}`,
+    key: (row) => row.Service.ID,
+    text: ({ Service }) => `${Service.ID} ${Service.Service} ${Service.Tags?.join(" ") ?? ""}`,
     columns: [
-      ["Instance", "", ({ service, failing }) => lines(instanceLink(service.Service, name, service.ID), summary(failing))],
+      ["Instance", "", ({ Service, failing }) => lines(instanceLink(Service.Service, name, Service.ID), summary(failing))],
       ["Health", "s", (row) => badge(row.health)],
-      ["Service and address", "l minor", ({ node, service }) =>
-        lines(serviceLink(service.Service), named(addressOf(node, service)))],
-      ["Tags", "m wide-only", (row) => tags(row.service.Tags)],
+      ["Service and address", "l minor", ({ Node, Service }) =>
+        lines(serviceLink(Service.Service), named(addressOf(Node, Service)))],
+      ["Tags", "m wide-only", (row) => tags(row.Service.Tags)],
     ],
   });
   const [top, bottom] = [h("div.stack"), h("div.stack")];
@@ -57,8 +57,7 @@ export default function open(page) {
         : blank("No such node", "It is not in the catalog, or the permission node:read is missing."));
       return;
     }
-    const checks = groupBy(node.Checks, (check) => check.ServiceID);
-    const own = checks.get("") ?? [];
+    const own = node.Checks.filter((check) => !check.ServiceID);
     patch(top,
       heading(name, { trail, beside: badge(assess(own).health) }),
       diagnosis(member?.data),
@@ -71,10 +70,9 @@ export default function open(page) {
         ["ID", node.ID && h("span.mono", node.ID)],
       ])),
       card("Node checks", checkList(own)));
-    const rows = node.Services.map((service) => ({ node, service, ...assess([...own, ...(checks.get(service.ID) ?? [])]) }));
-    rows.sort((a, b) => byHealth(a.health, b.health) || compare(a.service.ID, b.service.ID));
-    list.show(rows, () => blank("No services on this node", "Register a service with the node's agent.",
-      command("proconsul services register -name web -port 8080")), feed.isFiltered);
+    list.show(instancesOn(node), () => hiddenByAcls(feed, "No service is visible", "service:read")
+      ?? blank("No services on this node", "Register a service with the node's agent.",
+        command("proconsul services register -name web -port 8080")), feed.isFiltered);
     sessions?.draw();
     const pairs = [node.Meta, node.TaggedAddresses].map((all) => Object.entries(all ?? {}).filter(([, value]) => value));
     patch(bottom, ["Metadata", "Tagged addresses"].map((title, at) => pairs[at].length > 0 && card(title, facts(pairs[at]))));
@@ -97,33 +95,42 @@ function diagnosis(member) {
 function sessionsView(page, node) {
   /** @type {Feed<Api.Session[]>} */
   const feed = page.follow(`session/node/${segment(node)}`);
-  /** Locked keys by session; undefined until they were searched for. @type {Map<string, Api.Key[]> | undefined} */
-  let locks;
-  /** @type {Api.Session[] | undefined} */
-  let searchedFor;
-  const options = { accept: [404], signal: page.signal };
-  const prefix = input("prefix", "", { placeholder: "All keys" });
-
-  const findLocks = async () => {
+  /** The prefix that the user has submitted. @type {string | undefined} */
+  let chosen;
+  let hasManyKeys = false;
+  // No route lists the locks of a session, and taking a lock does not change the session.
+  const locks = page.follow(async (read) => {
+    if (!feed.data?.length) return null;
+    const under = chosen;
+    if (under === undefined) {
+      hasManyKeys ||= /** @type {string[]} */ (await read("kv/", { params: { keys: true } })).length > LOCK_SEARCH_KEYS_MAX;
+      if (hasManyKeys) return null;
+    }
     /** @type {Api.Key[] | null} */
-    const keys = await get(`kv/${segment(prefix.value)}`, { ...options, params: { stale: true, recurse: true } });
-    locks = groupBy(keys?.filter((key) => key.Session) ?? [], (key) => key.Session ?? "");
-    draw();
+    const keys = await read(`kv/${segment(under ?? "")}`, { params: { recurse: true }, accept: [404] });
+    return { under, keys: (keys ?? []).flatMap(({ Key, Session }) => (Session ? [{ Key, Session }] : [])) };
+  }, { every: 3000, after: feed, optional: true });
+
+  const prefix = input("prefix", "", { placeholder: "All keys" });
+  const save = async () => {
+    chosen = prefix.value;
+    locks.start();
   };
-  const findLocksIfCheap = async () => {
-    /** @type {string[] | null} */
-    const keys = await get("kv/", { ...options, params: { stale: true, keys: true } });
-    if ((keys?.length ?? 0) <= LOCK_SEARCH_KEYS_MAX) await findLocks();
-  };
-  const search = form({ fields: field("Locks under this key prefix", prefix), submit: "Find locks", save: findLocks });
+  const search = form({ fields: field("Locks under this key prefix", prefix), submit: "Find locks", save });
   search.className = "inline";
   search.querySelector(".solid")?.classList.remove("solid");
   const content = h("div");
 
-  /** @param {Api.Session} session */
-  const cells = ({ ID, Name, TTL, Behavior, NodeChecks, ServiceChecks }) => [
+  /** @param {{Key: string}[] | undefined} keys */
+  const lockedKeys = (keys) => {
+    if (!keys) return !locks.data ? "–" : locks.data.under ? "none under this prefix" : mayBeFiltered(locks) ? "none visible" : "none";
+    return [keys.slice(0, LOCKS_SHOWN_MAX).map(({ Key }) => h("div", link(keyHref(Key, "edit"), Key))),
+      keys.length > LOCKS_SHOWN_MAX && `and ${keys.length - LOCKS_SHOWN_MAX} more`];
+  };
+  /** @param {Api.Session} session @param {{Key: string}[] | undefined} keys */
+  const cells = ({ ID, Name, TTL, Behavior, NodeChecks, ServiceChecks }, keys) => [
     lines(named(Name || "unnamed"), h("span.mono", ID)),
-    !locks ? "–" : locks.get(ID)?.slice(0, 20).map(({ Key }) => h("div", link(keyHref(Key, "edit"), Key))) ?? "none",
+    lockedKeys(keys),
     TTL || "none",
     Behavior,
     tags([...(NodeChecks ?? []), ...(ServiceChecks ?? []).map((check) => check.ID)]),
@@ -136,13 +143,11 @@ function sessionsView(page, node) {
   function draw() {
     const sessions = feed.data;
     search.hidden = !sessions?.length;
-    if (sessions?.length && sessions !== searchedFor) {
-      searchedFor = sessions;
-      findLocksIfCheap().catch(() => { /* The form remains, and reports its own errors. */ });
-    }
+    const held = groupBy(locks.data?.keys ?? [], (key) => key.Session);
     const heads = ["Session", "Locked keys", "TTL", "Behavior.minor", "Checks.minor", "Action.number"];
-    patch(content, !sessions ? pending(feed) : sessions.length ? table("Sessions", heads, sessions.map(cells))
-      : h("p.note", feed.isFiltered ? "ACLs hide the sessions: the permission session:read is missing."
+    patch(content, !sessions ? pending(feed) : sessions.length
+      ? [table("Sessions", heads, sessions.map((it) => cells(it, held.get(it.ID)))), locks.error && h("p.note", explain(locks.error))]
+      : h("p.note", mayBeFiltered(feed) ? "No session is visible. ACLs show sessions only with the permission session:read."
         : ["This node has no sessions. ", h("code", "proconsul lock PREFIX COMMAND"), " holds one while a command runs."]));
   }
   return { element: card("Sessions and locks", content, search), draw };

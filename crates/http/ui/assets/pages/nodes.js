@@ -1,6 +1,5 @@
 // The list of nodes, joined from the nodes without their services, the failing checks and the gossip members.
 import { agent, here } from "../address.js";
-import { h } from "../dom.js";
 import { HEALTH_FILTERS, assess, byHealth, followFailing, groupBy, summary } from "../health.js";
 import { List, lines } from "../list.js";
 import { badge, blank, command, count, heading, hiddenByAcls, named, nodeLink, pending, tags } from "../widgets.js";
@@ -15,15 +14,14 @@ const MEMBERS_INTERVAL_MS = 30_000;
 const ownMeta = (node) =>
   Object.entries(node.Meta ?? {}).filter(([key]) => !key.startsWith("consul-")).map(([key, value]) => `${key}=${value}`);
 
-/** @param {import("../live.js").Page} page */
+/** @param {Page} page */
 export default function open(page) {
-  /** @type {import("../live.js").Feed<Api.Node[]>} */
+  /** @type {Feed<Api.Node[]>} */
   const nodes = page.follow("catalog/nodes");
   const failing = followFailing(page);
-  /** The agent knows only the members of its own datacenter. @type {import("../live.js").Feed<Api.ListedMember[]> | undefined} */
+  /** The agent knows only the members of its own datacenter. @type {Feed<Api.ListedMember[]> | undefined} */
   const members = here.peer || here.dc !== agent.datacenter ? undefined
-    : page.follow("agent/members", { every: MEMBERS_INTERVAL_MS, optional: true });
-  let isHealthKnown = false;
+    : page.follow("agent/members", { every: MEMBERS_INTERVAL_MS, after: nodes, optional: true });
   /** @type {List<Row>} */
   const list = new List(page, {
     noun: "node",
@@ -33,7 +31,7 @@ export default function open(page) {
     columns: [
       ["Node", "", (row) => lines(nodeLink(row.node.Node),
         summary(row.failing) ?? (row.services > 0 && `${count(row.services, "service")} failing`))],
-      ["Health", "s", (row) => (isHealthKnown ? badge(row.health) : h("span.note", "…"))],
+      ["Health", "s", (row) => badge(row.health)],
       ["Address", "m minor", (row) => named(row.node.Address)],
       ["Program", "m wide-only", (row) => row.program],
       ["Metadata", "l wide-only", (row) => tags(ownMeta(row.node))],
@@ -42,17 +40,17 @@ export default function open(page) {
   page.element.append(heading("Nodes"), list.element);
 
   page.draw = () => {
-    isHealthKnown = failing.checks() !== undefined;
-    const checks = groupBy(failing.checks() ?? [], (check) => check.Node);
+    const known = failing.checks();
+    const checks = groupBy(known ?? [], (check) => check.Node.toLowerCase());
     const programs = new Map(members?.data?.map((member) => [member.Name, programOf(member)]));
-    const rows = nodes.data?.map((node) => {
-      const own = checks.get(node.Node) ?? [];
+    const rows = known && nodes.data?.map((node) => {
+      const own = checks.get(node.Node.toLowerCase()) ?? [];
       const services = new Set(own.map((check) => check.ServiceID).filter(Boolean)).size;
       return { node, services, program: programs.get(node.Node) ?? "", ...assess(own.filter((check) => !check.ServiceID)) };
     });
     // The agent has sorted the nodes by name, and this sort is stable.
     rows?.sort((a, b) => byHealth(a.health, b.health));
-    list.show(rows, () => !rows ? pending(nodes)
+    list.show(rows, () => !rows ? pending(nodes.data ? failing.feed : nodes)
       : hiddenByAcls(nodes, "No node is visible", "node:read")
         ?? blank("No nodes yet", "A node appears here when its agent joins the datacenter.",
           command("proconsul agent -data-dir DIR -retry-join SERVER")),

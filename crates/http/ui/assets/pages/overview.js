@@ -1,18 +1,17 @@
 // The overview: whether the cluster is healthy, its servers, and what is failing now.
 import { href } from "../address.js";
 import { h, patch } from "../dom.js";
-import { followFailing, healthOf, outputLine } from "../health.js";
+import { followFailing, followMissingPermissions, healthOf, outputLine } from "../health.js";
 import { List, lines } from "../list.js";
 import { whole } from "../tables.js";
 import {
   badge, blank, card, compare, count, explain, heading, hiddenByAcls, instanceLink, named, nodeLink, notice, pending, table,
 } from "../widgets.js";
 
-/** @template T @typedef {import("../live.js").Feed<T>} Feed */
-
-/** @param {import("../live.js").Page} page */
+/** @param {Page} page */
 export default function open(page) {
   const failing = followFailing(page);
+  const missing = followMissingPermissions(page);
   // The agent responds with status 429 while a server is unhealthy.
   /** @type {Feed<Api.Autopilot>} */
   const autopilot = page.follow("operator/autopilot/health", { every: 2000, accept: [429], optional: true });
@@ -42,7 +41,7 @@ export default function open(page) {
   page.draw = () => {
     const checks = failing.checks();
     // Only the leader reports on the servers, so its last report says nothing once it is gone.
-    const report = leader.data === "" || autopilot.error?.status ? undefined : autopilot.data;
+    const report = leader.data === "" ? undefined : autopilot.data;
     const servers = report?.Servers
       ? serverTable(report.Servers)
       : [peerTable(peers.data ?? [], leader.data), autopilot.error?.status === 403
@@ -52,7 +51,7 @@ export default function open(page) {
       tiles(report, peers.data, totals.data, failing.isHidden() ? undefined : checks),
       card("Servers", report || peers.data ? servers : pending(peers)));
     list.show(checks, () => !checks ? pending(failing.feed)
-      : hiddenByAcls(failing.feed, "No failing check is visible", "node:read")
+      : hiddenByAcls(failing.feed, "No failing check is visible", missing)
         ?? blank("Nothing is failing", "Checks that turn critical or warn appear here, with their output."),
     failing.feed.isFiltered);
   };
@@ -81,8 +80,8 @@ function tiles(report, peers, totals, known) {
     h("dd", section ? h("a", { href: href([section]) }, whole.format(value)) : whole.format(value), h("span.note", note)));
   /** @param {Maybe<Api.Counts[]>} rows */
   const sum = (rows) => totals && (rows ?? []).reduce((all, row) => all + row.Total, 0);
-  /** @param {string[]} names */
-  const trouble = (names) => known && (names.length ? `${whole.format(new Set(names).size)} with failing checks` : "all passing");
+  /** Instances also fail with their nodes, so all are passing only if no check fails. @param {string[]} names */
+  const trouble = (names) => known && (checks.length ? `${whole.format(new Set(names).size)} with failing checks` : "all passing");
   const critical = checks.filter((check) => healthOf(check) === "critical").length;
   const voters = report?.Servers?.filter((server) => server.Voter).length ?? peers?.length;
   return (totals || known) && h("dl.tiles",

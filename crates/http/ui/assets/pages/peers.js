@@ -5,8 +5,6 @@ import { h, patch } from "../dom.js";
 import { ms, span, whole } from "../tables.js";
 import { badge, blank, command, facts, heading, named, notice, pending, serviceLink } from "../widgets.js";
 
-/** @template T @typedef {import("../live.js").Feed<T>} Feed */
-
 /** The status of a stream changes without a new index, so it is polled. */
 const POLL = { every: 3000 };
 
@@ -24,7 +22,7 @@ const STATES = {
   TERMINATED: ["critical", "The peer has deleted this peering."],
 };
 
-/** @param {import("../live.js").Page} page */
+/** @param {Page} page */
 export default function open(page) {
   if (here.dc !== agent.datacenter) {
     page.element.append(heading("Peers"), blank("Peerings of another datacenter",
@@ -34,15 +32,19 @@ export default function open(page) {
   }
   /** @type {Feed<Api.Peering[]>} */
   const feed = page.follow("peerings", POLL);
-  /** @type {Map<string, Feed<Api.Progress | null>>} */
-  const progress = new Map();
-  page.draw = () => {
-    for (const { Name } of feed.data ?? []) {
-      if (progress.has(Name) || progress.size >= PROGRESS_MAX) continue;
-      progress.set(Name, page.follow(`proconsul/peering-progress/${segment(Name)}`, { ...POLL, accept: [404], optional: true }));
+  // The time of the poll is part of the data, so that the age of a heartbeat grows while nothing else changes.
+  const progress = page.follow(async (read) => {
+    /** @type {[name: string, progress: Api.Progress | null][]} */
+    const all = [];
+    for (const { Name } of feed.data?.slice(0, PROGRESS_MAX) ?? []) {
+      all.push([Name, await read(`proconsul/peering-progress/${segment(Name)}`, { accept: [404] })]);
     }
+    return { all, time: Date.now() };
+  }, { ...POLL, after: feed, optional: true });
+  page.draw = () => {
+    const byName = new Map(progress.data?.all);
     patch(page.element, heading("Peers"), !feed.data ? pending(feed, "peering:read")
-      : feed.data.length ? feed.data.map((peering) => peeringCard(peering, progress.get(peering.Name)?.data))
+      : feed.data.length ? feed.data.map((peering) => peeringCard(peering, byName.get(peering.Name)))
         : blank("No peerings yet",
           "A peering shares services with another cluster. Generate a token here, and establish the peering there.",
           command("proconsul peering generate-token -name other")));

@@ -15,9 +15,9 @@ const section = (id, title, empty, tools) => card(title, tools,
   h("div.scroll", { tabindex: 0, role: "group", "aria-label": title }, h("table", { id })),
   h("p.empty", { id: `${id}-empty` }, empty));
 
-/** @param {import("../live.js").Page} page */
+/** @param {Page} page */
 export default function open(page) {
-  /** @type {import("../live.js").Feed<Port.Snapshot | null>} */
+  /** @type {Feed<Port.Snapshot | null>} */
   const feed = page.follow("proconsul/port", { every: 1000 });
   const ordinary = checkbox(h("span.note", "Normal closes, too"), { onchange: () => page.draw() });
   const top = h("div.stack");

@@ -4,19 +4,18 @@ import { h } from "../dom.js";
 import { List } from "../list.js";
 import { blank, heading, icon, link, pending, tags } from "../widgets.js";
 
-/** @template T @typedef {import("../live.js").Feed<T>} Feed */
 /** @typedef {{kind: "services" | "nodes" | "kv", name: string, details?: Maybe<string[]>}} Row */
 
 const KINDS = { services: "Service", nodes: "Node", kv: "Key" };
 
-/** @param {import("../live.js").Page} page */
+/** @param {Page} page */
 export default function open(page) {
   /** @type {Feed<Api.ServiceTags>} */
-  const services = page.follow("catalog/services", { once: true });
+  const services = page.follow("catalog/services");
   /** @type {Feed<Api.Node[]>} */
-  const nodes = page.follow("catalog/nodes", { once: true });
+  const nodes = page.follow("catalog/nodes");
   /** @type {Feed<string[] | null>} */
-  const keys = page.follow("kv/", { once: true, params: { keys: true }, accept: [404] });
+  const keys = page.follow("kv/", { params: { keys: true }, accept: [404] });
   /** @type {List<Row>} */
   const list = new List(page, {
     noun: "result",

@@ -12,17 +12,21 @@ const [PITCH_PX, GAP_PX] = [72, 12];
 const BOXES_MAX = 50;
 
 /**
- * @param {import("../live.js").Page} page @param {string} name
+ * @param {Page} page @param {string} name
  * @param {() => string | undefined} kindOf The kind of the service, once it is known.
  */
 export function mapView(page, name, kindOf) {
   const element = h("section");
-  /** @type {import("../live.js").Feed<Api.Topology> | undefined} */
+  /** @type {Feed<Api.Topology> | undefined} */
   let feed;
+  /** @type {{kind?: string | true}} */
+  const params = {};
   const draw = () => {
     const kind = kindOf();
-    if (kind !== undefined) {
-      const params = { kind: kind === "ingress-gateway" || kind === "api-gateway" ? kind : true };
+    const asked = kind === "ingress-gateway" || kind === "api-gateway" ? kind : true;
+    if (kind !== undefined && asked !== params.kind) {
+      params.kind = asked;
+      feed?.start();
       feed ??= page.follow(`internal/ui/service-topology/${segment(name)}`, { params });
     }
     patch(element, feed?.data ? drawing(name, feed.data) : pending(feed ?? {}, "service:read"));

@@ -14,17 +14,15 @@ const ENTRIES_MS = 30_000;
 /** Limit on the redirects, and on the nested splitters, that are listed for one step. */
 const TRAIL_MAX = 16;
 
-/** @param {import("../live.js").Page} page @param {string} name */
+/** @param {Page} page @param {string} name */
 export function routingView(page, name) {
-  /** @type {import("../live.js").Feed<{Chain: Api.Chain}>} */
+  /** @type {Feed<{Chain: Api.Chain}>} */
   const feed = page.follow(`discovery-chain/${segment(name)}`);
-  /** @type {import("../live.js").Feed<Api.ChainEntry[] | null>[]} */
-  const lists = KINDS.map((kind) => page.follow(`config/${kind}`, { every: ENTRIES_MS, optional: true }));
+  /** @type {Feed<Api.ChainEntry[] | null>[]} */
+  const lists = KINDS.map((kind) => page.follow(`config/${kind}`, { every: ENTRIES_MS, after: feed, optional: true }));
   const element = h("section");
-  let shown = feed.data;
   const draw = () => {
-    if (shown && shown !== feed.data) for (const list of lists) list.refresh();
-    shown = feed.data;
+    const shown = feed.data;
     patch(element, !shown ? pending(feed, "service:read") : [
       tree(shown.Chain, new Entries(lists.flatMap((list) => list.data ?? []))),
       shown.Chain.Default && h("p.note", "No config entry changes this routing. Write a service-router, service-splitter "

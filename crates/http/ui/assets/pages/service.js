@@ -2,20 +2,18 @@
 import { agent, here, href } from "../address.js";
 import { segment } from "../api.js";
 import { h, patch } from "../dom.js";
-import { HEALTH_FILTERS, addressOf, assess, byHealth, groupBy, summary } from "../health.js";
+import { HEALTH_FILTERS, addressOf, followMissingPermissions, summary, withSidecars } from "../health.js";
 import { List, lines } from "../list.js";
 import { whole } from "../tables.js";
 import {
-  badge, blank, command, compare, heading, hiddenByAcls, instanceLink, named, nodeLink, pending, serviceLink, table, tabs, tags,
+  badge, blank, command, heading, hiddenByAcls, instanceLink, named, nodeLink, pending, serviceLink, table, tabs, tags,
 } from "../widgets.js";
 import { upstreamText } from "../words.js";
 import { intentionList } from "./intentions.js";
 import { mapView } from "./service-map.js";
 import { routingView } from "./service-routing.js";
 
-/** @template T @typedef {import("../live.js").Feed<T>} Feed */
-/** @typedef {import("../live.js").Page} Page */
-/** @typedef {Api.Instance & ReturnType<typeof assess>} Row */
+/** @typedef {AssessedInstance} Row */
 /** @typedef {{element: HTMLElement, draw: () => void}} View */
 
 /** The tabs by the last segment of their address, which is the one that Consul's UI has. */
@@ -32,7 +30,7 @@ export default function open(page) {
   /** @type {Feed<Api.Instance[]>} */
   const instances = page.follow(`health/service/${segment(name)}`, { params });
   /** @type {Feed<Api.Instance[]>} */
-  const proxies = page.follow(`health/connect/${segment(name)}`, { params, optional: true });
+  const proxies = page.follow(`health/connect/${segment(name)}`, { params });
   const kind = () => instances.data?.[0]?.Service.Kind ?? "";
   /** @type {Row[] | undefined} */
   let rows;
@@ -50,7 +48,7 @@ export default function open(page) {
   page.element.append(top, view.element);
 
   page.draw = () => {
-    rows = instances.data && withSidecars(instances.data, proxies.data ?? []);
+    rows = proxies.isSettled ? instances.data && withSidecars(instances.data, proxies.data ?? []) : undefined;
     const shown = here.peer ? ["instances"] : tabsOf(kind());
     const states = /** @type {Health[]} */ (["critical", "warning", "passing"]).map((health) => {
       const n = rows?.filter((row) => row.health === health).length;
@@ -82,19 +80,6 @@ function dashboardLink(name) {
   return /^https?:/i.test(address) && h("a.button", { href: address, target: "_blank", rel: "noreferrer" }, "Dashboard ↗");
 }
 
-/**
- * Returns the instances with their health, the worst first. An instance is only as healthy as its sidecar.
- * @param {Api.Instance[]} instances @param {Api.Instance[]} proxies @returns {Row[]}
- */
-function withSidecars(instances, proxies) {
-  const sidecars = groupBy(proxies, ({ Node, Service }) => `${Node.Node}\n${Service.Proxy?.DestinationServiceID}`);
-  const rows = instances.map((instance) => {
-    const own = [instance, ...(sidecars.get(`${instance.Node.Node}\n${instance.Service.ID}`) ?? [])];
-    return { ...instance, ...assess(own.flatMap((it) => it.Checks ?? [])) };
-  });
-  return rows.sort((a, b) => byHealth(a.health, b.health) || compare(a.Service.ID, b.Service.ID));
-}
-
 /** @param {Page} page @param {string} noun @param {[string, string, (row: Row) => Child]} last */
 const instanceList = (page, noun, last) => /** @type {List<Row>} */ (new List(page, {
   noun,
@@ -114,8 +99,9 @@ const instanceList = (page, noun, last) => /** @type {List<Row>} */ (new List(pa
 /** @param {Page} page @param {Feed<unknown>} feed @param {() => Row[] | undefined} rows @returns {View} */
 function instancesView(page, feed, rows) {
   const list = instanceList(page, "instance", ["Tags", "m wide-only", (row) => tags(row.Service.Tags)]);
+  const missing = followMissingPermissions(page);
   const otherwise = () => !rows() ? pending(feed)
-    : hiddenByAcls(feed, "No instance is visible", "service:read, node:read")
+    : hiddenByAcls(feed, "No instance is visible", missing)
       ?? blank("This service has no instances", "Instances appear here as soon as an agent registers them.",
         command("proconsul services register -name NAME -port PORT"));
   return { element: list.element, draw: () => list.show(rows(), otherwise, feed.isFiltered) };
@@ -128,8 +114,9 @@ function proxiesView(page, name, feed) {
     Proxy?.Mode === "transparent" && h("span.note", "transparent "),
     tags(Proxy?.Upstreams?.map(upstreamText)),
   ]]);
-  const otherwise = () => !feed.data ? pending(feed)
-    : hiddenByAcls(feed, "No proxy is visible", "service:read, node:read")
+  const missing = followMissingPermissions(page);
+  const otherwise = () => !feed.data ? pending(feed, "service:read")
+    : hiddenByAcls(feed, "No proxy is visible", missing)
       ?? blank("This service is not in the mesh", ["To give ", named(name), " a sidecar proxy, add this to its definition:"],
         command("connect { sidecar_service {} }"));
   return { element: list.element, draw: () => list.show(feed.data && withSidecars(feed.data, []), otherwise, feed.isFiltered) };
@@ -140,11 +127,12 @@ function linkedView(page, name) {
   /** @type {Feed<Api.GatewayService[] | null>} */
   const feed = page.follow(`catalog/gateway-services/${segment(name)}`);
   const element = h("section");
-  const draw = () => patch(element, feed.data === undefined ? pending(feed)
+  const draw = () => patch(element, feed.data === undefined ? pending(feed, "service:read")
     : feed.data?.length
       ? table("Linked services", ["Service", "Port", "Protocol", "Hosts"],
         feed.data.map((it) => [serviceLink(it.Service.Name), it.Port || "–", it.Protocol || "–", tags(it.Hosts)]))
-      : blank("No linked services", "The config entry of a gateway names the services behind it.",
-        command("proconsul config write gateway.hcl")));
+      : hiddenByAcls(feed, "No linked service is visible", "service:read")
+        ?? blank("No linked services", "The config entry of a gateway names the services behind it.",
+          command("proconsul config write gateway.hcl")));
   return { element, draw };
 }

@@ -2,38 +2,53 @@
 //
 // The list is joined from the names of the services and the failing checks, because a summary by the agent would make
 // a server send every instance after each change.
-import { get, segment } from "../api.js";
+import { segment } from "../api.js";
 import { h } from "../dom.js";
-import { HEALTH_FILTERS, byHealth, followFailing, healthOf } from "../health.js";
+import { HEALTH_FILTERS, byHealth, followFailing, followMissingPermissions, groupBy, healthOf, instancesOn } from "../health.js";
 import { List } from "../list.js";
 import { whole } from "../tables.js";
 import {
   badge, blank, command, compare, heading, hiddenByAcls, mayBeFiltered, pending, serviceLink, tags,
 } from "../widgets.js";
 
-/** @template T @typedef {import("../live.js").Feed<T>} Feed */
 /**
  * @typedef {object} Row
- * @property {string} name @property {string} kind @property {string[]} tags @property {Health} health
+ * @property {string} name @property {string} kind @property {string[]} tags
+ * @property {Health} [health] Missing if no failure is known, but some may be.
  * @property {number} critical Instances. @property {number} warning @property {number | undefined} total
  */
 
-/** Most nodes whose services are looked up, and the time for which a node's services are cached. */
+/** Most nodes whose services are looked up. */
 const LOOKUPS_MAX = 200;
-const LOOKUP_CACHE_MS = 30_000;
 
-/** @param {import("../live.js").Page} page */
+/** Interval of the polls while the services stay the same. The page has no blocking query left for them. */
+const POLL_MS = 30_000;
+
+/** @param {Page} page */
 export default function open(page) {
   /** @type {Feed<Api.ServiceTags>} */
   const names = page.follow("catalog/services");
   /** @type {Feed<Api.ServiceTags>[]} */
   const [proxies, gateways] = ['ServiceKind == "connect-proxy"', 'ServiceKind matches "gateway"']
-    .map((filter) => page.follow("catalog/services", { params: { filter }, every: 300_000, optional: true }));
+    .map((filter) => page.follow("catalog/services", { params: { filter }, every: POLL_MS, after: names }));
   /** It needs `operator:read`. @type {Feed<Api.Overview>} */
-  const totals = page.follow("internal/ui/catalog-overview", { every: 10_000, optional: true });
+  const totals = page.follow("internal/ui/catalog-overview", { every: POLL_MS, after: names, optional: true });
   const failing = followFailing(page);
-  const lookups = new NodeLookups(page);
-  let isHealthKnown = false;
+  const missing = followMissingPermissions(page);
+  /** @param {Feed<Api.ServiceTags>} feed @param {string} name */
+  const has = (feed, name) => Object.hasOwn(feed.data ?? {}, name);
+  /** The nodes whose failing checks affect more than the service that they name: checks of the node, or of a proxy. */
+  const nodesToLookUp = () => {
+    const indirect = proxies.data && failing.checks()?.filter((check) => !check.ServiceID || has(proxies, check.ServiceName));
+    return indirect && [...new Set(indirect.map((check) => check.Node))];
+  };
+  const lookups = page.follow(async (read) => {
+    const nodes = nodesToLookUp();
+    /** @type {[node: string, found: Maybe<Api.NodeServices>][]} */
+    const all = [];
+    for (const node of nodes?.slice(0, LOOKUPS_MAX) ?? []) all.push([node, await read(`catalog/node-services/${segment(node)}`)]);
+    return nodes ? all : null;
+  }, { every: POLL_MS, after: names });
 
   /** @type {List<Row>} */
   const list = new List(page, {
@@ -47,30 +62,25 @@ export default function open(page) {
     ],
     columns: [
       ["Service", "", (row) => [serviceLink(row.name), row.kind && h("span.tag", row.kind)]],
-      ["Health", "m", (row) => (isHealthKnown ? healthCell(row) : h("span.note", "…"))],
+      ["Health", "m", healthCell],
       ["Instances", "s minor", (row) => (row.total === undefined ? "–" : whole.format(row.total))],
       ["Tags", "minor", (row) => tags(row.tags)],
     ],
   });
   const remark = h("p.note", { hidden: true },
-    `More than ${LOOKUPS_MAX} nodes have failing node or proxy checks, so some affected services appear healthy here.`);
+    `More than ${LOOKUPS_MAX} nodes have failing node or proxy checks, so the health of some services is unknown here.`);
   const hidden = h("p.note", { hidden: true },
     "Health covers only the instances for which you have ", h("code", "service:read"), " and ", h("code", "node:read"), ".");
   page.element.append(heading("Services"), remark, hidden, list.element);
 
-  let knownNames = names.data;
+  let lookedUp = "";
   page.draw = () => {
-    if (knownNames && knownNames !== names.data) for (const feed of [proxies, gateways, totals]) feed.refresh();
-    knownNames = names.data;
-    /** @param {Feed<Api.ServiceTags>} feed @param {string} name */
-    const has = (feed, name) => Object.hasOwn(feed.data ?? {}, name);
-    const checks = failing.checks() ?? [];
-    isHealthKnown = failing.checks() !== undefined;
-    const indirect = checks.filter((check) => !check.ServiceID || has(proxies, check.ServiceName));
-    const nodes = [...new Set(indirect.map((check) => check.Node))];
-    remark.hidden = nodes.length <= LOOKUPS_MAX;
-    void lookups.load(nodes.slice(0, LOOKUPS_MAX));
-    const instances = failingInstances(checks, lookups);
+    const nodes = nodesToLookUp();
+    if (lookedUp !== JSON.stringify(nodes)) lookups.refresh();
+    lookedUp = JSON.stringify(nodes);
+    remark.hidden = (nodes?.length ?? 0) <= LOOKUPS_MAX;
+    const isComplete = Boolean(nodes && (nodes.length === 0 || lookups.data) && remark.hidden);
+    const instances = failingInstances(failing.checks() ?? [], new Map(lookups.data));
     const counts = new Map(totals.data?.Services?.map((row) => [row.Name, row.Total]));
     const rows = !proxies.isSettled ? undefined : names.data && Object.entries(names.data).map(([name, own]) => {
       const states = [...(instances.get(name)?.values() ?? [])];
@@ -80,16 +90,16 @@ export default function open(page) {
         name,
         kind: has(proxies, name) ? "proxy" : has(gateways, name) ? "gateway" : "",
         tags: [...(own ?? [])].sort(),
-        health: critical ? "critical" : states.length ? "warning" : "passing",
+        health: critical ? "critical" : states.length ? "warning" : isComplete ? "passing" : undefined,
         critical,
         warning: states.length - critical,
         total: counts.get(name),
       };
       return row;
     });
-    rows?.sort((a, b) => byHealth(a.health, b.health) || compare(a.name, b.name));
+    rows?.sort((a, b) => byHealth(a.health ?? "passing", b.health ?? "passing") || compare(a.name, b.name));
     list.show(rows, () => !rows ? pending(names)
-      : hiddenByAcls(names, "No service is visible", "service:read")
+      : hiddenByAcls(names, "No service is visible", missing)
         ?? blank("No services yet", "Register a service with its agent, and it appears here.",
           command("proconsul services register -name web -port 8080")),
     names.isFiltered);
@@ -98,71 +108,35 @@ export default function open(page) {
 }
 
 /** @param {Row} row */
-const healthCell = ({ critical, warning }) => [
+const healthCell = ({ critical, warning, health }) => [
   critical > 0 && badge("critical", `${whole.format(critical)} critical`),
   warning > 0 && badge("warning", `${whole.format(warning)} warning`),
-  critical + warning === 0 && badge("passing"),
+  health === "passing" && badge("passing"),
+  !health && h("span.note", "unknown"),
 ];
 
 /**
  * Returns the health of each failing instance, by service. An instance also fails with its node and with its sidecar.
- * @param {Api.Check[]} checks Critical checks first. @param {NodeLookups} lookups
+ * @param {Api.Check[]} checks Critical checks first. @param {Map<string, Maybe<Api.NodeServices>>} lookups By node.
  */
 function failingInstances(checks, lookups) {
   /** @type {Map<string, Map<string, Health>>} */
   const services = new Map();
-  for (const check of checks) {
-    /** @param {string} name @param {string} id */
-    const add = (name, id) => {
-      const [instances, key] = [services.get(name) ?? new Map(), `${check.Node}\n${id}`];
-      services.set(name, instances.set(key, instances.get(key) ?? healthOf(check)));
+  for (const [node, Checks] of groupBy(checks, (check) => check.Node)) {
+    /** @param {string} name @param {string} id @param {Health} health */
+    const add = (name, id, health) => {
+      const [instances, key] = [services.get(name) ?? new Map(), `${node}\n${id}`];
+      services.set(name, instances.set(key, instances.get(key) ?? health));
     };
-    if (check.ServiceID) add(check.ServiceName, check.ServiceID);
-    for (const { ID, Service, Proxy } of lookups.servicesOf(check.Node)) {
-      if (!check.ServiceID) add(Service, ID);
-      else if (ID === check.ServiceID && Proxy?.DestinationServiceName) {
-        add(Proxy.DestinationServiceName, Proxy.DestinationServiceID || ID);
-      }
+    const found = lookups.get(node);
+    const onNode = found?.Services ? instancesOn({ ...found.Node, Services: found.Services, Checks }) : [];
+    const sidecars = new Set(onNode.flatMap((it) => it.sidecars.map((sidecar) => sidecar.Service)));
+    for (const { Service, health } of onNode.filter((it) => it.failing)) {
+      add(Service.Service, Service.ID, health);
+      // A proxy without its instance on this node is still an endpoint of its service in the mesh.
+      if (Service.Proxy?.DestinationServiceName && !sidecars.has(Service)) add(Service.Proxy.DestinationServiceName, Service.ID, health);
     }
+    for (const check of Checks) if (check.ServiceID) add(check.ServiceName, check.ServiceID, healthOf(check));
   }
   return services;
-}
-
-/** The services on nodes whose failing checks affect more than the service that they name. */
-class NodeLookups {
-  /** @type {Map<string, {at: number, services: Api.Service[]}>} */
-  #known = new Map();
-  #isLoading = false;
-
-  /** @param {import("../live.js").Page} page */
-  constructor(page) {
-    this.page = page;
-  }
-
-  /** @param {string} node */
-  servicesOf(node) {
-    return this.#known.get(node)?.services ?? [];
-  }
-
-  /** Reads the nodes that are not cached, one at a time, and then draws the page. @param {string[]} nodes */
-  async load(nodes) {
-    const missing = nodes.filter((node) => Date.now() - (this.#known.get(node)?.at ?? 0) > LOOKUP_CACHE_MS);
-    if (this.#isLoading || missing.length === 0) return;
-    this.#isLoading = true;
-    const options = { params: { stale: true }, signal: this.page.signal };
-    for (const node of missing) {
-      let services = this.servicesOf(node);
-      try {
-        /** @type {Maybe<{Services: Maybe<Api.Service[]>}>} */
-        const found = await get(`catalog/node-services/${segment(node)}`, options);
-        services = found?.Services ?? [];
-      } catch {
-        if (this.page.signal.aborted) return;
-      }
-      this.#known.set(node, { at: 0, services });
-    }
-    for (const node of missing) this.#known.set(node, { at: Date.now(), services: this.servicesOf(node) });
-    this.#isLoading = false;
-    this.page.draw();
-  }
 }

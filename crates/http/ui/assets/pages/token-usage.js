@@ -14,13 +14,13 @@ const UNKNOWN_SHOWN_MAX = 20;
 /** @param {string | null} time */
 const when = (time) => (time ? new Date(time).toLocaleString() : "not seen");
 
-/** @param {import("../live.js").Page} page */
+/** @param {Page} page */
 export default function open(page) {
   if (!agent.hasAcls) {
     openAccess(page);
     return;
   }
-  /** @type {import("../live.js").Feed<Api.TokenUsage>} */
+  /** @type {Feed<Api.TokenUsage>} */
   const feed = page.follow("proconsul/token-usage", { every: REFRESH_MS });
   /** @type {List<Api.TokenUse>} */
   const list = new List(page, {
