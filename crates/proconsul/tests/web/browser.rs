@@ -18,6 +18,7 @@ use std::{
     time::Instant,
 };
 
+use proconsul_testkit::PATIENCE;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -83,19 +84,24 @@ impl Browser {
 
     /// Opens an empty page.
     pub(crate) fn page(&mut self) -> Page<'_> {
+        Page::new(self)
+    }
+
+    /// Opens an empty tab, and returns its session.
+    pub(crate) fn open_tab(&mut self) -> String {
         let empty = json!({"url": "about:blank", "browserContextId": self.context});
         let target = self.call(None, "Target.createTarget", empty)["targetId"].take();
         let attached = self.call(None, "Target.attachToTarget", json!({"targetId": target, "flatten": true}));
         let session = attached["sessionId"].as_str().expect("a session").to_owned();
         self.process.inboxes.lock().unwrap().sessions.insert(session.clone(), self.inbox.clone());
-        Page::new(self, session)
+        session
     }
 
     /// Calls a DevTools method of the browser, or of the page with this `session`. Events that arrive meanwhile are kept.
     pub(crate) fn call(&mut self, session: Option<&str>, method: &str, params: Value) -> Value {
         let sent = self.send(session, method, params);
         let id = sent.unwrap_or_else(|error| panic!("{method}: the browser is gone: {error}\n{}", self.stderr_text()));
-        let deadline = Instant::now() + PROMPTLY;
+        let deadline = Instant::now() + PATIENCE;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let Ok(message) = self.from.recv_timeout(left) else {

@@ -38,6 +38,9 @@ pub(crate) const OVERFLOWING: &str = "(() => {
     return document.documentElement.scrollWidth > width ? out.map((node) => node.tagName + '#' + node.id).concat('page') : [];
 })()";
 
+/// Script that lists the tables that must be scrolled sideways.
+pub(crate) const CUT_OFF: &str = "[...document.querySelectorAll('.scroll > table')].filter((it) => it.offsetWidth > it.parentElement.clientWidth + 1).map((it) => it.id)";
+
 #[test]
 #[ignore = "needs Chromium"]
 fn the_page_fits_and_can_be_read_at_every_width_light_and_dark() {
@@ -54,6 +57,10 @@ fn the_page_fits_and_can_be_read_at_every_width_light_and_dark() {
             assert_eq!(page.eval(OVERFLOWING), json!([]), "{scheme} {width}");
             assert_eq!(page.eval(LOW_CONTRAST), json!([]), "{scheme} {width}");
         }
+    }
+    for width in [900, 1024, 1280, 1600] {
+        page.resize(width);
+        assert_eq!(page.eval(CUT_OFF), json!([]), "{width}");
     }
     assert_ne!(page.eval("getComputedStyle(document.body).backgroundColor"), "rgb(255, 255, 255)", "dark is dark");
     assert_eq!(page.errors(), Vec::<String>::new());

@@ -1,4 +1,7 @@
 //! One page in a browser.
+use std::{mem, time::Instant};
+
+use proconsul_testkit::PATIENCE;
 use serde_json::{Value, json};
 
 use crate::browser::Browser;
@@ -9,15 +12,30 @@ pub(crate) struct Page<'a> {
     session: String,
 }
 
+/// A tab that a [`Page`] does not control at present.
+pub(crate) struct Tab(String);
+
 impl<'a> Page<'a> {
-    pub(crate) fn new(browser: &'a mut Browser, session: String) -> Self {
-        let mut page = Self { browser, session };
+    pub(crate) fn new(browser: &'a mut Browser) -> Self {
+        let mut page = Self { browser, session: String::new() };
+        page.open_tab();
+        page
+    }
+
+    /// Continues in a new tab with the same storage, and returns the former tab.
+    pub(crate) fn open_tab(&mut self) -> Tab {
+        let former = mem::replace(&mut self.session, self.browser.open_tab());
         for domain in ["Page", "Runtime", "Log", "Network"] {
-            page.call(&format!("{domain}.enable"), json!({}));
+            self.call(&format!("{domain}.enable"), json!({}));
         }
         // Only one window of the shared browser has the focus.
-        page.call("Emulation.setFocusEmulationEnabled", json!({"enabled": true}));
-        page
+        self.call("Emulation.setFocusEmulationEnabled", json!({"enabled": true}));
+        Tab(former)
+    }
+
+    /// Continues in the other tab, and leaves the former tab in its place.
+    pub(crate) fn swap(&mut self, Tab(other): &mut Tab) {
+        mem::swap(&mut self.session, other);
     }
 
     pub(crate) fn call(&mut self, method: &str, params: Value) -> Value {
@@ -64,14 +82,23 @@ impl<'a> Page<'a> {
                     let found = null;
                     try {{ found = ({expression}); }} catch (error) {{ /* not yet */ }}
                     const waited = Date.now() - start;
-                    if (found || waited > 20000) done(found || null); else setTimeout(look, 20 + waited / 50);
+                    if (found || waited > 10000) done(found || null); else setTimeout(look, 20 + waited / 50);
                 }};
                 look();
             }})"
         );
-        let found = self.eval(&waiting);
-        assert!(!found.is_null(), "never: {expression}\nthe page says: {}", self.eval("document.body.innerText"));
-        found
+        let began = Instant::now();
+        loop {
+            let found = self.eval(&waiting);
+            if !found.is_null() {
+                return found;
+            }
+            assert!(
+                began.elapsed() < PATIENCE,
+                "never: {expression}\nthe page says: {}",
+                self.eval("document.body.innerText")
+            );
+        }
     }
 
     /// Errors since the last call: exceptions, violations of the page's content policy, and failed loads.

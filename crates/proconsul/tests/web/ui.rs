@@ -2,8 +2,12 @@
 mod access; // login, tokens, policies, roles and refusals
 mod agent; // agents under test, and their HTTP API
 mod catalog; // the overview, services and nodes
+mod clusters; // datacenters, peerings and a lost leader
+mod current; // open pages follow every change
 mod edits; // keys and intentions
 mod frame; // navigation, layout, hostile text, long lists and outages
+mod logins; // several tabs, expired tokens and missing permissions
+mod lossless; // edits change nothing else, and survive other writers and lost replies
 mod user; // what a user sees and does
 mod wire; // peerings and the server port
 

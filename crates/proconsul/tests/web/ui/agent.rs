@@ -2,15 +2,11 @@
 use std::{
     io::{Read, Write},
     net::TcpStream,
-    thread,
-    time::{Duration, Instant},
 };
 
-use proconsul_testkit::{Process, command};
-use serde_json::Value;
+use proconsul_testkit::{PATIENCE, Process, command, until_blocking};
+use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::PROMPTLY;
 
 pub(super) const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
 
@@ -65,7 +61,7 @@ impl Agent {
     /// Sends a request such as `GET /v1/kv/a`, and returns the status and the body of the response.
     pub(super) fn send(&self, token: &str, request: &str, body: &[u8]) -> (u16, Vec<u8>) {
         let mut socket = TcpStream::connect(&self.http).unwrap();
-        socket.set_read_timeout(Some(PROMPTLY)).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
         let head = format!("{request} HTTP/1.0\r\nX-Consul-Token: {token}\r\nContent-Length: {}\r\n\r\n", body.len());
         socket.write_all(&[head.as_bytes(), body].concat()).unwrap();
         let mut response = Vec::new();
@@ -89,17 +85,24 @@ impl Agent {
         serde_json::from_slice(&self.bytes(&format!("GET {path}"), b"")).unwrap()
     }
 
+    /// Creates a token with a policy of these rules and with these further fields, and returns its secret.
+    pub(super) fn token(&self, name: &str, rules: &str, mut token: Value) -> String {
+        self.call("PUT /v1/acl/policy", &json!({"Name": name, "Rules": rules}));
+        token["Policies"] = json!([{"Name": name}]);
+        self.call("PUT /v1/acl/token", &token)["SecretID"].as_str().unwrap().to_owned()
+    }
+
+    /// Returns the value of a key, which is empty if the key is missing.
+    pub(super) fn value(&self, key: &str) -> String {
+        String::from_utf8(self.send(MANAGEMENT, &format!("GET /v1/kv/{key}?raw"), b"").1).unwrap()
+    }
+
     /// Waits until a path has a successful response that contains this text.
     pub(super) fn await_response(&self, path: &str, text: &str) {
-        let deadline = Instant::now() + PROMPTLY;
-        loop {
+        until_blocking(&format!("{path} has {text}"), || {
             let (status, body) = self.send(MANAGEMENT, &format!("GET {path}"), b"");
             let body = String::from_utf8_lossy(&body);
-            if status == 200 && body.contains(text) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{path} never has {text}: {status} {body}");
-            thread::sleep(Duration::from_millis(50));
-        }
+            if status == 200 && body.contains(text) { Ok(()) } else { Err(format!("{status} {body}")) }
+        });
     }
 }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     browser::Browser,
-    looks::{LOW_CONTRAST, OVERFLOWING},
+    looks::{CUT_OFF, LOW_CONTRAST, OVERFLOWING},
     works::HOSTILE,
 };
 
@@ -84,6 +84,19 @@ fn hostile_text_stays_text_and_every_page_fits_has_contrast_and_names_its_contro
     let attempt = "try { document.body.insertAdjacentHTML('beforeend', '<b></b>'); 'allowed' } catch { 'stopped' }";
     user.check_requests_and_errors();
     assert_eq!(user.page.eval(attempt), "stopped");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_tables_of_the_port_show_all_their_columns_on_a_laptop() {
+    let mut browser = Browser::start();
+    let server = Agent::alone("one", &[]);
+    let user = &mut User::open(&mut browser, &server, "ui/dc1/rpc");
+    user.see("since start");
+    for width in [1024, 1280, 1366, 1440, 1920] {
+        user.page.resize(width);
+        assert_eq!(user.page.eval(CUT_OFF), json!([]), "{width}");
+    }
 }
 
 #[test]

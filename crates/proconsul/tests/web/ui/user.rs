@@ -7,6 +7,35 @@ use crate::{browser::Browser, page::Page};
 /// Expression for the part of the document that takes input.
 const ACTIVE: &str = "(document.querySelector('dialog[open]') ?? document.body)";
 
+/// Script that passes the page's requests through the [`Network`] that a test has chosen.
+const NETWORK: &str = "{
+    const send = fetch;
+    window.fetch = async (address, options) => {
+        while (window.network === 'HoldsBlockingQueries' && address.includes('index=')) await new Promise((go) => setTimeout(go, 20));
+        const isWrite = options.method !== 'GET';
+        if (window.network === 'Down') throw new TypeError('down');
+        if (isWrite && window.network === 'RepeatsWrites') await send(address, options);
+        if (isWrite && window.network === 'FailsAfterAWrite') window.network = 'Down';
+        const response = await send(address, options);
+        if (window.network === 'Down' || (isWrite && window.network === 'LosesReplies')) throw new TypeError('lost');
+        return response;
+    };
+}";
+
+/// What happens to requests between the page and the agent.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Network {
+    Works,
+    /// Blocking queries are not sent until the network works again.
+    HoldsBlockingQueries,
+    /// Writes arrive, but their replies do not.
+    LosesReplies,
+    /// Writes arrive twice, as when a browser repeats a request whose connection was closed.
+    RepeatsWrites,
+    /// A write arrives, and from then on no response does.
+    FailsAfterAWrite,
+}
+
 pub(super) struct User<'a> {
     pub(super) page: Page<'a>,
     origin: String,
@@ -17,8 +46,24 @@ impl<'a> User<'a> {
     pub(super) fn open(browser: &'a mut Browser, agent: &Agent, path: &str) -> Self {
         let mut user = Self { page: browser.page(), origin: format!("http://{}/", agent.http) };
         user.page.resize(1400);
+        user.page.before_all(NETWORK);
         user.load(path);
         user
+    }
+
+    pub(super) fn set_network(&mut self, network: Network) {
+        self.page.eval(&format!("window.network = '{network:?}'"));
+    }
+
+    /// Clicks a button that submits a form, and waits for this confirmation.
+    pub(super) fn submit(&mut self, button: &str, confirmation: &str) {
+        self.page.eval(
+            "{ const toasts = document.getElementById('toasts');
+               window.announced = '';
+               new MutationObserver(() => (window.announced += toasts.textContent)).observe(toasts, { childList: true }); }",
+        );
+        self.click(button);
+        self.page.until(&format!("window.announced.includes({})", json!(confirmation)));
     }
 
     /// Loads a document, as a bookmark does.
