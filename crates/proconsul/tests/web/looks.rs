@@ -39,7 +39,8 @@ pub(crate) const OVERFLOWING: &str = "(() => {
 })()";
 
 /// Script that lists the tables that must be scrolled sideways.
-pub(crate) const CUT_OFF: &str = "[...document.querySelectorAll('.scroll > table')].filter((it) => it.offsetWidth > it.parentElement.clientWidth + 1).map((it) => it.id)";
+pub(crate) const CUT_OFF: &str = "[...document.querySelectorAll('.scroll > table')]
+    .filter((it) => it.offsetWidth > it.parentElement.clientWidth + 1).map((it) => it.id)";
 
 #[test]
 #[ignore = "needs Chromium"]

@@ -82,7 +82,7 @@ impl<'a> Page<'a> {
                     let found = null;
                     try {{ found = ({expression}); }} catch (error) {{ /* not yet */ }}
                     const waited = Date.now() - start;
-                    if (found || waited > 10000) done(found || null); else setTimeout(look, 20 + waited / 50);
+                    if (found || waited > 10000) done(found || null); else setTimeout(look, 40 + waited / 10);
                 }};
                 look();
             }})"
