@@ -3,7 +3,7 @@ mod configuration; // files and flags of `server` and `agent`
 mod groups; // the commands in the help, by purpose
 mod words; // command lines as Consul reads them
 
-use std::{ffi::OsString, path::PathBuf};
+use std::{borrow::Cow, ffi::OsString, path::PathBuf};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
@@ -30,7 +30,7 @@ impl Cli {
     pub(crate) fn from_words(words: Vec<OsString>) -> Result<Self, clap::Error> {
         let root = groups::with_grouped_help(Self::command());
         let words = words::for_clap(&root, words);
-        let mut matches = root.try_get_matches_from(words)?;
+        let mut matches = root.try_get_matches_from(words).map_err(without_keys)?;
         if matches.get_flag("version") && matches.subcommand_name().is_some_and(|name| name != "version") {
             return Err(
                 Self::command().error(ErrorKind::ArgumentConflict, "--version takes no command: leave one of them out")
@@ -46,6 +46,14 @@ impl Cli {
             Some(command) => command,
             None => Self::command().error(ErrorKind::MissingSubcommand, "a command is required: see --help").exit(),
         }
+    }
+}
+
+/// A key's PEM begins with dashes, so clap quotes it as an unknown flag.
+fn without_keys(error: clap::Error) -> clap::Error {
+    match proconsul_types::key_text::hide_keys(&error.to_string()) {
+        Cow::Borrowed(_) => error,
+        Cow::Owned(text) => clap::Error::raw(error.kind(), text.trim_start_matches("error: ")),
     }
 }
 

@@ -1,8 +1,11 @@
 //! The commands of the `proconsul` binary, one module for each. Programs that embed a server use `proconsul-node` instead.
 
-/// Replaces the standard macro in this crate, which panics if the standard error is closed.
+/// Replaces the standard macro in this crate, which panics if the standard error is closed. It hides private keys, because
+/// an error may quote any argument or variable.
 macro_rules! eprintln {
-    ($($format:tt)*) => { $crate::telemetry::Log::write_raw(&(format!($($format)*) + "\n")) };
+    ($($format:tt)*) => {
+        $crate::telemetry::Log::write_raw(&proconsul_types::key_text::hide_keys(&(format!($($format)*) + "\n")))
+    };
 }
 
 mod acl; // proconsul acl

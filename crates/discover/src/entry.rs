@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use proconsul_types::key_text::is_file_content;
+
 use crate::{Environment, Error, Result, aws, azure, gce, k8s, srv};
 
 /// Time limit of a lookup, with its credentials and all pages.
@@ -114,7 +116,7 @@ impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "provider={}", self.name)?;
         for (key, value) in self.arguments.0.iter().filter(|(key, _)| *key != "provider") {
-            if !PUBLIC_KEYS.split(' ').any(|public| public == key) {
+            if !PUBLIC_KEYS.split(' ').any(|public| public == key) || is_file_content(value.as_ref()) {
                 write!(f, " {key}=hidden")?;
             } else if value.is_empty() || value.contains([' ', '=', '"', '\\']) {
                 write!(f, " {key}={value:?}")?;

@@ -29,12 +29,12 @@ type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
     fn new(text: impl Into<String>) -> Self {
-        Self(text.into())
+        Self(proconsul_types::key_text::hide_keys(&text.into()).into_owned())
     }
 
     /// Puts the step that failed before the cause.
     fn during(self, step: &str) -> Self {
-        Self(format!("{step}: {self}"))
+        Self::new(format!("{step}: {self}"))
     }
 }
 

@@ -21,7 +21,10 @@ use proconsul_http_client::{Connection, Stream, drive};
 use proconsul_layers::status_name;
 use rustls::{
     ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+    pki_types::{
+        CertificateDer, PrivateKeyDer, ServerName,
+        pem::{self, PemObject},
+    },
 };
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -151,7 +154,7 @@ fn tls_config(environment: &Environment) -> Result<ClientConfig, Error> {
     const CERTIFICATE: &str = "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE";
     let certificates = |name, file| {
         let read = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        read.map_err(|error| invalid(name, format!("its file is not readable PEM: {error}")))
+        read.map_err(|error| unreadable(name, &error))
     };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(match &environment.ca_file {
@@ -162,8 +165,16 @@ fn tls_config(environment: &Environment) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| invalid(CA, error))?.with_root_certificates(roots);
     let Some((chain, key)) = &environment.identity else { return Ok(builder.with_no_client_auth()) };
-    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| invalid("OTEL_EXPORTER_OTLP_CLIENT_KEY", error))?;
+    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| unreadable("OTEL_EXPORTER_OTLP_CLIENT_KEY", &error))?;
     builder.with_client_auth_cert(certificates(CERTIFICATE, chain)?, key).map_err(|error| invalid(CERTIFICATE, error))
+}
+
+/// The parser's own errors quote a damaged line, which may be a whole private key.
+fn unreadable(name: &str, error: &pem::Error) -> Error {
+    match error {
+        pem::Error::Io(_) | pem::Error::NoItemsFound => invalid(name, format!("its file is not readable PEM: {error}")),
+        _ => invalid(name, "its file is not readable PEM: copy it again, with its line ends"),
+    }
 }
 
 #[cfg(test)]
@@ -171,6 +182,13 @@ mod tests {
     use hyper::{server::conn::http2::Builder, service::service_fn};
 
     use super::*;
+
+    #[test]
+    fn a_key_that_has_lost_its_line_ends_is_not_quoted() {
+        let error = PrivateKeyDer::from_pem_slice(b"-----BEGIN PRIVATE KEY----- secret\n").unwrap_err();
+        assert!(matches!(error, pem::Error::IllegalSectionStart { .. }));
+        assert!(unreadable("KEY", &error).to_string().ends_with("with its line ends"));
+    }
 
     #[tokio::test]
     async fn a_batch_is_one_grpc_message_and_its_status_decides_on_a_retry() {

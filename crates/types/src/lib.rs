@@ -15,6 +15,8 @@ mod grpc_method; // one row of the method table for gRPC
 mod ids; // names and numbers that must not be mixed up
 #[doc(hidden)]
 pub mod intention; // the rules of intentions that agents and applications share
+#[doc(hidden)]
+pub mod key_text; // finds private keys in texts that are about to be printed
 mod legacy; // superseded items
 mod method; // one row of the method table, and the closed sets in it
 pub mod metric; // the table of metrics

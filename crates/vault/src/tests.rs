@@ -138,6 +138,14 @@ fn the_environment_fills_only_the_tls_settings_that_are_not_set() {
     assert_eq!([tls.ca_file, tls.ca_path, tls.key_file], ["", "own", "VAULT_CLIENT_KEY"]);
 }
 
+#[test]
+fn a_key_in_place_of_its_file_is_not_printed() {
+    let body = "k".repeat(64);
+    let ca_file = format!("-----BEGIN EC PRIVATE KEY-----\n{body}\n-----END EC PRIVATE KEY-----\n");
+    let error = TlsConfig { ca_file, ..TlsConfig::default() }.load(true).err().unwrap().to_string();
+    assert!(error.contains("CAFile") && !error.contains(&body), "{error}");
+}
+
 #[tokio::test]
 async fn each_request_has_the_namespace_of_its_mount() {
     let mock = Mock::new(success).await;

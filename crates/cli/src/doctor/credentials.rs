@@ -133,5 +133,5 @@ fn walk(directory: &Path, depth: usize, found: &mut Vec<PathBuf>, unusable: &mut
 }
 
 fn shown(file: &Path) -> String {
-    file.display().to_string()
+    proconsul_types::key_text::shown_path(file)
 }

@@ -135,3 +135,13 @@ proptest! {
         prop_assert_eq!(Entry::parse(&entry).unwrap().to_string(), entry);
     }
 }
+
+#[tokio::test]
+async fn credentials_in_place_of_their_file_are_not_printed() {
+    let body = "k".repeat(64);
+    let key = format!(r"-----BEGIN PRIVATE KEY-----\n{body}\n-----END PRIVATE KEY-----\n");
+    let mut world = World::new(|_| ok("")).await;
+    world.set("GOOGLE_APPLICATION_CREDENTIALS", &format!(r#"{{"private_key": "{key}"}}"#));
+    let error = world.look_up("provider=gce project_name=shop tag_value=consul").await;
+    assert!(error.contains("cannot be read") && !error.contains(&body), "{error}");
+}

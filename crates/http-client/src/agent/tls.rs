@@ -1,12 +1,13 @@
 //! Verification of an agent's certificate, and the client certificate.
 use std::{
-    fs,
+    fmt, fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use anyhow::{Context, Result, bail};
 use proconsul_tls::{Dial, Pool, ServerVerifier, provider, read_certificates, read_pair};
+use proconsul_types::key_text::shown_path;
 use rustls::{
     ClientConfig,
     pki_types::{CertificateDer, ServerName},
@@ -16,7 +17,7 @@ use rustls::{
 use super::without_port;
 
 /// Files and names for HTTPS.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct TlsSettings {
     /// A file of CAs. It takes precedence over `ca_path`, and both over the system's CAs.
     pub ca_file: Option<PathBuf>,
@@ -30,6 +31,13 @@ pub struct TlsSettings {
     pub server_name: Option<String>,
     /// Every certificate is accepted.
     pub skip_verify: bool,
+}
+
+/// Leaves out the paths, in whose place a private key may have been given.
+impl fmt::Debug for TlsSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TlsSettings").field("skip_verify", &self.skip_verify).finish_non_exhaustive()
+    }
 }
 
 /// The names by which errors refer to the settings.
@@ -98,7 +106,7 @@ fn unusable(setting: &str) -> String {
 /// Reads the certificates of all files below a folder. Links to folders are not followed, as they may form loops.
 fn in_folder(folder: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let mut certificates = Vec::new();
-    for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
+    for entry in fs::read_dir(folder).with_context(|| shown_path(folder))? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
             certificates.extend(in_folder(&entry.path())?);

@@ -246,3 +246,26 @@ fn certificates_are_those_that_openssl_reads() {
         .expect("openssl is installed");
     assert_eq!(out(&verified).trim(), "dc1-server-consul-0.pem: OK", "{}", err(&verified));
 }
+
+#[test]
+fn no_command_prints_a_key_that_was_given_in_place_of_its_file() {
+    let folder = certificates();
+    let key = fs::read_to_string(folder.path().join("dc1-client-consul-0-key.pem")).expect("a key");
+    let secret = key.lines().nth(1).expect("a body");
+    let pair = "--ca-file consul-agent-ca.pem --client-cert dc1-client-consul-0.pem --client-key";
+    for line in [
+        "tls cert create -server -key".to_owned(),
+        "validate".to_owned(),
+        format!("kv get -http-addr https://127.0.0.1:1 {pair}"),
+        format!("rpc call Status.Ping --server 127.0.0.1:1 {pair}"),
+        format!("doctor 127.0.0.1:1 {pair}"),
+    ] {
+        let (words, last) = line.rsplit_once(' ').unwrap_or(("", &line));
+        for given in [vec![last.to_owned(), key.clone()], vec![format!("{last}={key}")]] {
+            let output = proconsul().current_dir(&folder).args(words.split_whitespace()).args(given).output();
+            let output = output.expect("the binary runs");
+            let printed = out(&output) + &err(&output);
+            assert!(code(&output) != Some(0) && !printed.contains(secret), "{line}: {printed}");
+        }
+    }
+}
