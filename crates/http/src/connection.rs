@@ -6,20 +6,23 @@ mod incoming; // the body of a request
 mod stream; // a socket with the bytes that were read ahead
 
 use std::{
-    future::poll_fn,
+    future::{pending, poll_fn},
     io,
     pin::pin,
     sync::Arc,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
+use futures_util::future::OptionFuture;
 pub use head::check_head;
 pub use http2::check_http2_frames;
 pub(crate) use incoming::IncomingBody;
 use parking_lot::Mutex;
 use proconsul_budget::Account;
+use proconsul_tls::{Incoming, Tls, VerifiedPeer};
 use rustls::{PeerMisbehaved, ServerConfig};
 pub(crate) use stream::Stream;
+use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
@@ -35,21 +38,36 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 const PLAINTEXT_ON_HTTPS: &str = "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
+/// The TLS of a new HTTPS connection.
+pub(crate) struct Https {
+    pub(crate) config: Arc<ServerConfig>,
+    /// Receives the settings of each reload after `config`.
+    pub(crate) reloads: watch::Receiver<Tls>,
+}
+
 /// Serves a connection until it closes. Its calls share one account of the work budget.
-pub(crate) async fn serve(state: Arc<State>, admission: Admission, stream: Stream, tls: Option<Arc<ServerConfig>>) {
+pub(crate) async fn serve(state: Arc<State>, admission: Admission, stream: Stream, tls: Option<Https>) {
     let mut account = Account::default();
     let connection = &admission.connection;
     let mut serving = pin!(async move {
-        let stream = match tls {
-            None => stream,
+        let (stream, refused) = match tls {
+            None => (stream, None),
             // Boxed, so that the task of an open connection has no room for a handshake.
-            Some(config) => match Box::pin(accept_tls_in_time(&state, connection, stream, config)).await {
-                Some(stream) => stream,
-                None => return,
-            },
+            Some(Https { config, reloads }) => {
+                match Box::pin(accept_tls_in_time(&state, connection, stream, config)).await {
+                    Some((stream, client)) => (stream, Some(Box::pin(refused_by_reload(reloads, client, connection)))),
+                    None => return,
+                }
+            }
         };
-        if let Some(stream) = http1::serve(&state, connection, stream).await {
-            Box::pin(http2::serve(&state, connection, stream)).await;
+        tokio::select! {
+            biased;
+            Some(()) = OptionFuture::from(refused) => {}
+            () = async {
+                if let Some(stream) = http1::serve(&state, connection, stream).await {
+                    Box::pin(http2::serve(&state, connection, stream)).await;
+                }
+            } => {}
         }
     });
     poll_fn(|cx| {
@@ -61,17 +79,29 @@ pub(crate) async fn serve(state: Arc<State>, admission: Admission, stream: Strea
     .await;
 }
 
+/// Waits for a reload whose settings would refuse the client. An expiry alone does not count.
+async fn refused_by_reload(mut reloads: watch::Receiver<Tls>, client: VerifiedPeer, connection: &Connection) {
+    while reloads.changed().await.is_ok() {
+        let tls = reloads.borrow_and_update().clone();
+        if let Err(error) = client.despite_expiry(|time| tls.recheck_client(Incoming::Grpc, None, &client, time)) {
+            let error = proconsul_tls::in_words(&error);
+            return tracing::info!(from = %Peer(connection.peer), error, "closing a connection that the reloaded tls.https refuses");
+        }
+    }
+    pending().await
+}
+
 /// Logs a failed handshake, and then gives its client the time to read the alert.
 async fn accept_tls_in_time(
     state: &State,
     connection: &Connection,
     stream: Stream,
     config: Arc<ServerConfig>,
-) -> Option<Stream> {
+) -> Option<(Stream, VerifiedPeer)> {
     let mut alerted = None;
     let accepting = accept_tls(stream, config, &mut alerted);
     let error = match tokio::time::timeout(state.settings.https_handshake_timeout, accepting).await {
-        Ok(Ok(stream)) => return Some(stream),
+        Ok(Ok(accepted)) => return Some(accepted),
         Ok(Err(error)) => error,
         Err(_) => {
             crate::clients::count_rejection("handshake_time");
@@ -84,7 +114,11 @@ async fn accept_tls_in_time(
 }
 
 /// Completes the handshake, and waits for the first byte of a request. A stream on which an alert was written is put in `alerted`.
-async fn accept_tls(mut stream: Stream, config: Arc<ServerConfig>, alerted: &mut Option<Stream>) -> io::Result<Stream> {
+async fn accept_tls(
+    mut stream: Stream,
+    config: Arc<ServerConfig>,
+    alerted: &mut Option<Stream>,
+) -> io::Result<(Stream, VerifiedPeer)> {
     stream.read_ahead().await?;
     if stream.input().first() != Some(&TLS_HANDSHAKE_RECORD) {
         stream.reject(PLAINTEXT_ON_HTTPS).await;
@@ -94,10 +128,10 @@ async fn accept_tls(mut stream: Stream, config: Arc<ServerConfig>, alerted: &mut
         *alerted = Some(stream);
         error
     })?;
-    proconsul_tls::check_resumed(tls.get_ref().1, SystemTime::now()).map_err(io::Error::other)?;
+    let client = VerifiedPeer::of(tls.get_ref().1);
     let mut stream = Stream::new(tls);
     stream.read_ahead().await?;
-    Ok(stream)
+    Ok((stream, client))
 }
 
 /// An invalid server name gets a warning, because Consul serves such a client and its alert does not say why it is refused here.

@@ -7,7 +7,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use futures_util::{Stream, stream};
 use proconsul_ca::SpiffeId;
 use proconsul_tls::{Pool, provider};
 use rustls::{
@@ -53,15 +52,6 @@ impl Identity {
     /// Returns the datacenter of the agent.
     pub(crate) fn datacenter(&self) -> String {
         self.leaf.borrow().datacenter.clone()
-    }
-
-    /// Returns the time of issue of each later leaf.
-    pub(crate) fn renewals(&self) -> impl Stream<Item = SystemTime> + use<> {
-        stream::unfold(self.leaf.clone(), |mut leaf| async move {
-            leaf.changed().await.ok()?;
-            let issued = leaf.borrow_and_update().issued;
-            Some((issued, leaf))
-        })
     }
 }
 

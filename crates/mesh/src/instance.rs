@@ -5,10 +5,9 @@ use std::{
     fmt, io,
     net::SocketAddr,
     sync::{Arc, Weak},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
-use futures_util::{Stream, StreamExt};
 use proconsul_rpc::{Server, guard::Guard};
 use tokio::{
     sync::oneshot,
@@ -18,7 +17,7 @@ use tokio::{
 use tracing::Instrument;
 
 use self::registrar::Registrar;
-use crate::{identity::Identity, intentions::Intentions};
+use crate::intentions::Intentions;
 
 /// Time for which a stop waits for the agent.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,7 +41,7 @@ pub struct Instance {
     stay: oneshot::Sender<()>,
     /// `None`: another program has registered the server.
     registrar: Option<JoinHandle<()>>,
-    /// The tasks of [`close_while_outdated`] and [`drain_expired_callers`], which are the only other users of `server`.
+    /// The task of [`close_while_outdated`], which is the only other user of `server`.
     closers: JoinSet<()>,
     /// The watches of the intentions, which last until the server has drained.
     watches: JoinSet<()>,
@@ -52,7 +51,7 @@ impl Instance {
     pub(crate) fn new(
         server: Server,
         registrar: Option<Registrar>,
-        mesh: Option<(&Identity, Arc<Intentions>)>,
+        intentions: Option<Arc<Intentions>>,
         watches: JoinSet<()>,
     ) -> Self {
         let server = Arc::new(server);
@@ -61,9 +60,8 @@ impl Instance {
         let span = tracing::info_span!("registration", id);
         let registrar = registrar.map(|registrar| tokio::spawn(registrar.run(leave).instrument(span)));
         let mut closers = JoinSet::new();
-        if let Some((identity, intentions)) = mesh {
+        if let Some(intentions) = intentions {
             closers.spawn(close_while_outdated(Arc::downgrade(&server), intentions));
-            closers.spawn(drain_expired_callers(Arc::downgrade(&server), identity.renewals()));
         }
         Self { server, id, stay, registrar, closers, watches }
     }
@@ -165,24 +163,6 @@ impl StopSignals {
 impl fmt::Debug for Instance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Instance").field("id", &self.id).field("address", &self.address()).finish_non_exhaustive()
-    }
-}
-
-/// At each renewal of the server's leaf, drains the connections whose callers' certificates had expired by then.
-///
-/// A certificate is checked only in the handshake. The renewal proves that the CA works, so the caller can have a new certificate too.
-/// While the CA is down, nothing is renewed, and the open connections keep the mesh working.
-async fn drain_expired_callers(server: Weak<Server>, renewals: impl Stream<Item = SystemTime>) {
-    let mut renewals = std::pin::pin!(renewals);
-    while let Some(issued) = renewals.next().await
-        && let Some(server) = server.upgrade()
-    {
-        for connection in server.connections().entries() {
-            if connection.tls().and_then(|tls| tls.certificate.as_ref()).is_some_and(|it| it.not_after < issued) {
-                tracing::info!(caller = %connection.peer(), "draining a connection whose certificate has expired");
-                server.drain_connection(connection.id());
-            }
-        }
     }
 }
 

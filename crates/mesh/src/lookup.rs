@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture};
 use parking_lot::Mutex;
 use proconsul_rpc::{Certificates, Client, ClientBuilder, GrpcClientSettings};
+use proconsul_tls::Usage;
 
 pub(crate) use self::routing::{Endpoint, Routing};
 use self::{names::ServerNames, upstream::Selection};
@@ -115,13 +116,14 @@ impl Lookup {
             let names = Arc::clone(&current);
             client = client.dial_settings(keepalive::configure_http, move |at| names.lock().connect_timeout(at));
             let (tls, current) = (ClientTls::new(&identity)?, Arc::clone(&current));
-            client = client.tls(Certificates::rustls_client_per_name(move |address, name| {
+            let certificates = Certificates::rustls_client_per_name(move |address, name| {
                 let current = current.lock();
                 let listed = current.find(address, name);
                 let mut config = tls.accepting(Vec::from_iter(listed.map(|endpoint| endpoint.service.clone())));
                 config.enable_sni = listed.is_some_and(|endpoint| endpoint.sni.is_some());
                 config
-            }));
+            });
+            client = client.tls(certificates.recheck_with(move |server| identity.recheck(server, Usage::Server)));
         }
         // The client's own task polls the lists, so their watches end with the client.
         let lists = lists.map(move |routing| {

@@ -224,7 +224,7 @@ impl Registration {
         if registrar.is_none() && guard.is_some() {
             watches.spawn(watch_token(self.agent.clone(), self.service.clone()));
         }
-        Ok(Instance::new(server, registrar, self.identity.as_deref().zip(guard), watches))
+        Ok(Instance::new(server, registrar, guard, watches))
     }
 
     fn definition(&self, server: &Server) -> Result<Definition, Error> {

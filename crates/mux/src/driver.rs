@@ -69,6 +69,8 @@ mod own; // protocols of the embedder
 mod peer_certs; // the value behind tonic's `Request::peer_certs`
 pub(crate) mod port; // a port with the user's routes
 mod registry; // registry of live and recently closed connections
+#[cfg(feature = "tls")]
+mod reloads; // closes the connections that reloaded TLS settings would refuse
 mod reserve; // Raft's share of the port
 mod rewind; // replays bytes that were read ahead
 mod rules; // what a listener gives to the accept loop
@@ -110,9 +112,6 @@ pub use registry::{Registry, RouteCounts};
 pub use reserve::{RESERVED_CONNECTIONS_PER_SERVER, Reserve};
 pub use rewind::Rewind;
 pub use stream::Stream;
-#[cfg(feature = "tls")]
-#[doc(hidden)]
-pub use tls_stream::connect_tls;
 #[cfg(not(feature = "tls"))]
 pub use without_tls::{PeerCertificate, Tls};
 #[doc(hidden)]
@@ -126,6 +125,9 @@ pub use {
     rules::PortRules,
     transport::Transport,
 };
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub use {tls::servable, tls_stream::connect_tls};
 
 use crate::{CONNECTIONS_PER_CLIENT_MAX, Reason, Route, Row};
 

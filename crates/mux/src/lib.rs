@@ -18,6 +18,8 @@ mod verdict; // decides on a first byte or an ALPN name
 pub mod driver;
 mod legacy; // superseded items
 
+#[cfg(feature = "tls")]
+pub use driver::port::PortTls;
 #[cfg(feature = "driver")]
 pub use driver::{
     dial::{DialError, Dialler},

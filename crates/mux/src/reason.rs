@@ -185,6 +185,9 @@ reasons! {
     Killed = "killed", Ended, true,
         "an operator closed the connection",
         "nothing";
+    TlsReloaded = "tls_reloaded", Ended, true,
+        "the TLS settings were reloaded, and would now refuse this connection",
+        "nothing if the peer connects again; otherwise the detail says what it lacks";
     Internal = "internal", Ended, true,
         "the connection's handler failed unexpectedly",
         "report it with the log around it: it is a defect of this server";

@@ -414,6 +414,14 @@ impl Router {
         servers.into_iter().for_each(|id| _ = self.0.cut_offs.signal(id));
     }
 
+    /// Gives further calls to a server new connections. The open ones close after their last call.
+    #[doc(hidden)]
+    pub fn retire_connections(&self, server: &Peer) {
+        self.0.pool.remove(server);
+        #[cfg(feature = "grpc")]
+        self.0.grpc.retire(server);
+    }
+
     fn drain(&self, server: &Peer) {
         self.0.pool.remove(server);
         #[cfg(feature = "grpc")]

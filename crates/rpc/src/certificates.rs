@@ -1,15 +1,19 @@
 //! Certificates for TLS: from files, from memory, from a rustls configuration, or from a CA for tests.
 mod loaded; // the rustls configurations of a running server or client
+mod rechecks; // when files and the peers of open connections are checked again
 
 use std::{fmt, net::SocketAddr, panic::AssertUnwindSafe, path::PathBuf, sync::Arc};
 
 use proconsul_tls::{
-    Automatic, Policy, Tls,
+    Automatic, Policy, VerifiedPeer,
     create::{self, CaRequest, CertRequest, Kind, Pair},
 };
-use tokio_rustls::rustls::{ClientConfig, ServerConfig};
+use tokio_rustls::rustls::{self, ClientConfig, ServerConfig};
 
-pub(crate) use self::loaded::{ClientTls, ServerTls};
+pub(crate) use self::{
+    loaded::{ClientTls, ServerTls},
+    rechecks::follow,
+};
 use crate::BuildError;
 
 /// The TLS configuration of a server or a client, for both gRPC and net/rpc. Requires the feature `tls`.
@@ -24,9 +28,11 @@ use crate::BuildError;
 /// `server.dc1.consul` is the name that Consul gives only to servers, so that a client with a certificate from the same CA cannot pose as a
 /// server. `proconsul tls cert create` writes such certificates. Use [`domain_name`](Self::domain_name) to require another name.
 ///
-/// All files are in PEM format. They are read when the server or client is built, and reloaded about 5 s after they change. A peer is
-/// verified only in the handshake. So after you remove a CA, close the open connections through
-/// [`Server::connections`](crate::Server::connections).
+/// All files are in PEM format. They are read when the server or client is built, and reloaded about 5 s after they change.
+///
+/// Servers and clients verify the peers of their open connections again after each reload, and every 5 s. If a certificate has expired or
+/// its CA is gone, the connection gets no new calls, and closes when its running calls have finished. A peer that has renewed its
+/// certificate connects again, and loses no call. With your own rustls configuration, only the expiry of the peer's leaf is checked.
 ///
 /// ```
 /// use proconsul_rpc::Certificates;
@@ -46,6 +52,7 @@ pub struct Certificates {
     server_name: RequiredName,
     has_optional_clients: bool,
     has_anonymous_external_clients: bool,
+    recheck: Option<Recheck>,
 }
 
 /// What verifies the peer. A configuration is only read, so it is safe to unwind past.
@@ -68,6 +75,18 @@ type ConfigOfAddress = dyn Fn(SocketAddr, &str) -> ClientConfig + Send + Sync;
 impl fmt::Debug for ConfigPerServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ConfigPerServer")
+    }
+}
+
+/// Verifies the peer of an open connection again, for a rustls configuration.
+#[derive(Clone)]
+struct Recheck(Arc<AssertUnwindSafe<Box<CheckOfPeer>>>);
+
+type CheckOfPeer = dyn Fn(&VerifiedPeer) -> Result<(), rustls::Error> + Send + Sync;
+
+impl fmt::Debug for Recheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Recheck")
     }
 }
 
@@ -133,7 +152,8 @@ impl Certificates {
         Self::new(Source::RustlsServer(Arc::new(AssertUnwindSafe(Arc::unwrap_or_clone(config.into())))))
     }
 
-    /// Configures a client with your own rustls configuration. The client overrides its ALPN protocols.
+    /// Configures a client with your own rustls configuration. The client overrides its ALPN protocols, and resumes no session,
+    /// so that it always sees a server's current certificate.
     ///
     /// The server name that rustls verifies is the [`domain_name`](Self::domain_name) if you set one, and otherwise the host that the
     /// client connects to.
@@ -162,6 +182,17 @@ impl Certificates {
         Self::new(Source::RustlsClientPerServer(ConfigPerServer(Arc::new(AssertUnwindSafe(Box::new(config_for))))))
     }
 
+    /// Replaces the check of the leaf's expiry by which a rustls configuration's open connections are drained. `proconsul-mesh` verifies
+    /// its peers against the current roots in this way.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recheck_with(
+        self,
+        check: impl Fn(&VerifiedPeer) -> Result<(), rustls::Error> + Send + Sync + 'static,
+    ) -> Self {
+        Self { recheck: Some(Recheck(Arc::new(AssertUnwindSafe(Box::new(check))))), ..self }
+    }
+
     fn new(source: Source) -> Self {
         Self {
             source,
@@ -170,6 +201,7 @@ impl Certificates {
             server_name: RequiredName::Host,
             has_optional_clients: false,
             has_anonymous_external_clients: false,
+            recheck: None,
         }
     }
 
@@ -243,14 +275,6 @@ impl Certificates {
     #[must_use]
     pub fn anonymous_external_clients(self) -> Self {
         Self { has_anonymous_external_clients: true, ..self }
-    }
-}
-
-/// Reloads the files of `tls` when they change. It never returns.
-pub(crate) async fn follow_files(tls: Option<Tls>) {
-    match tls.filter(|tls| !tls.files().is_empty()) {
-        Some(tls) => proconsul_tls::watch::watch(tls, proconsul_tls::watch::EVERY).await,
-        None => std::future::pending().await,
     }
 }
 

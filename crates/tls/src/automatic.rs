@@ -1,10 +1,12 @@
 //! A certificate held in memory: generated at start, or supplied by the program that manages certificates.
-use std::time::SystemTime;
+use std::{fmt, time::SystemTime};
+
+use proconsul_types::key_text::hide_keys;
 
 use crate::create::{self, CaRequest, CertRequest, CreateError, Kind, Pair};
 
 /// A certificate and CAs in addition to the configured files. A certificate of a file takes precedence over this one; CAs add up.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Automatic {
     /// Certificate chain and its key.
     pub pair: Option<Pair>,
@@ -12,8 +14,16 @@ pub struct Automatic {
     pub cas: Vec<String>,
 }
 
+/// Hides a private key in the text of a CA.
+impl fmt::Debug for Automatic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let cas: Vec<_> = self.cas.iter().map(|pem| hide_keys(pem)).collect();
+        f.debug_struct("Automatic").field("pair", &self.pair).field("cas", &cas).finish()
+    }
+}
+
 /// Certificates from the authority of the service mesh.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Mesh {
     /// Roots as PEM. They verify clients only: any service can have a leaf with a server's host name.
     pub(crate) roots: Vec<String>,
@@ -21,6 +31,12 @@ pub(crate) struct Mesh {
     pub(crate) leaf: Option<Pair>,
     /// Name under which peers dial the gRPC port.
     pub(crate) peering_name: String,
+}
+
+impl fmt::Debug for Mesh {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Mesh").field("peering_name", &self.peering_name).finish_non_exhaustive()
+    }
 }
 
 impl Automatic {

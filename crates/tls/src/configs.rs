@@ -20,7 +20,6 @@ use crate::{
     peer::PeerCertificate,
     pool::{Pool, has_name},
     provider,
-    verify::Clients,
 };
 
 /// Input of a generation: settings and file contents. Equal sources give equal configurations.
@@ -50,7 +49,7 @@ pub(crate) struct Configs {
     native: Option<Arc<ServerConfig>>,
     external: Option<Arc<ServerConfig>>,
     /// The gRPC port for clients that dial the peering name.
-    pub(crate) peering: Option<Arc<ServerConfig>>,
+    peering: Option<Arc<ServerConfig>>,
 }
 
 impl Source {
@@ -76,6 +75,13 @@ impl Source {
             internal_rpc: Arc::new(internal_rpc),
             grpc: Arc::new(grpc),
         })
+    }
+
+    /// Returns true if both have the same settings and files. What the cluster itself supplies may differ.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn is_configured_like(&self, other: &Self) -> bool {
+        (&self.settings, &self.curves, &self.internal_rpc, &self.grpc)
+            == (&other.settings, &other.curves, &other.internal_rpc, &other.grpc)
     }
 }
 
@@ -128,6 +134,15 @@ impl Listener {
         };
         Ok(Self { own, manual, combined, of_clients })
     }
+
+    /// Returns the CAs that verify the clients of this kind of handshake; `None` if it asks for no certificate.
+    pub(crate) fn client_cas(&self, how: Incoming, policy: &Policy) -> Option<&Pool> {
+        self.of_clients.as_ref().filter(|_| match how {
+            Incoming::TypeByte | Incoming::Grpc => policy.verify_incoming,
+            Incoming::Insecure => false,
+            Incoming::Alpn => true,
+        })
+    }
 }
 
 impl Configs {
@@ -147,18 +162,15 @@ impl Configs {
         let listener = Listener::new(policy, &source.internal_rpc, &cas, &mesh_roots, is_issued).map_err(internal)?;
         let shown = listener.own.as_ref().or(certificate.as_ref());
         let capable = listener.combined.is_some() && shown.is_some();
-        let clients = |demand: Option<&Pool>| demand.map(|pool| Clients::shared(pool, source.admits_anonymous_clients));
-        let server = |demand: Option<&Pool>, alpn: &[&'static str]| {
-            let config = |shown| incoming::config(provider.clone(), policy.min_version, shown, clients(demand), alpn);
+        let anonymous = source.admits_anonymous_clients;
+        let server = |how, alpn: &[&'static str]| {
+            let demand = listener.client_cas(how, policy);
+            let config = |shown| incoming::config(provider.clone(), policy.min_version, shown, demand, anonymous, alpn);
             shown.map(config).transpose().map_err(internal)
         };
-        let demanded = listener.of_clients.as_ref().filter(|_| policy.verify_incoming);
-        let type_byte = server(demanded, &[])?;
-        let insecure = server(None, &[])?;
-        let native = match &listener.of_clients {
-            Some(pool) => server(Some(pool), alpn)?,
-            None => None,
-        };
+        let type_byte = server(Incoming::TypeByte, &[])?;
+        let insecure = server(Incoming::Insecure, &[])?;
+        let native = if listener.of_clients.is_some() { server(Incoming::Alpn, alpn)? } else { None };
         let dials = Dials::new(&Parts {
             provider: &provider,
             min: policy.min_version,
@@ -177,13 +189,14 @@ impl Configs {
         let grpc_listener = Listener::new(grpc_policy, &source.grpc, &cas, &mesh_roots, is_issued).map_err(external)?;
         let grpc_automatic = mesh_leaf.as_ref().or(certificate.as_ref()).filter(|_| grpc_policy.use_auto_cert);
         let grpc_shown = grpc_listener.own.as_ref().or(grpc_automatic);
-        let grpc_demanded = grpc_listener.of_clients.as_ref().filter(|_| grpc_policy.verify_incoming);
+        let grpc_demanded = grpc_listener.client_cas(Incoming::Grpc, grpc_policy);
         let grpc_server = |shown, demand| {
             incoming::config(
                 grpc_provider.clone(),
                 grpc_policy.min_version,
                 shown,
-                clients(demand),
+                demand,
+                anonymous,
                 &[incoming::GRPC_ALPN],
             )
         };
@@ -221,6 +234,12 @@ impl Configs {
             Incoming::Alpn => self.native.as_ref(),
             Incoming::Grpc => self.external.as_ref(),
         }
+    }
+
+    /// Returns the configuration for a client of the gRPC port that dials the peering name; `None` for any other name.
+    pub(crate) fn peering_for(&self, server_name: Option<&str>) -> Option<&Arc<ServerConfig>> {
+        server_name.filter(|name| name.eq_ignore_ascii_case(&self.source.mesh.peering_name))?;
+        self.peering.as_ref()
     }
 
     /// Checks that the holder of `chain` is a server of this datacenter.

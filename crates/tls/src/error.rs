@@ -59,6 +59,9 @@ pub enum Fault {
     /// A certificate and its key, given in memory, cannot be used together.
     #[error("Failed to load cert/key pair: {0}")]
     PairInMemory(String),
+    /// A key or another PEM text was given in place of a file's name. It is not quoted.
+    #[error("a file's name is expected, but its content was given: write the PEM text to a file, and name that file")]
+    ContentAsPath,
     /// A file or folder of CAs cannot be read.
     #[error("Error loading from {}: {error}", path.display())]
     Unreadable {

@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proconsul_types::ColdSort;
+use proconsul_types::{ColdSort, key_text::is_file_content};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::CertificateDer;
 
@@ -32,6 +32,8 @@ pub(crate) struct Material {
 impl Material {
     /// Reads the files of a policy.
     pub(crate) fn read(policy: &Policy) -> Result<Self, Fault> {
+        let paths = [&policy.ca_file, &policy.ca_path, &policy.cert_file, &policy.key_file];
+        paths.into_iter().flatten().try_for_each(|path| check_path(path))?;
         let pair = match (&policy.cert_file, &policy.key_file) {
             (Some(cert), Some(key)) => {
                 let fault = |why: BadPair| Fault::KeyPair { cert: cert.into(), key: key.into(), why: why.to_string() };
@@ -41,6 +43,11 @@ impl Material {
         };
         Ok(Self { cas: read_cas(policy)?, pair })
     }
+}
+
+/// Refuses a path that no error may quote.
+fn check_path(path: &Path) -> Result<(), Fault> {
+    if is_file_content(path) { Err(Fault::ContentAsPath) } else { Ok(()) }
 }
 
 /// Returns the files of a policy and those in its `ca_path`. The folders are included, because files are added to them and
@@ -166,8 +173,9 @@ fn read(path: &Path) -> Result<Vec<u8>, ReadError> {
 /// Reads the certificates of a PEM file like a `ca_file`.
 ///
 /// # Errors
-/// [`Fault::Unreadable`], [`Fault::TooLong`], and [`Fault::NoCertificate`] with a description of the content.
+/// [`Fault::ContentAsPath`], [`Fault::Unreadable`], [`Fault::TooLong`], and [`Fault::NoCertificate`] with a description of the content.
 pub fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Fault> {
+    check_path(file)?;
     certificates(&read(file).map_err(|fault| fault.loading(file))?, &file.display().to_string())
 }
 
@@ -181,6 +189,7 @@ pub fn read_pair(cert: &Path, key: &Path) -> Result<CertifiedKey, BadPair> {
 
 fn open_pair(cert: &Path, key: &Path) -> Result<Pair, BadPair> {
     let open = |path: &Path| {
+        check_path(path).map_err(|fault| fault.to_string())?;
         read(path).map_err(|error| match error {
             ReadError::Io(error) => format!("open {}: {error}{}", path.display(), remedy(&error)),
             ReadError::TooLong => format!("{} has more than {} bytes", path.display(), Settings::FILE_BYTES_MAX),

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use rustls::{
     ServerConfig,
     crypto::CryptoProvider,
-    server::{NoServerSessionStorage, danger::ClientCertVerifier},
+    server::NoServerSessionStorage,
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use crate::{MinVersion, error::Fault, error_text::in_words, provider};
+use crate::{MinVersion, Pool, error::Fault, error_text::in_words, provider, resumed, verify::Clients};
 
 /// Kinds of incoming connections, each with its own rustls configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -44,15 +44,16 @@ pub(crate) fn config(
     provider: Arc<CryptoProvider>,
     min: MinVersion,
     certificate: &Arc<CertifiedKey>,
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    client_cas: Option<&Pool>,
+    admits_anonymous_clients: bool,
     alpn: &[&'static str],
 ) -> Result<Arc<ServerConfig>, Fault> {
     let refused = |error: rustls::Error| Fault::Provider(in_words(&error));
     let builder = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(provider::versions(min))
         .map_err(refused)?;
-    let builder = match clients {
-        Some(verifier) => builder.with_client_cert_verifier(verifier),
+    let builder = match client_cas {
+        Some(pool) => builder.with_client_cert_verifier(Clients::shared(pool, admits_anonymous_clients)),
         None => builder.with_no_client_auth(),
     };
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.clone())));
@@ -60,5 +61,8 @@ pub(crate) fn config(
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.ticketer = provider::ticketer().map_err(refused)?;
     config.send_tls13_tickets = TICKETS;
+    if let Some(pool) = client_cas {
+        resumed::verify_sessions(&mut config, pool.clone());
+    }
     Ok(Arc::new(config))
 }

@@ -18,7 +18,6 @@ mod expiry; // expiry of the certificates in use
 mod explain; // explains why a file has no certificate or key
 mod files; // reads the PEM files of a policy
 mod incoming; // rustls configurations of listeners
-mod legacy; // superseded items
 mod limits; // validity dates and usages of certificates
 pub mod names; // names in servers' certificates
 mod outgoing; // rustls configurations of dials
@@ -29,7 +28,8 @@ mod policies; // certificate policies and their constraints
 mod pool; // trusted CAs and verification of chains
 mod presented; // rewrites certificates that Go accepts and webpki refuses
 mod provider; // cryptography and cipher suites
-mod resumed; // checks the certificates of resumed sessions
+mod recheck; // verifies the peers of open connections again
+mod resumed; // declines sessions whose certificates are no longer valid
 mod settings; // the `tls` stanza
 mod target; // verifies the targets of health checks
 mod tls; // current configurations, swapped on reload
@@ -37,8 +37,6 @@ mod verify; // certificate verifiers for rustls
 #[cfg(feature = "tokio")]
 pub mod watch; // reloads when files change
 
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use legacy::still_good;
 pub use {
     automatic::Automatic,
     curves::{Curve, EcdhCurves, UnknownCurve},
@@ -53,10 +51,10 @@ pub use {
     peer::{NotACertificate, PeerCertificate},
     pool::Pool,
     provider::{TICKET_SECS_MAX, cipher_suites, provider},
-    resumed::check_resumed,
+    resumed::decline_expired_sessions,
     settings::{BadMinVersion, MinVersion, Policy, Settings},
     tls::Tls,
     verify::{proves_tls12, proves_tls13},
 };
 #[doc(hidden)]
-pub use {policies::check_certificate, target::TargetVerifier, verify::ServerVerifier};
+pub use {policies::check_certificate, recheck::VerifiedPeer, target::TargetVerifier, verify::ServerVerifier};

@@ -4,7 +4,7 @@ use std::time::Duration;
 use rustls::CertificateError;
 use rustls_pki_types::UnixTime;
 use webpki::{ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter, KeyUsage, RequiredEkuNotFoundContext};
-use x509_parser::prelude::X509Certificate;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::peer::common_name;
 
@@ -64,6 +64,10 @@ impl Dates {
     pub(crate) fn of(certificate: &X509Certificate<'_>) -> Self {
         let validity = certificate.validity();
         Self { from: validity.not_before.timestamp(), to: validity.not_after.timestamp() }
+    }
+
+    pub(crate) fn parse(der: &[u8]) -> Option<Self> {
+        X509Certificate::from_der(der).ok().map(|(_, certificate)| Self::of(&certificate))
     }
 
     /// Returns the overlap of both.

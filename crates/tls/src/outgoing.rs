@@ -67,6 +67,7 @@ impl Dial {
 /// The configurations of one generation.
 #[derive(Debug)]
 pub(crate) struct Dials {
+    pub(crate) provider: Arc<CryptoProvider>,
     /// After byte 3, if `verify_outgoing`.
     type_byte: Option<Arc<ClientConfig>>,
     /// By ALPN, if there are CAs and a certificate; without a protocol name yet.
@@ -101,7 +102,7 @@ impl Dials {
             Some(config) => parts.alpn.iter().map(|name| (*name, named(config, name))).collect(),
             None => Vec::new(),
         };
-        Ok(Self { type_byte, alpn, by_name })
+        Ok(Self { provider: Arc::clone(parts.provider), type_byte, alpn, by_name })
     }
 
     /// Returns the configuration to dial `to`, or `None` for a dial without TLS.

@@ -113,7 +113,13 @@ impl Pool {
         Ok(())
     }
 
-    /// As [`Pool::verify`], without the cache. Returns the time in which the whole chain is valid, if it is known.
+    /// As [`Pool::verify`], for a chain whose first certificate is the leaf.
+    pub(crate) fn verify_chain(&self, chain: &[CertificateDer<'_>], usage: Usage, now: UnixTime) -> Result<(), Error> {
+        let (leaf, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+        self.verify(leaf, intermediates, usage, now)
+    }
+
+    /// As [`Pool::verify`], without the cache. Returns the time in which the whole path is valid, if it is known.
     fn check(
         &self,
         leaf: &CertificateDer<'_>,
@@ -129,13 +135,7 @@ impl Pool {
             led => led,
         };
         match led {
-            Ok(mut dates) => {
-                for certificate in [leaf].into_iter().chain(intermediates) {
-                    let parsed = X509Certificate::from_der(certificate).ok();
-                    dates = dates.zip(parsed).map(|(dates, (_, parsed))| dates.and(Dates::of(&parsed)));
-                }
-                Ok(dates)
-            }
+            Ok(dates) => Ok(dates.zip(Dates::parse(leaf)).map(|(of_cas, of_leaf)| of_cas.and(of_leaf))),
             Err(_) if self.0.whole.contains(leaf) => trusted_itself(leaf, usage, now).map(|()| None),
             Err(error) => Err(match policy_fault.get() {
                 Some(fault) => CertificateError::Other(OtherError(Arc::new(fault))).into(),
@@ -144,7 +144,7 @@ impl Pool {
         }
     }
 
-    /// Returns the dates of the CA that a leaf leads to. `policy_fault` is set if a path failed only by its policies, for which webpki
+    /// Returns the validity of the CAs on a leaf's path. `policy_fault` is set if a path failed only by its policies, for which webpki
     /// has no error.
     fn leads_to(
         &self,
@@ -176,7 +176,9 @@ impl Pool {
         let end = EndEntityCert::try_from(&leaf.der)?;
         let path =
             end.verify_for_usage(&algorithms, anchors, &intermediates, now, Purpose(usage), None, Some(&within))?;
-        Ok(of(path.anchor()).map(|(limits, _)| limits.dates))
+        let of_anchor = of(path.anchor()).map(|(limits, _)| limits.dates);
+        let mut between = path.intermediate_certificates().map(|ca| Dates::parse(&ca.der()));
+        Ok(of_anchor.and_then(|dates| between.try_fold(dates, |dates, of_ca| Some(dates.and(of_ca?)))))
     }
 }
 

@@ -1,5 +1,7 @@
 //! The `tls` stanza: one policy per listener.
-use std::path::PathBuf;
+use std::{fmt, path::PathBuf};
+
+use proconsul_types::key_text::shown_path;
 
 use crate::names;
 
@@ -40,7 +42,7 @@ impl Settings {
 }
 
 /// One listener's policy. Fields are named as in the stanza.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Policy {
     /// `ca_file`: certificates of CAs, PEM. Takes precedence over `ca_path`.
     pub ca_file: Option<PathBuf>,
@@ -66,6 +68,24 @@ pub struct Policy {
     /// `internal_rpc` it marks a client agent whose certificate the servers issue: dials present the automatic certificate, and
     /// `verify_incoming` needs no `cert_file`.
     pub use_auto_cert: bool,
+}
+
+/// Hides a private key that was given in place of a path.
+impl fmt::Debug for Policy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Policy")
+            .field("ca_file", &self.ca_file.as_deref().map(shown_path))
+            .field("ca_path", &self.ca_path.as_deref().map(shown_path))
+            .field("cert_file", &self.cert_file.as_deref().map(shown_path))
+            .field("key_file", &self.key_file.as_deref().map(shown_path))
+            .field("min_version", &self.min_version)
+            .field("cipher_suites", &self.cipher_suites)
+            .field("verify_incoming", &self.verify_incoming)
+            .field("verify_outgoing", &self.verify_outgoing)
+            .field("verify_server_hostname", &self.verify_server_hostname)
+            .field("use_auto_cert", &self.use_auto_cert)
+            .finish()
+    }
 }
 
 /// `tls_min_version`.

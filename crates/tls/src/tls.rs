@@ -32,6 +32,8 @@ struct Inner {
     /// Held while a new generation is built, so that concurrent changes do not undo each other.
     reloading: Mutex<()>,
     expiry_thresholds: Mutex<crate::ExpiryThresholds>,
+    #[cfg(feature = "tokio")]
+    reloads: tokio::sync::watch::Sender<()>,
 }
 
 impl Tls {
@@ -54,6 +56,8 @@ impl Tls {
             current: ArcSwap::from_pointee(configs),
             reloading: Mutex::new(()),
             expiry_thresholds: Mutex::default(),
+            #[cfg(feature = "tokio")]
+            reloads: tokio::sync::watch::Sender::new(()),
         })))
     }
 
@@ -147,7 +151,7 @@ impl Tls {
         let mut source = before.source.clone();
         change(&mut source);
         if source != before.source {
-            self.0.current.store(Arc::new(Configs::new(source)?));
+            self.swap(Configs::new(source)?);
         }
         Ok(())
     }
@@ -170,8 +174,31 @@ impl Tls {
         };
         metrics::counter!(metric::TLS_RELOAD.name, "outcome" => outcome).increment(1);
         let Some(configs) = made? else { return Ok(false) };
-        self.0.current.store(Arc::new(configs));
+        self.swap(configs);
         Ok(true)
+    }
+
+    #[cfg_attr(not(feature = "tokio"), expect(unused_variables, reason = "only tokio has receivers"))]
+    fn swap(&self, configs: Configs) {
+        let before = self.0.current.swap(Arc::new(configs));
+        #[cfg(feature = "tokio")]
+        if !before.source.is_configured_like(&self.current().source) {
+            self.0.reloads.send_replace(());
+        }
+    }
+
+    pub(crate) fn current(&self) -> Arc<Configs> {
+        self.0.current.load_full()
+    }
+
+    /// Returns a receiver that is notified after the settings or the files have changed, so that open connections can be checked.
+    ///
+    /// A change of the automatic certificate or of the mesh's roots is not reported. After the restore of another cluster's snapshot,
+    /// agents need their open connections to get certificates of the new roots.
+    #[cfg(feature = "tokio")]
+    #[doc(hidden)]
+    pub fn reloads(&self) -> tokio::sync::watch::Receiver<()> {
+        self.0.reloads.subscribe()
     }
 
     /// Returns true if there are CAs to verify clients and a certificate to show. Otherwise the server port does not accept a
@@ -204,9 +231,7 @@ impl Tls {
     /// Returns the configuration that replaces [`Incoming::Grpc`] for a client that dials the peering name; `None` for any other
     /// name. It asks for no client certificate, as peers prove themselves by secrets.
     pub fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>> {
-        let configs = self.0.current.load();
-        server_name.filter(|name| name.eq_ignore_ascii_case(&configs.source.mesh.peering_name))?;
-        configs.peering.clone()
+        self.0.current.load().peering_for(server_name).cloned()
     }
 
     /// Returns each CA of `tls.internal_rpc`'s files, as PEM.

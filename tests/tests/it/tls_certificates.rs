@@ -362,5 +362,5 @@ async fn a_reload_can_change_whom_the_server_believes() {
     server.reload().await.expect("good files");
     is_reached(&new).await.expect("the authority has changed");
     is_reached(&old).await.expect_err("the authority has changed");
-    ping_again(&mut kept).await;
+    let _reset = promptly("the end of the connection", kept.read_to_end(&mut Vec::new())).await;
 }

@@ -135,7 +135,7 @@ impl Acceptor {
                 return self.reject(stream, NO_DESCRIPTORS);
             }
         }
-        let tls = match self.certificates.as_deref().map(Certificates::server_config) {
+        let tls = match self.certificates.as_deref().map(Certificates::for_connection) {
             Some(None) => {
                 return tracing::debug!(from = %Peer(peer), "closing an HTTPS connection: tls.https has no certificate");
             }

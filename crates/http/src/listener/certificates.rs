@@ -8,9 +8,10 @@ use proconsul_tls::{
     watch::{EVERY_MIN, Look, Watch},
 };
 use rustls::ServerConfig;
+use tokio::sync::watch;
 
 use super::ListenError;
-use crate::Settings;
+use crate::{Settings, connection::Https};
 
 /// The certificates of `tls.https`.
 ///
@@ -22,6 +23,8 @@ pub(super) struct Certificates {
     issued: Mutex<(Automatic, Vec<String>)>,
     /// `None` if the policy names no certificate.
     current: ArcSwapOption<ServerConfig>,
+    /// Tells open connections of a reload, after `current` has been replaced.
+    reloads: watch::Sender<Tls>,
 }
 
 impl Certificates {
@@ -30,22 +33,26 @@ impl Certificates {
         Ok(Self {
             current: server_config(&tls).into(),
             issued: Mutex::default(),
+            reloads: watch::Sender::new(tls.clone()),
             files: Mutex::new((tls.clone(), Watch::new(tls))),
         })
     }
 
-    /// Applies the settings to new connections. No earlier TLS session is resumed.
+    /// Applies the settings, and closes the connections that they would refuse. No earlier TLS session is resumed.
     pub(super) fn reload(&self, settings: &Settings) -> Result<(), ListenError> {
         let (tls, issued) = (read(settings)?, self.issued.lock());
         apply_issued(&tls, &issued)?;
         let mut files = self.files.lock();
         self.current.store(server_config(&tls));
+        self.reloads.send_replace(tls.clone());
         *files = (tls.clone(), Watch::new(tls));
         Ok(())
     }
 
-    pub(super) fn server_config(&self) -> Option<Arc<ServerConfig>> {
-        self.current.load_full()
+    pub(super) fn for_connection(&self) -> Option<Https> {
+        // The subscription comes first, so that no reload falls between the two.
+        let reloads = self.reloads.subscribe();
+        Some(Https { config: self.current.load_full()?, reloads })
     }
 
     /// Reloads the files whenever they change. It never returns.
@@ -64,6 +71,7 @@ impl Certificates {
         match watch.look() {
             Look::Reloaded => {
                 self.current.store(server_config(tls));
+                self.reloads.send_replace(tls.clone());
                 tracing::info!("HTTPS certificates reloaded: new handshakes use them");
             }
             Look::Failed(error) => {

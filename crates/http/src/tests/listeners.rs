@@ -177,6 +177,28 @@ async fn https_demands_a_certificate_of_its_ca_and_a_reload_replaces_the_ca() {
 }
 
 #[tokio::test]
+async fn a_reload_closes_the_connections_that_it_would_refuse() {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let (strict, mut lenient) = (authority.install(dir.path()), authority.install(dir.path()));
+    lenient.tls.verify_incoming = false;
+    let (_, http) = serve(&lenient).await;
+    let open = async |identity| {
+        let mut client = Client::new(authority.dial(&http, identity, "http/1.1").await.unwrap());
+        assert_eq!(client.read_key("a").await, "200 a by default");
+        client
+    };
+    let mut anonymous = open(None).await;
+    http.reload(&strict).unwrap();
+    assert_eq!(anonymous.response().await, "");
+
+    let mut known = open(Some(&authority.client)).await;
+    http.reload(&strict).unwrap();
+    assert_eq!(known.read_key("a").await, "200 a by default");
+    http.reload(&Authority::new().install(dir.path())).unwrap();
+    assert_eq!(known.response().await, "");
+}
+
+#[tokio::test]
 async fn a_client_without_a_certificate_can_finish_its_request_after_the_alert() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
     let (_, http) = serve(&authority.install(dir.path())).await;
@@ -195,7 +217,9 @@ async fn the_time_to_read_an_alert_is_limited_but_not_by_the_handshake_timeout()
     let dir = tempfile::tempdir().unwrap();
     let settings = Authority::new().install(dir.path());
     let tls = proconsul_tls::Tls::load(proconsul_tls::Settings { grpc: settings.tls.clone(), ..Default::default() });
-    let config = tls.unwrap().incoming(proconsul_tls::Incoming::Grpc);
+    let tls = tls.unwrap();
+    let config = tls.incoming(proconsul_tls::Incoming::Grpc).unwrap();
+    let config = Some(connection::Https { config, reloads: tokio::sync::watch::channel(tls).1 });
     let pause = settings.https_handshake_timeout + Duration::from_secs(1);
     let state = Arc::new(State::new(FakeServer::start().await.1, settings));
     let (mut client, server) = tokio::io::duplex(1024);

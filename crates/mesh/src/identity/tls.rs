@@ -1,10 +1,10 @@
 //! rustls configurations that use the current leaf and roots for each handshake, so that a renewal closes no connection.
 //!
 //! Sessions are never resumed: a resumed session would skip the check against the current roots.
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::UNIX_EPOCH};
 
 use proconsul_rpc::{BuildError, Certificates};
-use proconsul_tls::{Usage, proves_tls12, proves_tls13, provider};
+use proconsul_tls::{Usage, VerifiedPeer, proves_tls12, proves_tls13, provider};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError, ServerConfig,
     SignatureScheme,
@@ -67,10 +67,21 @@ impl Identity {
             .with_safe_default_protocol_versions()
             .map_err(|error| BuildError::Certificates(error.into()))?
             .with_client_cert_verifier(self.clone())
-            .with_cert_resolver(Arc::new(ServerLeaf { own: self, is_open: Box::new(is_open) }));
+            .with_cert_resolver(Arc::new(ServerLeaf { own: Arc::clone(&self), is_open: Box::new(is_open) }));
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        Ok(Certificates::rustls_server(config))
+        Ok(Certificates::rustls_server(config).recheck_with(move |caller| self.recheck(caller, Usage::Client)))
+    }
+
+    /// Verifies the peer of an open connection against the current roots.
+    ///
+    /// Its certificate counts as expired only if this service's own leaf was issued after its end. That renewal proves that the CA works,
+    /// so the peer can have a new certificate too. While the CA is down, nothing is renewed, and the open connections keep the mesh
+    /// working.
+    pub(crate) fn recheck(&self, peer: &VerifiedPeer, usage: Usage) -> Result<(), Error> {
+        let (leaf, intermediates) = peer.chain().split_first().ok_or(Error::NoCertificatesPresented)?;
+        let renewed = self.leaf.borrow().issued.duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.verify(leaf, intermediates, usage, UnixTime::since_unix_epoch(renewed).max(peer.verified_at())).map(drop)
     }
 
     /// Verifies that a peer's chain leads to a current root, and belongs to a service of the trust domain.

@@ -171,6 +171,8 @@ pub async fn serve_from(
     let failed = metrics::counter!(metric::RPC_ACCEPT_FAILED.name);
     // Every connection's task holds a receiver. `closed` returns when the last one is dropped.
     let (alive, receiver) = watch::channel(());
+    #[cfg(feature = "tls")]
+    let _reloads = dispatcher.follow_reloads();
     let mut stop = pin!(stop);
     let mut backoff = RetryBackoff::new(PAUSE_MIN, PAUSE_MAX);
     let mut failures = 0_u32;

@@ -103,6 +103,11 @@ impl<H: Serve> PortRules for ConsulRules<H> {
         self.settings.tls.as_ref()?.incoming(how)
     }
 
+    #[cfg(feature = "tls")]
+    fn client_policy(&self, how: Incoming) -> Incoming {
+        how
+    }
+
     fn serves(&self, route: Route) -> bool {
         self.handler.serves(route)
     }

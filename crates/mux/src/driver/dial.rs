@@ -1,6 +1,8 @@
 //! Client side of the port: dials a route on a proconsul or Consul server.
 mod dialler; // dials a route of a `Port`
 mod happy_eyeballs; // races the addresses of a name
+#[cfg(feature = "tls")]
+mod reloads; // fails a connection that reloaded TLS settings would refuse
 mod user_timeout; // limits the retransmissions of a connection in use
 
 use std::{
@@ -56,6 +58,8 @@ pub struct Dialled {
     io: Io,
     peer: SocketAddr,
     second_descriptor: Option<Arc<SecondDescriptor>>,
+    #[cfg(feature = "tls")]
+    reload_check: Option<Box<reloads::ReloadCheck>>,
 }
 
 #[derive(Debug)]
@@ -279,9 +283,9 @@ async fn connect(
     }
     #[cfg(feature = "tls")]
     if let Some(handshake) = plan.handshake {
-        return Ok(Dialled { io: handshake.perform(tcp, step).await?, peer, second_descriptor: None });
+        return Ok(Dialled::new(handshake.perform(tcp, step).await?, peer));
     }
-    Ok(Dialled { io: Io::Plain(tcp), peer, second_descriptor: None })
+    Ok(Dialled::new(Io::Plain(tcp), peer))
 }
 
 #[cfg(feature = "tls")]
@@ -345,6 +349,16 @@ async fn connect_once(source: Option<IpAddr>, address: SocketAddr) -> io::Result
 }
 
 impl Dialled {
+    fn new(io: Io, peer: SocketAddr) -> Self {
+        Self {
+            io,
+            peer,
+            second_descriptor: None,
+            #[cfg(feature = "tls")]
+            reload_check: None,
+        }
+    }
+
     /// Returns the address that answered.
     pub fn peer(&self) -> SocketAddr {
         self.peer
@@ -393,6 +407,8 @@ impl Dialled {
 
 impl AsyncRead for Dialled {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        #[cfg(feature = "tls")]
+        self.reload_check.as_mut().map_or(Ok(()), |reloads| reloads.check_and_register(cx))?;
         match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_read(cx, buf),
             #[cfg(feature = "tls")]
@@ -403,6 +419,8 @@ impl AsyncRead for Dialled {
 
 impl AsyncWrite for Dialled {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        #[cfg(feature = "tls")]
+        self.reload_check.as_mut().map_or(Ok(()), |reloads| reloads.check())?;
         match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_write(cx, buf),
             #[cfg(feature = "tls")]
@@ -415,6 +433,8 @@ impl AsyncWrite for Dialled {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        #[cfg(feature = "tls")]
+        self.reload_check.as_mut().map_or(Ok(()), |reloads| reloads.check())?;
         match &mut self.io {
             Io::Plain(io) => Pin::new(io).poll_write_vectored(cx, parts),
             #[cfg(feature = "tls")]

@@ -128,6 +128,17 @@ impl<R: PortRules> Dispatcher<R> {
     /// Finds a connection's route. Returns the reason if it ends before the handler of a route has it.
     async fn find_route(self: Arc<Self>, transport: Transport, entry: Arc<Entry>) -> Result<Accepted, Reason> {
         let entry = &entry;
+        #[cfg(feature = "tls")]
+        let reloads = self.rules.settings().tls.as_ref().map(|tls| tls.reloads());
+        let set_route = |row| {
+            self.registry.set_route(entry, row);
+            // A reload checks only the connections that have a route, and this one has begun with the earlier settings.
+            #[cfg(feature = "tls")]
+            if reloads.as_ref().is_some_and(|reloads| reloads.has_changed().unwrap_or(true)) {
+                self.recheck(entry).map_err(|why| entry.note(why)).map_err(|()| Reason::TlsReloaded)?;
+            }
+            Ok::<_, Reason>(())
+        };
         let found = tokio::select! {
             biased;
             found = self.detect(transport, entry) => found,
@@ -148,14 +159,14 @@ impl<R: PortRules> Dispatcher<R> {
                 return Err(Reason::PlaintextForbidden);
             }
             Choice::Own(index) | Choice::TypeByte(index) | Choice::Http1(index) => {
-                self.registry.set_route(entry, &OWN_ROW);
+                set_route(&OWN_ROW)?;
                 return Err(self.rules.serve_own(index, io, Arc::clone(entry)).await);
             }
             // The certificate was removed before the handshake.
             Choice::ClientHello => return Err(Reason::NoCertificate),
             Choice::Refuse(reason) => return Err(Box::pin(refuse(io, reason)).await),
         };
-        self.registry.set_route(entry, row);
+        set_route(row)?;
         if let Err(reason) = self.authorize(row, &io, entry) {
             return Err(Box::pin(refuse(io, reason)).await);
         }

@@ -12,6 +12,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
+#[cfg(feature = "tls")]
+use proconsul_tls::{Incoming, VerifiedPeer};
 use tokio::task::AbortHandle;
 
 use super::{PeerCertificate, own::OWN_ROW};
@@ -34,12 +36,13 @@ pub struct Entry {
     peer: SocketAddr,
     since: Instant,
     row: AtomicU8,
-    tls: OnceLock<Box<TlsFacts>>,
+    tls: OnceLock<Box<Handshaken>>,
     read: AtomicU64,
     written: AtomicU64,
     task: OnceLock<AbortHandle>,
     killed: AtomicBool,
     is_displaced: AtomicBool,
+    is_distrusted: AtomicBool,
     note: Mutex<Option<Box<str>>>,
 }
 
@@ -58,6 +61,17 @@ pub struct TlsFacts {
     pub certificate: Option<PeerCertificate>,
 }
 
+/// A finished handshake, with all that is needed to verify its client again.
+#[derive(Debug)]
+pub(super) struct Handshaken {
+    pub(super) facts: TlsFacts,
+    /// The kind of handshake whose policy has applied.
+    #[cfg(feature = "tls")]
+    pub(super) policy: Incoming,
+    #[cfg(feature = "tls")]
+    pub(super) client: VerifiedPeer,
+}
+
 impl Entry {
     pub(super) fn new(id: u64, peer: SocketAddr, since: Instant) -> Self {
         Self {
@@ -71,6 +85,7 @@ impl Entry {
             task: OnceLock::new(),
             killed: AtomicBool::new(false),
             is_displaced: AtomicBool::new(false),
+            is_distrusted: AtomicBool::new(false),
             note: Mutex::new(None),
         }
     }
@@ -92,7 +107,7 @@ impl Entry {
 
     /// Returns the row of the connection's route; `None` until it is known.
     pub fn row(&self) -> Option<&'static Row> {
-        rows().chain([&OWN_ROW]).nth(usize::from(self.row.load(Relaxed)))
+        rows().chain([&OWN_ROW]).nth(usize::from(self.row.load(SeqCst)))
     }
 
     /// Returns the label of the connection's route, or [`DETECTING`].
@@ -102,7 +117,26 @@ impl Entry {
 
     /// Returns the result of the connection's TLS handshake, if it had one.
     pub fn tls(&self) -> Option<&TlsFacts> {
-        self.tls.get().map(|facts| &**facts)
+        self.tls.get().map(|handshaken| &handshaken.facts)
+    }
+
+    /// Returns the client of the connection's TLS handshake, and the kind of handshake whose policy has accepted it.
+    #[cfg(feature = "tls")]
+    #[doc(hidden)]
+    pub fn verified_client(&self) -> Option<(Incoming, &VerifiedPeer)> {
+        self.tls.get().map(|handshaken| (handshaken.policy, &handshaken.client))
+    }
+
+    /// Records that a new handshake would refuse the client.
+    #[doc(hidden)]
+    pub fn distrust(&self) {
+        self.is_distrusted.store(true, SeqCst);
+    }
+
+    /// Returns true after [`distrust`](Self::distrust).
+    #[doc(hidden)]
+    pub fn is_distrusted(&self) -> bool {
+        self.is_distrusted.load(SeqCst)
     }
 
     /// Returns the bytes that the handler read, without TLS overhead.
@@ -131,14 +165,14 @@ impl Entry {
     pub(super) fn set_row(&self, row: &'static Row) -> usize {
         let index = rows().position(|one| one == row).unwrap_or(ROW_COUNT);
         // The table has fewer rows than a byte has values; a test checks that.
-        self.row.store(u8::try_from(index).unwrap_or(NO_ROW), Relaxed);
+        self.row.store(u8::try_from(index).unwrap_or(NO_ROW), SeqCst);
         index
     }
 
     #[cfg(feature = "tls")]
-    pub(super) fn set_tls(&self, facts: TlsFacts) {
+    pub(super) fn set_tls(&self, handshaken: Handshaken) {
         // A connection has one handshake.
-        let _again = self.tls.set(Box::new(facts));
+        let _again = self.tls.set(Box::new(handshaken));
     }
 
     /// Adds to the bytes read. Only the connection's own task calls this, so load and store need not be one operation.

@@ -1,4 +1,6 @@
 //! A port with the user's routes, on the accept loop and the handshakes of Consul's server port.
+#[cfg(feature = "tls")]
+mod certificates; // the TLS configuration: fixed, or one that follows reloads
 mod connection; // a connection of a route
 mod flusher; // makes a TLS session behave like a socket
 mod hand_over; // passes each connection to its route's queue
@@ -13,9 +15,9 @@ use tokio::{
     sync::{mpsc, watch},
     time::timeout,
 };
-#[cfg(feature = "tls")]
-use {std::sync::Arc, tokio_rustls::rustls::ServerConfig};
 
+#[cfg(feature = "tls")]
+pub use self::certificates::PortTls;
 pub use self::{
     connection::Connection,
     incoming::Incoming,
@@ -80,13 +82,14 @@ impl Port {
         Self { source: listener.into(), handler, queues: Vec::new(), grace_period: GRACE_PERIOD, stop }
     }
 
-    /// Requires TLS of every connection. `config` decides whether clients need certificates.
+    /// Requires TLS of every connection. `config` decides whether clients need certificates. It is a `ServerConfig` of
+    /// rustls, whose early data is turned off, or a `Tls` whose [reloads the port follows](PortTls).
     ///
     /// The port appends the ALPN names of its routes to the list in `config`, from which it first removes HTTP's names.
     /// If a handshake agrees on no route's name, the first bytes inside TLS choose the route.
     #[cfg(feature = "tls")]
-    pub fn tls(mut self, config: impl Into<Arc<ServerConfig>>) -> Self {
-        self.handler.tls = Some(config.into());
+    pub fn tls(mut self, config: impl Into<PortTls>) -> Self {
+        self.handler.settings.tls = self.handler.tls.insert(config.into()).reloadable();
         self.handler.table.has_tls = true;
         self.handler.requires_tls = true;
         self
@@ -95,7 +98,7 @@ impl Port {
     /// As [`tls`](Self::tls), but also serves connections in clear. Their clients are not authenticated, even if `config`
     /// requires certificates.
     #[cfg(feature = "tls")]
-    pub fn optional_tls(mut self, config: impl Into<Arc<ServerConfig>>) -> Self {
+    pub fn optional_tls(mut self, config: impl Into<PortTls>) -> Self {
         self.handler.table.has_tls_conflict |= self.handler.requires_tls;
         let mut port = self.tls(config);
         port.handler.requires_tls = false;
@@ -157,10 +160,7 @@ impl Port {
         let (stopping, table) = (self.stopping(), &self.handler.table);
         // A program that spawns this future would not see the error.
         table.check().inspect_err(|error| tracing::error!(%error, "a port cannot start"))?;
-        let handler = self.handler;
-        #[cfg(feature = "tls")]
-        let handler = handler.offering_alpn_names();
-        let mut serving = pin!(serve_from(self.source.0, handler, Registry::without_advice(), stopping));
+        let mut serving = pin!(serve_from(self.source.0, self.handler, Registry::without_advice(), stopping));
         tokio::select! {
             () = &mut serving => return Ok(()),
             _ = stop => {}

@@ -236,6 +236,7 @@ impl Drop for Registration {
         let reason = match self.reason {
             None | Some(Reason::Stopped) if self.entry.is_displaced() => Reason::Idle,
             Some(reason) => reason,
+            None if self.entry.is_killed() && self.entry.is_distrusted() => Reason::TlsReloaded,
             None if self.entry.is_killed() => Reason::Killed,
             None if std::thread::panicking() => Reason::Internal,
             // The runtime shuts down.

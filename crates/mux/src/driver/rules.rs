@@ -43,6 +43,13 @@ pub trait PortRules: Send + Sync + 'static {
         None
     }
 
+    /// Returns the kind of handshake whose policy for clients applies to `how`. Only Consul's server port has a stricter policy for
+    /// ALPN than for the type byte.
+    #[cfg(feature = "tls")]
+    fn client_policy(&self, how: Incoming) -> Incoming {
+        if how == Incoming::Alpn { Incoming::TypeByte } else { how }
+    }
+
     /// As [`Serve::serves`](super::Serve::serves). The default is for a listener without Consul's table.
     fn serves(&self, _: Route) -> bool {
         false

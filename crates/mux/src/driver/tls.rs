@@ -6,11 +6,11 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker, ready},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
-use proconsul_tls::{PeerCertificate, Tls, check_resumed, in_words, io_in_words, tls_error};
+use proconsul_tls::{PeerCertificate, Tls, VerifiedPeer, decline_expired_sessions, io_in_words, tls_error};
 use tokio::{
     io::{AsyncRead, ReadBuf},
     time::{Instant as Deadline, timeout_at},
@@ -37,6 +37,9 @@ use crate::{
 /// Size of a read while the ClientHello is incomplete.
 const HELLO_READ_BYTES: usize = 4096;
 
+/// Smallest records for which the buffer of a write has room, with the overhead of each.
+const FRAGMENT_BYTES_MIN: usize = 64;
+
 const TIMED_OUT: Failed = Failed { reason: Reason::TlsTimeout, detail: None };
 
 /// A connection on which a handshake is expected.
@@ -53,6 +56,7 @@ pub(super) struct Handshake<'q> {
 pub(super) struct Established {
     pub(super) io: TlsIo,
     pub(super) facts: TlsFacts,
+    pub(super) client: VerifiedPeer,
     /// The handshake's deadline, extended by the time in the queue, for which the client is not to blame.
     pub(super) deadline: Deadline,
 }
@@ -183,10 +187,6 @@ impl<'q> Handshake<'q> {
             return Err(refuse(socket, &alert, &error).await);
         }
         let session = io.state();
-        if let Err(error) = check_resumed(session, SystemTime::now()) {
-            let detail = Some(format!("resumed session: {}", in_words(&error)));
-            return Err(Failed { reason: reason_of(&error), detail });
-        }
         let facts = TlsFacts {
             version: version(session),
             alpn: alpn(session),
@@ -194,8 +194,16 @@ impl<'q> Handshake<'q> {
             resumed: session.handshake_kind() == Some(HandshakeKind::Resumed),
             certificate: session.peer_certificates().and_then(PeerCertificate::of),
         };
-        Ok(Established { io, facts, deadline })
+        Ok(Established { client: VerifiedPeer::of(session), io, facts, deadline })
     }
+}
+
+/// Returns a user's configuration without what a port cannot serve: early data, tiny records, and sessions with an expired certificate.
+pub fn servable(mut config: ServerConfig) -> ServerConfig {
+    config.max_early_data_size = 0;
+    config.max_fragment_size = config.max_fragment_size.map(|bytes| bytes.max(FRAGMENT_BYTES_MIN));
+    decline_expired_sessions(&mut config);
+    config
 }
 
 fn server_name(hello: &Accepted) -> Option<Box<str>> {

@@ -9,12 +9,12 @@ use std::{
     future::poll_fn,
     io::{self, IoSlice},
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, Weak},
     task::{Context, Poll, ready},
 };
 
 use bytes::{Buf, Bytes, BytesMut};
-use proconsul_tls::Dial;
+use proconsul_tls::{Dial, VerifiedPeer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::rustls::{
     CommonState, ServerConfig, client::UnbufferedClientConnection, server::UnbufferedServerConnection,
@@ -45,12 +45,15 @@ fn with_records<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
 pub(super) struct TlsStream<IO, S = UnbufferedServerConnection> {
     io: IO,
     session: Session<S>,
+    /// The server of a client's finished handshake. It is dropped with the connection.
+    pub(super) server: Option<Arc<VerifiedPeer>>,
 }
 
 impl<IO> TlsStream<IO> {
     /// Creates a connection whose handshake has not begun.
     pub(super) fn new(config: Arc<ServerConfig>, io: IO) -> io::Result<Self> {
-        Ok(Self { io, session: Session::new(UnbufferedServerConnection::new(config).map_err(io::Error::other)?) })
+        let session = Session::new(UnbufferedServerConnection::new(config).map_err(io::Error::other)?);
+        Ok(Self { io, session, server: None })
     }
 }
 
@@ -60,7 +63,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> ClientTlsStream<IO> {
     /// Makes a client's handshake. Unlike tokio-rustls, which reads 4 KiB at a time, the stream takes one system call for a large message.
     pub(super) async fn connect(dial: Dial, io: IO) -> io::Result<Box<Self>> {
         let session = Session::new(UnbufferedClientConnection::new(dial.config, dial.name).map_err(io::Error::other)?);
-        let mut stream = Box::new(Self { io, session });
+        let mut stream = Box::new(Self { io, session, server: None });
         // Queues the ClientHello.
         stream.receive_first(&mut [])?;
         poll_fn(|cx| {
@@ -68,17 +71,21 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> ClientTlsStream<IO> {
             stream.poll_handshake(cx).map(|result| result.inspect_err(|_| drop(stream.poll_send(cx))))
         })
         .await?;
+        stream.server = Some(Arc::new(VerifiedPeer::of(stream.state())));
         Ok(stream)
     }
 }
 
-/// Starts TLS as a client. Written bytes need no flush while the caller goes on reading.
+/// Starts TLS as a client. Written bytes need no flush while the caller goes on reading. The record of the server lasts as long
+/// as the connection.
 #[doc(hidden)]
 pub async fn connect_tls<IO: AsyncRead + AsyncWrite + Unpin>(
     dial: Dial,
     io: IO,
-) -> io::Result<impl AsyncRead + AsyncWrite + Unpin> {
-    ClientTlsStream::connect(dial, io).await
+) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin, Weak<VerifiedPeer>)> {
+    let stream = ClientTlsStream::connect(dial, io).await?;
+    let server = stream.server.as_ref().map(Arc::downgrade).unwrap_or_default();
+    Ok((stream, server))
 }
 
 impl<IO, S: Side> TlsStream<IO, S> {

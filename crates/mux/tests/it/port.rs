@@ -1,5 +1,6 @@
 //! A port with the user's routes, and its dialler.
 mod certs;
+mod resumption;
 
 use std::{
     future::pending,

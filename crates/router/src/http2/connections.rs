@@ -192,6 +192,11 @@ impl Connections {
         }
     }
 
+    /// Gives the open connections no further call.
+    pub(crate) fn retire(&self) {
+        self.state.lock().open.clear();
+    }
+
     pub(crate) fn is_connected(&self) -> bool {
         !self.state.lock().open.is_empty()
     }

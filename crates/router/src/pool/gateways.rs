@@ -72,7 +72,7 @@ pub async fn dial_through_from(
     };
     let dialled = dial_from(source, &gateway, route, &via, DIAL_TIMEOUT).await;
     gateways.dialled(datacenter, dialled.is_ok());
-    dialled
+    Ok(dialled?.following_reloads(tls, &via))
 }
 
 pub(super) fn failed(server: &str, cause: Cause) -> DialError {

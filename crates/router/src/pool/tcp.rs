@@ -27,7 +27,7 @@ use crate::{DIAL_TIMEOUT, Io, Peer};
 /// Connects to the server ports of a cluster, as its servers and client agents do.
 ///
 /// With TLS settings that verify outgoing connections, every connection is in TLS, after type byte 3. With gateways, servers of
-/// other datacenters are dialled through these, in TLS by an ALPN name.
+/// other datacenters are dialled through these, in TLS by an ALPN name. A connection fails once a reload of the settings would refuse it.
 pub struct TcpConnect {
     datacenter: Arc<str>,
     tls: Option<Tls>,
@@ -141,7 +141,11 @@ impl TcpConnect {
             }
             None => {
                 let via = self.via(to, route).map_err(|cause| failed(&server, cause))?;
-                dial_from(self.source, &server, route, &via, DIAL_TIMEOUT).await?
+                let dialled = dial_from(self.source, &server, route, &via, DIAL_TIMEOUT).await?;
+                match &self.tls {
+                    Some(tls) => dialled.following_reloads(tls, &via),
+                    None => dialled,
+                }
             }
         };
         Ok(InWords(self.limit_delivery(dialled, to, route)))

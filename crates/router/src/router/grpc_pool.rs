@@ -27,6 +27,12 @@ impl GrpcPool {
         self.0.lock().remove(server);
     }
 
+    /// Unlike [`remove`](Self::remove), this keeps the means to probe the server.
+    pub(crate) fn retire(&self, server: &Peer) {
+        let connections = self.0.lock().get(server).cloned();
+        connections.into_iter().for_each(|connections| connections.retire());
+    }
+
     /// Closes idle connections, and forgets the servers that have left or changed their address.
     pub(crate) fn reap(&self, idle_max: Duration, is_listed: impl Fn(&Peer) -> bool) {
         self.0.lock().retain(|server, connections| {

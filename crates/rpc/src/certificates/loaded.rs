@@ -1,11 +1,18 @@
 //! The rustls configurations of a running server or client.
 use std::{io, net::SocketAddr, panic::AssertUnwindSafe, sync::Arc};
 
-use proconsul_mux::H2;
-use proconsul_tls::{Dial, Incoming, Outgoing, Policy, Settings, Tls};
-use tokio_rustls::rustls::{ServerConfig, pki_types::ServerName};
+use proconsul_mux::{
+    H2,
+    driver::{Entry, servable},
+};
+use proconsul_tls::{Dial, Fault, Incoming, Outgoing, Policy, Settings, Tls, VerifiedPeer};
+use tokio_rustls::rustls::{
+    Error, ServerConfig,
+    client::Resumption,
+    pki_types::{ServerName, UnixTime},
+};
 
-use super::{Certificates, ConfigPerServer, RequiredName, Source};
+use super::{Certificates, ConfigPerServer, Recheck, RequiredName, Source};
 use crate::{BoxError, BuildError};
 
 const DEFAULT_DATACENTER: &str = "dc1";
@@ -13,12 +20,25 @@ const DEFAULT_SERVER_NAME: &str = "server.dc1.consul";
 
 enum Configs<C> {
     Reloadable(Tls),
-    Fixed(Box<C>),
+    Fixed(Box<C>, Option<Recheck>),
 }
 
 impl<C> Configs<C> {
     fn reloadable(&self) -> Option<Tls> {
         if let Self::Reloadable(tls) = self { Some(tls.clone()) } else { None }
+    }
+
+    /// Checks the peer of an open connection. `verify` does so for reloadable certificates.
+    fn recheck(
+        &self,
+        peer: &VerifiedPeer,
+        verify: impl FnOnce(&Tls, UnixTime) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        match self {
+            Self::Reloadable(tls) => verify(tls, UnixTime::now()),
+            Self::Fixed(_, Some(check)) => (check.0.0)(peer),
+            Self::Fixed(_, None) => peer.check_expiry(UnixTime::now()),
+        }
     }
 }
 
@@ -38,7 +58,7 @@ impl Certificates {
     /// Loads the certificates of a port that offers the ALPN names `alpn`.
     pub(crate) fn for_server(self, alpn: Vec<&'static str>) -> Result<ServerTls, BuildError> {
         let configs = match &self.source {
-            Source::RustlsServer(config) => self.fixed(&config.0)?,
+            Source::RustlsServer(config) => self.fixed(&servable(config.0.clone()))?,
             Source::NoCas if self.has_optional_clients => {
                 return Err(unusable(
                     "client certificates cannot be verified without a CA: use `from_files` or `from_pem`",
@@ -105,7 +125,12 @@ impl Certificates {
                 "the CA's text has no certificate: pass PEM, or name a file with `ca_file` or `from_files`",
             ));
         }
-        let tls = Tls::load_with(settings, self.in_memory.clone()).map_err(|error| unusable(error.fault))?;
+        let tls = Tls::load_with(settings, self.in_memory.clone()).map_err(|error| match error.fault {
+            Fault::ContentAsPath => unusable(
+                "a file's name is expected, but its content was given: pass PEM to `from_pem`, `server_pem`, `ca_pem` or `identity_pem`",
+            ),
+            fault => unusable(fault),
+        })?;
         if self.has_optional_clients {
             tls.admit_anonymous_clients().map_err(|error| unusable(error.fault))?;
         }
@@ -116,7 +141,7 @@ impl Certificates {
         if self.has_identity() || self.has_optional_clients || self.has_anonymous_external_clients {
             return Err(unusable("a rustls configuration has its own identity and verifier: set them there"));
         }
-        Ok(Configs::Fixed(Box::new(config.clone())))
+        Ok(Configs::Fixed(Box::new(config.clone()), self.recheck.clone()))
     }
 }
 
@@ -130,15 +155,20 @@ impl ServerTls {
         let mut config = match (&self.configs, how) {
             (Configs::Reloadable(tls), Incoming::Alpn) => Arc::unwrap_or_clone(tls.incoming(Incoming::TypeByte)?),
             (Configs::Reloadable(tls), _) => return tls.incoming(how),
-            (Configs::Fixed(config), _) => ServerConfig::clone(config),
+            (Configs::Fixed(config, _), _) => ServerConfig::clone(config),
         };
-        config.max_early_data_size = 0;
         config.alpn_protocols = encode_alpn(match how {
             Incoming::Alpn => &self.alpn,
             Incoming::Grpc => &[H2],
             Incoming::TypeByte | Incoming::Insecure => &[],
         });
         Some(Arc::new(config))
+    }
+
+    /// Checks that a new handshake would accept the client of an open connection.
+    pub(crate) fn recheck(&self, connection: &Entry) -> Result<(), Error> {
+        let Some((policy, client)) = connection.verified_client() else { return Ok(()) };
+        self.configs.recheck(client, |tls, now| tls.recheck_client(policy, None, client, now))
     }
 }
 
@@ -159,10 +189,17 @@ impl ClientTls {
                 let dial = tls.outgoing(Outgoing::TypeByte { dc: DEFAULT_DATACENTER }).map_err(io::Error::other)?;
                 Arc::unwrap_or_clone(dial.ok_or_else(|| io::Error::other("there is no CA"))?.config)
             }
-            Configs::Fixed(configs) => (configs.0.0)(address, host),
+            Configs::Fixed(configs, _) => (configs.0.0)(address, host),
         };
+        // A resumed session would have the certificate of its first handshake, long after the server has renewed it.
+        config.resumption = Resumption::disabled();
         config.alpn_protocols = encode_alpn(alpn);
         Ok(Dial { config: Arc::new(config), name })
+    }
+
+    /// Checks that a new handshake would accept the server of an open connection, which was dialled as `name`.
+    pub(crate) fn recheck(&self, name: &ServerName<'_>, server: &VerifiedPeer) -> Result<(), Error> {
+        self.configs.recheck(server, |tls, now| tls.recheck_server(name, false, server, now))
     }
 }
 

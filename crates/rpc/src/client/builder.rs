@@ -502,9 +502,9 @@ impl ClientBuilder {
         let health = super::channel::HealthClient::default();
         #[cfg(feature = "grpc")]
         let http2 = self.grpc.into_http2(self.dialler.has_tls(), self.options.pool.connect_timeout, &health);
-        #[cfg(feature = "tls")]
-        let tls = self.dialler.tls.as_ref().and_then(crate::certificates::ClientTls::reloadable);
         let dialler = Arc::new(self.dialler);
+        #[cfg(feature = "tls")]
+        let with_certificates = Arc::clone(&dialler);
         let looks_up = |server: &str| connects_by_address || dialler.looks_up(server);
         let connector = Connector {
             open: self.open,
@@ -543,7 +543,7 @@ impl ClientBuilder {
         let maintenance = tokio::spawn(async move {
             let _bound = bound;
             #[cfg(feature = "tls")]
-            let files = crate::certificates::follow_files(tls);
+            let files = with_certificates.follow_certificates(&router);
             #[cfg(not(feature = "tls"))]
             let files = std::future::ready(());
             // Discovery is boxed, so that a client with fixed addresses gets its memory back.

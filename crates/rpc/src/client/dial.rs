@@ -4,6 +4,8 @@
 mod consul_port; // gRPC in clear on the server port of HashiCorp's Consul
 #[cfg(feature = "http-proxy")]
 pub(super) mod proxy; // tunnels through an HTTP proxy
+#[cfg(feature = "tls")]
+mod verified; // open TLS connections, whose servers are verified again
 
 use std::{
     io,
@@ -51,6 +53,8 @@ pub(super) struct Dialler {
     pub(super) proxy: Option<proxy::Proxy>,
     #[cfg(feature = "tls")]
     pub(super) tls: Option<crate::certificates::ClientTls>,
+    #[cfg(feature = "tls")]
+    verified: verified::VerifiedServers,
     pub(super) source: Option<IpAddr>,
     pub(super) timeout: Duration,
     pub(super) timeout_of: Option<TimeoutOf>,
@@ -67,6 +71,8 @@ impl Default for Dialler {
             proxy: None,
             #[cfg(feature = "tls")]
             tls: None,
+            #[cfg(feature = "tls")]
+            verified: Default::default(),
             source: None,
             timeout: SERVICE_DIAL_TIMEOUT,
             timeout_of: None,
@@ -131,7 +137,10 @@ impl Dialler {
             let alpn: Vec<_> = [H2].into_iter().chain(consuls_name).filter(|_| is_grpc).collect();
             let dial = tls.dial(target.host(), to.address, target.scheme == Scheme::Https, &alpn)?;
             io.write_all((!is_grpc).then_some(TLS_BYTE).as_slice()).await?;
-            io = Box::new(InWords(connect_tls(dial, io).await?));
+            let name = dial.name.clone();
+            let (encrypted, handshake) = connect_tls(dial, io).await?;
+            self.verified.add(to, name, handshake);
+            io = Box::new(InWords(encrypted));
         }
         if !is_grpc {
             *step = Step::Preamble;
@@ -183,10 +192,11 @@ impl Dialler {
         };
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
-            let via = Via::TypeByte(tls.dial(target.host(), to.address, target.scheme == Scheme::Https, &[])?);
-            return Ok(Box::new(InWords(
-                dial_from(self.source, &address, route, &via, self.timeout).await.map_err(failed)?,
-            )));
+            let dial = tls.dial(target.host(), to.address, target.scheme == Scheme::Https, &[])?;
+            let (name, via) = (dial.name.clone(), Via::TypeByte(dial));
+            let dialled = dial_from(self.source, &address, route, &via, self.timeout).await.map_err(failed)?;
+            self.verified.add(to, name, dialled.verified_server());
+            return Ok(Box::new(InWords(dialled)));
         }
         Ok(Box::new(dial_from(self.source, &address, route, &Via::Plain, self.timeout).await.map_err(failed)?))
     }

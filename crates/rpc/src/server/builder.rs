@@ -369,9 +369,11 @@ impl ServerBuilder {
             server.accept(listener, Settings { only, ..settings.clone() });
         }
         #[cfg(feature = "tls")]
-        {
-            let following =
-                Box::pin(crate::certificates::follow_files(server.port.tls.as_ref().and_then(ServerTls::reloadable)));
+        if let Some(tls) = &server.port.tls {
+            let (tls, port, registry) = (tls.reloadable(), Arc::clone(&server.port), Arc::clone(&server.registry));
+            let following = Box::pin(async move {
+                crate::certificates::follow(tls, || port.drain_refused_clients(&registry)).await;
+            });
             let stopping = Box::pin(server.port.asked_to_stop(Stop::Drain));
             server.port.spawn(futures_util::future::select(following, stopping).map(drop));
         }

@@ -64,6 +64,12 @@ impl Caller {
         self.0.as_ref()?.guard.as_ref()
     }
 
+    /// Fails once the connection has been drained for its certificate.
+    pub(super) fn check_trusted(&self) -> Result<(), &'static str> {
+        let text = "the certificate of this connection is no longer accepted: connect again with a valid one";
+        if self.entry().is_some_and(Entry::is_distrusted) { Err(text) } else { Ok(()) }
+    }
+
     pub(crate) fn address(&self) -> SocketAddr {
         let known = self.entry().map(Entry::peer).or_else(|| self.origin()?.address);
         known.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 0)))

@@ -246,6 +246,7 @@ impl Dispatch {
         let Some(method) = self.methods.handlers.get(usize::from(call.info.method_index)) else {
             return Ok(Dispatched::Inline(ready(self.methods.ping()).boxed()));
         };
+        self.caller.check_trusted().map_err(error_texts::refused)?;
         let Form { arguments, streams } = call.form();
         if streams != method.signature.streams() {
             return Err(other_streams(method, streams));

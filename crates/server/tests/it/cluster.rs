@@ -16,3 +16,4 @@ mod reads; // default, consistent and stale reads
 mod replication; // writes, snapshots, leader tasks, TLS
 mod rights; // tokens on followers and between datacenters
 mod support; // clusters and calls
+mod tls_rollout; // mTLS turned on by reloads

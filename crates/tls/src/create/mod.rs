@@ -8,6 +8,7 @@ mod make; // checks requests, and has their certificates signed
 use std::{fmt, net::IpAddr, time::SystemTime};
 
 pub use make::{ca, cert};
+use proconsul_types::key_text::hide_keys;
 
 /// A certificate and its key.
 #[derive(Clone, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub struct Pair {
 
 impl fmt::Debug for Pair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pair").field("cert_pem", &self.cert_pem).field("key_pem", &"<hidden>").finish()
+        f.debug_struct("Pair").field("cert_pem", &hide_keys(&self.cert_pem)).field("key_pem", &"<hidden>").finish()
     }
 }
 

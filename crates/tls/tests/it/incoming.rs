@@ -203,23 +203,50 @@ impl rustls::time_provider::TimeProvider for Clock {
 
 #[test]
 fn a_session_does_not_outlive_the_certificate_that_it_began_with() {
-    use rustls::{ClientConnection, ServerConfig, ServerConnection};
-    let lab = Lab::new();
+    let lab = Lab { ca: create::ca(&CaRequest { now: at(-9), ..CaRequest::default() }).expect("a CA"), ..Lab::new() };
+    lab.write("ca.pem", &lab.ca.cert_pem);
     let tls = lab.load(|policy| policy.verify_incoming = true);
-    let pair = lab.cert(&CertRequest { days: 10, ..CertRequest::default() });
-    let mut config = ServerConfig::clone(&*tls.incoming(Incoming::TypeByte).expect("one"));
-    config.time_provider = Arc::new(Clock(at(1)));
+    // A full handshake takes place five days ago, and a session is checked today.
+    let mut config = rustls::ServerConfig::clone(&*tls.incoming(Incoming::TypeByte).expect("one"));
+    config.time_provider = Arc::new(Clock(at(-5)));
     let config = Arc::new(config);
-    let client = Client::new(&lab.ca).showing(&pair).config();
-    for kind in [HandshakeKind::Full, HandshakeKind::Resumed] {
-        let dials =
-            ClientConnection::new(client.clone(), "server.dc1.consul".try_into().expect("a name")).expect("a client");
-        let (_, server) = support::shake(dials, ServerConnection::new(config.clone()).expect("a server"));
-        assert_eq!(server.handshake_kind(), Some(kind));
-        proconsul_tls::check_resumed(&server, at(9)).expect("good still");
-        let over = proconsul_tls::check_resumed(&server, at(11));
-        assert_eq!(over.is_err(), kind == HandshakeKind::Resumed, "a full handshake has been looked at: {over:?}");
+    let spare = create::ca(&CaRequest { now: at(-9), days: 1, ..CaRequest::default() }).expect("a CA");
+    for (days, second) in [(3, HandshakeKind::Full), (30, HandshakeKind::Resumed)] {
+        let mut pair = lab.cert(&CertRequest { now: at(-6), days, ..CertRequest::default() });
+        pair.cert_pem += &spare.cert_pem;
+        for client in [Client::new(&lab.ca).showing(&pair), Client::new(&lab.ca).showing(&pair).tls12()] {
+            let client = client.asking(&["h2"]).config();
+            for kind in [HandshakeKind::Full, second] {
+                assert_eq!(
+                    handshake(config.clone(), client.clone(), "server.dc1.consul").both().1.kind,
+                    kind,
+                    "{days} days"
+                );
+            }
+        }
     }
+}
+
+#[test]
+fn an_expiry_alone_fails_no_check_despite_expiry_and_another_ca_does() {
+    use rustls::{ClientConnection, ServerConnection};
+    let lab = Lab { ca: create::ca(&CaRequest { now: at(-9), ..CaRequest::default() }).expect("a CA"), ..Lab::new() };
+    lab.write("ca.pem", &lab.ca.cert_pem);
+    let tls = lab.load(|policy| policy.verify_incoming = true);
+    let mut config = rustls::ServerConfig::clone(&*tls.incoming(Incoming::TypeByte).expect("one"));
+    config.time_provider = Arc::new(Clock(at(-5)));
+    let expired = lab.cert(&CertRequest { now: at(-6), days: 3, ..CertRequest::default() });
+    let name = "server.dc1.consul".try_into().expect("a name");
+    let dials = ClientConnection::new(Client::new(&lab.ca).showing(&expired).config(), name).expect("a client");
+    let (_, accepts) = support::shake(dials, ServerConnection::new(config.into()).expect("a server"));
+    let client = proconsul_tls::VerifiedPeer::of(&accepts);
+    let recheck = |time| tls.recheck_client(Incoming::TypeByte, None, &client, time);
+    recheck(rustls_pki_types::UnixTime::now()).expect_err("it has expired");
+    client.despite_expiry(recheck).expect("nothing else is wrong");
+    client.check_expiry(rustls_pki_types::UnixTime::now()).expect("the verifier has accepted it when it had expired");
+    lab.write("ca.pem", &Lab::new().ca.cert_pem);
+    tls.reload().expect("a CA");
+    client.despite_expiry(recheck).expect_err("its CA is gone");
 }
 
 #[test]

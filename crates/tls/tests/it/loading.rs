@@ -251,3 +251,26 @@ fn certificates_that_peers_will_refuse_are_concerns() {
         "not valid for server.dc1.consul but for \"client.dc1.consul, localhost",
     );
 }
+
+#[test]
+fn a_key_in_place_of_a_path_is_refused_and_never_printed() {
+    let lab = Lab::new();
+    let (key, missing) = (lab.server().key_pem, lab.path("missing.pem"));
+    let (path, secret) = (std::path::PathBuf::from(&key), key.lines().nth(1).expect("a body"));
+    let given = || Some(path.clone());
+    for policy in [
+        Policy { ca_file: given(), ..Policy::default() },
+        Policy { ca_path: given(), ..Policy::default() },
+        Policy { cert_file: given(), ..lab.policy("missing") },
+        Policy { key_file: given(), ..lab.policy("missing") },
+    ] {
+        let printed = format!("{policy:?} {0} {0:?}", fault(policy.clone()));
+        assert!(printed.contains("its content was given") && !printed.contains(secret), "{printed}");
+    }
+    let errors = (
+        proconsul_tls::read_certificates(&path).expect_err("no file"),
+        proconsul_tls::read_pair(&path, &missing).expect_err("no file"),
+        proconsul_tls::read_pair(&lab.path("ca.pem"), &path).expect_err("no file"),
+    );
+    assert!(!format!("{errors:?}").contains(secret));
+}

@@ -11,6 +11,7 @@ use crate::{
     driver::{
         Choice, Entry, PortRules, Stream, Transport,
         detect::{Failed, read_choice},
+        entry::Handshaken,
         tls::{Established, Handshake},
     },
 };
@@ -37,6 +38,7 @@ impl<R: PortRules> Dispatcher<R> {
         deadline: Deadline,
         entry: &Arc<Entry>,
     ) -> Result<(Choice, Stream), Failed> {
+        let policy = self.rules.client_policy(how);
         let Some(config) = self.rules.tls_config(how) else {
             return Ok((choice, Stream::plain(ahead, transport, Arc::clone(entry))));
         };
@@ -46,11 +48,11 @@ impl<R: PortRules> Dispatcher<R> {
         // Servers never wait behind clients, so that a flood of handshakes cannot delay Raft.
         let is_server = self.registry.reserve.as_ref().is_some_and(|reserve| reserve.is_server(entry.peer().ip()));
         let handshake = Handshake::new(transport, ahead, deadline, (!is_server).then_some(&self.handshakes));
-        let Established { mut io, facts, deadline } = match how {
+        let Established { mut io, facts, client, deadline } = match how {
             Incoming::Grpc => handshake.accept_any_name(config, self.rules.settings().tls.as_ref()).await?,
             _ => handshake.accept(config).await?,
         };
-        entry.set_tls(facts);
+        entry.set_tls(Handshaken { facts, policy, client });
         let chosen = match how {
             Incoming::Grpc | Incoming::Insecure => Some(choice),
             Incoming::Alpn => self.rules.by_alpn(io.state().alpn_protocol().and_then(|name| str::from_utf8(name).ok())),

@@ -7,7 +7,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_rustls::rustls::ServerConfig;
 
 #[cfg(feature = "tls")]
-use super::table::HTTP_NAMES;
+use super::PortTls;
 use super::{Connection, Match, RouteTable, reached};
 use crate::{
     Posture, Reason,
@@ -21,23 +21,10 @@ pub(super) struct HandOver {
     /// By route. They are weak, so that a route's stream ends when the port stops.
     pub(super) queues: Vec<mpsc::WeakSender<Connection>>,
     #[cfg(feature = "tls")]
-    pub(super) tls: Option<Arc<ServerConfig>>,
+    pub(super) tls: Option<PortTls>,
     pub(super) requires_tls: bool,
     pub(super) admission: Admission,
     pub(super) stop: watch::Receiver<Stop>,
-}
-
-#[cfg(feature = "tls")]
-impl HandOver {
-    pub(super) fn offering_alpn_names(mut self) -> Self {
-        if let Some(config) = &mut self.tls {
-            let names = &mut Arc::make_mut(config).alpn_protocols;
-            // The routes decide which versions of HTTP are offered, and in which order.
-            names.retain(|name| !HTTP_NAMES.iter().any(|http| http.as_bytes() == name));
-            names.extend(self.table.alpn_names().map(Vec::from));
-        }
-        self
-    }
 }
 
 impl PortRules for HandOver {
@@ -67,7 +54,7 @@ impl PortRules for HandOver {
 
     #[cfg(feature = "tls")]
     fn tls_config(&self, _: proconsul_tls::Incoming) -> Option<Arc<ServerConfig>> {
-        self.tls.clone()
+        self.tls.as_ref()?.config(&self.table)
     }
 
     /// Lasts as long as the connection, which so counts towards the limits and delays a graceful stop.

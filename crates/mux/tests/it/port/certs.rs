@@ -22,7 +22,7 @@ pub(crate) static CERTS: LazyLock<Certs> = LazyLock::new(|| {
     Certs { leaf: create::cert(&request, &ca.cert_pem, &ca.key_pem).unwrap(), ca }
 });
 
-fn roots() -> RootCertStore {
+pub(crate) fn roots() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(CERTS.ca.cert_pem.as_bytes()).unwrap()).unwrap();
     roots

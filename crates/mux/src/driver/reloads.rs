@@ -1,0 +1,61 @@
+//! Closes the connections of a listener that its reloaded TLS settings would refuse.
+//!
+//! An expiry alone closes none, also not at a reload. A cluster whose certificates have expired keeps running on its open
+//! connections, as Consul's does.
+use std::sync::Arc;
+
+use proconsul_tls::in_words;
+use tokio::task::{JoinSet, spawn_blocking};
+
+use super::{Entry, PortRules, dispatch::Dispatcher};
+use crate::{Needs, PORTS};
+
+impl<R: PortRules> Dispatcher<R> {
+    /// Checks the listener's connections after each reload. One that has no route yet is checked when it gets its route.
+    /// The task ends when the returned set is dropped.
+    pub(super) fn follow_reloads(self: &Arc<Self>) -> JoinSet<()> {
+        let mut task = JoinSet::new();
+        if let Some(tls) = &self.rules.settings().tls {
+            let (mut reloads, dispatcher) = (tls.reloads(), Arc::downgrade(self));
+            task.spawn(async move {
+                while reloads.changed().await.is_ok()
+                    && let Some(dispatcher) = dispatcher.upgrade()
+                {
+                    // Each chain costs the check of a signature, and the accept loop may share its thread with Raft.
+                    let _runtime_is_gone = spawn_blocking(move || dispatcher.close_refused()).await;
+                }
+            });
+        }
+        task
+    }
+
+    fn close_refused(&self) {
+        // The server port and the gRPC ports share a registry.
+        let is_own = |row| self.rules.settings().only.map_or(!PORTS.contains(row), |only| only == row);
+        for entry in self.registry.entries().into_iter().filter(|entry| entry.row().is_some_and(is_own)) {
+            if let Err(why) = self.recheck(&entry) {
+                entry.note(why);
+                entry.distrust();
+                entry.kill();
+            }
+        }
+    }
+
+    /// Checks a connection that has its route against the current settings. The error says why they would refuse it.
+    pub(super) fn recheck(&self, entry: &Entry) -> Result<(), String> {
+        let settings = self.rules.settings();
+        let Some(tls) = &settings.tls else { return Ok(()) };
+        let Some((policy, client)) = entry.verified_client() else {
+            let is_refused = settings.only.is_none() && self.rules.posture().require_tls;
+            return if is_refused { Err("the connection is plaintext".into()) } else { Ok(()) };
+        };
+        let name = entry.tls().and_then(|facts| facts.sni.as_deref());
+        client
+            .despite_expiry(|time| tls.recheck_client(policy, name, client, time))
+            .map_err(|error| in_words(&error))?;
+        if entry.row().is_some_and(|row| row.needs == Needs::ServerCertificate) {
+            tls.reauthorize_server(client).map_err(|why| why.to_string())?;
+        }
+        Ok(())
+    }
+}
