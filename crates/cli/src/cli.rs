@@ -3,7 +3,7 @@ mod configuration; // files and flags of `server` and `agent`
 mod groups; // the commands in the help, by purpose
 mod words; // command lines as Consul reads them
 
-use std::{borrow::Cow, ffi::OsString, path::PathBuf};
+use std::{ffi::OsString, path::PathBuf};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
@@ -51,10 +51,11 @@ impl Cli {
 
 /// A key's PEM begins with dashes, so clap quotes it as an unknown flag.
 fn without_keys(error: clap::Error) -> clap::Error {
-    match proconsul_types::key_text::hide_keys(&error.to_string()) {
-        Cow::Borrowed(_) => error,
-        Cow::Owned(text) => clap::Error::raw(error.kind(), text.trim_start_matches("error: ")),
+    let text = error.to_string();
+    if proconsul_types::key_text::hide_keys(&text) == text {
+        return error;
     }
+    clap::Error::raw(error.kind(), "a private key was given as an argument: write it to a file, and name that file\n")
 }
 
 const EXIT_CODES: &str = "Exit codes:

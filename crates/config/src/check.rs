@@ -1,6 +1,8 @@
 //! Checks a file's content by the table of keys, and sets the values.
 use std::{path::Path, sync::Arc};
 
+use proconsul_types::key_text::hide_keys;
+
 use super::{
     definitions,
     duration::{self, DurationError},
@@ -217,12 +219,18 @@ impl<'a> Checker<'a> {
     }
 
     fn warning(&mut self, line: usize, key: &str, text: String, harmful: bool) {
-        self.warnings.push(Warning { file: self.file.to_owned(), line, key: key.to_owned(), text, harmful });
+        self.warnings.push(Warning {
+            file: self.file.to_owned(),
+            line,
+            key: key.to_owned(),
+            text: hide_keys(&text).into(),
+            harmful,
+        });
     }
 
     fn problem(&mut self, line: usize, key: &str, text: String) {
         let key = if key.is_empty() { "the file" } else { key };
-        self.problems.push(Problem { line, key: key.to_owned(), text, fits_client: false });
+        self.problems.push(Problem { line, key: key.to_owned(), text: hide_keys(&text).into(), fits_client: false });
     }
 }
 

@@ -1,6 +1,8 @@
 //! Errors and warnings about configuration files.
 use std::{fmt, io, path::PathBuf, sync::Arc};
 
+use proconsul_types::key_text::hide_keys;
+
 /// Most problems of a file that are listed; the rest is only counted.
 pub(crate) const PROBLEMS_SHOWN_MAX: usize = 20;
 
@@ -146,7 +148,7 @@ pub struct PlacedProblem {
 
 impl PlacedProblem {
     pub(super) fn new(place: &Place, key: &str, text: String) -> Self {
-        Self { place: place.clone(), column: 0, key: key.to_owned(), text, fits_client: false }
+        Self { place: place.clone(), column: 0, key: key.to_owned(), text: hide_keys(&text).into(), fits_client: false }
     }
 }
 

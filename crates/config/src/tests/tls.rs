@@ -196,6 +196,10 @@ fn https_has_its_own_policy_over_the_defaults() {
 fn a_key_in_place_of_its_files_name_is_refused_and_not_told() {
     let told = problem("key_file = \"-----BEGIN EC PRIVATE KEY-----s3cret\"\n");
     assert!(told.contains("name of a file") && !told.contains("s3cret"), "{told}");
+    let body = "k".repeat(64);
+    let told =
+        problem(&format!("tls {{ defaults {{ tls_min_version = \"-----BEGIN PRIVATE KEY-----\\n{body}\" }} }}\n"));
+    assert!(!told.contains(&body), "{told}");
 }
 
 #[test]

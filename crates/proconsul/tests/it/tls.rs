@@ -252,13 +252,16 @@ fn no_command_prints_a_key_that_was_given_in_place_of_its_file() {
     let folder = certificates();
     let key = fs::read_to_string(folder.path().join("dc1-client-consul-0-key.pem")).expect("a key");
     let secret = key.lines().nth(1).expect("a body");
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address");
+    std::thread::spawn(move || listener.incoming().for_each(drop));
     let pair = "--ca-file consul-agent-ca.pem --client-cert dc1-client-consul-0.pem --client-key";
     for line in [
         "tls cert create -server -key".to_owned(),
         "validate".to_owned(),
-        format!("kv get -http-addr https://127.0.0.1:1 {pair}"),
-        format!("rpc call Status.Ping --server 127.0.0.1:1 {pair}"),
-        format!("doctor 127.0.0.1:1 {pair}"),
+        format!("members -http-addr https://{address} {pair}"),
+        format!("rpc call Status.Ping --tls --server {address} {pair}"),
+        format!("doctor {address} {pair}"),
     ] {
         let (words, last) = line.rsplit_once(' ').unwrap_or(("", &line));
         for given in [vec![last.to_owned(), key.clone()], vec![format!("{last}={key}")]] {
