@@ -1,10 +1,10 @@
-//! Rules from HCL and JSON. Error texts are Consul's.
+//! Rules from HCL and JSON. Where Consul refuses a text too, the error is Consul's.
 use std::collections::HashSet;
 
 use proconsul_hcl::{Form, Item, Name, Position, Value, Written};
 use proconsul_types::GoQuoted;
 
-use crate::{Level, Resource, Rule, rule::Rank};
+use crate::{Level, Resource, Rule, ignored, rule::Rank};
 
 /// Reason why a text is no policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,19 +21,23 @@ pub enum RulesError {
         /// The rule, as Go prints it.
         rule: String,
     },
+    /// A part of a new policy would have no effect, such as a misspelt block or a level in capitals. Consul accepts such a text.
+    #[error("Failed to parse ACL rules: a part of them would be ignored. {0}")]
+    Ignored(String),
 }
 
-/// Treatment of a key that is set twice.
+/// Origin of a text, which decides how strictly it is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Repeats {
-    Refused,
-    Allowed,
+pub(crate) enum Origin {
+    New,
+    /// A server has accepted the text before, so it must keep the meaning that Consul gives it.
+    Stored,
 }
 
-pub(crate) fn read(text: &[u8], repeats: Repeats) -> Result<Vec<Rule>, RulesError> {
+pub(crate) fn read(text: &[u8], origin: Origin) -> Result<Vec<Rule>, RulesError> {
     let text = std::str::from_utf8(text).map_err(|_| RulesError::Malformed("illegal UTF-8 encoding".into()))?;
     let items = proconsul_hcl::items(text).map_err(|error| RulesError::Malformed(error.to_string()))?;
-    if repeats == Repeats::Refused {
+    if origin == Origin::New {
         refuse_repeats(&items)?;
     }
     let reader = Reader { is_json: proconsul_hcl::is_json(text) };
@@ -44,12 +48,20 @@ pub(crate) fn read(text: &[u8], repeats: Repeats) -> Result<Vec<Rule>, RulesErro
             stated.extend(reader.blocks(&items, resource, true)?);
         } else {
             let (line, policy) = reader.text(&items, "root", resource.as_str())?;
-            let rule = Stated { resource, is_prefix: false, name: "", line, policy, intentions: String::new() };
+            let rule =
+                Stated { resource, is_prefix: false, name: "", line, policy, intentions: String::new(), block: None };
             stated.extend(Some(rule).filter(|rule| !rule.policy.is_empty()));
         }
     }
     let mut rules = Vec::new();
     stated.iter().try_for_each(|rule| rule.add_to(&mut rules))?;
+    if origin == Origin::New {
+        ignored::check_syntax(text)?;
+        ignored::check_resources(&items)?;
+        stated
+            .iter()
+            .try_for_each(|rule| rule.block.map_or(Ok(()), |block| ignored::check_rule(rule.resource, block)))?;
+    }
     Ok(rules)
 }
 
@@ -78,9 +90,11 @@ struct Stated<'a> {
     line: usize,
     policy: String,
     intentions: String,
+    /// The rule as it is written; `None`: its resource has no names.
+    block: Option<Labelled<'a>>,
 }
 
-fn block_name(resource: Resource, is_prefix: bool) -> String {
+pub(crate) fn block_name(resource: Resource, is_prefix: bool) -> String {
     format!("{}{}", resource.as_str(), if is_prefix { "_prefix" } else { "" })
 }
 
@@ -143,7 +157,7 @@ struct Reader {
 }
 
 /// A label, further labels, and the value under them.
-type Labelled<'a> = (&'a Name, &'a [Name], &'a Written);
+pub(crate) type Labelled<'a> = (&'a Name, &'a [Name], &'a Written);
 
 impl Reader {
     /// Reads the blocks of one name: `key "a" { … }`, `key { "a" { … } }`, or JSON's objects and lists of objects.
@@ -191,7 +205,8 @@ impl Reader {
             let (_, policy) = self.text(body, &path, "Policy")?;
             let (_, intentions) =
                 self.text(if resource == Resource::Service { body } else { &[] }, &path, "Intentions")?;
-            Ok(Stated { resource, is_prefix, name: &label.text, line: label.at.line, policy, intentions })
+            let block = Some((label, more, value));
+            Ok(Stated { resource, is_prefix, name: &label.text, line: label.at.line, policy, intentions, block })
         };
         labelled.into_iter().enumerate().map(read).collect()
     }

@@ -3,6 +3,7 @@
 //! Pure: rules in, a [`Decision`] out. Start at [`Policy::parse`] and [`PolicySet::decide`]. Not here: tokens, roles and the store.
 #![doc = include_str!("../README.md")]
 
+mod ignored; // parts of a policy that would have no effect
 mod index; // rules sorted for look-ups
 mod language; // rules from HCL and JSON
 mod policy; // one compiled policy

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use crate::{
     Rule, RulesError,
     index::Index,
-    language::{self, Repeats},
+    language::{self, Origin},
 };
 
 /// Longest rules of a new policy, in bytes.
@@ -15,24 +15,26 @@ pub const RULES_BYTES_MAX: usize = 2 << 20;
 pub struct Policy(pub(crate) Index);
 
 impl Policy {
-    /// Reads the rules of a new policy: HCL 1, or JSON. Unknown keys and blocks have no effect, as in Consul.
+    /// Reads the rules of a new policy: HCL 1, or JSON. The blocks of Consul Enterprise are accepted, and have no effect.
     ///
     /// # Errors
-    /// The text is too long or malformed, sets a key twice, or names a level that its resource does not have.
+    /// The text is too long or malformed, sets a key twice, names a level that its resource does not have, or has a part that
+    /// [would be ignored](RulesError::Ignored).
     pub fn parse(rules: &[u8]) -> Result<Self, RulesError> {
         if rules.len() > RULES_BYTES_MAX {
             let cause = format!("the rules are longer than {RULES_BYTES_MAX} bytes; use prefixes, or several policies");
             return Err(RulesError::Malformed(cause));
         }
-        language::read(rules, Repeats::Refused).map(Self::of)
+        language::read(rules, Origin::New).map(Self::of)
     }
 
-    /// Reads rules that a server has accepted before. They may have any length, and of a key that is set twice the last value counts.
+    /// Reads rules that a server has accepted before. They may have any length. As in Consul, unknown keys and blocks have no effect, and
+    /// of a key that is set twice the last value counts.
     ///
     /// # Errors
     /// The text is malformed, or names a level that its resource does not have.
     pub fn parse_stored(rules: &[u8]) -> Result<Self, RulesError> {
-        language::read(rules, Repeats::Allowed).map(Self::of)
+        language::read(rules, Origin::Stored).map(Self::of)
     }
 
     /// Rules that count, by resource and name.

@@ -3,7 +3,7 @@
 use std::{alloc::System, sync::Arc};
 
 use proconsul_acl::{
-    Decision, Level, Policy, PolicySet, Question, RULES_BYTES_MAX, Resource, Scope, TEMPLATES, Template,
+    Decision, Level, Policy, PolicySet, Question, RULES_BYTES_MAX, Resource, RulesError, Scope, TEMPLATES, Template,
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::Value;
@@ -36,7 +36,23 @@ fn questions() -> Vec<Question<'static>> {
 }
 
 fn set<'a>(policies: impl IntoIterator<Item = &'a str>) -> Result<PolicySet, String> {
-    let parsed = policies.into_iter().map(|rules| Policy::parse(rules.as_bytes()).map(Arc::new));
+    set_by(Policy::parse, policies)
+}
+
+/// Like [`set`], but takes a text with an ignored part as stored, because only Consul accepts it.
+fn set_of_consul<'a>(policies: impl IntoIterator<Item = &'a str>) -> Result<PolicySet, String> {
+    let parse = |rules: &[u8]| match Policy::parse(rules) {
+        Err(RulesError::Ignored(_)) => Policy::parse_stored(rules),
+        parsed => parsed,
+    };
+    set_by(parse, policies)
+}
+
+fn set_by<'a>(
+    parse: fn(&[u8]) -> Result<Policy, RulesError>,
+    policies: impl IntoIterator<Item = &'a str>,
+) -> Result<PolicySet, String> {
+    let parsed = policies.into_iter().map(|rules| parse(rules.as_bytes()).map(Arc::new));
     parsed.collect::<Result<_, _>>().map(PolicySet::new).map_err(|error| error.to_string())
 }
 
@@ -55,11 +71,75 @@ fn decisions_and_errors_are_consuls() {
     let differs = |line| {
         let case: Value = serde_json::from_str(line).unwrap();
         let policies = case["policies"].as_array().unwrap().iter().map(|rules| rules.as_str().unwrap());
-        let ours = set(policies).map_or_else(|error| error, |set| decisions(&set));
+        let ours = set_of_consul(policies).map_or_else(|error| error, |set| decisions(&set));
         (case["answer"] != ours).then(|| format!("{}\n  ours {ours:?}\nConsul {}", case["policies"], case["answer"]))
     };
     let differing: Vec<_> = include_str!("recorded.jsonl").lines().filter_map(differs).collect();
     assert!(differing.is_empty(), "{} differ:\n{}", differing.len(), differing.join("\n"));
+}
+
+#[test]
+fn of_the_recorded_policies_only_these_and_levels_in_capitals_are_refused_as_ignored() {
+    let cases = include_str!("recorded.jsonl").lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let policies = cases.flat_map(|case| case["policies"].as_array().unwrap().clone());
+    let has_capitals = |rules: &str| ["DENY", "READ", "LIST", "WRITE", "Write"].iter().any(|it| rules.contains(it));
+    let refused: Vec<_> = policies
+        .map(|rules| rules.as_str().unwrap().to_owned())
+        .filter(|rules| matches!(Policy::parse(rules.as_bytes()), Err(RulesError::Ignored(_))) && !has_capitals(rules))
+        .collect();
+    let expected = [
+        r#"key "a" "b" "c" { policy = "read" }"#,
+        r#"key { policy = "read" }"#,
+        "key \"a\" { policy = \"read\"\nPolicy = \"write\" }",
+        r#"intention "a" { policy = "write" }"#,
+        r#"policy "self" { policy = "self" }"#,
+        "acl =",
+        "{",
+        r#"{"acl": "read", "acl": "write"}"#,
+        r#"{"acl": "read""#,
+        r#"{"acl": "read"} x"#,
+    ];
+    assert_eq!(refused, expected);
+}
+
+#[test]
+fn a_new_policy_with_an_ignored_part_is_refused_with_its_place_and_remedy() {
+    for (rules, expected) in [
+        ("key_prefix \"a\" {\n  policy = \"Deny\"\n}", r#"At 2:3: "policy" is "Deny", which loses"#),
+        (r#"service "a" { policy = "write" intentions = "DENY" }"#, r#"write "deny""#),
+        (r#"operator = "Deny""#, r#"write "deny""#),
+        (r#"{"node": [{"a": [{"policy": "Deny"}]}]}"#, r#"write "deny""#),
+        (r#"key_prefx "a" { policy = "deny" }"#, r#""key_prefx" is unknown: use one of agent, agent_prefix, key,"#),
+        (r#"{"services": {"a": {"policy": "deny"}}}"#, r#""services" is unknown"#),
+        (r#"mesh_prefix "" { policy = "deny" }"#, r#""mesh_prefix" is unknown"#),
+        (r#"service "a" { policy = "write" intention = "deny" }"#, "takes only policy and intentions"),
+        (r#"node "a" { policy = "write" intentions = "deny" }"#, r#""intentions" is unknown"#),
+        (r#"key_prefix "" { policy = "read" key "a" { policy = "deny" } }"#, r#""key" is unknown"#),
+        (r#"key_prefix { policy = "deny" }"#, "give the rule a label"),
+        (r#"key "a" "b" "c" { policy = "deny" }"#, r#""b" is a second label"#),
+        (r#"{"key": {"a": {"policy": "deny", "policy": "read"}}}"#, "is set twice"),
+        (r#"acl = "deny" "acl" = "read""#, "is set twice"),
+        (r#"{"operator": "read" "acl": "deny"}"#, "A comma is missing"),
+        (r#"{"key": {"a": {"policy": "read"} "b": {"policy": "deny"}}}"#, "At 1:34"),
+        (r#"{"operator": "read"} {"acl": "deny"}"#, "The JSON object has ended"),
+    ] {
+        let refusal = Policy::parse(rules.as_bytes()).unwrap_err();
+        assert!(matches!(refusal, RulesError::Ignored(_)) && refusal.to_string().contains(expected), "{refusal}");
+        Policy::parse_stored(rules.as_bytes()).unwrap();
+    }
+}
+
+#[test]
+fn a_new_policy_may_have_the_blocks_of_other_editions_and_empty_levels() {
+    for rules in [
+        r#"partition_prefix "" { namespace_prefix "" { policy = "write" acl = "write" } }"#,
+        r#"partition "a" { mesh = "write" } namespace "a" { key "a" { policy = "read" } }"#,
+        r#"identity "a" { policy = "write" } identity_prefix "" { policy = "read" intentions = "read" }"#,
+        r#"key "a" { policy = "write" sentinel { code = "main = rule { true }" } }"#,
+        r#"{"ACL": "", "Service": {"a": {"Policy": "read", "Intentions": ""}}}"#,
+    ] {
+        Policy::parse(rules.as_bytes()).unwrap();
+    }
 }
 
 #[test]
@@ -140,7 +220,8 @@ proptest! {
 /// Agents read the same text by hashicorp/hcl, and must come to the same rights.
 #[test]
 fn a_missing_comma_ends_a_json_object() {
-    let [cut, first] = [r#"{"operator":"read" "acl":"read"}"#, r#"{"operator":"read"}"#].map(|rules| set([rules]));
+    let [cut, first] =
+        [r#"{"operator":"read" "acl":"read"}"#, r#"{"operator":"read"}"#].map(|rules| set_of_consul([rules]));
     assert_eq!(decisions(&cut.unwrap()), decisions(&first.unwrap()));
 }
 

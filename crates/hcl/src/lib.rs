@@ -15,6 +15,6 @@ mod written; // a text as it is written
 
 pub use error::Error;
 pub use go_wording::GoError;
-pub use parser::{NESTING_MAX, TEXT_BYTES_MAX, is_json, items, parse};
+pub use parser::{NESTING_MAX, TEXT_BYTES_MAX, is_json, items, parse, strict_items};
 pub use tree::{Entry, Node, Object, Position, Value};
 pub use written::{Form, Item, Name, Written};

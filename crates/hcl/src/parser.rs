@@ -27,7 +27,7 @@ pub fn parse(text: &str) -> Result<Object, Error> {
         let cause = format!("The text is longer than {TEXT_BYTES_MAX} bytes");
         return Err(Error::new(Position::START, cause, "See whether it is the right file"));
     }
-    let (at, items) = read(text, false).map_err(|refused| refused.error)?;
+    let (at, items) = read(text, Mode::Document).map_err(|refused| refused.error)?;
     merged(at, items)
 }
 
@@ -37,7 +37,15 @@ pub fn parse(text: &str) -> Result<Object, Error> {
 /// # Errors
 /// The first syntax error.
 pub fn items(text: &str) -> Result<Vec<Item>, GoError> {
-    read(text, true).map(|(_, items)| items)
+    read(text, Mode::Lenient).map(|(_, items)| items)
+}
+
+/// Like [`items`], but refuses a text of which [`items`] would drop a part, or whose JSON is not closed.
+///
+/// # Errors
+/// The first syntax error, with its position and remedy.
+pub fn strict_items(text: &str) -> Result<Vec<Item>, Error> {
+    read(text, Mode::Strict).map(|(_, items)| items).map_err(|refused| refused.error)
 }
 
 /// True if a text is read as JSON.
@@ -45,15 +53,26 @@ pub fn is_json(text: &str) -> bool {
     text.trim_start().starts_with('{')
 }
 
-fn read(text: &str, is_lenient: bool) -> Result<(Position, Vec<Item>), GoError> {
+/// Treatment of the mistakes that hashicorp/hcl passes over.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// See [`items`].
+    Lenient,
+    /// They are errors, except for a missing comma in JSON, after which the object goes on.
+    Document,
+    /// All are errors.
+    Strict,
+}
+
+fn read(text: &str, mode: Mode) -> Result<(Position, Vec<Item>), GoError> {
     let text = if text.contains("\r\n") { Cow::Owned(text.replace("\r\n", "\n")) } else { Cow::Borrowed(text) };
-    let mut parser = Parser { lexer: Lexer::new(&text, is_json(&text)), depth: 0, is_lenient };
+    let mut parser = Parser { lexer: Lexer::new(&text, is_json(&text)), depth: 0, mode };
     if !parser.lexer.json {
         return Ok((Position::START, parser.items(None)?));
     }
     let brace = parser.next()?.at;
     let items = parser.nested(brace, 1, |parser| parser.items(Some(brace)))?;
-    if !is_lenient {
+    if mode != Mode::Lenient {
         let next = parser.next()?;
         if next.token != Token::End {
             let remedy = "Remove what follows; without braces around the whole, the text is HCL and not JSON";
@@ -67,8 +86,7 @@ fn read(text: &str, is_lenient: bool) -> Result<(Position, Vec<Item>), GoError> 
 struct Parser<'a> {
     lexer: Lexer<'a>,
     depth: usize,
-    /// See [`items`].
-    is_lenient: bool,
+    mode: Mode,
 }
 
 /// A token and its position.
@@ -136,7 +154,7 @@ impl<'a> Parser<'a> {
         loop {
             let next = self.next()?;
             match (&next.token, brace) {
-                (Token::End, Some(brace)) if !(self.is_lenient && self.lexer.json) => {
+                (Token::End, Some(brace)) if !(self.mode == Mode::Lenient && self.lexer.json) => {
                     return Err(GoError::unclosed(brace, next.at));
                 }
                 (Token::End, _) | (Token::Mark('}'), Some(_)) => return Ok(items),
@@ -145,9 +163,15 @@ impl<'a> Parser<'a> {
             }
             self.lexer.skip()?;
             let has_comma = self.lexer.rest().starts_with(',');
-            if self.is_lenient && self.lexer.json && !has_comma {
-                self.next()?;
-                return Ok(items);
+            if self.lexer.json && !has_comma {
+                if self.mode == Mode::Lenient {
+                    self.next()?;
+                    return Ok(items);
+                }
+                if self.mode == Mode::Strict && self.lexer.rest().starts_with(|next| next != '}') {
+                    let remedy = "Write a comma between the members of an object";
+                    return Err(Error::new(self.lexer.at(), "A comma is missing before this", remedy).into());
+                }
             }
             self.lexer.pass(usize::from(has_comma));
         }
@@ -173,7 +197,7 @@ impl<'a> Parser<'a> {
             match next.token {
                 Token::Mark('=') if labels.is_empty() => {
                     let value = self.next()?;
-                    if self.is_lenient && value.token == Token::End {
+                    if self.mode == Mode::Lenient && value.token == Token::End {
                         return Ok(None);
                     }
                     return Ok(Some(Item { name, labels, is_assigned: true, value: self.value(value)? }));

@@ -40,7 +40,7 @@ pub(super) async fn set(
     let mut policy = request.policy;
     identify(&services.context.store.snapshot(), &mut policy)?;
     let at = services.context.store.snapshot();
-    let checked = move || parsed(policy).and_then(|policy| size::check_policy(&at, &policy).map(|()| policy));
+    let checked = move || parsed(&at, policy).and_then(|policy| size::check_policy(&at, &policy).map(|()| policy));
     let policy = proconsul_budget::run_on_pool(checked).await?;
     let id = policy.id.clone();
     apply(&services, upsert(vec![policy.into()]), "Failed to apply policy upsert request").await?;
@@ -93,9 +93,11 @@ fn identify(at: &Tables, policy: &mut AclPolicy) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Checks the rules, and sets the hash.
-fn parsed(policy: AclPolicy) -> Result<AclPolicy, Fault> {
-    Policy::parse(&policy.rules).map_err(|error| Fault::answer(error.to_string()))?;
+/// Checks the rules, and sets the hash. Rules that the policy has already are accepted, so that any stored policy can be renamed.
+fn parsed(at: &Tables, policy: AclPolicy) -> Result<AclPolicy, Fault> {
+    let is_stored = AclPolicy::by_id(at, &policy.id)?.is_some_and(|stored| stored.rules == policy.rules);
+    let parse = if is_stored { Policy::parse_stored } else { Policy::parse };
+    parse(&policy.rules).map_err(|error| Fault::answer(error.to_string()))?;
     Ok(AclPolicy { hash: Some(policy_hash(&policy)), ..policy })
 }
 
