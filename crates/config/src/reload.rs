@@ -17,6 +17,7 @@ pub(crate) const RELOADED: &[&str] = &[
     "acl.tokens.config_file_service_registration",
     "acl.tokens.default",
     "acl.tokens.dns",
+    "acl.tokens.initial_management",
     "acl.tokens.replication",
     "cache",
     "check",

@@ -76,7 +76,7 @@ fn missing(services: &Services, at: &Tables) -> Vec<Entry> {
         return Vec::from_iter(redacted_token_deletion(at));
     }
     let policies = BuiltinPolicy::ALL.into_iter().filter_map(|builtin| policy_entry(at, builtin));
-    let initial = initial_token_entry(at, &services.features.acl.tokens.initial_management);
+    let initial = initial_token_entry(at, &services.acl.tokens().initial_management);
     policies.chain(initial).chain(anonymous_token_entry(at)).collect()
 }
 

@@ -88,6 +88,13 @@ pub(super) async fn delete(
     let token = AclToken::by_id(&services.context.store.snapshot(), &request.token_id)?;
     let is_own = token.as_ref().is_some_and(|token| same_secret(&token.secret_id, &request.write_request.token));
     require!(!is_own, "Deletion of the request's authorization token is not permitted");
+    let configured = services.acl.tokens();
+    let is_initial = token.as_ref().is_some_and(|token| same_secret(&token.secret_id, &configured.initial_management));
+    require!(
+        !(is_initial && services.is_primary()),
+        "Deletion of the initial management token is not permitted, because the next leader would create it again: \
+         remove acl.tokens.initial_management from every server, and reload them first"
+    );
     match token {
         Some(token) if token.local || services.is_primary() => {
             token_writer::delete(&services, &token).await.map(|()| token.accessor_id.clone())

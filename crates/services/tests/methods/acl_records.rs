@@ -227,3 +227,38 @@ async fn a_token_cannot_outgrow_its_limit_by_its_links_its_roles_or_their_polici
     assert_eq!(server.store().snapshot().index, before);
     reply(&server, "PolicySet", json!({"Policy": {"ID": policy, "Name": "p", "Rules": "acl = \"deny\""}})).await;
 }
+
+#[tokio::test]
+async fn rules_with_an_ignored_part_are_refused_unless_they_are_stored_already() {
+    let server = guarded().await;
+    let rules = r#"key_prefix "secret/" { policy = "Deny" }"#;
+    let stored = json!({"Policies": [{"ID": ID, "Name": "old", "Rules": rules}]});
+    server.log(Entry::AclPolicySet(proconsul_msgpack::from_slice(&to_vec(&stored).unwrap()).unwrap()));
+    let before = server.store().snapshot().index;
+    for policy in
+        [json!({"Name": "new", "Rules": rules}), json!({"ID": ID, "Name": "old", "Rules": format!("{rules}\n")})]
+    {
+        let refusal = call(&server, "PolicySet", json!({"Policy": policy})).await.refused();
+        assert!(refusal.contains(r#"write "deny""#), "{refusal}");
+    }
+    assert_eq!(server.store().snapshot().index, before);
+    let renamed = reply(&server, "PolicySet", json!({"Policy": {"ID": ID, "Name": "renamed", "Rules": rules}})).await;
+    assert_eq!(renamed["Name"], "renamed");
+}
+
+#[tokio::test]
+async fn the_initial_management_token_is_deleted_only_after_a_reload_without_it_and_stays_deleted() {
+    let server = guarded().await;
+    let successor = new_token(&server, json!({"Policies": [{"ID": MANAGEMENT_POLICY}]})).await["SecretID"].take();
+    let initial = reply(&server, "TokenRead", json!({"TokenID": "root"})).await["Token"]["AccessorID"].take();
+    let delete = async || call(&server, "TokenDelete", json!({"TokenID": initial, "Token": successor})).await;
+    let refusal = delete().await.refused();
+    assert!(refusal.contains("remove acl.tokens.initial_management"), "{refusal}");
+
+    server.services().acl.set_tokens(Default::default());
+    delete().await.replied();
+    // A restore makes the leader initialise ACLs again, as an election does.
+    server.store().replace(Snapshot::default());
+    initialize(server.services()).await.unwrap();
+    assert!(server.store().snapshot().token_by_secret(b"root", &mut WatchSet::off()).1.is_none());
+}
