@@ -6,7 +6,7 @@ mod switch; // doctor migrate contacts Vault
 
 use std::net::TcpListener;
 
-use rcgen::{CertificateParams, DistinguishedName, KeyPair, SanType};
+use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
 use serde_json::{Value, json};
 use servers::{Agent, ROOT_TOKEN, TLS_NAME, Vault};
 
@@ -275,16 +275,25 @@ fn an_intermediate_that_vault_has_switched_to_is_published_before_its_leaves() {
     assert_eq!(leaf["SerialNumber"].as_str().unwrap().split(':').nth(12).map(str::len), Some(2), "{leaf}");
 
     // Vault would copy this spelling, which no intention for `web` matches.
-    let csr = |name: &str| {
+    let csr_with = |name: &str, change: fn(&mut CertificateParams)| {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         params.subject_alt_names =
             vec![SanType::URI(format!("{uri}/ns/default/dc/dc1/svc/{name}").try_into().unwrap())];
+        change(&mut params);
         params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap()
     };
+    let csr = |name| csr_with(name, |_| ());
     assert!(
         err(&server.0.call("ConnectCA.Sign", &json!({"CSR": csr("%77eb")}).to_string())).contains("must be spelled")
     );
+    // Vault would also copy a server's name, even from the subject.
+    for csr in [
+        csr_with("web", |it| it.subject_alt_names.push(SanType::DnsName("server.dc1.consul".try_into().unwrap()))),
+        csr_with("web", |it| it.distinguished_name.push(DnType::CommonName, "server.dc1.consul")),
+    ] {
+        assert!(err(&server.0.call("ConnectCA.Sign", &json!({"CSR": csr}).to_string())).contains("names a server"));
+    }
     let sign = "hashicorp.consul.connectca.ConnectCAService/Sign";
     let reply = server.0.reply(sign, &json!({"csr": csr("web")}).to_string()).to_string();
     assert_eq!(reply.matches("BEGIN CERTIFICATE").count(), 3, "{reply}");

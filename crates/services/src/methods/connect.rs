@@ -13,6 +13,7 @@ mod provider; // the provider's configuration
 mod reconfigure; // ConnectCA.ConfigurationSet
 mod secondary; // intermediate certificates of secondary datacenters
 mod server_leaf; // the server's own certificate
+mod server_names; // host names that only a server's leaf may have
 mod settings; // the `connect` block
 mod sign; // leaves and intermediates for callers
 mod stored; // the authority's records

@@ -46,7 +46,9 @@ impl Backend {
         membership: &Membership,
     ) -> Result<(Self, Surfaces), StartError> {
         let Basis { config, here, .. } = basis;
-        let services = Services::new(context(here, storage, membership), setup.features.clone());
+        let mut features = setup.features.clone();
+        features.connect.domain.clone_from(&config.domain);
+        let services = Services::new(context(here, storage, membership), features);
         let mut methods = handlers(basis, setup, storage, membership, &services)?;
         let seen_servers = token_usage::register(&mut methods, membership.pools.clone());
         let methods = Arc::new(methods);

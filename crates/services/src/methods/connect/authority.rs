@@ -1,7 +1,7 @@
 //! The store's authority, parsed for signing.
 use std::{sync::Arc, time::Duration};
 
-use proconsul_ca::{Certificate, Signer, Terms, VerifiedCsr, serial_text};
+use proconsul_ca::{Certificate, Names, Signer, Terms, VerifiedCsr, serial_text};
 use proconsul_msgpack::Time;
 use proconsul_netrpc::Fault;
 use proconsul_structs::GoDuration;
@@ -48,7 +48,7 @@ pub(super) struct Leaf {
     pub(super) pem: String,
     pub(super) serial: String,
     pub(super) terms: Terms,
-    pub(super) uris: Vec<String>,
+    pub(super) names: Names,
 }
 
 impl Authority {
@@ -151,11 +151,11 @@ impl Authority {
                     None => writes::next_serial(services).await.map_err(Fault::from)?,
                 };
                 let terms = provider::terms(serial, self.provider.leaf_ttl);
-                let uris = csr.names().uris.clone();
+                let names = csr.names().clone();
                 let signer = Arc::clone(signer);
                 let csr = csr.clone();
                 let pem = off_runtime(move || signer.leaf(&csr, terms)).await?;
-                Ok(Leaf { pem: pem + self.chain.as_str(), serial: serial_text(serial), terms, uris })
+                Ok(Leaf { pem: pem + self.chain.as_str(), serial: serial_text(serial), terms, names })
             }
             SigningKey::Vault(client, intermediate) => {
                 let leaf = Box::pin(client.leaf(services, csr, self.provider.leaf_ttl)).await?;
@@ -165,7 +165,7 @@ impl Authority {
                     return Err(fault("Vault signs with an intermediate that is not published yet; try again").into());
                 }
                 let pem = leaf.to_pem() + self.chain.as_str();
-                Ok(Leaf { pem, serial: leaf.serial_text(), terms: leaf.terms, uris: leaf.names.uris })
+                Ok(Leaf { pem, serial: leaf.serial_text(), terms: leaf.terms, names: leaf.names })
             }
         }
     }

@@ -54,6 +54,8 @@ pub struct ConnectSettings {
     pub trust_roots: bool,
     /// `token_dirs`: directories from which a login to Vault may read credential files, besides the default ones.
     pub token_dirs: Vec<PathBuf>,
+    /// `domain`, in which the servers have their names; empty: `consul`. A server fills it in from its configuration.
+    pub domain: String,
 }
 
 impl ConnectSettings {

@@ -13,7 +13,7 @@ use proconsul_structs::{
 };
 use proconsul_types::GoQuoted;
 
-use super::{authority::Authority, fault, now, writes};
+use super::{authority::Authority, fault, now, server_names::ServerNames, writes};
 use crate::{Access, Failure, Rights, Services};
 
 const NO_LEAF_ID: &str = "SPIFFE ID in CSR must be a service, mesh-gateway, or agent ID";
@@ -63,6 +63,9 @@ pub async fn sign(services: &Services, csr: &[u8], token: Option<&Token>) -> Res
 /// As [`sign`], for a caller whose right to `id` is established. The leaf has `id` as its only URI; Vault leaves an agent
 /// the trust domain of its request.
 ///
+/// Only a server's leaf has the host name of a server. Elsewhere such a name is left out, so that a gateway with one unfit host still
+/// gets its leaf. Vault signs a request as it is, so there the request is refused.
+///
 /// # Errors
 /// See [`SignError`].
 pub async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> Result<IssuedCert, SignError> {
@@ -70,8 +73,15 @@ pub async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> 
     let id = within(&authority.trust_domain, id)?;
     csr.names = Names { uris: vec![certified_uri(&authority.trust_domain, &id)], emails: Vec::new(), ..csr.names };
     csr.names.uris.iter().for_each(|uri| proconsul_audit::CallRecord::note_target("sign", uri.as_bytes()));
+    let (is_server, server_names) =
+        (matches!(id.identity, Identity::Server { .. }), ServerNames::of(services, &authority.trust_domain));
+    let is_forbidden = |name: &str| !is_server && server_names.matches(name);
     let mut issued = naming(id)?;
     let _turn = services.connect.limiter.admit(authority.provider.limit).await?;
+    let left_out: Vec<_> = csr.names.dns.extract_if(.., |name| is_forbidden(name)).collect();
+    if let Some(name) = left_out.first() {
+        tracing::warn!(uri = ?csr.names.uris, ?name, "a leaf does not get a requested DNS name, because it names a server");
+    }
     let csr = csr.verify().map_err(invalid)?;
     // Both entries travel in one round of replication.
     let (serial, index) =
@@ -80,8 +90,11 @@ pub async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> 
     let authority = Authority::ready(services).await?;
     authority.check_unexpired(now())?;
     let leaf = authority.leaf(services, csr, serial).await?;
+    if let Some(name) = leaf.names.dns.iter().find(|name| is_forbidden(name)) {
+        return Err(invalid(format!("{} names a server: remove it from the CSR", GoQuoted(name))));
+    }
     if !issued.agent_uri.is_empty() {
-        issued.agent_uri = leaf.uris.concat().into();
+        issued.agent_uri = leaf.names.uris.concat().into();
     }
     issued.cert_pem = leaf.pem.into();
     issued.serial_number = leaf.serial.into();

@@ -49,6 +49,33 @@ async fn wrong_names_are_refused_before_the_log() {
 }
 
 #[tokio::test]
+async fn only_a_servers_leaf_names_a_server() {
+    let server = founded(Features::default()).await;
+    let of_servers = [
+        "server.dc1.consul".to_owned(),
+        "SERVER.dc2.Consul.".to_owned(),
+        "rack.1.server.dc1.consul".to_owned(),
+        "*.dc1.consul".to_owned(),
+        "*.server.dc1.consul".to_owned(),
+        format!("server.dc1.peering.{DOMAIN}"),
+        format!("*.dc1.peering.{DOMAIN}"),
+    ];
+    let others =
+        ["localhost", "server.example.com", "server.service.consul", "*.ingress.consul", "*.ingress.dc1.consul"]
+            .map(str::to_owned);
+    let dns = [&of_servers[..], &others].concat();
+    for (path, expected) in [
+        (WEB, &others[..]),
+        ("/agent/client/dc/dc1/id/n", &others),
+        ("/gateway/mesh/dc/dc1", &others),
+        ("/agent/server/dc/dc1", &dns),
+    ] {
+        let issued = sign(server.services(), &Names { dns: dns.clone(), ..named(path) }).await.unwrap();
+        assert_eq!(Certificate::parse(&issued.cert_pem).unwrap().names.dns, expected, "{path}");
+    }
+}
+
+#[tokio::test]
 async fn each_name_needs_its_right() {
     let mut features = Features::default();
     (features.acl.enabled, features.acl.default_allow) = (true, false);
