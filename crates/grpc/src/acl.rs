@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     CallKind, Cluster, Forwarded, OtherDatacenters, UnknownDatacenter,
     implement::implement,
-    other_datacenters::{unary_reply, unary_request},
+    other_datacenters::{prepare_token, unary_reply, unary_request},
 };
 
 pub(crate) struct Acl {
@@ -71,6 +71,10 @@ impl Acl {
         if request.token.is_empty() {
             return Err(Status::invalid_argument("token is required"));
         }
+        let context = &self.services.context;
+        let target =
+            context.forward_target(AnsweredBy::Datacenter, request.datacenter.as_bytes(), Consistency::Default);
+        let _token_use = target.and_then(|_| prepare_token(context, &mut request.token));
         if let Some(reply) = self.forward("Logout", &request.datacenter, &request).await? {
             return Ok(Response::new(reply));
         }

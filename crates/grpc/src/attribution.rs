@@ -89,7 +89,7 @@ impl Attribution {
         let response = service.call(request).await.unwrap_or_else(|never: Infallible| match never {});
         match Status::from_header_map(response.headers()) {
             Some(status) => token_use.count_error(status.message().as_bytes()),
-            None if method.server_streaming => return hold_open(response, token_use),
+            None if method.server_streaming => return hold_open(response, token_use.open()),
             None => {}
         }
         response
@@ -133,8 +133,8 @@ pub(crate) fn peer(extensions: &http::Extensions) -> SocketAddr {
     extensions.get::<Peer>().map_or((Ipv4Addr::LOCALHOST, 0).into(), |peer| peer.address)
 }
 
-fn hold_open(response: Response<Body>, token_use: TokenUse) -> Response<Body> {
-    match token_use.open() {
+pub(crate) fn hold_open(response: Response<Body>, open: Option<OpenUse>) -> Response<Body> {
+    match open {
         Some(open) => response.map(|body| Body::new(OpenStream { body, _open: open })),
         None => response,
     }

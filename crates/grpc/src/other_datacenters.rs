@@ -2,6 +2,8 @@
 use std::convert::Infallible;
 
 use http::{Request, Response};
+use proconsul_services::{Context, acl::OpenUse};
+use proconsul_structs::Token;
 use prost::Message;
 use tonic::{
     Code, Status, Streaming,
@@ -22,6 +24,16 @@ pub trait OtherDatacenters: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct UnknownDatacenter;
+
+/// Empties the token of a message for another datacenter if the token is local. It counts as in use until the result is dropped.
+pub(crate) fn prepare_token(context: &Context, secret: &mut String) -> Option<OpenUse> {
+    let mut token = Token::new(secret.as_str());
+    let open = context.authorizers.prepare_for_other_datacenter(&mut token);
+    if token.is_anonymous() {
+        secret.clear();
+    }
+    open
+}
 
 /// Body of a request with one message.
 pub(crate) fn one_message<M: Message + Default + 'static>(message: M) -> Body {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response, header::CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue, Request, Response, header::CONTENT_TYPE, request::Parts};
 use http_body::Frame;
 use proconsul_budget::move_to_pool;
 use proconsul_grpc_server::Handler;
@@ -37,7 +37,10 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-use crate::{Cluster, OtherDatacenters, attribution, options, other_datacenters::one_message};
+use crate::{
+    Cluster, OtherDatacenters, attribution, options,
+    other_datacenters::{one_message, prepare_token},
+};
 
 /// Service that streams the events of a [`Feed`](proconsul_services::events::Feed).
 #[derive(Clone)]
@@ -60,13 +63,7 @@ impl Handler for Subscribe {
             let (head, body) = request.into_parts();
             let started = match read(Request::new(body)).await {
                 Ok(request) => match service.others.as_ref().filter(|_| service.is_for_another(&request)) {
-                    Some(others) => {
-                        let datacenter = request.datacenter.clone();
-                        let response =
-                            others.call(&datacenter, Request::from_parts(head, one_message(request))).await?;
-                        attribution::note_forwarded(&service.context, SubscribeMethod::ROW, &response);
-                        return Ok(response);
-                    }
+                    Some(others) => return service.forward(&**others, head, request).await,
                     None => service.subscribe(request, attribution::peer(&head.extensions)).await,
                 },
                 Err(status) => Err(status),
@@ -95,6 +92,21 @@ impl Subscribe {
         self.context
             .forward_target(AnsweredBy::Datacenter, request.datacenter.as_bytes(), Consistency::Default)
             .is_some()
+    }
+
+    async fn forward(
+        &self,
+        others: &dyn OtherDatacenters,
+        mut head: Parts,
+        mut request: SubscribeRequest,
+    ) -> Result<Response<Body>, Infallible> {
+        let open = prepare_token(&self.context, &mut request.token);
+        // Only the token in the message counts, but some clients add theirs to the metadata of every call.
+        head.headers.remove(options::TOKEN_KEY);
+        let datacenter = request.datacenter.clone();
+        let response = others.call(&datacenter, Request::from_parts(head, one_message(request))).await?;
+        attribution::note_forwarded(&self.context, SubscribeMethod::ROW, &response);
+        Ok(attribution::hold_open(response, open))
     }
 
     async fn subscribe(&self, request: SubscribeRequest, peer: SocketAddr) -> Result<Events, Status> {

@@ -196,11 +196,10 @@ impl Forwarder {
         methods: &Methods,
         call: Call<'_>,
     ) -> Result<(GoStr, ForwardedCall, Option<OpenUse>), Fault> {
-        let (datacenter, token) = methods.datacenter_and_token(call)?;
-        // The secret of a local token does not leave its datacenter.
-        let is_local = !token.is_anonymous() && self.acl.as_ref().is_some_and(|acl| acl.is_local(&token));
-        let anonymous = is_local.then(|| without_token(call.body)).transpose()?;
-        let open = self.acl.as_ref().and_then(|acl| acl.note_forwarded(&token));
+        let (datacenter, mut token) = methods.datacenter_and_token(call)?;
+        let had_token = !token.is_anonymous();
+        let open = methods.services().context.authorizers.prepare_for_other_datacenter(&mut token);
+        let anonymous = (had_token && token.is_anonymous()).then(|| without_token(call.body)).transpose()?;
         Ok((datacenter, self.forwarded(Call { body: anonymous.as_deref().unwrap_or(call.body), ..call }), open))
     }
 

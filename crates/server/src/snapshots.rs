@@ -179,7 +179,7 @@ impl Snapshots {
         peer: Option<SocketAddr>,
     ) -> Result<(), End> {
         // A drain lets running requests end. A client that has not sent its request yet has none.
-        let (request, rest) = tokio::select! {
+        let (mut request, rest) = tokio::select! {
             asked = request(&mut io) => asked?,
             () = self.stopped(|stop| stop != Stop::No) => return Err(End::Stopped),
         };
@@ -199,9 +199,14 @@ impl Snapshots {
             Some(target) => {
                 let (here, named) = (datacenter.to_str_lossy(), request.datacenter.to_str_lossy());
                 let leader = leadership.facts().leader.to_str_lossy().parse().ok();
-                let to = match target {
-                    ForwardTarget::Leader => leader.map(|address| Destination::Server { datacenter: &here, address }),
-                    _ => Some(Destination::Datacenter(&named)),
+                let (to, _token_use) = match target {
+                    ForwardTarget::Leader => {
+                        (leader.map(|address| Destination::Server { datacenter: &here, address }), None)
+                    }
+                    _ => (
+                        Some(Destination::Datacenter(&named)),
+                        self.context.authorizers.prepare_for_other_datacenter(&mut request.token),
+                    ),
                 };
                 if let Some((router, to)) = self.router.as_ref().zip(to) {
                     complete("forwarded").await;

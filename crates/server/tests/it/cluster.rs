@@ -8,6 +8,7 @@ mod connect; // the certificate authority
 mod federation; // federation states and failover between two datacenters
 mod grpc; // gRPC on a follower
 mod isolation; // Raft's share of the port and of run time
+mod local_tokens; // local tokens on calls for another datacenter
 mod login; // auth methods, binding rules, logins
 mod membership; // servers that come and go
 mod mixed; // restraint among Consul servers

@@ -8,7 +8,7 @@ use proconsul_types::{MethodRow, Rejected, WireText};
 
 use crate::{
     Access, Authorizer, Failure, Rights,
-    acl::{Callers, ResolvedCall, Ticket},
+    acl::{Callers, OpenUse, ResolvedCall, Ticket},
 };
 
 /// Resolver of tokens to permissions.
@@ -66,6 +66,13 @@ pub trait Authorizers: Send + Sync {
     #[doc(hidden)]
     fn account_for(&self, _call: &ResolvedCall<'_>) -> Result<Option<Ticket<'_>>, Rejected> {
         Ok(None)
+    }
+
+    /// Prepares the token of a call that is forwarded to another datacenter. A local token's secret must not leave its datacenter, so
+    /// it is replaced by the anonymous token. It counts as in use here until the result is dropped.
+    #[doc(hidden)]
+    fn prepare_for_other_datacenter(&self, _token: &mut Token) -> Option<OpenUse> {
+        None
     }
 
     /// Takes the text of a forwarded call's error. A call that its token's limit has refused goes back to `limits.request_limits`.

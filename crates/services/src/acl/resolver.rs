@@ -507,6 +507,14 @@ impl Authorizers for Resolver {
         }
     }
 
+    fn prepare_for_other_datacenter(&self, token: &mut Token) -> Option<super::OpenUse> {
+        let open = self.note_forwarded(token);
+        if self.is_local(token) {
+            *token = Token::default();
+        }
+        open
+    }
+
     fn note_forwarded_error(&self, method: &MethodRow, text: &[u8]) {
         if WireText::is_token_limit(text) {
             self.callers.iter().for_each(|callers| callers.give_back(method));

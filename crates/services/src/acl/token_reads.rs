@@ -37,7 +37,13 @@ pub(super) fn route_read(services: &Services, request: &mut AclTokenGetRequest) 
     if !local_tokens_enabled(services) {
         return Ok(to_primary(services, &mut request.datacenter));
     }
-    let may_lag = request.token_id_type != AclTokenIdType::Accessor && !services.context.leadership.leads();
+    let is_secret = request.token_id_type != AclTokenIdType::Accessor;
+    if is_secret && !services.context.is_own_datacenter(&request.datacenter) && services.acl.is_local(&request.token_id)
+    {
+        // The other datacenter would reply the same, and would have seen the secret.
+        return Err(not_found("token does not exist"));
+    }
+    let may_lag = is_secret && !services.context.leadership.leads();
     Ok(if may_lag && !services.acl.has_current(request.token_id.reveal()) { Route::Leader } else { Route::AsSent })
 }
 

@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use super::support::{Cluster, call};
 use crate::support::{single, until};
 
-const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
+pub(super) const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
 
 /// Starts `dc1`, or `dc2` as a secondary of this server. `replication`: its replication token.
-async fn datacenter(primary: Option<&Server>, replication: &str, with_tokens: bool) -> Cluster {
+pub(super) async fn datacenter(primary: Option<&Server>, replication: &str, with_tokens: bool) -> Cluster {
     let cluster = Cluster::start(1, |setup| {
         let mut wan = GossipConfig::dev().wan.unwrap();
         wan.port = PortAt::At(0);
@@ -30,7 +30,7 @@ async fn datacenter(primary: Option<&Server>, replication: &str, with_tokens: bo
     cluster
 }
 
-async fn acl(server: &Server, name: &str, mut request: Value) -> Result<Value, String> {
+pub(super) async fn acl(server: &Server, name: &str, mut request: Value) -> Result<Value, String> {
     request["Token"] = MANAGEMENT.into();
     call(server, &format!("ACL.{name}"), request).await
 }

@@ -18,7 +18,7 @@ use super::support::{Cluster, call, set, stale};
 use crate::support::{Certs, Dialler, connect, promptly, until};
 
 /// Sends bytes on a route, closes that side, and returns all that comes back.
-async fn exchange(server: &Server, route: Route, via: &Via, bytes: &[u8]) -> Decoder {
+pub(super) async fn exchange(server: &Server, route: Route, via: &Via, bytes: &[u8]) -> Decoder {
     let (mut answer, mut decoder) = (Vec::new(), Decoder::default());
     let mut io = connect(server, route, via).await.unwrap();
     let exchanged = async {

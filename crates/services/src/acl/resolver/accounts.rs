@@ -24,7 +24,7 @@ impl Resolver {
 
     /// Notes that a call with this token is forwarded to another datacenter. That datacenter never sees a local token, which therefore
     /// counts as open here until the result is dropped.
-    pub fn note_forwarded(&self, token: &Token) -> Option<OpenUse> {
+    pub(super) fn note_forwarded(&self, token: &Token) -> Option<OpenUse> {
         let stored = self.stored(secret_of(Some(token)), &self.store.snapshot())?;
         let token_use = self.callers.as_ref()?.touch_forwarded(&stored.accessor_id);
         if stored.local { token_use.open() } else { None }

@@ -41,7 +41,11 @@ pub(super) async fn run(
     let targets = &targets(&query.service.failover, &others);
     let ask = |position: usize| async move {
         let target = targets[position];
-        let result = services.calls.send::<ExecuteRemote>(&remote_request(query, request, target, here)).await;
+        let mut remote = remote_request(query, request, target, here);
+        // Forwarding sees to the caller's token, but not to the token that is stored in the query.
+        let _token_use = matches!(target, Target::Datacenter(_))
+            .then(|| services.context.authorizers.prepare_for_other_datacenter(&mut remote.query.token));
+        let result = services.calls.send::<ExecuteRemote>(&remote).await;
         if let Err(fault) = &result {
             tracing::warn!(service = %query.service.service, ?target, %fault, "a query's failover target failed");
         }

@@ -12,6 +12,7 @@ use tokio::join;
 
 use super::{check, invalid_key, key_of, stays_here};
 use crate::{
+    Context,
     call::{Handler, future},
     methods::gossip::{Gossip, KeyringSummary, Pool},
 };
@@ -22,7 +23,7 @@ pub(in crate::methods::internal) fn in_pools(gossip: Arc<dyn Gossip>) -> Handler
         let gossip = Arc::clone(&gossip);
         async move {
             check(&rights, &request)?;
-            let responses = Some(operate(&*gossip, &services.context.datacenter, request).await?);
+            let responses = Some(operate(&*gossip, &services.context, request).await?);
             Ok::<_, Fault>(KeyringResponses { responses, ..KeyringResponses::default() })
         }
     })
@@ -31,7 +32,7 @@ pub(in crate::methods::internal) fn in_pools(gossip: Arc<dyn Gossip>) -> Handler
 /// Asks all pools at once: the first poll sends every request, so that a caller who hangs up leaves no pool out.
 async fn operate(
     gossip: &dyn Gossip,
-    datacenter: &GoStr,
+    Context { datacenter, authorizers, .. }: &Context,
     request: KeyringRequest,
 ) -> Result<Vec<KeyringResponse>, Fault> {
     let key = key_of(&request);
@@ -48,7 +49,8 @@ async fn operate(
     if stays_here(&request) || !gossip.has_wan() {
         return Ok(vec![ask(Pool::Lan).await]);
     }
-    let forwarded = KeyringRequest { forwarded: true, ..request.clone() };
+    let mut forwarded = KeyringRequest { forwarded: true, ..request.clone() };
+    let _token_use = authorizers.prepare_for_other_datacenter(&mut forwarded.query_options.token);
     let (wan, lan, elsewhere) = join!(ask(Pool::Wan), ask(Pool::Lan), gossip.keyring_elsewhere(forwarded));
     let mut responses = vec![wan, lan];
     responses.extend(elsewhere?);
