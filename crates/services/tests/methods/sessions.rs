@@ -135,3 +135,56 @@ async fn a_lock_delay_keeps_others_from_a_key_that_was_not_given_back() {
     pass(2).await;
     assert!(kvs(&server, "lock", "l", &other).await);
 }
+
+/// Applies a transaction, and returns its reply as text.
+async fn transaction(server: &Server, steps: &[Value]) -> String {
+    let reply = server.send("Txn.Apply", &map(&[("Ops", Value::List(steps.to_vec()))])).await.replied();
+    format!("{:?}", proconsul_msgpack::from_slice::<Value>(&reply).unwrap())
+}
+
+fn key_step(verb: &str, key: &str, session: &str) -> Value {
+    map(&[("KV", map(&[("Verb", verb.into()), ("DirEnt", map(&[("Key", key.into()), ("Session", session.into())]))]))])
+}
+
+fn deletion_step(session: &str) -> Value {
+    map(&[("Session", map(&[("Verb", "delete".into()), ("Session", map(&[("ID", session.into())]))]))])
+}
+
+#[tokio::test]
+async fn a_transaction_deletes_no_session_whose_keys_would_stay_locked() {
+    let server = server().await;
+    let (id, next) = (create(&server, &[]).await, create(&server, &[]).await);
+    assert!(kvs(&server, "lock", "k", &id).await);
+    let before = server.store().snapshot().index;
+    for steps in [
+        &[key_step("set", "other", ""), deletion_step(&id)][..],
+        &[deletion_step(&id.to_uppercase()), deletion_step(&next)],
+        &[key_step("unlock", "k", &id), key_step("lock", "l", &id), deletion_step(&id)],
+    ] {
+        let reply = transaction(&server, steps).await;
+        assert!(reply.contains("would leave its keys locked"), "{reply}");
+    }
+    assert_eq!(server.store().snapshot().index, before);
+
+    transaction(&server, &[key_step("unlock", "k", &id), deletion_step(&id)]).await;
+    assert_eq!(sessions(&server, "Session.Get", &id).await, 0);
+    assert!(kvs(&server, "lock", "k", &next).await);
+}
+
+#[tokio::test]
+async fn a_transaction_deletes_no_session_whose_queries_or_checks_would_outlive_it() {
+    let server = Server::with_features(Default::default());
+    let definition = ("Definition", map(&[("SessionName", "watched".into())]));
+    let check = map(&[("CheckID", "c".into()), ("Type", "session".into()), definition]);
+    let registration = map(&[("Node", "n".into()), ("Address", "10.0.0.1".into()), ("Check", check)]);
+    server.send("Catalog.Register", &registration).await.replied();
+    let (with_check, with_query) = (create(&server, &[("Name", "watched".into())]).await, create(&server, &[]).await);
+    let query = map(&[("Session", (&*with_query).into()), ("Service", map(&[("Service", "web".into())]))]);
+    server.send("PreparedQuery.Apply", &map(&[("Op", "create".into()), ("Query", query)])).await.replied();
+    for (id, remnant) in [(with_check, "its session checks"), (with_query, "its prepared queries")] {
+        let reply = transaction(&server, &[key_step("set", "other", ""), deletion_step(&id)]).await;
+        assert!(reply.contains(remnant), "{reply}");
+        transaction(&server, &[deletion_step(&id)]).await;
+        assert_eq!(sessions(&server, "Session.Get", &id).await, 0);
+    }
+}

@@ -102,7 +102,7 @@ impl Tables {
     }
 
     /// Checks that follow a session: of its node, of type `session`, and with its name.
-    fn session_checks(&self, session: &Session) -> Vec<Arc<HealthCheck>> {
+    pub(super) fn session_checks(&self, session: &Session) -> Vec<Arc<HealthCheck>> {
         let checks = self.checks.on(Peer::LOCAL, &session.node);
         let following = checks.filter(|it| *it.check_type() == *SESSION_CHECK && *it.session_name() == session.name);
         following.map(|stored| stored.check().into()).collect()

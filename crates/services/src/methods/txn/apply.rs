@@ -55,9 +55,19 @@ fn append(caller: Caller<'_>, mut request: TxnRequest) -> Result<Attempt<Outcome
     }
     let entry = match as_session_destroy(caller, &request) {
         Some(destroy) => Entry::Session(Box::new(destroy)),
-        None => Entry::Txn(Box::new(request)),
+        None => {
+            check_deleted_sessions(caller, request.ops.as_deref().unwrap_or_default())?;
+            Entry::Txn(Box::new(request))
+        }
     };
     authorize::try_append(caller, entry).map_err(errors)
+}
+
+/// Refuses a step that would delete a session and leave its locks held. A caller who may not delete the session learns only that.
+fn check_deleted_sessions(caller: Caller<'_>, ops: &[TxnOp]) -> Result<(), Vec<TxnError>> {
+    let Some(error) = repeatable(|| caller.context.store.snapshot().txn_orphan_error(ops)) else { return Ok(()) };
+    let denials = authorize::denied_steps(caller, ops);
+    Err(if denials.is_empty() { vec![error] } else { errors(denials) })
 }
 
 /// Converts a transaction that only deletes one session to the entry of `Session.Apply`, which also releases the session's locks.
