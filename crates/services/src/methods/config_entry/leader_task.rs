@@ -1,15 +1,17 @@
 //! A leader's work on config entries: it creates the first ones in the primary datacenter, and copies them in a secondary one.
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use proconsul_backend::ErrorKind;
 use proconsul_entries::stored_hash;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, Record, WatchSet};
 use proconsul_structs::{
     config_entry::{
-        ConfigEntry, ConfigEntryKind as Kind, ConfigEntryListAllRequest, ConfigEntryOp, ConfigEntryRequest,
+        ConfigEntry, ConfigEntryKind as Kind, ConfigEntryListAllRequest, ConfigEntryOp, ConfigEntryQuery,
+        ConfigEntryRequest,
     },
-    methods::config_entry::ListAll,
+    methods::config_entry::{Get, ListAll},
     query::WriteRequest,
     raft::RaftIndex,
 };
@@ -28,6 +30,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Times that a refused change is tried in one go, as long as others succeed: it may depend on them.
 const PASSES_MAX: usize = 4;
+
+/// Reads in flight by which a round confirms its deletions.
+const CONFIRMATIONS_AT_ONCE: usize = 32;
 
 /// Kinds that others depend on, in the order in which they are written.
 const FOUNDATIONS: &[Kind] = &[
@@ -99,10 +104,46 @@ async fn round(services: &Services, reached: u64) -> Result<u64, Fault> {
     let index = remote.query_meta.index;
     let (_, local) = services.context.store.snapshot().records(&mut WatchSet::off());
     // An index that went back is that of a rebuilt datacenter.
-    let mut changes = differences(&local, &remote.entries, if index < reached { 0 } else { reached });
+    let changes = differences(&local, &remote.entries, if index < reached { 0 } else { reached });
+    let mut changes = without_unconfirmed_deletions(services, changes).await?;
     apply_all(services, &mut changes, Some(Pace::of_writes())).await?;
     migration::follow_primary(services, index).await?;
     Ok(index)
+}
+
+/// Keeps only the deletions of entries that the primary datacenter reports as absent.
+///
+/// Its list also lacks the entries that the replication token may not read, and an anonymous caller is not told so. A read of one entry
+/// tells the two apart: it is denied, or it finds nothing. A narrowed or lost token thus leaves routes and denials in force.
+async fn without_unconfirmed_deletions(services: &Services, changes: Vec<Change>) -> Result<Vec<Change>, Fault> {
+    let confirm = |(op, entry): Change| async move {
+        let is_confirmed = op != ConfigEntryOp::Delete || is_absent_from_primary(services, &entry).await?;
+        Ok::<_, Fault>(is_confirmed.then_some((op, entry)))
+    };
+    let outcomes: Vec<_> = stream::iter(changes).map(confirm).buffered(CONFIRMATIONS_AT_ONCE).try_collect().await?;
+    let kept = outcomes.iter().filter(|change| change.is_none()).count();
+    if kept > 0 {
+        tracing::warn!(
+            kept,
+            "copies of config entries are not updated, because the primary datacenter does not list them: let \
+             acl.tokens.replication read all services, their intentions and the mesh"
+        );
+    }
+    Ok(outcomes.into_iter().flatten().collect())
+}
+
+async fn is_absent_from_primary(services: &Services, entry: &ConfigEntry) -> Result<bool, Fault> {
+    let request = ConfigEntryQuery {
+        kind: entry.kind(),
+        name: entry.name().clone(),
+        datacenter: services.primary.clone(),
+        query_options: query_options(services, 0),
+    };
+    match services.calls.send::<Get>(&request).await {
+        Ok(reply) => Ok(reply.entry.is_none()),
+        Err(fault) if ErrorKind::of(&fault.text) == ErrorKind::PermissionDenied => Ok(false),
+        Err(fault) => Err(because("failed to confirm the deletion of a config entry")(fault)),
+    }
 }
 
 /// Lists the changes that make the local entries equal to the remote ones: deletions first, and no entry before one that it needs.

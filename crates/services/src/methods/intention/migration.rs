@@ -44,7 +44,8 @@ pub(crate) async fn follow_primary(services: &Services, copied: u64) -> Result<(
         query_options: query_options(services, 0),
     };
     let old = services.calls.send::<List>(&request).await?;
-    if old.intentions.is_none_or(|left| left.is_empty()) && old.query_meta.index <= copied {
+    let is_migrated = old.intentions.is_none_or(|left| left.is_empty()) && !old.query_meta.results_filtered_by_acls;
+    if is_migrated && old.query_meta.index <= copied {
         finish(services).await?;
     }
     Ok(())

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use proconsul_netrpc::Registry;
 use proconsul_services::{Context, Entrance, Services};
+use proconsul_structs::Token;
 use proconsul_types::Listener;
 use tokio::time::timeout;
 use tower_service::Service;
@@ -59,9 +60,10 @@ async fn older_intentions_are_read_only_until_they_are_migrated() {
     write(&server, allowing("a", "b")).await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_secondary_datacenter_copies_all_but_exports() {
-    let (primary, copy, mut features) = (server(), server(), Features::default());
+/// Makes `copy` a secondary datacenter of `primary`. It reaches `primary` until the entrance is dropped.
+fn secondary_of(primary: &Server, copy: &Server, replication_token: &str) -> (Arc<Services>, Arc<Entrance>) {
+    let mut features = Features::default();
+    features.acl.tokens.replication = Token::new(replication_token);
     features.primary_datacenter = "dc1".into();
     let secondary =
         Services::new(Context { datacenter: "dc2".into(), ..Context::clone(&copy.services().context) }, features);
@@ -70,6 +72,33 @@ async fn a_secondary_datacenter_copies_all_but_exports() {
     let methods = registry.into_service();
     let entrance: Arc<Entrance> = Arc::new(move |call| methods.clone().call(call));
     secondary.calls.connect(&entrance);
+    (secondary, entrance)
+}
+
+#[tokio::test(start_paused = true)]
+async fn replication_keeps_the_copies_that_its_token_may_not_read() {
+    // The anonymous token is not told that its list is filtered.
+    for (token, expected) in [("t", &["db", "new", "db"][..]), ("", &["db", "gone", "db"])] {
+        let (primary, copy) = (guarded(), server());
+        for entry in [defaults("db", "tcp"), allowing("web", "db")] {
+            write(&primary, entry.clone()).await.unwrap();
+            write(&copy, entry).await.unwrap();
+        }
+        write(&primary, defaults("new", "tcp")).await.unwrap();
+        write(&copy, defaults("gone", "tcp")).await.unwrap();
+        grant(&primary, r#"service_prefix "" { policy = "read" } service "db" { policy = "deny" }"#);
+        let (secondary, _entrance) = secondary_of(&primary, &copy, token);
+        timeout(Duration::from_millis(900), leader_task(&secondary)).await.expect_err("it never ends");
+        let kinds = json!({"Kinds": ["service-defaults", "service-intentions"]});
+        let copied = ask(&copy, "ConfigEntry.ListAll", kinds).await.unwrap();
+        assert_eq!(column(&copied["Entries"], "Name"), expected, "{token:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_secondary_datacenter_copies_all_but_exports() {
+    let (primary, copy) = (server(), server());
+    let (secondary, _entrance) = secondary_of(&primary, &copy, "");
     let mut running = leader_task(&secondary);
     let mut copied = async || {
         // Shorter than the pause after a failed round.
