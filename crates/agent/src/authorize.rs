@@ -1,14 +1,17 @@
 //! Decides whether an intention allows a connection, for applications that speak the mesh's mTLS themselves.
+use std::time::Duration;
+
 use proconsul_backend::{Backend, CallError, Origin};
 use proconsul_ca::{Identity, SpiffeId};
 use proconsul_entries::guards::needs_token;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
-    Token,
+    GoDuration, Token,
     intention::{
-        Intention, IntentionAction, IntentionMatchEntry, IntentionMatchType, IntentionQueryMatch, IntentionQueryRequest,
+        Intention, IntentionAction, IntentionMatchEntry, IntentionMatchType, IntentionQueryCheck, IntentionQueryMatch,
+        IntentionQueryRequest, IntentionSourceType,
     },
-    methods::intention::Match,
+    methods::intention::{Check, Match},
     query::QueryOptions,
 };
 use proconsul_types::{
@@ -23,6 +26,9 @@ use crate::{
 
 /// The only namespace and partition of the community edition.
 const DEFAULT: &str = "default";
+
+/// Time for which a client agent reuses the servers' default before it asks again. No blocking query reports a change of it.
+const DEFAULT_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// Outcome of an authorization.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +56,23 @@ pub enum AuthorizeError {
     /// The intentions cannot be read.
     #[error("failed getting intention match: {0}")]
     Intentions(CallError),
+    /// No intention matches, the agent sets no default, and no server has told its default yet.
+    #[error("failed getting the servers' default intention policy: {0}")]
+    Default(CallError),
+}
+
+/// Returns the request of `Intention.Check` whose reply is the servers' default, on Consul's servers too.
+///
+/// It names no destination, so it needs no permission. No intention covers it, not even `* => *`: a server accepts the name of the only
+/// namespace in any letter case, but an intention matches only its lower case.
+pub fn default_check(datacenter: GoStr) -> IntentionQueryRequest {
+    let check = IntentionQueryCheck {
+        source_name: "no-such-service".into(),
+        source_type: IntentionSourceType::Consul,
+        destination_ns: DEFAULT.to_uppercase().into(),
+        ..Default::default()
+    };
+    IntentionQueryRequest { datacenter, check: Some(check), ..Default::default() }
 }
 
 impl Agent {
@@ -84,6 +107,8 @@ impl Agent {
         }
 
         let entry = IntentionMatchEntry { namespace: DEFAULT.into(), partition: DEFAULT.into(), name: target };
+        // As with Consul's cache, connections are still authorized while there is no leader, or on a client agent no server.
+        let cached = QueryOptions { token, allow_stale: true, use_cache: true, ..Default::default() };
         let request = IntentionQueryRequest {
             datacenter: self.host().node().datacenter.clone(),
             matching: Some(IntentionQueryMatch {
@@ -91,14 +116,34 @@ impl Agent {
                 entries: Some(vec![entry]),
                 with_sameness_groups: false,
             }),
-            // As with Consul's cache, connections are still authorized while there is no leader, or on a client agent no server.
-            query_options: QueryOptions { token, allow_stale: true, use_cache: true, ..Default::default() },
+            query_options: cached.clone(),
             ..Default::default()
         };
         let reply = self.backend().call::<Match>(origin, request).await.map_err(AuthorizeError::Intentions)?;
         // The intentions are in order of precedence.
         let mut intentions = reply.matches.iter().flatten().flatten().flatten().map(|intention| &*intention.0);
-        Ok(decide(intentions.find(|intention| has_source(intention, namespace, name)), self.host().acl()))
+        let matched = intentions.find(|intention| has_source(intention, namespace, name));
+        let mut acl = self.host().acl();
+        // While ACLs are off, an agent's own `default_policy = "deny"` denies nothing here, so it must not hide the servers' default.
+        let is_ineffective = !acl.enabled && !acl.default_allow && acl.default_intention_allow.is_none();
+        let asks_servers = acl.follows_servers || (is_ineffective && !self.host().node().is_server);
+        if matched.is_none() && asks_servers {
+            let is_allowed = self.servers_allow_by_default(origin, cached).await.map_err(AuthorizeError::Default)?;
+            // Where the servers overrule the agent's ACL settings, the reason must name the default intention policy. With the other
+            // reason, `proconsul-mesh` would go by the agent's `acl.default_policy`.
+            if !is_allowed || (acl.enabled && !acl.default_allow) {
+                acl.default_intention_allow = Some(is_allowed);
+            }
+        }
+        Ok(decide(matched, acl))
+    }
+
+    /// Asks the servers for their default, through the agent's cache. While no server responds, the last reply holds.
+    async fn servers_allow_by_default(&self, origin: Origin, cached: QueryOptions) -> Result<bool, CallError> {
+        let query_options =
+            QueryOptions { max_age: DEFAULT_MAX_AGE.into(), stale_if_error: GoDuration(i64::MAX), ..cached };
+        let request = IntentionQueryRequest { query_options, ..default_check(self.host().node().datacenter.clone()) };
+        Ok(self.backend().call::<Check>(origin, request).await?.allowed)
     }
 }
 

@@ -79,6 +79,7 @@ pub(super) fn default_policy(to: &mut Settings, value: &Value) -> Result<(), Str
         "deny" => false,
         other => return Err(format!("is {other:?}: use allow or deny")),
     };
+    to.node.sets_default_policy = !text(value).is_empty();
     Ok(())
 }
 

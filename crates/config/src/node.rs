@@ -47,6 +47,8 @@ pub struct NodeSettings {
     pub written_alt_domain: String,
     /// `acl.tokens.config_file_service_registration`.
     pub registration_token: Token,
+    /// The node's own files or flags set `acl.default_policy`.
+    pub sets_default_policy: bool,
     /// `limits.rpc_rate`, in calls per second; `None`: no limit.
     pub rpc_rate: Option<f64>,
     /// `limits.rpc_max_burst`.
@@ -91,6 +93,7 @@ impl Default for NodeSettings {
             written_domain: "consul.".to_owned(),
             written_alt_domain: String::new(),
             registration_token: Token::default(),
+            sets_default_policy: false,
             rpc_rate: None,
             rpc_max_burst: 1000,
             xds_load_balancing: true,

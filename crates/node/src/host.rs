@@ -100,6 +100,9 @@ impl NodeHost {
         });
         let mut acl = AclFacts::new(config.features.acl.enabled, config.features.acl.default_allow);
         acl.default_intention_allow = config.features.default_intention_allow;
+        acl.follows_servers = matches!(servers, Servers::Remote(_))
+            && acl.default_intention_allow.is_none()
+            && !config.node.sets_default_policy;
         let (reloads, requests) = mpsc::channel(RELOADS_QUEUED_MAX);
         let host = Arc::new(Self {
             identity: Mutex::new((local.registration(), None)),

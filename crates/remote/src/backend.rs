@@ -23,8 +23,9 @@ use crate::{
 /// The method that a subscription can serve.
 pub(crate) const HEALTH: &str = "Health.ServiceNodes";
 
-/// Methods whose replies the cache keeps: those that Consul's agent caches for `?cached`, and the lookups of DNS.
-const CACHEABLE: [&str; 11] = [
+/// Methods whose replies the cache keeps: those that Consul's agent caches for `?cached`, the lookups of DNS, and the servers' default
+/// for intentions.
+const CACHEABLE: [&str; 12] = [
     HEALTH,
     "Catalog.ListDatacenters",
     "Catalog.ListNodes",
@@ -34,6 +35,7 @@ const CACHEABLE: [&str; 11] = [
     "Catalog.VirtualIPForService",
     "ConnectCA.Roots",
     "DiscoveryChain.Get",
+    "Intention.Check",
     "Intention.Match",
     "PreparedQuery.Execute",
 ];

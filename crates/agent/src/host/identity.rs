@@ -55,12 +55,14 @@ pub struct AclFacts {
     pub default_allow: bool,
     /// `default_intention_policy` is `allow`; `None`: it is not set, and the ACL policy decides.
     pub default_intention_allow: Option<bool>,
+    /// The node is a client agent that sets neither of these defaults, so callers without an intention get the servers' default.
+    pub follows_servers: bool,
 }
 
 impl AclFacts {
     /// Creates the settings.
     pub fn new(enabled: bool, default_allow: bool) -> Self {
-        Self { enabled, default_allow, default_intention_allow: None }
+        Self { enabled, default_allow, default_intention_allow: None, follows_servers: false }
     }
 }
 

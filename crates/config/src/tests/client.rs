@@ -88,6 +88,7 @@ fn the_files_override_what_auto_config_has_received() {
     assert_eq!((&*loaded.server.datacenter, acl.tokens.agent.reveal().to_string()), ("east", "issued".to_owned()));
     assert_eq!(loaded.gossip.lan.retry_join.addresses, ["10.0.0.3:8301", "10.0.0.4"]);
     assert_eq!(loaded.server.tls.internal_rpc.min_version, MinVersion::Tls13);
+    assert!(!loaded.node.sets_default_policy);
 
     fs::write(&file, "{\"s3cret").unwrap();
     assert!(Received::read(&file).unwrap().is_none());

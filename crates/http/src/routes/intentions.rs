@@ -122,6 +122,8 @@ async fn list_matching(request: &Request) -> Result<Response> {
 async fn check(request: &Request) -> Result<Response> {
     let mut args = IntentionQueryRequest::default();
     request.parse_query(&mut args)?;
+    // As in Consul, this route ignores `?cached`.
+    args.query_options.use_cache = false;
     request.reject_enterprise()?;
     let source_type = request.params("source-type").next().cloned().map_or(IntentionSourceType::Consul, Into::into);
     let (source, destination) = (single_param(request, "source")?, single_param(request, "destination")?);

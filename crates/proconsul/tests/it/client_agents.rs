@@ -1,6 +1,7 @@
 //! Client agents in front of a server.
 mod disk; // a data directory that rejects writes
 mod faults; // the cache, and servers that fail
+mod intentions; // the default for callers without an intention
 mod isolation; // dead datacenters, and servers without a leader
 
 use std::{
