@@ -29,6 +29,7 @@ impl Untranslated {
             (Kind::Sidecar(needs), Kind::Sidecar(latest)) => {
                 let needs = Arc::make_mut(needs);
                 needs.intentions = Arc::clone(&latest.intentions);
+                needs.default_allow = latest.default_allow;
                 needs.denies_all = false;
                 needs.inbound_bundles = Arc::clone(&latest.inbound_bundles);
                 (&mut needs.leaf, &latest.leaf)

@@ -4,19 +4,29 @@ use std::{any::Any, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::HeaderValue;
+use parking_lot::Mutex;
 use proconsul_agent::{
+    authorize::default_check,
     host::{GrpcReply, GrpcRequest},
     leaves::{LeafError, LeafSubject},
 };
 use proconsul_backend::{CallError, Callable, EncodedBackend, EncodedCall, ErrorKind as CallErrorKind, Origin};
-use proconsul_structs::{HasQueryMeta, HasQueryOptions, Token, connect_ca::IssuedCert};
+use proconsul_structs::{
+    HasQueryMeta, HasQueryOptions, Shared, Token,
+    connect_ca::IssuedCert,
+    intention::{Intention, IntentionQueryCheckResponse},
+    methods::intention::{Check, Match},
+};
 use prost::Message;
 use tonic::Code;
 
-use super::process::Process;
+use super::{Intentions, process::Process};
 
 /// Size from which a reply is decoded on the pool instead of a thread that serves connections.
 const LARGE_REPLY_BYTES: usize = 128 * 1024;
+
+/// Pause before the servers are asked again for their default for intentions, after a failure.
+const DEFAULT_RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The kept part of a reply.
 pub(super) type Value = Arc<dyn Any + Send + Sync>;
@@ -141,6 +151,49 @@ where
 
     fn is_same(&self, old: &Value, new: &Value) -> bool {
         is_same::<T>(old, new)
+    }
+}
+
+/// A blocking query for intentions, of which each reply is followed by a call for the servers' default. Its value is
+/// `(Intentions, bool)`, so a proxy never has the intentions without the default.
+///
+/// The default changes only when the servers restart. That fails the query, whose next call does not block.
+pub(super) struct IntentionsWithDefault {
+    pub(super) matching: RpcQuery<Match, Vec<Shared<Intention>>>,
+    pub(super) last_default: Mutex<Option<bool>>,
+}
+
+impl IntentionsWithDefault {
+    async fn fetch_default(&self, process: &dyn Process, token: Token) -> Result<bool, FetchError> {
+        let check = encode::<Check>(&default_check(self.matching.request.datacenter.clone()), token, 0)?;
+        let reply = process.backend().call_encoded(check).await?;
+        let IntentionQueryCheckResponse { allowed } =
+            proconsul_msgpack::from_bytes(&reply).map_err(FetchError::other)?;
+        *self.last_default.lock() = Some(allowed);
+        Ok(allowed)
+    }
+}
+
+impl Fetch for IntentionsWithDefault {
+    fn fetch<'a>(&'a self, process: &'a dyn Process, token: Token, index: u64) -> Fetching<'a> {
+        Box::pin(async move {
+            let Fetched { value, index } = self.matching.fetch(process, token.clone(), index).await?;
+            let intentions: Intentions = value.downcast().map_err(|_| FetchError::other("no list of intentions"))?;
+            let (default_allow, index) = match self.fetch_default(process, token).await {
+                Ok(default_allow) => (default_allow, index),
+                // A new denial must not wait for the default. Without an index, both calls are repeated after the interval.
+                Err(error) => (self.last_default.lock().ok_or(error)?, 0),
+            };
+            Ok(Fetched { value: Arc::new((intentions, default_allow)), index })
+        })
+    }
+
+    fn is_same(&self, old: &Value, new: &Value) -> bool {
+        is_same::<(Intentions, bool)>(old, new)
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(DEFAULT_RETRY_PAUSE)
     }
 }
 

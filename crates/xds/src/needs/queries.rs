@@ -13,7 +13,9 @@ use proconsul_structs::{
     config_entry::{ConfigEntry, ConfigEntryKind, ConfigEntryQuery},
     connect_ca::IndexedCaRoots,
     discovery_chain::{CompiledDiscoveryChain, DiscoveryChainRequest},
-    intention::{IntentionMatchEntry, IntentionMatchType, IntentionQueryMatch, IntentionQueryRequest},
+    intention::{
+        IndexedIntentionMatches, IntentionMatchEntry, IntentionMatchType, IntentionQueryMatch, IntentionQueryRequest,
+    },
     internal::ServiceDumpRequest,
     methods::{config_entry, connect_ca, discovery_chain, health, intention, internal},
     query::{DcSpecificRequest, QueryOptions},
@@ -55,6 +57,15 @@ impl InstanceQuery {
     }
 }
 
+/// All that decides which callers may reach a service.
+pub(super) struct InboundRules {
+    pub(super) intentions: Intentions,
+    /// A caller that matches no intention is allowed.
+    pub(super) default_allow: bool,
+    /// The trust bundles of the peers to which the service is exported.
+    pub(super) bundles: TrustBundles,
+}
+
 impl Reader<'_> {
     /// Reads the roots of the CA. There are none before the leader has created the CA.
     pub(crate) fn roots(&mut self) -> Option<Arc<IndexedCaRoots>> {
@@ -94,18 +105,24 @@ impl Reader<'_> {
         self.query::<config_entry::ResolveServiceConfig, _>(Visibility::Permissions, &name, request, |reply| reply.0)
     }
 
-    /// Reads the intentions towards a service.
-    fn intentions(&mut self, service: &GoStr) -> Option<Intentions> {
+    /// Reads the intentions towards a service, and whether a caller that matches none is allowed.
+    fn intentions(&mut self, service: &GoStr) -> Option<(Intentions, bool)> {
         let entry = IntentionMatchEntry { partition: DEFAULT, namespace: DEFAULT, name: service.clone() };
         let matching = IntentionQueryMatch {
             match_type: IntentionMatchType::Destination,
             entries: Some(vec![entry]),
             with_sameness_groups: false,
         };
-        let request = IntentionQueryRequest { matching: Some(matching), ..Default::default() };
-        self.query::<intention::Match, _>(Visibility::Permissions, service, request, |reply| {
-            reply.matches.into_iter().flatten().next().flatten().unwrap_or_default()
-        })
+        let datacenter = self.environment().datacenter.clone();
+        let request = IntentionQueryRequest { datacenter, matching: Some(matching), ..Default::default() };
+        let keep =
+            |reply: IndexedIntentionMatches| reply.matches.into_iter().flatten().next().flatten().unwrap_or_default();
+        match self.environment().intention_default_allow {
+            Some(own) => {
+                Some((self.query::<intention::Match, _>(Visibility::Permissions, service, request, keep)?, own))
+            }
+            None => self.intentions_with_default(service, request, keep).as_deref().cloned(),
+        }
     }
 
     /// Reads a compiled discovery chain. An empty `evaluate_in_datacenter` is this datacenter.
@@ -168,12 +185,12 @@ impl Reader<'_> {
     ///
     /// An intention for a peer needs the peer's trust domain. Under a default of `allow`, leaving it out would admit the denied HTTP
     /// requests that a mesh gateway forwards, so the trust bundles are indispensable then.
-    pub(super) fn inbound_rules(&mut self, service: &GoStr) -> Option<(Intentions, TrustBundles)> {
+    pub(super) fn inbound_rules(&mut self, service: &GoStr) -> Option<InboundRules> {
         let (intentions, bundles) = (self.intentions(service), self.trust_bundles(service, false));
-        let intentions = intentions?;
-        let needs_bundles = self.environment().intention_default_allow
-            && intentions.iter().any(|intention| !intention.source_peer.is_empty());
-        Some((intentions, if needs_bundles { bundles? } else { bundles.unwrap_or_default() }))
+        let (intentions, default_allow) = intentions?;
+        let needs_bundles = default_allow && intentions.iter().any(|intention| !intention.source_peer.is_empty());
+        let bundles = if needs_bundles { bundles? } else { bundles.unwrap_or_default() };
+        Some(InboundRules { intentions, default_allow, bundles })
     }
 
     /// Reads the trust bundles of the peers to which a service is exported. For a mesh gateway of that name, it reads all bundles.

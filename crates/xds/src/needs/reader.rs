@@ -10,13 +10,18 @@ use bytes::Bytes;
 use proconsul_agent::leaves::LeafSubject;
 use proconsul_backend::Callable;
 use proconsul_msgpack::GoStr;
-use proconsul_structs::{HasCaller, HasQueryMeta, HasQueryOptions, RpcInfo, connect_ca::IssuedCert};
+use proconsul_structs::{
+    HasCaller, HasQueryMeta, HasQueryOptions, Method, RpcInfo, Shared,
+    connect_ca::IssuedCert,
+    intention::{IndexedIntentionMatches, Intention, IntentionQueryRequest},
+    methods::intention::Match,
+};
 use proconsul_types::ColdSort;
 use prost::Message;
 
 use super::{
-    Environment,
-    fetch::{Fetch, GrpcQuery, LeafQuery, RpcPoll, RpcQuery},
+    Environment, Intentions,
+    fetch::{Fetch, GrpcQuery, IntentionsWithDefault, LeafQuery, RpcPoll, RpcQuery},
     principal::Credentials,
     table::{Key, Listener, Reads, Table},
 };
@@ -105,6 +110,21 @@ impl<'a> Reader<'a> {
         let query = self.describe(M::ROW.name, subject, request.datacenter(), visibility);
         let encoded = proconsul_msgpack::to_vec(&request).unwrap_or_default();
         self.read(query, encoded, &|| Box::new(RpcQuery::<M, T> { request: request.clone(), keep }))
+    }
+
+    /// Follows the intentions that a request matches, together with the servers' default.
+    pub(super) fn intentions_with_default(
+        &mut self,
+        subject: &[u8],
+        request: IntentionQueryRequest,
+        keep: fn(IndexedIntentionMatches) -> Vec<Shared<Intention>>,
+    ) -> Option<Arc<(Intentions, bool)>> {
+        let query = self.describe(Match::ROW.name, subject, &request.datacenter, Visibility::Permissions);
+        let encoded = proconsul_msgpack::to_vec(&request).unwrap_or_default();
+        self.read(query, encoded, &|| {
+            let matching = RpcQuery { request: request.clone(), keep };
+            Box::new(IntentionsWithDefault { matching, last_default: None.into() })
+        })
     }
 
     /// Repeats a call that cannot block, such as `Catalog.ListDatacenters`, with this pause between calls.

@@ -24,7 +24,9 @@ use proconsul_structs::{
 
 use super::{
     Destination, InstanceQuery, Instances, Reader, Registration, Sidecar, UpstreamId, Upstreams, best_address,
-    chain_id, queries::DEFAULT, reader::Visibility,
+    chain_id,
+    queries::{DEFAULT, InboundRules},
+    reader::Visibility,
 };
 
 /// Pause between two executions of a prepared query.
@@ -66,8 +68,8 @@ pub(super) fn gather(reader: &mut Reader<'_>, registration: &Registration) -> Op
         add_own_instances(reader, &mut sidecar.upstreams);
         add_passthrough(&mut sidecar.upstreams, &reader.environment().datacenter);
     }
-    let (intentions, inbound_bundles) = inbound?;
-    Some(Sidecar { leaf: leaf?, intentions, inbound_bundles, ..sidecar })
+    let InboundRules { intentions, default_allow, bundles } = inbound?;
+    Some(Sidecar { leaf: leaf?, intentions, default_allow, inbound_bundles: bundles, ..sidecar })
 }
 
 /// Fills in the namespace and the partition of an upstream that is a service.

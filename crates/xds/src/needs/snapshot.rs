@@ -100,8 +100,8 @@ pub(crate) struct Environment {
     pub(crate) dns_domain: String,
     /// `alt_domain`; empty: there is none.
     pub(crate) dns_alt_domain: String,
-    /// A connection that matches no intention is allowed.
-    pub(crate) intention_default_allow: bool,
+    /// A connection that matches no intention is allowed; `None`: the servers' default decides.
+    pub(crate) intention_default_allow: Option<bool>,
     /// Leaves and roots are a part of listeners and clusters, and not secrets.
     pub(crate) inline_certificates: bool,
 }
@@ -113,6 +113,8 @@ pub(crate) struct Sidecar {
     pub(crate) leaf: Arc<IssuedCert>,
     /// The intentions towards the service.
     pub(crate) intentions: Intentions,
+    /// A caller that matches no intention is allowed.
+    pub(crate) default_allow: bool,
     /// A required guard is not in effect, so the public listener admits nobody. Only a fallback sets it.
     pub(crate) denies_all: bool,
     /// The trust bundles of the peers to which the service is exported.

@@ -147,6 +147,36 @@ async fn a_denial_for_a_peer_is_not_left_out_while_the_trust_bundles_cannot_be_r
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_process_without_a_default_waits_for_the_servers_and_asks_again_with_the_intentions() {
+    let allows_by_default = |resources: &Resources| {
+        let public = resources.get(Listener, "public_listener:10.0.0.1:20000").unwrap();
+        let public = proconsul_envoy::json::to_value(Listener.url(), public.message()).unwrap();
+        public["filterChains"][0]["filters"][0]["typedConfig"]["rules"]["action"] == "DENY"
+    };
+    let (cluster, _) = start(READS_DB, Sharing::EqualTokens);
+    cluster.write(|state| (state.servers_default, state.failing) = (Some(true), ["Intention.Check"].into()));
+    let mut proxy = connect(&cluster.watcher(Sharing::EqualTokens), 1);
+    assert!(outcome(&mut proxy).await.is_none());
+    cluster.write(|state| state.failing.clear());
+    assert!(allows_by_default(&update(&mut proxy).await));
+
+    cluster.write(|state| {
+        state.servers_default = Some(false);
+        deny(state, "cart");
+    });
+    assert!(!allows_by_default(&update(&mut proxy).await));
+
+    cluster.write(|state| {
+        (state.servers_default, state.failing) = (Some(true), ["Intention.Check"].into());
+        state.intentions[0].action = proconsul_msgpack::GoStr::from("allow").into();
+    });
+    let with_last_default = update(&mut proxy).await;
+    assert!(mentions(&with_last_default, Listener, "cart") && !allows_by_default(&with_last_default));
+    cluster.write(|state| state.failing.clear());
+    assert!(allows_by_default(&update(&mut proxy).await));
+}
+
+#[tokio::test(start_paused = true)]
 async fn proxies_with_equal_permissions_share_queries_and_resources() {
     for (sharing, groups) in [(Sharing::Everything, 1), (Sharing::EqualPermissions, 1), (Sharing::EqualTokens, 2)] {
         let (cluster, watcher) = start(READS_DB, sharing);

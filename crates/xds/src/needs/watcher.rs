@@ -83,7 +83,8 @@ impl Watcher {
             advertise_address: node.address,
             dns_domain,
             dns_alt_domain,
-            intention_default_allow: acl.default_intention_allow.unwrap_or(acl.default_allow),
+            intention_default_allow: (!acl.follows_servers)
+                .then(|| acl.default_intention_allow.unwrap_or(acl.default_allow)),
             inline_certificates,
         };
         let sharing = match (acl.enabled, agent.host().server_token()) {

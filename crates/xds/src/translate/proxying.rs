@@ -14,6 +14,7 @@ use proconsul_envoy::{
     tcp_proxy::{TcpProxy, tcp_proxy::ClusterSpecifier},
     types::Percent,
 };
+use proconsul_proto::pbpeering::PeeringTrustBundle;
 use prost_types::Any;
 
 use super::{
@@ -132,9 +133,21 @@ impl Context<'_> {
         manager
     }
 
-    /// Returns whether the `mesh` entry lets applications see their clients' certificates in `x-forwarded-client-cert`.
-    pub(crate) fn forwards_client_certificates(&self) -> bool {
-        !self.mesh.and_then(|mesh| mesh.http.as_ref()).is_some_and(|http| http.sanitize_x_forwarded_client_cert)
+    /// Returns how a service that is exported to `peers` sees its clients' certificates in `x-forwarded-client-cert`; `None`: the `mesh`
+    /// entry has the header removed.
+    ///
+    /// A caller could claim any identity in that header, so it is replaced. An exported service needs what has arrived, because that is
+    /// where a mesh gateway names the caller from a peer.
+    pub(crate) fn client_certificate_forwarding(
+        &self,
+        peers: &[PeeringTrustBundle],
+    ) -> Option<ForwardClientCertDetails> {
+        let is_removed =
+            self.mesh.and_then(|mesh| mesh.http.as_ref()).is_some_and(|http| http.sanitize_x_forwarded_client_cert);
+        (!is_removed).then_some(match peers {
+            [] => ForwardClientCertDetails::SanitizeSet,
+            _ => ForwardClientCertDetails::AppendForward,
+        })
     }
 }
 

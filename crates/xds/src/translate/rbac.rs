@@ -69,12 +69,13 @@ impl<'a> Authorization<'a> {
     pub(crate) fn new(
         snapshot: &'a Snapshot,
         intentions: &'a [Shared<Intention>],
+        default_allow: bool,
         peers: &'a [PeeringTrustBundle],
     ) -> Self {
         let mesh = snapshot.mesh.as_deref();
         Self {
             intentions,
-            default_allow: snapshot.environment.intention_default_allow,
+            default_allow,
             trust_domain: &snapshot.roots.trust_domain,
             peers,
             jwt_providers: &snapshot.jwt_providers,

@@ -83,6 +83,8 @@ fn scenarios() -> Vec<Value> {
     scenarios.iter_mut().filter(|scenario| scenario["name"] == "intentions/jwt-local").for_each(close_jwt_hole);
     scenarios.iter_mut().filter(|it| it["name"] == "intentions/l7-headers").for_each(close_missing_header_hole);
     scenarios.iter_mut().for_each(close_waiting_listener_hole);
+    let is_exported = |scenario: &Value| scenario["setup"].to_string().contains("exported-services");
+    scenarios.iter_mut().filter(|scenario| !is_exported(scenario)).for_each(close_claimed_certificate_hole);
     scenarios.iter_mut().for_each(adapt_stage);
     // Consul closes the stream for this fault of an upstream. `bad_input` shows that proconsul serves the other upstreams.
     scenarios.retain(|scenario| scenario["name"] != "extension/lambda-invalid-arn");
@@ -117,6 +119,15 @@ fn play_all(mut scenarios: Vec<Value>, form: Form) {
 fn close_forwarded_certificate_hole(recordings: &str) -> String {
     let start = json!(r#"(?s)^(?:(?:By|Hash|Cert|Chain)=[^;,]*;|Subject="(?:[^"\\]|\\.)*";)*URI="#).to_string();
     recordings.replace("\"^[^,]+;URI=", &start[..start.len() - 1]).replace("(?:,.*)?$\"", "(?:(?:;DNS=|,).*)?$\"")
+}
+
+/// Rewrites the connection managers of a service that is not exported. Consul's pass on a caller's own `x-forwarded-client-cert`.
+fn close_claimed_certificate_hole(scenario: &mut Value) {
+    each_object(scenario, &mut |manager| {
+        if manager["forwardClientCertDetails"] == "APPEND_FORWARD" {
+            manager["forwardClientCertDetails"] = "SANITIZE_SET".into();
+        }
+    });
 }
 
 /// Rewrites the recorded rules for a JWT. Consul denies "anyone but `cart`, with a valid token", so every caller gets in without a

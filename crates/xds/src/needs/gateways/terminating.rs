@@ -11,7 +11,7 @@ use proconsul_structs::{
 };
 
 use super::{LocalService, gateway_services};
-use crate::needs::{InstanceQuery, Intentions, Reader, TrustBundles};
+use crate::needs::{InstanceQuery, Intentions, Reader, TrustBundles, queries::InboundRules};
 
 /// What a terminating gateway needs.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +36,8 @@ pub(crate) struct LinkedService {
     pub(crate) leaf: Arc<IssuedCert>,
     /// The intentions towards the service.
     pub(crate) intentions: Intentions,
+    /// A caller that matches no intention is allowed.
+    pub(crate) default_allow: bool,
     /// The trust bundles of the peers to which the service is exported.
     pub(crate) bundles: TrustBundles,
 }
@@ -59,6 +61,6 @@ fn linked_service(reader: &mut Reader<'_>, link: &Shared<GatewayService>) -> Opt
         };
         Some(LocalService::read(reader, &InstanceQuery::service(name), resolver)?)
     };
-    let (intentions, bundles) = inbound?;
-    Some(LinkedService { link: link.clone(), local, config: config?, leaf: leaf?, intentions, bundles })
+    let InboundRules { intentions, default_allow, bundles } = inbound?;
+    Some(LinkedService { link: link.clone(), local, config: config?, leaf: leaf?, intentions, default_allow, bundles })
 }

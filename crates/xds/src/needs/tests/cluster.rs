@@ -27,7 +27,7 @@ use proconsul_structs::{
         DiscoveryTarget,
     },
     health::{CheckServiceNode, IndexedCheckServiceNodes},
-    intention::{IndexedIntentionMatches, Intention},
+    intention::{IndexedIntentionMatches, Intention, IntentionQueryCheckResponse},
     node::Node,
     service::NodeService,
     service_config::{ServiceConfig, ServiceConfigResponse},
@@ -77,6 +77,8 @@ pub(super) struct State {
     pub(super) central: ServiceConfig,
     pub(super) entries: Vec<ConfigEntry>,
     pub(super) intentions: Vec<Intention>,
+    /// The servers' default for intentions; `None`: the process has its own default, which allows.
+    pub(super) servers_default: Option<bool>,
     /// The instances of every upstream.
     pub(super) instances: Vec<CheckServiceNode>,
     pub(super) leaf_serial: u64,
@@ -117,7 +119,7 @@ impl Cluster {
             advertise_address: Ipv4Addr::LOCALHOST.into(),
             dns_domain: "consul.".into(),
             dns_alt_domain: String::new(),
-            intention_default_allow: true,
+            intention_default_allow: self.store.state.lock().servers_default.is_none().then_some(true),
             inline_certificates: false,
         };
         Watcher::of_process(Arc::new(self.clone()), NODE.into(), environment, sharing)
@@ -198,6 +200,9 @@ impl State {
             "Intention.Match" => {
                 let matches = Some(vec![Some(self.intentions.iter().cloned().map(Into::into).collect())]);
                 encode(IndexedIntentionMatches { matches, ..Default::default() }, index)
+            }
+            "Intention.Check" => {
+                to_vec(&IntentionQueryCheckResponse { allowed: self.servers_default.unwrap() }).unwrap().into()
             }
             "DiscoveryChain.Get" => {
                 let name = text(request, "Name");

@@ -8,7 +8,6 @@ use proconsul_entries::guards::is_required_callout;
 use proconsul_envoy::{
     cluster::cluster::DiscoveryType,
     core::{TrafficDirection, TransportSocket},
-    hcm::http_connection_manager::ForwardClientCertDetails,
     listener::FilterChain,
     route::{RouteAction, route_action::HostRewriteSpecifier},
     tls::{CommonTlsContext, common_tls_context::ValidationContextType, subject_alt_name_matcher::SanType},
@@ -190,7 +189,8 @@ impl Linked<'_> {
             is_traced: true,
             ..Proxying::default()
         };
-        let authorization = Authorization::new(context.snapshot, &service.intentions, &service.bundles);
+        let authorization =
+            Authorization::new(context.snapshot, &service.intentions, service.default_allow, &service.bundles);
         let mut filters = Vec::new();
         // The gateway takes the place of the sidecar for which the guard is meant.
         if let Some(guard) =
@@ -206,8 +206,7 @@ impl Linked<'_> {
         if protocol.is_http() {
             authorization.warn(&context.warnings);
             proxying.http_filters.push(authorization.http_filter(&context.warnings));
-            proxying.client_certificate =
-                context.forwards_client_certificates().then_some(ForwardClientCertDetails::AppendForward);
+            proxying.client_certificate = context.client_certificate_forwarding(&service.bundles);
             proxying.normalizes_requests = authorization.needs_normalization();
         } else {
             filters.push(authorization.network_filter(&context.warnings));

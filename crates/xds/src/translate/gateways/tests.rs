@@ -62,7 +62,7 @@ fn snapshot(kind: Kind) -> Snapshot {
             advertise_address: Ipv4Addr::LOCALHOST.into(),
             dns_domain: "consul.".to_owned(),
             dns_alt_domain: String::new(),
-            intention_default_allow: true,
+            intention_default_allow: None,
             inline_certificates: false,
         }),
         roots: Arc::new(roots),
@@ -98,6 +98,7 @@ fn linked_db(protocol: &str) -> LinkedService {
         config: Arc::new(ServiceConfig { proxy_config, ..Default::default() }),
         leaf: Arc::default(),
         intentions: Arc::default(),
+        default_allow: true,
         bundles: Arc::default(),
     }
 }
@@ -192,6 +193,17 @@ fn a_terminating_gateway_normalizes_paths_where_an_intention_matches_them() {
         let chains = terminating_chains(LinkedService { intentions, ..linked_db("http") });
         let Some(ConfigType::TypedConfig(config)) = &chains[0].filters[0].config_type else { panic!("no filter") };
         assert_eq!(unpack::<HttpConnectionManager>(config).unwrap().normalize_path, expected);
+    }
+}
+
+#[test]
+fn a_terminating_gateway_replaces_a_callers_certificate_header_unless_the_service_is_exported() {
+    let peer = PeeringTrustBundle { peer_name: "east".to_owned(), ..Default::default() };
+    for (peers, expected) in [(vec![], "SANITIZE_SET"), (vec![peer], "APPEND_FORWARD")] {
+        let chains = terminating_chains(LinkedService { bundles: Arc::new(peers), ..linked_db("http") });
+        let Some(ConfigType::TypedConfig(config)) = &chains[0].filters[0].config_type else { panic!("no filter") };
+        let manager = unpack::<HttpConnectionManager>(config).unwrap();
+        assert_eq!(manager.forward_client_cert_details().as_str_name(), expected);
     }
 }
 

@@ -2,7 +2,6 @@
 use proconsul_envoy::{
     cluster::Cluster,
     core::TrafficDirection,
-    hcm::http_connection_manager::ForwardClientCertDetails,
     listener::{Filter, Listener},
     network_filters::connection_limit::v3::ConnectionLimit,
     pack,
@@ -36,7 +35,7 @@ use crate::{
 /// Adds the public listener, the application's cluster, and the clusters from which Envoy fetches the keys of JWT providers.
 pub(super) fn add(context: &Context<'_>, needs: &Sidecar, out: &mut Messages) -> Result<(), TranslateError> {
     let Context { snapshot, settings, .. } = context;
-    let authorization = Authorization::new(snapshot, &needs.intentions, &needs.inbound_bundles);
+    let authorization = Authorization::new(snapshot, &needs.intentions, needs.default_allow, &needs.inbound_bundles);
     let own = hatches::parse::<Listener>("envoy_public_listener_json", &settings.public_listener_json)?;
     let is_generated = own.is_none();
     let mut listener = match own {
@@ -44,7 +43,7 @@ pub(super) fn add(context: &Context<'_>, needs: &Sidecar, out: &mut Messages) ->
             authorization.enforce_in_custom_listener(&mut own, settings.protocol.is_http(), &context.warnings);
             own
         }
-        None => public_listener(context, &authorization)?,
+        None => public_listener(context, needs, &authorization)?,
     };
     let mtls = context.inbound_mtls(&needs.leaf, settings.protocol, &needs.inbound_bundles);
     for chain in listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain) {
@@ -95,7 +94,11 @@ pub(super) fn application_cluster(context: &Context<'_>, name: &str, port: i64) 
 }
 
 /// The public listener without TLS. Intentions apply to each request for HTTP protocols, and otherwise to each connection.
-fn public_listener(context: &Context<'_>, authorization: &Authorization<'_>) -> Result<Listener, TranslateError> {
+fn public_listener(
+    context: &Context<'_>,
+    needs: &Sidecar,
+    authorization: &Authorization<'_>,
+) -> Result<Listener, TranslateError> {
     let settings = &context.settings;
     let port = settings.bind_port.unwrap_or(0);
     let mut listener = context.listener(PUBLIC_LISTENER, bind_host(context), port, TrafficDirection::Inbound);
@@ -104,7 +107,7 @@ fn public_listener(context: &Context<'_>, authorization: &Authorization<'_>) -> 
     }
     let limit = settings.max_inbound_connections.map(connection_limit);
     let filters = if settings.protocol.is_http() {
-        [None, limit, Some(connection_manager(context, authorization)?)]
+        [None, limit, Some(connection_manager(context, needs, authorization)?)]
     } else {
         [
             Some(authorization.network_filter(&context.warnings)),
@@ -117,9 +120,15 @@ fn public_listener(context: &Context<'_>, authorization: &Authorization<'_>) -> 
     Ok(listener)
 }
 
-fn connection_manager(context: &Context<'_>, authorization: &Authorization<'_>) -> Result<Filter, TranslateError> {
+fn connection_manager(
+    context: &Context<'_>,
+    needs: &Sidecar,
+    authorization: &Authorization<'_>,
+) -> Result<Filter, TranslateError> {
     let settings = &context.settings;
-    let forwards_certificates = context.forwards_client_certificates() && settings.protocol != Protocol::Grpc;
+    let client_certificate =
+        context.client_certificate_forwarding(&needs.inbound_bundles).filter(|_| settings.protocol != Protocol::Grpc);
+    let forwards_certificates = client_certificate.is_some();
     let authorization = authorization.keeping_xfcc(forwards_certificates).verifying_tokens();
     authorization.warn(&context.warnings);
     let http_filters = [
@@ -139,7 +148,7 @@ fn connection_manager(context: &Context<'_>, authorization: &Authorization<'_>) 
         route_name: PUBLIC_LISTENER,
         is_traced: true,
         http_filters: http_filters.into_iter().flatten().collect(),
-        client_certificate: forwards_certificates.then_some(ForwardClientCertDetails::AppendForward),
+        client_certificate,
         normalizes_requests: true,
         ..Default::default()
     })

@@ -57,7 +57,7 @@ fn translate(keys: &[(&str, &str)], needs: Sidecar) -> Result<Translation, Trans
             advertise_address: [10, 0, 0, 9].into(),
             dns_domain: "consul.".to_owned(),
             dns_alt_domain: String::new(),
-            intention_default_allow: false,
+            intention_default_allow: None,
             inline_certificates: false,
         }),
         roots: Arc::new(IndexedCaRoots { trust_domain: "local.consul".into(), roots, ..Default::default() }),
@@ -149,6 +149,17 @@ fn a_public_listener_limits_the_age_of_http_connections_unless_the_user_has() {
         let own = json!({"@type": LISTENER, "name": "own", "filterChains": [{"filters": [filter]}]}).to_string();
         let manager = last_filter(&[("envoy_public_listener_json", &own)], "own");
         assert_eq!(manager["commonHttpProtocolOptions"]["maxConnectionDuration"], expected);
+    }
+}
+
+#[test]
+fn a_callers_certificate_header_is_replaced_unless_the_service_is_exported() {
+    let peer = PeeringTrustBundle { peer_name: "east".to_owned(), ..Default::default() };
+    for (peers, expected) in [(vec![], "SANITIZE_SET"), (vec![peer], "APPEND_FORWARD")] {
+        let needs = Sidecar { inbound_bundles: Arc::new(peers), ..Default::default() };
+        let resources = translate(&[("protocol", "http")], needs).unwrap().for_instance(&Default::default(), 21000);
+        let public = listener(&resources, "public_listener:0.0.0.0:21000");
+        assert_eq!(public["filterChains"][0]["filters"][0]["typedConfig"]["forwardClientCertDetails"], expected);
     }
 }
 
