@@ -120,6 +120,17 @@ async fn every_way_in_needs_an_intention_and_a_denial_ends_what_is_open() {
 }
 
 #[tokio::test]
+async fn at_an_agent_without_a_default_the_servers_default_holds() {
+    let mut datacenter = Datacenter::of(json!({}), true).await;
+    datacenter.local.kill();
+    datacenter.local.config["acl"].as_object_mut().unwrap().remove("default_policy");
+    datacenter.local.start().await;
+    let instance = serve(&datacenter.join("billing").await, "a").await;
+    let stranger = RawCaller::new(&datacenter, Some("stranger")).await;
+    assert_eq!(stranger.status(instance.address(), "GET /", &[]).await, Some(403));
+}
+
+#[tokio::test]
 async fn permissions_select_calls_and_end_only_the_streams_that_they_deny() {
     let datacenter = Datacenter::with(json!({"default_intention_policy": "allow"})).await;
     datacenter.protocol("billing", "grpc").await;
