@@ -32,8 +32,7 @@ pub(super) static ACL: Keys = Keys(&[
         "permissions while no server can resolve a token: `allow`, `deny`, `extend-cache` or `async-cache`",
     ),
     key("default_policy", Text)
-        .default("allow")
-        .sets(acl::default_policy, "decision when no rule matches: `allow` or `deny`"),
+        .sets(acl::default_policy, "decision when no rule matches: `allow` or `deny`. Default: `allow`, but a client agent then takes the servers' default for intentions"),
     key("dry_run", Bool)
         .default("false")
         .sets(acl::dry_run, "proconsul only: allow accesses that match no rule, but count and log them"),
