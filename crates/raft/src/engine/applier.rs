@@ -1,7 +1,7 @@
 //! Committed entries and snapshots for the state machine.
-use std::{io, sync::Arc};
+use std::{collections::VecDeque, io, sync::Arc};
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, TryStreamExt};
 use openraft::{
     RaftSnapshotBuilder,
     alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf},
@@ -10,11 +10,11 @@ use openraft::{
 use parking_lot::Mutex;
 use tokio::task::yield_now;
 
-use super::{Adapter, Payload, Types, log_id, membership};
+use super::{Adapter, Types, log_id, membership};
 use crate::{Configuration, Image, Output, Position, storage::SnapshotMeta};
 
-/// Most entries that are applied at once. Heartbeats go out between two batches.
-const APPLY_ENTRIES_MAX: usize = 256;
+/// Most entries that are applied at once; a read of the log limits their bytes too. Heartbeats go out between two batches.
+const APPLY_ENTRIES_MAX: u64 = 256;
 
 /// A snapshot that is on disk.
 pub(crate) struct Saved {
@@ -55,21 +55,27 @@ impl RaftStateMachine<Types> for Adapter {
         Ok((Some(log_id(state.applied)), stored(state.applied, &state.applied_servers.configuration)))
     }
 
-    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
+    /// Applies the log up to the last announced entry. The announcements have no content: see `entries_stream`.
+    async fn apply<S>(&mut self, mut announced: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
-        let mut entries = entries.fuse();
-        while !entries.is_done() {
-            let (mut batch, mut responders) = (Vec::new(), Vec::new());
-            while batch.len() < APPLY_ENTRIES_MAX
-                && let Some((entry, responder)) = entries.next().await.transpose()?
-            {
-                batch.push(Payload::entry(entry));
-                responders.push(responder);
-            }
-            let (is_full, awaited) =
-                (batch.len() == APPLY_ENTRIES_MAX, responders.iter().map(Option::is_some).collect());
+        let first = self.0.state().applied.index + 1;
+        let (mut unread, mut waiting) = (first..first, VecDeque::new());
+        while let Some((entry, responder)) = announced.try_next().await? {
+            unread.end = entry.log_id.index + 1;
+            waiting.extend(responder.map(|responder| (entry.log_id.index, responder)));
+        }
+        while let Some(batch) =
+            self.0.next_batch(&mut (unread.start..unread.end.min(unread.start + APPLY_ENTRIES_MAX))).await?
+        {
+            unread.start += batch.len() as u64;
+            let mut responder_of = |index| {
+                let is_next = waiting.front().is_some_and(|(awaited, _)| *awaited == index);
+                is_next.then(|| waiting.pop_front()).flatten().map(|(_, responder)| responder)
+            };
+            let responders: Vec<_> = batch.iter().map(|entry| responder_of(entry.index)).collect();
+            let awaited = responders.iter().map(Option::is_some).collect();
             let respond = move |outputs: Vec<Output>| {
                 for (responder, output) in responders.into_iter().zip(outputs) {
                     if let Some(responder) = responder {
@@ -78,7 +84,7 @@ impl RaftStateMachine<Types> for Adapter {
                 }
             };
             self.0.apply(batch, awaited, respond).await?;
-            if is_full {
+            if !unread.is_empty() {
                 yield_now().await;
             }
         }

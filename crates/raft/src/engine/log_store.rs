@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use futures_util::{Stream, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, stream};
 use openraft::{
     LogState, RaftLogReader,
     alias::{EntryOf, LogIdOf},
@@ -14,7 +14,10 @@ use openraft::{
 };
 
 use super::{Adapter, Payload, Types, Vote, log_id, position};
-use crate::{node::Operation, storage};
+use crate::{Entry, PROPOSALS_MAX, Position, node::Operation, storage};
+
+/// Most entries that wait to be applied while their outcome is awaited: a leader's proposals, and one change of its servers.
+const AWAITED_MAX: u64 = PROPOSALS_MAX as u64 + 1;
 
 impl RaftLogReader<Types> for Adapter {
     async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<EntryOf<Types>>>
@@ -28,17 +31,22 @@ impl RaftLogReader<Types> for Adapter {
         Ok(self.0.read_batch(start..end).await?.into_iter().map(Payload::wrap).collect())
     }
 
-    /// Reads committed entries batch by batch: a long backlog is never in memory as a whole.
+    /// Announces committed entries to the state machine, without their content.
+    ///
+    /// openraft collects this whole stream before it applies anything, and one commit can cover the whole log, as after an import from
+    /// Consul. So `apply` reads the entries itself, batch by batch. From this stream it takes only the end of the range, and the responders
+    /// that openraft attaches by index. Only the last [`AWAITED_MAX`] entries can have one, so earlier entries are left out.
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = io::Result<EntryOf<Types>>> + Send
     where
         R: RangeBounds<u64> + Clone + Debug + Send,
     {
-        let batches = stream::try_unfold((Arc::clone(&self.0), half_open(&range)), |(node, mut range)| async move {
-            let batch = node.next_batch(&mut range).await?;
-            let entries = batch.map(|batch| stream::iter(batch.into_iter().map(Payload::wrap).map(Ok)));
-            io::Result::Ok(entries.map(|entries| (entries, (node, range))))
-        });
-        batches.try_flatten()
+        let (node, Range { start, end }) = (Arc::clone(&self.0), half_open(&range));
+        stream::iter(start.max(end.saturating_sub(AWAITED_MAX))..end).map(move |index| {
+            let position = node.state().tail.position(index);
+            let Position { term, index } =
+                position.ok_or_else(|| io::Error::other(format!("the log lacks entry {index}")))?;
+            Ok(Payload::wrap(Entry { term, index, ..Entry::default() }))
+        })
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

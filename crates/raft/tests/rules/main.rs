@@ -1,5 +1,6 @@
 //! One server among scripted peers that speak the wire, on a paused clock.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
+mod backlog; // a long log that is committed in one step
 mod bad_input; // bytes that no server would send
 mod catching_up; // followers that need snapshots
 mod durability; // deposed leaders, old snapshots, entries that cannot be applied
